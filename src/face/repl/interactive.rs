@@ -18,13 +18,13 @@ use self::{
     keys::Keys,
     terminal::Terminal,
 };
-use super::{Shown, Style, printable, shown};
+use super::{Shown, Style, shown};
 use crate::{
     api::{Event, EventReader, Item},
     face::{
         local_time,
         stdio::{Lines, Output},
-        text,
+        text::{self, printable},
     },
     limits, logs,
     rooms::{Nick, Room},

@@ -1,0 +1,225 @@
+//! Answers and events as text for the terminal.
+
+use std::fmt::Write as _;
+
+use libp2p::PeerId;
+
+use super::Style;
+use crate::{
+    api::{Answer, Command, Event, Message, PeerInfo, RoomInfo, WhoAmI},
+    face::{
+        json, local_time, qr,
+        text::{self, printable, short},
+    },
+    limits,
+    rooms::{Invitation, Nick, Room},
+};
+
+/// Formats the answer to a successful command.
+pub(super) fn answer(command: &Command, answer: &Answer) -> Option<String> {
+    match (answer, command) {
+        (Answer::Done, Command::Nick(nick)) => Some(format!("* you are {nick} now")),
+        (Answer::Done, Command::Connect(addr)) => Some(format!("* dialling {addr}")),
+        (Answer::Done, Command::Revoke { .. }) => {
+            Some("* nobody can join by an earlier invitation now".into())
+        }
+        (Answer::Removed(peer, others), _) => Some(removed(peer, others)),
+        // There are no typed commands with the other answers.
+        (Answer::Done | Answer::Joined { .. } | Answer::Sent { .. } | Answer::Stats(_), _) => None,
+        (Answer::Status(..) | Answer::Nat(_) | Answer::Reloaded(_), _) => None,
+        (Answer::Peer(peer, nick), command) => {
+            let peer = plain_label(peer, nick.as_ref());
+            Some(match command {
+                Command::Mute(_) => {
+                    format!("* {peer} is muted: you do not see what it says; /unmute ends that")
+                }
+                _ => format!("* {peer} is not muted any more; /history has what it said"),
+            })
+        }
+        (Answer::Muted(peers), _) => Some(muted_list(peers)),
+        (Answer::Invitation(line), _) => Some(invitation(line)),
+        (Answer::Peers(peers), _) => Some(peer_list(peers)),
+        (Answer::Rooms(rooms), _) => Some(room_list(rooms)),
+        (Answer::WhoAmI(me), _) => Some(who_am_i(me)),
+        (Answer::History(room, messages), _) if messages.is_empty() => {
+            Some(format!("* nothing was said in {room} lately"))
+        }
+        (Answer::History(room, messages), _) => Some(history(room, messages)),
+    }
+}
+
+/// Who else may be there without being wanted.
+fn removed(peer: &PeerId, others: &[PeerId]) -> String {
+    if others.is_empty() {
+        return format!("* removed {peer}; the room has a new key");
+    }
+    let others: Vec<String> = others.iter().map(ToString::to_string).collect();
+    format!("* removed {peer}; the room has a new key. By the same invitation came {}", others.join(", "))
+}
+
+/// Messages from before, with their times.
+fn history(room: &Room, messages: &[Message]) -> String {
+    let mut list = format!("* said before in {room}:");
+    for message in messages {
+        let author = message.author.as_ref().map(|peer| plain_label(peer, message.nick.as_ref()));
+        let (time, (text, is_action)) = (local_time::date(message.time_ms), message.content.text());
+        let _ = write!(list, "\n{time}{}", text::message(room.as_str(), author, is_action, text));
+    }
+    list
+}
+
+fn peer_list(peers: &[PeerInfo]) -> String {
+    if peers.is_empty() {
+        return "* nobody is connected; /connect ADDR dials a peer".into();
+    }
+    let mut list = format!("* {} connected:", peers.len());
+    for info in peers {
+        let addrs: Vec<_> = info.addrs.iter().map(ToString::to_string).collect();
+        let peer = text::peer(
+            &info.peer,
+            known(info.nick.as_ref()),
+            info.rtt.map(|rtt| rtt.as_secs_f64() * 1e3),
+            json::path(info.is_relayed),
+            &addrs.join(" "),
+            info.agent.as_deref().unwrap_or_default(),
+        );
+        // Writing to a string cannot fail.
+        let _ = write!(list, "\n  {peer}");
+    }
+    list
+}
+
+fn muted_list(peers: &[(PeerId, Option<Nick>)]) -> String {
+    if peers.is_empty() {
+        return "* nobody is muted; /mute NAME hides what a peer says".into();
+    }
+    peers.iter().fold("* muted:".into(), |list, (peer, nick)| {
+        format!("{list}\n  {peer} {}", text::name(known(nick.as_ref())))
+    })
+}
+
+/// An invitation with a QR code, if it fits.
+fn invitation(invitation: &Invitation) -> String {
+    let line = invitation.to_string();
+    let code = qr::code(&line).map(|code| format!("\n{code}")).unwrap_or_default();
+    let hint = "* whoever types or pastes this line into warren joins";
+    format!("{hint} {}:{code}\n{line}", invitation.room)
+}
+
+pub(super) fn room_list(rooms: &[RoomInfo]) -> String {
+    if rooms.is_empty() {
+        return "* you are in no room; /join ROOM enters one".into();
+    }
+    let mut list = "* rooms:".to_string();
+    for info in rooms {
+        let member = |(peer, nick): &(PeerId, Option<Nick>)| plain_label(peer, nick.as_ref());
+        let members: Vec<_> = info.members.iter().map(member).collect();
+        let _ = write!(list, "\n  {}", text::room(info.room.as_str(), info.is_private, &members));
+    }
+    list
+}
+
+fn who_am_i(me: &WhoAmI) -> String {
+    let mut list = format!("* you are {} ({})", me.nick, me.peer);
+    for addr in me.listening.iter().chain(&me.external) {
+        let _ = write!(list, "\n  {}", text::with_peer(addr, &me.peer));
+    }
+    list
+}
+
+/// Formats an event; `None` if it is not shown.
+pub(super) fn render(event: &Event, style: Style) -> Option<String> {
+    Some(match event {
+        Event::Started(me) => {
+            let rooms: Vec<_> = me.rooms.iter().map(Room::as_str).collect();
+            let rooms = if rooms.is_empty() { "no room".into() } else { rooms.join(", ") };
+            format!("* you are {} in {rooms}; /help lists commands\n* peer ID {}", me.nick, me.peer)
+        }
+        Event::Listening(addr) => format!("* listening on {addr}"),
+        Event::ListeningStopped(addr) => format!("* no longer listening on {addr}"),
+        Event::PeerConnected { peer, addr, .. } => format!("* connected to {} at {addr}", short(peer)),
+        Event::PathChanged { peer, addr, is_relayed: false } => {
+            format!("* connected to {} directly, at {addr}", short(peer))
+        }
+        Event::PathChanged { peer, addr, is_relayed: true } => {
+            format!("* connected to {} through a relay only, at {addr}", short(peer))
+        }
+        Event::PeerDisconnected { peer, cause } => {
+            format!("* disconnected from {}: {}", short(peer), printable(cause))
+        }
+        Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
+        Event::Reachability { verdict, .. } => format!("* {}", verdict.sentence()),
+        Event::RoomOpened(room) => format!("* a member was reached: {room} is open"),
+        Event::MemberJoined { room, peer, nick } => {
+            format!("* {} is in {room}", label(peer, nick.as_ref(), style))
+        }
+        Event::MemberRenamed { room, peer, nick } => {
+            format!("* {} in {room} is {}", short(peer), label(peer, Some(nick), style))
+        }
+        Event::MemberLeft { room, peer, nick } => {
+            format!("* {} left {room}", label(peer, nick.as_ref(), style))
+        }
+        Event::Message(message) => {
+            let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
+            let (text, is_action) = message.content.text();
+            text::message(message.room.as_str(), author, is_action, text)
+        }
+        // The latest ones: a terminal has few lines, and /history shows more.
+        Event::History(messages) => {
+            let latest = &messages[messages.len().saturating_sub(limits::HISTORY_JOINED)..];
+            let first = latest.first().filter(|message| message.content.data().is_none())?;
+            history(&first.room, latest)
+        }
+        Event::Said(message) => {
+            let (text, is_action) = message.content.text();
+            text::message(message.room.as_str(), Some("you".into()), is_action, text)
+        }
+        Event::Problem(text) => format!("! {}", printable(text)),
+        // It is for programs.
+        Event::Data(_) | Event::Stopped => return None,
+    })
+}
+
+fn plain_label(peer: &PeerId, nick: Option<&Nick>) -> String {
+    text::label(peer, known(nick), nick.is_some_and(Nick::is_taken))
+}
+
+/// The same in a colour that depends on the peer.
+fn label(peer: &PeerId, nick: Option<&Nick>, style: Style) -> String {
+    let text = plain_label(peer, nick);
+    if !style.colour {
+        return text;
+    }
+    let sum =
+        peer.to_bytes().iter().fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte)));
+    // Six colours that are readable on black and on white.
+    format!("\x1b[{}m{text}\x1b[0m", 31 + sum % 6)
+}
+
+/// A nickname as [`text`] takes it: empty if it is unknown.
+fn known(nick: Option<&Nick>) -> &str {
+    nick.map_or("", Nick::as_str)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rooms::Content;
+
+    const PLAIN: Style = Style { terminal: false, colour: false };
+
+    #[test]
+    fn a_message_shows_its_author_and_room() {
+        let peer = PeerId::random();
+        let message = Message {
+            room: "lobby".parse().expect("valid"),
+            author: Some(peer),
+            nick: Some("ada".parse().expect("valid")),
+            content: Content::Text("hi".into()),
+            time_ms: 0,
+            id: [0; 32],
+        };
+        let shown = render(&Event::Message(message), PLAIN).expect("shown");
+        assert_eq!(shown, format!("[lobby] ada ({}): hi", short(&peer)));
+    }
+}
