@@ -28,7 +28,7 @@ pub use self::{
 use crate::{
     config::Changes,
     limits,
-    rooms::{Content, Invitation, MuteError, Nick, Pattern, PeerName, Role, Room},
+    rooms::{Content, Invitation, MuteError, Nick, Pattern, PeerName, PeerNameError, Role, Room},
 };
 
 /// A command that a face sends to the node.
@@ -170,6 +170,10 @@ pub enum Refusal {
     Dial { addr: Multiaddr, why: String },
     #[error("not connected to {0}")]
     NotConnected(PeerId),
+    #[error("{0}")]
+    PeerName(PeerNameError),
+    #[error("{0} is this node itself; name another peer")]
+    Itself(PeerId),
     #[error("{0}")]
     Mute(#[from] MuteError),
     #[error("the message could not be published: {0}")]

@@ -42,6 +42,9 @@ features! {
     WEB: "web", "the web page";
 }
 
+/// Whether a part of this build needs connections to single peers.
+pub const HAS_LEASES: bool = true;
+
 #[cfg(test)]
 mod tests {
     use super::ALL;

@@ -14,6 +14,7 @@ mod events;
 mod listening;
 mod membership;
 mod reload;
+mod shutdown;
 #[cfg(feature = "metrics")]
 mod snapshot;
 #[cfg(not(feature = "metrics"))]
@@ -431,87 +432,6 @@ impl Node {
             routes: dht::routes(&self.swarm) as u32,
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()
-        }
-    }
-
-    /// Says goodbye, closes all connections, and informs the faces. Takes [`limits::GOODBYE`], or as long as the router
-    /// takes to release its mappings; a client that asked for the end first waits until its messages have arrived.
-    async fn end(mut self, quit: Option<Request>) {
-        self.connections.store.end(&self.connections.book).await;
-        self.rooms.save().await;
-        if quit.is_some() && self.rooms.has_just_sent() {
-            self.deliver().await;
-        }
-        let released = self.traversal.port_mapping.close();
-        future::zip(self.say_goodbye(), released).await;
-        if let Some(request) = quit {
-            reply(&request.answer, Ok(Answer::Done));
-        }
-        // Commands that are still queued are refused rather than forgotten.
-        for request in self.api.inbox.requests.close() {
-            reply(&request.answer, Err(Refusal::Ended));
-        }
-        self.api.event_bus.publish(Event::Stopped);
-        self.api.event_bus.close();
-    }
-
-    async fn say_goodbye(&mut self) {
-        let deadline = Instant::now() + limits::GOODBYE;
-        self.in_rooms(|rooms, cx| rooms.end(cx));
-        // Queued messages go out first: nothing reports when they have, so the network gets half of the time.
-        self.drive(deadline - limits::GOODBYE / 2).await;
-        let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
-        for peer in peers {
-            // It may have disconnected in the meantime.
-            let _ = self.swarm.disconnect_peer_id(peer);
-        }
-        self.drive(deadline).await;
-    }
-
-    /// Waits until peers have received the messages of this node: what the system still holds when a process ends may be
-    /// lost. Pings come behind them on the same connections; the first ones may overtake some.
-    async fn deliver(&mut self) {
-        let end = Instant::now() + limits::DELIVERY;
-        let mut pings = 0;
-        while Instant::now() < end {
-            if !self.swarm.behaviour().mesh.has_unsent() && self.connections.is_checked() {
-                if pings == 2 {
-                    return;
-                }
-                pings += 1;
-                self.connections.follow_messages(&self.swarm);
-            }
-            let Self { swarm, connections, .. } = self;
-            let event = async { Some(Task::Swarm(Box::new(swarm.select_next_some().await))) };
-            let checked = async { Some(Task::Connection(connections.next().await)) };
-            // No event tells that a stream has taken bytes.
-            let look = async {
-                Delay::new(limits::DELIVERY_LOOK).await;
-                None
-            };
-            match future::or(future::or(event, checked), look).await {
-                Some(Task::Swarm(event)) => self.on_swarm(*event),
-                Some(Task::Connection(event)) => {
-                    self.connections.on_event(event, &mut self.swarm, Instant::now());
-                }
-                _ => {}
-            }
-        }
-    }
-
-    /// Lets the swarm work until no peer is connected or the deadline has passed.
-    async fn drive(&mut self, deadline: Instant) {
-        let mut timer = Delay::at(deadline);
-        while !self.connections.table.is_empty() {
-            let swarm = async { Some(self.swarm.select_next_some().await) };
-            let late = async {
-                (&mut timer).await;
-                None
-            };
-            match future::or(swarm, late).await {
-                Some(event) => self.on_swarm(event),
-                None => return,
-            }
         }
     }
 }

@@ -4,6 +4,7 @@
 //! ([`slots`]), and cannot take from what this node begins itself.
 
 pub(crate) mod frame;
+mod lease;
 mod place;
 pub(crate) mod preferred;
 mod slots;
@@ -19,7 +20,10 @@ use async_channel::{Receiver, Sender};
 use libp2p::{PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 use smol::{Executor, future};
 
-pub(crate) use self::slots::Caller;
+pub(crate) use self::{
+    lease::{Lease, Leases},
+    slots::Caller,
+};
 use self::{
     slots::{SlotId, Slots},
     streams::{Control, Target},
@@ -30,12 +34,13 @@ use crate::limits;
 #[derive(Clone)]
 pub struct Streams {
     control: Control,
+    pub(crate) leases: Leases,
     executor: Arc<Executor<'static>>,
 }
 
 impl Streams {
     pub(crate) fn new(control: Control, executor: Arc<Executor<'static>>) -> Self {
-        Streams { control, executor }
+        Streams { control, leases: Leases::default(), executor }
     }
 
     /// Opens a stream of protocol `name` to a connected peer.
@@ -48,6 +53,16 @@ impl Streams {
         name: StreamProtocol,
     ) -> impl Future<Output = io::Result<Stream>> + Send + 'static {
         self.control.clone().open(Target::Peer(peer), name)
+    }
+
+    /// Has a peer dialled, with back-off, and its connection kept, while the result lives.
+    pub fn lease(&self, peer: PeerId) -> Lease {
+        Lease::new(peer, true, self.leases.clone(), self.control.clone())
+    }
+
+    /// The same without dials, for the end that serves: the peer comes back by itself.
+    pub fn keep(&self, peer: PeerId) -> Lease {
+        Lease::new(peer, false, self.leases.clone(), self.control.clone())
     }
 
     /// Runs a task that has no result.

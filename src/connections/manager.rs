@@ -1,6 +1,8 @@
 //! The connection manager: dials the candidates, closes connections, and records what it learns from each.
 
 mod dialer;
+mod leases;
+mod liveness;
 mod pruner;
 
 use std::{
@@ -32,7 +34,8 @@ use crate::{
         scope::{self, Networks, Prefix},
     },
     limits,
-    protocols::Streams,
+    protocols::{Leases, Streams},
+    relay,
     rooms::{Room, RoomEvent, Rooms, history},
 };
 
@@ -89,6 +92,9 @@ pub struct Connections {
     named_due: Option<Instant>,
     talk: Talk,
     same_key: SameKey,
+    leases: Leases,
+    /// When to dial a leased peer.
+    lease_due: Option<Instant>,
 }
 
 /// The messages of this node, as far as the checks of the connections that carry them depend on them.
@@ -109,6 +115,8 @@ pub enum Event {
     Saved(io::Result<()>),
     Checked(Checked),
     SameKey(same_key::Event),
+    /// A subsystem needs a peer.
+    Lease,
 }
 
 type Dialing = LinearMap<ConnectionId, Dial, { limits::CANDIDATE_DIALS }>;
@@ -217,6 +225,8 @@ impl Connections {
             named_due: None,
             talk: Talk::default(),
             same_key: SameKey::new(streams),
+            leases: streams.leases.clone(),
+            lease_due: None,
         }
     }
 
@@ -249,13 +259,14 @@ impl Connections {
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
-        let others = [self.table.next_due(), self.check_due, self.talk.due];
+        let others = [self.table.next_due(), self.check_due, self.talk.due, self.lease_due];
         always.into_iter().chain(others).flatten().chain(self.due.filter(|_| !self.is_static)).min()
     }
 
     /// Does what is due. `messages`: how many this node has sent and shown.
     pub fn poll(&mut self, rooms: &Rooms, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         self.dial_bootstraps(network, now);
+        self.poll_leases(network, now);
         self.check_all(now);
         self.check_mesh(messages.0, network, now);
         self.checks.poll();
@@ -291,6 +302,7 @@ impl Connections {
             }
             RoomEvent::Addresses(room, peer, addrs) => {
                 self.book.learn(peer, addrs, Source::Member, now);
+                self.hurry_lease(&peer);
                 self.add_candidate(&room, peer, rooms, network, now);
             }
             RoomEvent::Gone(room, peer) => self.candidates.gone(&room, &peer),
@@ -323,6 +335,7 @@ impl Connections {
     ) {
         log::debug!("{peer} is on the local network at {addrs:?}");
         self.book.learn(peer, addrs, Source::Mdns, now);
+        self.hurry_lease(&peer);
         self.candidates.lan(peer, now);
         // Since an earlier run it may have other ports, at which it is being dialled in vain.
         self.dial_new_addresses(peer, network, now);
@@ -402,84 +415,10 @@ impl Connections {
         self.schedule_dials(now);
     }
 
-    /// This machine has slept, or the program was stopped. Peers have given its connections up, and its router the mappings.
-    pub fn on_wake(&mut self, now: Instant) {
-        self.has_slept = true;
-        self.schedule_check(now);
-    }
-
-    /// Addresses and routes change one after the other.
-    fn schedule_check(&mut self, now: Instant) {
-        let earliest = self.checked.map_or(now, |checked| checked + limits::CHECK_PAUSE);
-        self.check_due.get_or_insert(earliest.max(now + limits::CHECK_SETTLE));
-    }
-
-    /// Checks all connections if this machine has slept, or has other addresses or gateways than before.
-    fn check_all(&mut self, now: Instant) {
-        if self.check_due.take_if(|due| *due <= now).is_none() {
-            return;
-        }
-        let has_slept = std::mem::take(&mut self.has_slept);
-        if !self.network.is_different() && !has_slept {
-            return;
-        }
-        self.checked = Some(now);
-        for (peer, entry) in &mut self.table.peers {
-            entry.connections.values_mut().for_each(|connection| connection.is_alive = false);
-            self.checks.request_all(*peer, entry);
-        }
-    }
-
-    /// Checks the connections that carry the messages of this node, `sent` so far, now and then while there are new ones.
-    fn check_mesh(&mut self, sent: u32, network: &dyn Network, now: Instant) {
-        if sent == self.talk.sent {
-            return;
-        }
-        let due = self.talk.checked.map_or(now, |checked| checked + limits::TALK_CHECK);
-        self.talk.due = (now < due).then_some(due);
-        if self.talk.due.is_some() {
-            return;
-        }
-        (self.talk.sent, self.talk.checked) = (sent, Some(now));
-        for peer in network.mesh() {
-            if let Some(entry) = self.table.peers.get(&peer) {
-                self.checks.request_all(peer, entry);
-            }
-        }
-    }
-
-    /// Checks the bootstrap peers and relays that are connected, since somebody asks for their state.
-    pub fn check_named(&mut self, network: &dyn Network, now: Instant) {
-        if self.named_due.is_some_and(|due| now < due) {
-            return;
-        }
-        self.named_due = Some(now + limits::NAMED_CHECK);
-        for (peer, entry) in &self.table.peers {
-            if self.bootstraps.has(peer) || network.is_relay_in_use(peer) {
-                self.checks.request_all(*peer, entry);
-            }
-        }
-    }
-
-    /// Pings the peers that take messages from this node, behind what was sent to them.
-    pub fn follow_messages(&mut self, network: &dyn Network) {
-        for peer in network.mesh() {
-            if let Some(entry) = self.table.peers.get(&peer) {
-                self.checks.follow(peer, entry);
-            }
-        }
-        self.checks.poll();
-    }
-
-    /// Whether there is a result for each of these pings, and of other checks.
-    pub fn is_checked(&mut self) -> bool {
-        self.checks.poll();
-        self.checks.is_done()
-    }
-
     /// Waits for the next event, which is for [`Self::on_event`].
     pub async fn next(&mut self) -> Event {
-        let Self { store, checks, network, same_key, .. } = self;
+        let Self { store, checks, network, same_key, leases, .. } = self;
+        let leased = future::poll_fn(|cx| leases.poll_changed(cx).map(|()| Event::Lease));
         let saved = async { Event::Saved(store.saved().await) };
         let checked = async { Event::Checked(checks.next().await) };
         let same_key = async { Event::SameKey(same_key.next().await) };
@@ -487,7 +426,7 @@ impl Connections {
             network.next().await;
             Event::Network
         };
-        future::or(future::or(saved, changed), future::or(checked, same_key)).await
+        future::or(future::or(saved, changed), future::or(checked, future::or(same_key, leased))).await
     }
 
     pub fn on_event(&mut self, event: Event, network: &mut dyn Network, now: Instant) {
@@ -496,6 +435,8 @@ impl Connections {
             Event::Network => self.schedule_check(now),
             Event::Checked(checked) => self.on_checked(checked, network),
             Event::SameKey(event) => self.same_key.on_event(event),
+            // The next `poll` dials it.
+            Event::Lease => {}
         }
     }
 
@@ -535,6 +476,7 @@ impl Connections {
         }
         // The peer chose this text, so it is truncated to a line here, and escaped where it is shown.
         entry.agent = Some(info.agent_version.chars().take(64).collect());
+        entry.is_relay = info.protocols.contains(&relay::HOP);
         entry.recalls = info.protocols.contains(&history::service::PROTOCOL);
         self.book.learn(peer, info.listen_addrs.iter().cloned(), Source::Identify, now);
         self.find_same_key(peer);

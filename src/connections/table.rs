@@ -42,6 +42,8 @@ pub(crate) struct ConnectedPeer {
     pub(crate) latest: Instant,
     /// The peer remembers its rooms, so what was lost on a connection arrives later.
     pub(crate) recalls: bool,
+    /// The peer offers circuits.
+    pub(crate) is_relay: bool,
     /// The address of the latest successful dial.
     pub(crate) dialled: Option<Multiaddr>,
     /// A face requested this connection.
@@ -193,6 +195,7 @@ impl ConnectedPeer {
             since: now,
             latest: now,
             recalls: false,
+            is_relay: false,
             dialled: None,
             is_wanted: false,
             rtt: None,
@@ -223,11 +226,16 @@ impl ConnectedPeer {
         Some([(id, addr), (other, other_addr)])
     }
 
+    /// The connection that [`Self::surplus`] would keep, of those over which the peer has identified itself.
+    pub(crate) fn best(&self) -> Option<ConnectionId> {
+        let usable = self.connections.iter().filter(|(_, connection)| connection.is_identified);
+        usable.min_by_key(|(id, connection)| (rank(&connection.addr), Reverse(**id))).map(|(id, _)| *id)
+    }
+
     /// All connections but the best: direct ones go before those through relays, QUIC before TCP (one lost packet holds
     /// up one stream, and the connection survives a change of address), and a younger one before an older, which may have
     /// died unnoticed. If two nodes have the peer's key, each keeps one: it would connect again at once.
     pub(crate) fn surplus(&self) -> Vec<ConnectionId> {
-        let rank = |addr: &Multiaddr| (scope::is_circuit(addr), !scope::is_quic(addr));
         let ranked = |(id, connection): (&ConnectionId, &Connection)| {
             (rank(&connection.addr), Reverse(*id), connection.boot_id)
         };
@@ -244,6 +252,11 @@ impl ConnectedPeer {
         });
         ranked.into_iter().map(|(_, Reverse(id), _)| id).collect()
     }
+}
+
+/// The better path is the lesser one.
+fn rank(addr: &Multiaddr) -> (bool, bool) {
+    (scope::is_circuit(addr), !scope::is_quic(addr))
 }
 
 #[cfg(test)]

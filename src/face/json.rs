@@ -431,6 +431,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::TextOnly => "no_actions",
         Refusal::Dial { .. } => "dial",
         Refusal::NotConnected(_) => "not_connected",
+        Refusal::PeerName(_) | Refusal::Itself(_) => "no_such_peer",
         Refusal::Mute(_) => "mute",
         Refusal::Publish(_) => "publish",
         Refusal::Reload(_) => "reload",

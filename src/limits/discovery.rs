@@ -440,3 +440,12 @@ const _: () =
     assert!(MDNS_PEERS_PER_SOURCE * 4 <= MDNS_PEERS && MDNS_PEERS_PER_SOURCE <= MDNS_NEW_BURST as usize);
 const _: () = assert!(MDNS_DELAY[0].as_millis() < MDNS_DELAY[1].as_millis());
 const _: () = assert!(MDNS_DATAGRAM_BYTES < MDNS_RECEIVE_BYTES);
+
+/// The longest time between two dials of a leased peer. Unit: time. Each may cost a request at a relay, which allows six a minute.
+pub const LEASE_REDIAL_MOST: Duration = Duration::from_secs(120);
+
+/// Connected relays through which a leased peer is dialled on the chance that it has a reservation there. Unit: relays.
+pub const LEASE_RELAYS: usize = 3;
+
+/// Wakers for a leased peer beyond one for each lease. Unit: wakers. Each keeps the memory of a task that may have ended.
+pub const LEASE_WAKERS: usize = 8;

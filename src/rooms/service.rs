@@ -2,6 +2,7 @@
 
 mod confidential;
 mod muting;
+mod peers;
 mod publishing;
 mod remembering;
 mod validation;
@@ -450,11 +451,6 @@ impl Rooms {
     /// What this node has subscribed to for a room. `None`: it is not there, or the room is private and not open yet.
     pub fn subscription(&self, room: &Room) -> Option<TopicId> {
         self.joined.get(room)?.topic
-    }
-
-    /// The nickname that a peer uses in any room.
-    pub fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
-        self.joined.values().find_map(|state| state.members.member(peer)?.nick.clone())
     }
 
     /// Writes what is not written yet.

@@ -16,6 +16,7 @@ const FUNCTION_LINES: usize = 80;
 /// The options of every subcommand, read from the table in `cli.rs`.
 pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
     let mut options = options_in("src/cli.rs");
+    options.extend(options_in("src/cli/relay.rs"));
     assert_eq!(options.keys().collect::<Vec<_>>(), ["id", "nat", "relay", "run"]);
     assert!(options["run"].len() >= 18 && options["id"].len() >= 6, "{options:?}");
     options.extend(options_in("src/cli/pubsub.rs"));

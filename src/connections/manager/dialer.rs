@@ -195,7 +195,7 @@ impl Connections {
 }
 
 /// Of the addresses through one connected relay, one is enough: each makes the same circuit.
-fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTable) {
+pub(super) fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTable) {
     let mut relays = BTreeSet::new();
     addrs.retain(|addr| match scope::relay_of(addr) {
         Some(relay) if table.has(&relay) => relays.insert(relay),
@@ -206,7 +206,7 @@ fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTable) {
 /// Dials a peer at these addresses, unless it is connected. It may be being dialled elsewhere, at what the address book
 /// remembers: that may take long to fail, and what the operator named does not wait for it. An unknown peer has one
 /// address.
-fn dial_opts(addrs: &[Multiaddr]) -> DialOpts {
+pub(super) fn dial_opts(addrs: &[Multiaddr]) -> DialOpts {
     match (target(addrs), addrs) {
         (None, [addr]) => DialOpts::unknown_peer_id().address(addr.clone()).build(),
         (Some(peer), _) => {

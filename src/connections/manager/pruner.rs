@@ -145,7 +145,7 @@ impl Connections {
         let relays = self.table.relays();
         self.table.links(|peer, is_wanted| {
             let is_relay = relays.contains(peer) || network.is_relay_in_use(peer);
-            let is_needed = is_wanted || is_relay || self.bootstraps.has(peer);
+            let is_needed = is_wanted || is_relay || self.bootstraps.has(peer) || self.is_leased(peer);
             if is_needed {
                 PeerValue::Protected
             } else if mesh.contains(peer) {

@@ -23,9 +23,7 @@ use crate::{
 impl Rooms {
     /// Mutes a peer: one with this peer ID, or a member with this name, or else one who said something lately.
     pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let members = self.joined.values().flat_map(|state| state.members.iter());
-        let found = name.resolve(&mut members.map(|(peer, member)| (peer, member.nick.as_ref())));
-        let found = found.or_else(|error| match error {
+        let found = self.resolve_member(name).or_else(|error| match error {
             PeerNameError::Unknown(_) => self.resolve_author(name),
             error => Err(error),
         });
