@@ -3,6 +3,7 @@
 
 mod advice;
 mod event_bus;
+mod mail;
 mod named;
 mod nat;
 mod requests;
@@ -20,6 +21,7 @@ use libp2p::{Multiaddr, PeerId};
 pub use self::{
     advice::{Forwarding, Picture},
     event_bus::{EventBus, EventReader, Item},
+    mail::{Direct, MailCommand, MailEvent, MailState},
     named::{Health, HostKind, HostState, NamedHost, Trouble},
     nat::{NatInfo, NatSummary, Reachability, RouterReport, StunCounts, Support, quic_addr},
     requests::{Request, Requests},
@@ -66,6 +68,8 @@ pub enum Command {
     Unmute(PeerName),
     /// List the muted peers.
     Muted,
+    /// Write to one peer, or list such messages.
+    Mail(MailCommand),
     /// Change the nickname.
     Nick(Nick),
     /// List the connected peers.
@@ -143,6 +147,10 @@ pub enum Answer {
     Removed(PeerId, Vec<PeerId>),
     /// To [`Command::Mute`] and [`Command::Unmute`]: the peer that was meant.
     Peer(PeerId, Option<Nick>),
+    /// To [`MailCommand::Send`].
+    Direct(Box<Direct>),
+    /// To [`MailCommand::Inbox`], the oldest first.
+    Inbox(Vec<Direct>),
     /// To [`Command::Muted`].
     Muted(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Reload`].
@@ -176,6 +184,8 @@ pub enum Refusal {
     Itself(PeerId),
     #[error("{0}")]
     Mute(#[from] MuteError),
+    #[error("{0}")]
+    Mail(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
     #[error("not reloaded, and nothing has changed: {0}")]
@@ -243,6 +253,8 @@ pub enum Event {
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),
+    /// An event about messages to one peer.
+    Mail(Box<MailEvent>),
     /// The type of the node's NAT, as far as it is known now.
     Nat(NatSummary),
     /// Whether peers can dial this node, and at which addresses, according to peers that have tried.

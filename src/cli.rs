@@ -8,7 +8,7 @@ mod relay;
 
 pub use self::{
     completions::{Completions, NoCompletions},
-    ctl::{Ctl, CtlCommand, Listen as CtlListen, Send as CtlSend},
+    ctl::{Ctl, CtlCommand, Inbox as CtlInbox, Listen as CtlListen, Msg as CtlMsg, Send as CtlSend},
     options::{Needs, NotBuilt, Options},
     pubsub::{Invite, Publish, Subscribe},
     relay::Relay,
@@ -113,6 +113,18 @@ pub struct Run {
     /// no limit)
     #[argh(option, arg_name = "n")]
     pub author_rate: Option<String> => Reload if MODERATION,
+
+    /// do not send or show typing marks in conversations with one peer
+    #[argh(switch)]
+    pub no_typing: bool,
+
+    /// multiaddr with /p2p/PEER of your own node that holds direct messages while this one is away; see --mailbox-for
+    #[argh(option, arg_name = "multiaddr")]
+    pub mailbox: Option<String> => Start if MAIL,
+
+    /// peer ID of a node whose direct messages this one holds, sealed, while that is away; may be repeated
+    #[argh(option, arg_name = "peer")]
+    pub mailbox_for: Vec<String> => Start if MAIL,
 
     /// key file; created if it is missing (default: identity.key in the state directory)
     #[argh(option, arg_name = "path")]

@@ -7,6 +7,7 @@ mod error;
 mod file;
 mod grantee;
 mod keep;
+mod mail;
 mod relay;
 mod reload;
 mod server_name;
@@ -19,6 +20,7 @@ pub use self::{
     addresses::{AddressError, dialable},
     error::ConfigError,
     grantee::{Grantee, GranteeError},
+    mail::MailConfig,
     relay::{RELAY_PORT, RelayLimits},
     reload::{Changes, ConfigSource},
     server_name::{NameError as ServerNameError, ServerName},
@@ -87,6 +89,8 @@ pub struct Config {
     pub deny: Vec<PeerId>,
     /// Messages a second that are accepted from each author.
     pub author_rate: Option<u32>,
+    /// Messages to one peer.
+    pub mail: MailConfig,
     /// Run as a relay.
     pub is_relay: bool,
     /// Limits on what a relay gives to its peers.
@@ -255,6 +259,7 @@ fn check_run(
 ) -> Result<Config, ConfigError> {
     check_built(&options)?;
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
+    let mail = MailConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
     let listen = match options.listen.is_empty() {
         true => everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports),
@@ -279,7 +284,12 @@ fn check_run(
         listen,
         is_listen_named: !options.listen.is_empty(),
         transports,
-        bootstrap: [addresses("bootstrap", &options.bootstrap, dialable)?, invited].concat(),
+        bootstrap: [
+            addresses("bootstrap", &options.bootstrap, dialable)?,
+            invited,
+            mail.mailbox.as_slice().to_vec(),
+        ]
+        .concat(),
         stun_servers: stun_servers(&options.stun_server)?,
         relays: relays(&options.relay)?,
         external: addresses("external", &options.external, external)?,
@@ -289,6 +299,7 @@ fn check_run(
         allow,
         deny,
         author_rate: author_rate(options.author_rate.as_deref())?,
+        mail,
         is_relay: relay_port.is_some(),
         relay_limits: RelayLimits::default(),
         needs_key_file: relay_port.is_some() || state_dir.is_some(),

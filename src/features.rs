@@ -30,6 +30,7 @@ features! {
     FOREIGN_KEYS: "foreign-keys", "RSA and ECDSA keys";
     HISTORY: "history", "history on disk";
     KAD: "kad", "Kademlia";
+    MAIL: "mail", "messages to one peer";
     MDNS: "mdns", "mDNS";
     METRICS: "metrics", "metrics";
     MODERATION: "moderation", "lists of muted, allowed and denied peers";

@@ -24,6 +24,11 @@ mod flat;
 pub mod identity;
 pub mod limits;
 pub mod logs;
+#[cfg(feature = "mail")]
+pub mod mail;
+#[cfg(not(feature = "mail"))]
+#[path = "inert/mail.rs"]
+mod mail;
 pub mod mesh;
 pub mod metrics;
 pub mod nat;

@@ -6,6 +6,7 @@
 mod authors;
 mod discovery;
 mod history;
+mod mail;
 mod mesh;
 mod nat;
 mod private;
@@ -16,7 +17,8 @@ mod web;
 use std::time::Duration;
 
 pub use self::{
-    authors::*, discovery::*, history::*, mesh::*, nat::*, private::*, relay::*, transport::*, web::*,
+    authors::*, discovery::*, history::*, mail::*, mesh::*, nat::*, private::*, relay::*, transport::*,
+    web::*,
 };
 
 // ---- rooms and messages -------------------------------------------------------------------------

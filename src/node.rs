@@ -54,6 +54,7 @@ use crate::{
         manager, peer_of,
     },
     features, limits,
+    mail::{self, Mail},
     metrics::Metrics,
     nat::{self, Traversal},
     protocols::{Caller, Streams, streams},
@@ -68,6 +69,7 @@ pub struct Node {
     listening: Listening,
     connections: Connections,
     rooms: Rooms,
+    mail: Mail,
     traversal: Traversal,
     dht: Dht,
     attestor: Attestor,
@@ -137,6 +139,7 @@ enum Task {
     Reread(reload::Reread),
     Traversal(nat::Event),
     Rooms(rooms::StreamResult),
+    Mail(mail::Input),
     Attestation(Caller, Stream),
     Snapshot(SnapshotRequest),
     Timer,
@@ -171,6 +174,7 @@ impl Node {
             listening: Listening::new(&config.listen, now),
             connections: Connections::new(config, local, others(&config.bootstrap, local), &streams, now),
             rooms: Rooms::new(config, &key, nick, &streams, event_bus.clone()),
+            mail: Mail::new(config, &key, &streams, &event_bus),
             traversal: Traversal::new(config, &key, side, &streams),
             dht: Dht::new(),
             attestor: Attestor::new(&streams, config.is_relay),
@@ -203,6 +207,7 @@ impl Node {
     /// Runs until [`Command::Quit`], [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
         self.api.event_bus.publish(Event::Started(self.who_am_i()));
+        self.mail.begin(&mut self.rooms);
         let mut handled = 0;
         loop {
             self.poll();
@@ -220,6 +225,7 @@ impl Node {
                 Some(Task::Reread(read)) => self.on_reread(read),
                 Some(Task::Traversal(event)) => self.on_traversal(event),
                 Some(Task::Rooms(result)) => self.on_rooms(result),
+                Some(Task::Mail(input)) => self.mail.on_input(input, &self.rooms),
                 Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
                 Some(Task::Timer) => {}
@@ -236,7 +242,7 @@ impl Node {
     /// Waits for the next thing to handle. `None`: end, because that was asked for or no handle is left.
     async fn next(&mut self) -> Option<Task> {
         let due = self.next_timeout();
-        let Self { swarm, connections, rooms, traversal, attestor, reloads, api, timer, .. } = self;
+        let Self { swarm, connections, rooms, mail, traversal, attestor, reloads, api, timer, .. } = self;
         if due != timer.due {
             timer.due = due;
             timer.delay.set(due);
@@ -254,6 +260,7 @@ impl Node {
         let connection = future::or(connection, async { Some(Task::Reread(reloads.read().await)) });
         let exchange = async { Some(Task::Traversal(traversal.next().await)) };
         let exchange = future::or(exchange, async { Some(Task::Rooms(rooms.next().await)) });
+        let exchange = future::or(exchange, async { Some(Task::Mail(mail.next().await)) });
         let exchange = future::or(exchange, async {
             let (asker, stream) = attestor.next().await;
             Some(Task::Attestation(asker, stream))
@@ -272,6 +279,7 @@ impl Node {
             self.listening.next_timeout(),
             self.connections.next_timeout(),
             self.rooms.next_timeout(Instant::now()),
+            self.mail.next_timeout(),
             self.traversal.next_timeout(),
             self.dht.next_timeout(),
         ];
@@ -287,6 +295,7 @@ impl Node {
             self.rooms.on_wake(now);
             self.traversal.port_mapping.on_wake();
         }
+        self.mail.poll(&mut self.connections, now);
         self.poll_connections(now);
         self.dht.poll(&self.rooms, &mut self.swarm, now);
         self.poll_traversal(now);
@@ -332,7 +341,8 @@ impl Node {
                 Ok(()) => Ok(Answer::Done),
                 Err(()) => Err(Refusal::NotConnected(peer)),
             },
-            Command::Mute(peer) => self.rooms.mute(&peer),
+            Command::Mail(command) => return self.mail.on_command(command, answer, &mut self.rooms),
+            Command::Mute(peer) => self.mute(&peer),
             Command::Unmute(peer) => self.rooms.unmute(&peer),
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Nick(nick) => {

@@ -182,7 +182,8 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
         true => find_key(&config).map_err(|e| e.to_string())?,
         false => (identity::generate(), None),
     };
-    let config = Config { kept: config.kept.filter(|_| has_identity), ..config };
+    let mut config = Config { kept: config.kept.filter(|_| has_identity), ..config };
+    config.mail.is_off = true;
     let executor = Arc::new(Executor::new());
     let (node, handle) = Node::new(&config, key, executor.clone()).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;

@@ -135,7 +135,7 @@ fn member(from: Ipv4Addr) -> io::Result<Swarm<gossipsub::Behaviour>> {
 
 fn made_up_member(addr: &str) -> Vec<u8> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
-    let body = Body::Here(vec![addr.parse().expect("a multiaddr")]);
+    let body = Body::Here(vec![addr.parse().expect("a multiaddr")], Vec::new());
     let (room, nick) = (ROOM.parse().expect("a room"), "mallory".parse().expect("a nickname"));
     let time = Timestamp::from_ms(now.as_millis() as u64);
     seal(&Keypair::generate_ed25519(), &room, &nick, time, &body).expect("signs")

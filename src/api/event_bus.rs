@@ -10,7 +10,7 @@ use std::{
     task::{Poll, Waker},
 };
 
-use super::Event;
+use super::{Event, MailEvent};
 use crate::{limits, rooms::Room};
 
 /// The node's side.
@@ -203,6 +203,10 @@ fn size(event: &Event) -> usize {
         Event::History(messages) => {
             messages.iter().map(|message| size_of_val(message) + message.content.size()).sum()
         }
+        Event::Mail(event) => match &**event {
+            MailEvent::Direct(message) => size_of_val(message) + message.text.len(),
+            other => size_of_val(other),
+        },
         Event::Problem(text) => text.len(),
         _ => 0,
     };

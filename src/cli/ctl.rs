@@ -30,6 +30,8 @@ pub enum CtlCommand {
     History(History),
     Send(Send),
     Listen(Listen),
+    Msg(Msg),
+    Inbox(Inbox),
     Join(Join),
     Leave(Leave),
     Remove(Remove),
@@ -104,6 +106,32 @@ pub struct Listen {
     /// print what other clients of this node send, too
     #[argh(switch)]
     pub own: bool,
+}
+
+/// Send a message to one peer. The node keeps it until that peer has it.
+#[derive(ArgsInfo, FromArgs, Debug)]
+#[argh(subcommand, name = "msg", help_triggers("-h", "--help"))]
+pub struct Msg {
+    /// fail unless the peer or its mailbox has the message within this time
+    #[argh(option, arg_name = "seconds")]
+    pub wait: Option<String>,
+
+    /// peer ID or nickname of the peer
+    #[argh(positional)]
+    pub peer: String,
+
+    /// the message
+    #[argh(positional)]
+    pub text: Vec<String>,
+}
+
+/// List the messages from and to single peers. They count as read afterwards.
+#[derive(ArgsInfo, FromArgs, Debug)]
+#[argh(subcommand, name = "inbox", help_triggers("-h", "--help"))]
+pub struct Inbox {
+    /// peer ID or nickname of the peer (default: all)
+    #[argh(positional)]
+    pub peer: Option<String>,
 }
 
 /// Join a room.

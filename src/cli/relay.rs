@@ -63,6 +63,10 @@ pub struct Relay {
     #[argh(option, arg_name = "n")]
     pub author_rate: Option<String> => Reload if MODERATION,
 
+    /// peer ID of a node whose direct messages this one holds, sealed, while that is away; may be repeated
+    #[argh(option, arg_name = "peer")]
+    pub mailbox_for: Vec<String> => Start if MAIL,
+
     /// key file; created if it is missing (default: identity.key in the state directory)
     #[argh(option, arg_name = "path")]
     pub identity: Option<String>,

@@ -18,7 +18,7 @@ pub(super) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, V
     }
 }
 
-fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
+pub(super) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
     at_most(option, values.len(), limits::LISTED_PEERS)?;
     let peer = |value: &String| {
         // The time to decode base58 grows with the square of the length.

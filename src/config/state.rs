@@ -22,6 +22,8 @@ pub struct Kept {
     pub private_rooms: PathBuf,
     /// The muted peers.
     pub muted: PathBuf,
+    /// Messages to and from single peers.
+    pub mail: PathBuf,
 }
 
 impl Kept {
@@ -45,6 +47,7 @@ impl Kept {
                     web_token: beside(".web-token")?,
                     private_rooms: beside(".private-rooms")?,
                     muted: beside(".muted")?,
+                    mail: beside(".mail")?,
                 })
             }
             IdentitySource::Seed(_) | IdentitySource::Temporary => None,
@@ -58,15 +61,16 @@ impl Kept {
     }
 
     /// All of them.
-    pub fn all(&self) -> [&PathBuf; 6] {
-        let Kept { peers, clock, history, web_token, private_rooms, muted } = self;
-        [peers, clock, history, web_token, private_rooms, muted]
+    pub fn all(&self) -> [&PathBuf; 7] {
+        let Kept { peers, clock, history, web_token, private_rooms, muted, mail } = self;
+        [peers, clock, history, web_token, private_rooms, muted, mail]
     }
 
     fn in_dir(dir: &Path) -> Self {
-        let [peers, clock, history, web_token, private_rooms, muted] =
-            ["peers", "clock", "history", "web-token", "private-rooms", "muted"].map(|name| dir.join(name));
-        Kept { peers, clock, history, web_token, private_rooms, muted }
+        let [peers, clock, history, web_token, private_rooms, muted, mail] =
+            ["peers", "clock", "history", "web-token", "private-rooms", "muted", "mail"]
+                .map(|name| dir.join(name));
+        Kept { peers, clock, history, web_token, private_rooms, muted, mail }
     }
 }
 

@@ -306,6 +306,7 @@ impl Connections {
                 self.add_candidate(&room, peer, rooms, network, now);
             }
             RoomEvent::Gone(room, peer) => self.candidates.gone(&room, &peer),
+            RoomEvent::Card(..) => {}
         }
     }
 

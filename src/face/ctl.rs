@@ -5,6 +5,7 @@
 mod client;
 pub(super) mod display;
 mod input;
+mod mail;
 mod pubsub;
 
 pub use self::pubsub::{OwnNode, publish, subscribe};
@@ -190,6 +191,8 @@ pub fn run(args: cli::Ctl) -> Result<(), CtlError> {
             (None, true) => return Err(CtlError::NobodyToUnmute),
         },
         CtlCommand::Send(args) => return send(args, || connect(control), json),
+        CtlCommand::Msg(args) => return mail::send(args, control, json),
+        CtlCommand::Inbox(args) => return mail::inbox(args, control, json),
         CtlCommand::Listen(args) => return listen(args, || connect(control), json),
     };
     ask(&mut connect(control)?, &command, json)

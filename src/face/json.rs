@@ -4,6 +4,7 @@
 //! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
 
 mod fields;
+mod mail;
 mod object;
 mod reading;
 mod value;
@@ -24,7 +25,7 @@ use crate::{
         Answer, Command, Diagnosis, Earlier, Event, Message, NamedHost, NatInfo, NatSummary, PeerInfo,
         Refusal, RoomInfo, RouterReport, Stats, Support, WhoAmI,
     },
-    base64,
+    base64, features,
     nat_report::NatReport,
     rooms::{Content, Invitation, Nick, PeerName, Role, Room},
 };
@@ -105,6 +106,8 @@ pub fn event(event: &Event) -> String {
             };
             messages.iter().map(line).collect::<Vec<_>>().join("\n")
         }
+        Event::Mail(event) if features::MAIL.is_built => mail::event(event),
+        Event::Mail(_) => String::new(),
         Event::Problem(text) => error(None, None, "trouble", text),
         Event::Stopped => Object::event("stopped").line(),
     }
@@ -138,6 +141,9 @@ pub fn answer(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) ->
         }
         Answer::Nat(info) => nat_info(ok, info),
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
+        Answer::Direct(_) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
+        Answer::Direct(message) => mail::direct(ok, message),
+        Answer::Inbox(messages) => mail::inbox(ok, messages),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
         Answer::Invitation(invitation) => ok.show("room", &invitation.room).show("invitation", invitation),
         Answer::Joined { room, is_private } => {
@@ -193,6 +199,7 @@ pub fn command(command: &Command, id: u32) -> String {
         Command::Mute(peer) => named(cmd("mute"), peer),
         Command::Unmute(peer) => named(cmd("unmute"), peer),
         Command::Muted => cmd("muted"),
+        Command::Mail(command) => mail::command(command, &cmd),
         Command::Nick(nick) => cmd("nick").show("nick", nick),
         Command::Peers => cmd("peers"),
         Command::Rooms => cmd("rooms"),
@@ -433,6 +440,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::NotConnected(_) => "not_connected",
         Refusal::PeerName(_) | Refusal::Itself(_) => "no_such_peer",
         Refusal::Mute(_) => "mute",
+        Refusal::Mail(_) => "direct",
         Refusal::Publish(_) => "publish",
         Refusal::Reload(_) => "reload",
         Refusal::NameTaken(_) => "name_taken",

@@ -78,7 +78,7 @@ pub async fn run(
     match Interactive::open(&input, output, style, history) {
         Ok(interactive) => {
             let (typed, lines) = async_channel::bounded(limits::COMMANDS);
-            let edit = interactive.run(input, typed, events, shown);
+            let edit = interactive.run(handle.clone(), input, typed, events, shown);
             let notice = notice_solitude(handle.clone(), replies.clone());
             future::or(edit, future::or(read(handle, lines, replies), notice)).await
         }

@@ -33,6 +33,16 @@ pub(super) fn message(room: &str, author: Option<String>, is_action: bool, text:
     }
 }
 
+/// A message from or to one peer, which is a [`label`]. No room can pass for its beginning, which has a space.
+pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
+    let text = printable(text);
+    match state {
+        "read" => format!("[to you] {peer}: {text}"),
+        "unread" => format!("[to you, new] {peer}: {text}"),
+        _ => format!("[from you, {state}] to {peer}: {text}"),
+    }
+}
+
 /// A nickname with the end of the peer ID. `is_taken`: another member used it first.
 pub(super) fn label(peer: &dyn Display, nick: &str, is_taken: bool) -> String {
     format!("{}{} ({})", if is_taken { "another " } else { "" }, name(nick), short(peer))

@@ -230,6 +230,9 @@ impl Node {
 
     /// A peer introduces itself, and says which protocols it speaks.
     fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info, now: Instant) {
+        if !self.connections.table.is_identified(&peer, id) {
+            self.mail.on_connected(peer, now);
+        }
         self.connections.on_identified(peer, id, info, now);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
@@ -275,6 +278,7 @@ impl Node {
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
                 _ => {}
             }
+            self.mail.on_room(&event, &self.rooms, now);
             self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
         }
     }

@@ -8,7 +8,7 @@ use crate::{
     config::Config,
     connections::peer_of,
     limits,
-    rooms::{Invitation, Role, Room},
+    rooms::{Invitation, PeerName, Role, Room},
 };
 
 impl Node {
@@ -74,6 +74,14 @@ impl Node {
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
         let addrs = self.advertised().into_iter().filter_map(with_peer);
         Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
+    }
+
+    /// Mutes a peer, which may be known only from a direct message.
+    pub(super) fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
+        self.rooms.mute(name).or_else(|refusal| {
+            let peer = self.mail.resolve(name, &self.rooms).map_err(|_| refusal)?;
+            self.rooms.mute(&PeerName::Id(peer))
+        })
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {

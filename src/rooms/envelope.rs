@@ -13,12 +13,13 @@
 //!   string  room    = 3;  // the topic, so that a message cannot be replayed into another room
 //!   string  nick    = 4;
 //!   fixed64 time    = 5;  // hybrid logical clock: 48 bits of ms since 1970, 16 bits of count
-//!   uint32  kind    = 6;  // 1 text, 2 action, 3 here, 4 gone, 5 data
-//!   string  text    = 7;  // for kinds 1 and 2
+//!   uint32  kind    = 6;  // 1 text, 2 action, 3 here, 4 gone, 5 data, 6 letter
+//!   string  text    = 7;  // for kinds 1, 2 and 6
 //!   repeated bytes addrs = 8;  // for kind 3: multiaddrs at which the author may be reached
-//!   string  subject = 9;  // for kind 5, as all that follow
+//!   string  subject = 9;  // for kind 5, as the next two
 //!   bytes   bytes   = 10;
 //!   bool    retain  = 11; // members keep the last one of its subject
+//!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
 //! }
 //! ```
 //!
@@ -61,8 +62,10 @@ pub enum Body {
     /// What a user says.
     Said(Said),
     /// The author is in the room, and may be dialled at these addresses: so a new member that knows one member finds
-    /// the others.
-    Here(Vec<Multiaddr>),
+    /// the others. With the encoded card of its mailbox, which is empty if it has none.
+    Here(Vec<Multiaddr>, Vec<u8>),
+    /// A text to one peer. In a room it counts as unknown.
+    Letter(String),
     /// The author leaves the room.
     Gone,
     /// A kind that this version does not know.
@@ -151,6 +154,8 @@ struct Content {
     bytes: Vec<u8>,
     #[prost(bool, tag = "11")]
     retain: bool,
+    #[prost(bytes = "vec", tag = "12")]
+    card: Vec<u8>,
 }
 
 const VERSION: u32 = 1;
@@ -168,12 +173,14 @@ pub fn seal(
     let (kind, addrs) = match body {
         Body::Said(Said::Text(_)) => (1, &[][..]),
         Body::Said(Said::Action(_)) => (2, &[][..]),
-        Body::Here(addrs) => (3, &addrs[..]),
+        Body::Here(addrs, _) => (3, &addrs[..]),
         Body::Gone => (4, &[][..]),
         Body::Said(Said::Data(_)) => (5, &[][..]),
+        Body::Letter(_) => (6, &[][..]),
         Body::Unknown(kind) => (*kind, &[][..]),
     };
     let said = if let Body::Said(said) = body { Some(said) } else { None };
+    let text = if let Body::Letter(text) = body { text } else { said.map_or("", |said| said.text().0) };
     let data = said.and_then(Said::data);
     let content = Content {
         version: VERSION,
@@ -182,11 +189,12 @@ pub fn seal(
         nick: nick.as_str().into(),
         time: time.bits(),
         kind,
-        text: said.map_or("", |said| said.text().0).into(),
+        text: text.into(),
         addrs: addrs.iter().take(limits::PRESENCE_ADDRESSES).map(Multiaddr::to_vec).collect(),
         subject: data.map_or("", |data| data.subject.as_str()).into(),
         bytes: data.map_or_else(Vec::new, |data| data.bytes.clone()),
         retain: data.is_some_and(|data| data.is_retained),
+        card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
     }
     .encode_to_vec();
     let signature = key.sign(&signed_bytes(&content))?;
@@ -285,7 +293,7 @@ impl Unverified {
         let body = match content.kind {
             1 => Body::Said(Said::Text(content.text)),
             2 => Body::Said(Said::Action(content.text)),
-            3 => Body::Here(addresses(content.addrs)),
+            3 => Body::Here(addresses(content.addrs), content.card),
             4 => Body::Gone,
             5 => match content.subject.parse() {
                 Ok(subject) => {
@@ -295,6 +303,7 @@ impl Unverified {
                 // Version 0.1 forwards it.
                 Err(_) => Body::Unknown(5),
             },
+            6 => Body::Letter(content.text),
             kind => Body::Unknown(kind),
         };
         Envelope { author, room, nick, time, body }
@@ -413,7 +422,10 @@ mod tests {
             .map(|port| format!("/ip4/192.0.2.1/udp/{port}/quic-v1").parse().expect("valid"))
             .collect();
         let few = &addrs[..limits::PRESENCE_ADDRESSES];
-        assert_eq!(open(&sealed(&Body::Here(addrs.clone()))).map(|e| e.body), Ok(Body::Here(few.to_vec())));
+        assert_eq!(
+            open(&sealed(&Body::Here(addrs.clone(), vec![7]))).map(|e| e.body),
+            Ok(Body::Here(few.to_vec(), vec![7]))
+        );
         let odd = vec![vec![0xff; 9], addrs[0].to_vec(), vec![4; limits::ADDRESS_BYTES + 1]];
         assert_eq!(addresses(odd), addrs[..1]);
     }

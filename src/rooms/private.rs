@@ -15,6 +15,7 @@ mod epoch;
 mod frame;
 mod keys;
 mod notice;
+pub(crate) mod sealed;
 mod secret;
 mod service;
 mod stored;

@@ -1,6 +1,7 @@
 //! The rooms of a node: joining, publishing, validating what gossipsub delivers, and the members.
 
 mod confidential;
+mod letters;
 mod muting;
 mod peers;
 mod publishing;
@@ -45,6 +46,8 @@ pub struct Rooms {
     key: Keypair,
     local: PeerId,
     nick: Nick,
+    /// The encoded card of the mailbox, for announcements. Empty: there is none.
+    card: Vec<u8>,
     /// For rooms of bare text, without envelopes.
     plain: Option<Signer>,
     /// In the order of joining. A message without a room goes to the first.
@@ -125,6 +128,8 @@ pub enum RoomEvent {
     Neighbour(Room, PeerId),
     /// A member announces its addresses.
     Addresses(Room, PeerId, Vec<Multiaddr>),
+    /// A member announces the card of its mailbox, or an empty one.
+    Card(PeerId, Vec<u8>),
     /// A member left.
     Gone(Room, PeerId),
 }
@@ -138,6 +143,7 @@ impl Rooms {
             key: key.clone(),
             local: key.public().to_peer_id(),
             nick,
+            card: Vec::new(),
             plain: config.plain.then(|| Signer::new(key)),
             order: Vec::new(),
             visits: Vec::new(),
@@ -474,7 +480,7 @@ impl Rooms {
         let due = |(room, state): (&Room, &JoinedRoom)| state.announcer.is_due(now).then(|| room.clone());
         let rooms: Vec<Room> = self.joined.iter().filter_map(due).collect();
         for room in rooms {
-            let published = self.publish(&room, &Body::Here(addrs.to_vec()), cx);
+            let published = self.publish(&room, &Body::Here(addrs.to_vec(), self.card.clone()), cx);
             let Some(state) = self.joined.get_mut(&room) else { continue };
             match published {
                 Ok(_) => state.announcer.done(now),

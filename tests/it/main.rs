@@ -15,6 +15,8 @@ mod id;
 mod life;
 mod lines;
 mod links;
+#[cfg(all(feature = "mail", feature = "autonat", feature = "control"))]
+mod mail;
 #[cfg(feature = "metrics")]
 mod metrics;
 #[cfg(feature = "moderation")]

@@ -35,19 +35,22 @@ use crate::net::Node;
 const HISTORY: &str = "/warren/history/1.0.0";
 
 /// A connection of a peer that speaks no protocol but those that a test opens a stream of.
-struct Silent(StreamMuxerBox);
+pub(crate) struct Silent(StreamMuxerBox);
 
 impl Silent {
     async fn dial(addr: &str) -> Self {
+        Self::dial_as(&Keypair::generate_ed25519(), addr).await
+    }
+
+    pub(crate) async fn dial_as(key: &Keypair, addr: &str) -> Self {
         let addr: Multiaddr = addr.parse().expect("a multiaddr");
-        let key = Keypair::generate_ed25519();
-        let mut transport = transport::build(&key, TransportSet::Tcp).expect("a transport").transport;
+        let mut transport = transport::build(key, TransportSet::Tcp).expect("a transport").transport;
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
         let (_, muxer) = transport.dial(addr, opts).expect("a TCP address").await.expect("connects");
         Silent(muxer)
     }
 
-    async fn open(&mut self, protocol: &str) -> impl AsyncRead + AsyncWrite + Unpin + use<> {
+    pub(crate) async fn open(&mut self, protocol: &str) -> impl AsyncRead + AsyncWrite + Unpin + use<> {
         let stream = poll_fn(|cx| match self.0.poll_outbound_unpin(cx) {
             Poll::Pending => Pin::new(&mut *self).poll(cx).map(|()| panic!("the node closed the connection")),
             stream => stream,
@@ -57,7 +60,7 @@ impl Silent {
     }
 
     /// Does something with streams, which need the connection to be polled.
-    async fn drive<T>(&mut self, exchange: impl Future<Output = T>) -> T {
+    pub(crate) async fn drive<T>(&mut self, exchange: impl Future<Output = T>) -> T {
         match select(pin!(exchange), self).await {
             Either::Left((result, _)) => result,
             Either::Right(((), _)) => panic!("the node closed the connection"),

@@ -53,7 +53,7 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
 #[test]
 fn the_readme_names_all_of_the_json_schema() {
     let readme = read("src/face/README.md") + &read("src/config/README.md");
-    let source = read("src/face/json.rs");
+    let source = read("src/face/json/mail.rs") + &read("src/face/json.rs");
     let source = source.split("#[cfg(test)]").next().expect("what comes before the tests");
     let mut names = Vec::new();
     for call in [
@@ -131,6 +131,7 @@ fn every_limit_has_a_reason_and_is_used() {
             "src/limits/authors.rs",
             "src/limits/discovery.rs",
             "src/limits/history.rs",
+            "src/limits/mail.rs",
             "src/limits/mesh.rs",
             "src/limits/nat.rs",
             "src/limits/private.rs",

@@ -50,7 +50,10 @@ impl Sizes {
         let time = Timestamp::from_ms(1_800_000_000_000);
         let length =
             |body: Body| Ok::<_, anyhow::Error>(envelope::seal(&key, &room, &nick, time, &body)?.len());
-        Ok(Sizes { text: length(Body::text("x".repeat(size)))?, here: length(Body::Here(addrs))? })
+        Ok(Sizes {
+            text: length(Body::text("x".repeat(size)))?,
+            here: length(Body::Here(addrs, Vec::new()))?,
+        })
     }
 
     /// What stands for an envelope: the number of the message, and as many bytes as an envelope has.

@@ -7,6 +7,7 @@ use tinyjson::JsonValue;
 use crate::{
     api::{Command, Reachability, quic_addr},
     face::{json::Reading, local_time, text},
+    features,
 };
 
 /// Formats the answer to a successful command, without the last newline.
@@ -41,6 +42,8 @@ pub(in crate::face) fn answer(command: &Command, answer: &JsonValue) -> String {
             [] => "nobody is muted".into(),
             muted => lines(muted.iter().map(peer)),
         },
+        Command::Mail(_) if features::MAIL.is_built => inbox(answer),
+        Command::Mail(_) => String::new(),
         Command::Quit => "the node ends".into(),
         Command::Send { .. } | Command::WhoAmI | Command::Stats => String::new(),
         Command::Visit(_) | Command::Listen { .. } | Command::Disconnected => String::new(),
@@ -161,6 +164,15 @@ fn history(answer: &JsonValue) -> String {
     let line =
         |one: &JsonValue| local_time::date(one.number("timeMs").unwrap_or_default() as u64) + &message(one);
     lines(answer.list("messages").iter().map(line))
+}
+
+fn inbox(answer: &JsonValue) -> String {
+    let mut list = String::from("direct messages:");
+    for one in answer.list("messages") {
+        let time = local_time::date(one.number("timeMs").unwrap_or_default() as u64);
+        let _ = write!(list, "\n{time}{}", text::direct(one.text("state"), &label(one), one.text("text")));
+    }
+    if answer.list("messages").is_empty() { list + " none" } else { list }
 }
 
 fn nat(answer: &JsonValue) -> String {

@@ -17,7 +17,7 @@ use crate::{
 pub(super) struct Fields(pub(super) JsonValue);
 
 /// All commands, in the order of README.
-const COMMANDS: [&str; 23] = [
+const COMMANDS: &[&str] = &[
     "send",
     "join",
     "invite",
@@ -31,6 +31,9 @@ const COMMANDS: [&str; 23] = [
     "mute",
     "unmute",
     "muted",
+    "direct",
+    "typing",
+    "inbox",
     "nick",
     "peers",
     "rooms",
@@ -47,7 +50,7 @@ impl Fields {
     /// The name of the command, if it is known.
     pub(super) fn name(&self) -> Option<&'static str> {
         let word = self.optional("cmd").ok()??;
-        COMMANDS.into_iter().find(|name| *name == word)
+        COMMANDS.iter().copied().find(|name| *name == word)
     }
 
     /// The `id` in JSON.
@@ -88,6 +91,7 @@ impl Fields {
             "mute" => ("mute", Command::Mute(self.peer()?)),
             "unmute" => ("unmute", Command::Unmute(self.peer()?)),
             "muted" => ("muted", Command::Muted),
+            name @ ("direct" | "typing" | "inbox") => super::mail::parse(name, self)?,
             "nick" => ("nick", Command::Nick(value("nick", self.text("nick")?)?)),
             "peers" => ("peers", Command::Peers),
             "rooms" => ("rooms", Command::Rooms),
@@ -120,7 +124,7 @@ impl Fields {
     }
 
     /// A peer by its peer ID or by its name.
-    fn peer(&self) -> Result<PeerName, BadLine> {
+    pub(super) fn peer(&self) -> Result<PeerName, BadLine> {
         match self.optional("nick")? {
             Some(name) => value("nick", name),
             None => value("peerId", self.text("peerId")?).map(PeerName::Id),
@@ -161,13 +165,13 @@ impl Fields {
         })
     }
 
-    fn text(&self, name: &str) -> Result<&str, BadLine> {
+    pub(super) fn text(&self, name: &str) -> Result<&str, BadLine> {
         self.optional(name)?.ok_or_else(|| {
             BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a string"))
         })
     }
 
-    fn flag(&self, name: &str) -> Result<bool, BadLine> {
+    pub(super) fn flag(&self, name: &str) -> Result<bool, BadLine> {
         match field(&self.0, name) {
             None | Some(JsonValue::Null) => Ok(false),
             Some(JsonValue::Boolean(flag)) => Ok(*flag),
@@ -188,7 +192,7 @@ impl Fields {
         }
     }
 
-    fn optional(&self, name: &str) -> Result<Option<&str>, BadLine> {
+    pub(super) fn optional(&self, name: &str) -> Result<Option<&str>, BadLine> {
         match field(&self.0, name) {
             None | Some(JsonValue::Null) => Ok(None),
             Some(JsonValue::String(text)) => Ok(Some(text)),

@@ -6,7 +6,7 @@ use async_channel::{Receiver, Sender};
 
 use super::{Shown, Style};
 use crate::{
-    api::EventReader,
+    api::{EventReader, Handle},
     face::stdio::{Lines, Output},
 };
 
@@ -20,6 +20,7 @@ impl Interactive {
 
     pub(super) async fn run(
         self,
+        _: Handle,
         _: Lines,
         _: Sender<String>,
         _: EventReader,

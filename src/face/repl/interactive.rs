@@ -20,13 +20,13 @@ use self::{
 };
 use super::{Shown, Style, shown};
 use crate::{
-    api::{Event, EventReader, Item},
+    api::{Command, Event, EventReader, Handle, Item, MailCommand, MailEvent},
     face::{
         local_time,
         stdio::{Lines, Output},
         text::{self, printable},
     },
-    limits, logs,
+    features, limits, logs,
     rooms::{Nick, Room},
 };
 
@@ -40,6 +40,8 @@ pub(super) struct Interactive {
     /// The room that typed lines go to.
     room: Option<Room>,
     words: Words,
+    /// The peer whose typing mark was shown since the last direct message.
+    typist: Option<PeerId>,
 }
 
 /// What a word can be completed to.
@@ -62,14 +64,16 @@ enum Input {
     End,
 }
 
-const COMMANDS: [&str; 20] = [
+const COMMANDS: [&str; 22] = [
     "/connect ",
     "/help",
     "/history",
+    "/inbox",
     "/invite",
     "/join ",
     "/leave ",
     "/me ",
+    "/msg ",
     "/mute ",
     "/muted",
     "/names",
@@ -100,12 +104,13 @@ impl Interactive {
         let (history, lines) = History::load(history);
         let editor = Editor::new(lines);
         let (keys, words) = (Keys::default(), Words::default());
-        Ok(Interactive { terminal, output, style, editor, keys, history, room: None, words })
+        Ok(Interactive { terminal, output, style, editor, keys, history, room: None, words, typist: None })
     }
 
     /// Serves the terminal until the node has ended. Complete lines go to `typed`, which closes with the input.
     pub(super) async fn run(
         mut self,
+        handle: Handle,
         mut input: Lines,
         typed: Sender<String>,
         events: EventReader,
@@ -144,6 +149,10 @@ impl Interactive {
                     self.terminal.keep()?;
                     self.keys.push(&bytes);
                     line = self.press(&mut typed).await?;
+                    if let Some(mark) = self.typing() {
+                        // A mark is not worth a wait, or an error.
+                        future::poll_once(handle.submit(mark)).await;
+                    }
                 }
                 Input::Taken => line = self.press(&mut typed).await?,
                 Input::Shown(Shown::Text(text)) | Input::Log(text) => self.show(&text).await?,
@@ -151,11 +160,12 @@ impl Interactive {
                     self.room = room;
                     self.draw("").await?;
                 }
+                Input::Event(Item::Event(event)) if self.repeats_mark(&event) => {}
                 Input::Event(item) => {
                     let mut time = String::new();
                     if let Item::Event(event) = &item {
                         self.learn(event);
-                        if matches!(**event, Event::Message(_) | Event::Said(_)) {
+                        if matches!(**event, Event::Message(_) | Event::Said(_) | Event::Mail(_)) {
                             time = local_time::stamp(SystemTime::now());
                         }
                     }
@@ -188,6 +198,19 @@ impl Interactive {
         }
         self.draw("").await?;
         Ok(None)
+    }
+
+    /// The command for a typing mark, while the line is a message to one peer.
+    fn typing(&self) -> Option<Command> {
+        let rest = self.editor.text().strip_prefix("/msg ").filter(|_| features::MAIL.is_built)?;
+        Some(Command::Mail(MailCommand::Typing(rest.split_once(' ')?.0.parse().ok()?)))
+    }
+
+    /// A line stays on a terminal, so one typing mark for each message is enough.
+    fn repeats_mark(&mut self, event: &Event) -> bool {
+        let Event::Mail(event) = event else { return false };
+        let typist = if let MailEvent::Typing(peer, _) = **event { Some(peer) } else { None };
+        std::mem::replace(&mut self.typist, typist) == typist && typist.is_some()
     }
 
     fn prompt(&self) -> String {

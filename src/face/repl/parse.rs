@@ -1,9 +1,9 @@
 //! Parses a typed line. Pure.
 
 use crate::{
-    api::{Command, Earlier},
+    api::{Command, Earlier, MailCommand, Refusal},
     config::AddressError,
-    limits,
+    features, limits,
     rooms::{Content, Invitation, Role, Room},
 };
 
@@ -37,6 +37,7 @@ pub(super) const HELP: &str = "\
 * /private ROOM   make a room that only invited peers read, or invite to it
 * /remove PEER    remove a member of it            /revoke         end its open invitations
 * /status         what works, and what to do       /history        list what was said in the current room
+* /msg NAME TEXT  write to one peer                /inbox [NAME]   list such messages
 * /mute NAME      hide what a peer says            /unmute NAME    show it again; /muted lists the hidden ones
 * //text          send text that begins with /     /quit           end (so does Ctrl-D)";
 
@@ -53,7 +54,8 @@ pub(super) fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
     if Invitation::is_meant(line) {
         return accept(line);
     }
-    let is_open = Invitation::has_secret(line) && !line.starts_with("//") && !line.starts_with("/join");
+    let is_open =
+        Invitation::has_secret(line) && !["//", "/join", "/msg "].iter().any(|start| line.starts_with(start));
     if is_open {
         return ParsedLine::Bad(
             "this line lets all that read it into a private room. To join, paste the invitation alone, from \
@@ -96,6 +98,8 @@ pub(super) fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
         ("mute", peer) => peer.parse().map_or_else(bad, |peer| ParsedLine::Command(Command::Mute(peer))),
         ("unmute", peer) => peer.parse().map_or_else(bad, |peer| ParsedLine::Command(Command::Unmute(peer))),
         ("muted", _) => ParsedLine::Command(Command::Muted),
+        ("msg" | "inbox", _) if !features::MAIL.is_built => bad(Refusal::NotBuilt(features::MAIL.noun)),
+        ("msg" | "inbox", _) => mail(word, rest),
         ("names", _) => ParsedLine::Names,
         ("status", _) => ParsedLine::Status,
         ("join", line) if Invitation::is_meant(line) => accept(line),
@@ -111,6 +115,17 @@ pub(super) fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
             "/{word} is not a command; /help lists the commands, //{word} sends it as text"
         )),
     }
+}
+
+/// `/msg` or `/inbox`.
+fn mail(word: &str, rest: &str) -> ParsedLine {
+    let command = match (word, rest.split_once(' ')) {
+        ("msg", Some((peer, text))) => peer.parse().map(|peer| MailCommand::Send(peer, text.into())),
+        ("msg", None) => return ParsedLine::Bad("name the peer and the text: /msg NAME TEXT".into()),
+        _ if rest.is_empty() => Ok(MailCommand::Inbox { peer: None, peek: false }),
+        _ => rest.parse().map(|peer| MailCommand::Inbox { peer: Some(peer), peek: false }),
+    };
+    command.map_or_else(bad, |command| ParsedLine::Command(Command::Mail(command)))
 }
 
 fn invite(room: &str, role: Option<Role>) -> ParsedLine {

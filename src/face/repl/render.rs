@@ -6,12 +6,13 @@ use libp2p::PeerId;
 
 use super::Style;
 use crate::{
-    api::{Answer, Command, Event, Message, PeerInfo, RoomInfo, WhoAmI},
+    api::{Answer, Command, Event, MailEvent, Message, PeerInfo, RoomInfo, WhoAmI},
     face::{
+        ctl::display,
         json, local_time, qr,
         text::{self, printable, short},
     },
-    limits,
+    features, limits,
     rooms::{Invitation, Nick, Room},
 };
 
@@ -36,6 +37,12 @@ pub(super) fn answer(command: &Command, answer: &Answer) -> Option<String> {
                 _ => format!("* {peer} is not muted any more; /history has what it said"),
             })
         }
+        (Answer::Inbox(messages), _) if features::MAIL.is_built => {
+            let inbox = json::read(&json::answer("inbox", None, &Ok(Answer::Inbox(messages.clone()))))?;
+            Some(format!("* {}", display::answer(command, &inbox)))
+        }
+        // An event shows it.
+        (Answer::Direct(_) | Answer::Inbox(_), _) => None,
         (Answer::Muted(peers), _) => Some(muted_list(peers)),
         (Answer::Invitation(line), _) => Some(invitation(line)),
         (Answer::Peers(peers), _) => Some(peer_list(peers)),
@@ -174,10 +181,26 @@ pub(super) fn render(event: &Event, style: Style) -> Option<String> {
             let (text, is_action) = message.content.text();
             text::message(message.room.as_str(), Some("you".into()), is_action, text)
         }
+        Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
+        Event::Mail(_) => return None,
         Event::Problem(text) => format!("! {}", printable(text)),
         // It is for programs.
         Event::Data(_) | Event::Stopped => return None,
     })
+}
+
+fn mail(event: &MailEvent, style: Style) -> Option<String> {
+    match event {
+        MailEvent::Direct(message) => Some(text::direct(
+            message.state.word(),
+            &label(&message.peer, message.nick.as_ref(), style),
+            &message.text,
+        )),
+        MailEvent::Typing(peer, nick) => {
+            style.terminal.then(|| format!("* {} is typing", label(peer, nick.as_ref(), style)))
+        }
+        MailEvent::Unread(count) => Some(format!("* unread direct messages: {count}; /inbox lists them")),
+    }
 }
 
 fn plain_label(peer: &PeerId, nick: Option<&Nick>) -> String {

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::{Context, RoomEvent, Rooms};
 use crate::{
     api::{Event, Message, MessageId, Stats},
-    limits,
+    features, limits,
     mesh::RawMessage,
     metrics::Validation,
     rooms::{
@@ -155,9 +155,12 @@ impl Rooms {
         let sign = Sign { nick: &nick, is_chat: body.is_said(), from };
         let content = match body {
             Body::Said(content) => content,
-            Body::Here(addrs) => {
+            Body::Here(addrs, card) => {
                 self.on_member(&room, author, sign);
                 self.meet(&room, author, cx);
+                if features::MAIL.is_built {
+                    self.events.push_back(RoomEvent::Card(author, card));
+                }
                 return self.events.push_back(RoomEvent::Addresses(room, author, addrs));
             }
             Body::Gone => {
@@ -166,9 +169,9 @@ impl Rooms {
                 }
                 return self.on_left(room, author);
             }
-            Body::Unknown(kind) => {
+            Body::Unknown(_) | Body::Letter(_) => {
                 cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
-                return log::debug!("{author} sent a message of the unknown kind {kind}");
+                return log::debug!("{author} sent a message of an unknown kind");
             }
         };
         self.on_member(&room, author, sign);

@@ -196,8 +196,9 @@ fn members(scene: &mut Scene<'_>) -> Result<Finding> {
     sleep(SETTLE);
     let known = listed(&mut scene.honest.nodes()[0], &authors)?;
     ensure!(known == authors.len(), "{known} of {} members are listed at first", authors.len());
-    let made_up: Vec<String> =
-        (0..MADE_UP).map(|_| Author::new("mallory")?.seal(&Body::Here(Vec::new()))).collect::<Result<_>>()?;
+    let made_up: Vec<String> = (0..MADE_UP)
+        .map(|_| Author::new("mallory")?.seal(&Body::Here(Vec::new(), Vec::new())))
+        .collect::<Result<_>>()?;
     let mut hostile = scene.publisher(true, "")?;
     let feed = hostile.feed(made_up.into_iter(), Some(PACE / 2))?;
     scene.talk()?;

@@ -61,7 +61,7 @@ pub(super) fn play(scene: &mut Scene<'_>) -> Result<Finding> {
     let mut announcements = Vec::new();
     for number in 0..MEMBERS {
         let addrs = (0..ADDRESSES).map(|port| address(1000 + number * ADDRESSES + port));
-        let body = Body::Here(addrs.collect::<Result<_>>()?);
+        let body = Body::Here(addrs.collect::<Result<_>>()?, Vec::new());
         announcements.push(Author::new("mallory")?.seal(&body)?);
     }
     let mut hostile = scene.publisher(true, "")?;

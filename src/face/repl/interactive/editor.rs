@@ -49,6 +49,11 @@ impl Editor {
         Editor { history: history.into_iter().collect(), ..Editor::default() }
     }
 
+    /// What is typed so far.
+    pub(super) fn text(&self) -> &str {
+        &self.text
+    }
+
     /// `candidates` returns what the word that begins at a byte of the text can be completed to.
     pub(super) fn press(&mut self, key: Key, candidates: impl Fn(&str, usize) -> Vec<String>) -> Outcome {
         if key != Key::Tab {

@@ -9,6 +9,8 @@ const NAMES = 4096; // nicknames compared with each other
 const LOOK = 5_000; // ms between polls of what no event reports
 const ALONE = 15_000; // ms after the node's start until advice is given
 const GROUP = 180_000; // ms within which messages of one author are grouped
+const TYPING = 7_000; // ms for which a typing mark is shown; the next one comes after 5 s
+const TALKS = 64; // conversations with single peers
 const WAIT = [1_000, 30_000]; // first and longest delay of a reconnection, in ms
 
 const $ = (id) => document.getElementById(id);
@@ -32,7 +34,7 @@ const time = (ms) => {
 
 // ---- state ----
 
-const rooms = new Map(); // name -> { name, list, unread, mark, last, latest, day, members }
+const rooms = new Map(); // name -> { name, list, unread, mark, last, latest, day, members }; with `peer`: a conversation with it
 let current = null;
 let early = []; // messages for rooms that this page does not know yet
 let me = { peerId: "", nick: "", rooms: [] };
@@ -78,6 +80,7 @@ function open() {
     ask("listen", { own: true });
     for (const room of rooms.values()) remember(room);
     await look();
+    await loadDirect();
     if (!isPhone() && document.activeElement === document.body) $("text").focus();
   };
   ws.onmessage = ({ data }) => {
@@ -161,6 +164,9 @@ const here = (event, text) => {
 const handlers = {
   message: (event) => (event.history ? remember(rooms.get(event.room)) : addMessage(event)),
   said: (event) => addMessage(event, true),
+  direct: addDirect,
+  direct_state: addDirect,
+  typing: (event) => setTyping(rooms.get(keyOf(event)), true),
   room_opened: soon,
   member_joined: (event) => here(event, "is here"),
   member_left: (event) => here(event, "left"),
@@ -194,7 +200,7 @@ async function lookNow() {
     rooms.set(name, room);
     if (isNew) remember(room);
   }
-  for (const name of rooms.keys()) if (!me.rooms.includes(name)) rooms.delete(name);
+  for (const [name, { peer }] of rooms) if (!peer && !me.rooms.includes(name)) rooms.delete(name);
   if (!rooms.has(current)) show(me.rooms[0] || null);
   const waiting = early;
   early = [];
@@ -289,7 +295,7 @@ function linked(text) {
 
 // Shows what was said before this page was open, or while it was not connected: all again, so that it is in order.
 function remember(room) {
-  if (!room) return;
+  if (!room || room.peer) return;
   clearTimeout(room.timer);
   room.timer = setTimeout(async () => {
     const late = (room.late = []); // messages that arrive before the answer
@@ -341,7 +347,8 @@ function addMessage(event, isOwn = false, isEarlier = false) {
   if (room.day && room.day !== day) add(room, el("li", day, "note"));
   room.day = day;
   const isHidden = room.name !== current || document.hidden || !isTalkShown();
-  const isUnseen = isEarlier ? !isOwn && event.timeMs > read.until(room.name) : isHidden;
+  const isNew = event.state === "unread" || event.timeMs > read.until(room.name);
+  const isUnseen = isEarlier ? !isOwn && isNew : isHidden;
   room.latest = Math.max(room.latest, Math.min(event.timeMs, Date.now()));
   if (isUnseen && !room.unread++) {
     room.mark?.remove();
@@ -403,6 +410,58 @@ function toast(text) {
   toast.timer = setTimeout(() => ($("toast").hidden = true), 6000);
 }
 
+// ---- conversations with one peer ----
+
+let hasMail = false; // the node was built with them
+const STATES = { sent: "sent", held: "in the mailbox", delivered: "delivered", expired: "not delivered" };
+
+// No room has a space in its name.
+const keyOf = ({ peerId }) => "@ " + peerId;
+const titleOf = (room) => (room.peer ? label(room.peer) : room.name);
+
+// The conversation with a peer, which is listed among the rooms.
+function talkWith({ peerId, nick, nickTaken }) {
+  const name = keyOf({ peerId });
+  if (!rooms.has(name)) {
+    const others = [...rooms.values()].filter((room) => room.peer && room.name !== current);
+    if (others.length >= TALKS) rooms.delete((others.find((room) => !room.unread) || others[0]).name);
+    rooms.set(name, { name, list: el("ol"), unread: 0, last: null, latest: 0 });
+  }
+  const room = rooms.get(name);
+  if (nick || !room.peer) room.members = [(room.peer = { peerId, nick, nickTaken })];
+  return room;
+}
+
+async function loadDirect() {
+  const answer = await ask("inbox", { peek: true });
+  hasMail = answer.event === "ok";
+  for (const event of answer.messages || []) addDirect(event, true);
+  seen();
+  drawTalk();
+}
+
+// Shows a received message, or one of this node with its state.
+function addDirect(event, isEarlier = false) {
+  const room = talkWith(event);
+  const state = STATES[event.state];
+  const author = state ? { peerId: me.peerId, nick: me.nick, nickTaken: false } : {};
+  room.isUnread ||= event.state === "unread";
+  addMessage({ ...event, ...author, room: room.name }, Boolean(state), isEarlier || Boolean(state));
+  if (!state) return setTyping(room, false);
+  const follows = isAtEnd();
+  const item = room.list.querySelector(`[data-id="${event.messageId}"]`);
+  (item.querySelector(".state") || item.appendChild(el("span", "", "state"))).textContent = state;
+  if (follows) toEnd();
+  drawRooms();
+}
+
+function setTyping(room, isTyping) {
+  if (!room) return;
+  clearTimeout(room.typing);
+  room.typing = isTyping && setTimeout(setTyping, TYPING, room, false);
+  if (room.name === current) drawTalk();
+}
+
 // ---- display ----
 
 const isPhone = () => getComputedStyle($("views")).display !== "none";
@@ -421,6 +480,8 @@ function seen() {
   const room = rooms.get(current);
   if (room && !document.hidden && isTalkShown()) {
     room.unread = 0;
+    if (room.isUnread) ask("inbox", { peerId: room.peer.peerId });
+    room.isUnread = false;
     if (room.latest) read.set(room.name, room.latest);
   }
   drawRooms();
@@ -453,7 +514,7 @@ function drawRooms() {
     const button = el("button");
     button.type = "button";
     button.dataset.key = room.name;
-    button.append(el("bdi", room.name));
+    button.append(el("bdi", titleOf(room), room.peer && "peer"));
     all += room.unread;
     if (room.unread) {
       const badge = el("span", room.unread, "badge");
@@ -470,20 +531,27 @@ function drawRooms() {
   }), "Not in any room.");
   $("all").textContent = all;
   $("all").hidden = !all;
-  document.title = (all ? `(${all}) ` : "") + (current ? `${current} · warren` : "warren");
+  document.title = (all ? `(${all}) ` : "") + (rooms.has(current) ? `${titleOf(rooms.get(current))} · warren` : "warren");
 }
 
 function drawTalk() {
   const room = rooms.get(current);
   const members = room ? room.members : [];
-  $("h-talk").textContent = room ? room.name : "No room";
+  $("h-talk").textContent = room ? titleOf(room) : "No room";
   $("with").textContent = !room ? "Join one to talk." : members.length ? "with " + members.slice(0, 20).map(label).join(", ") + (members.length > 20 ? " …" : "") : "nobody else yet";
+  if (room?.peer) $("with").textContent = room.typing ? "is typing …" : `only you and ${short(room.peer.peerId)} read this`;
   const isAlone = room && !members.length && me.uptimeMs > ALONE;
   $("advice").textContent = isAlone ? `No other node is in this room: ${me.advice}.` : "";
-  $("invite").hidden = $("leave").hidden = !room;
+  $("invite").hidden = $("leave").hidden = !room || Boolean(room.peer);
   $("count").textContent = room ? members.length + 1 : "";
   const item = (member, isMe) => {
-    const line = el("div");
+    const isButton = hasMail && !isMe;
+    const line = el(isButton ? "button" : "div");
+    if (isButton) {
+      line.title = "Write to this member alone";
+      line.dataset.key = member.peerId;
+      line.onclick = () => enter(talkWith(member).name);
+    }
     line.append(...named(member), ...(isMe ? [el("span", " (you)", "count")] : []));
     return line;
   };
@@ -613,10 +681,19 @@ const rename = (nick) => want("nick", { nick }, () => {
   look();
 });
 const connect = (addr) => want("connect", { addr }, () => toast("Dialling …"));
-const send = (text, kind = "text") => want("send", { room: current || undefined, kind, text }, () => {
-  rooms.get(current)?.mark?.remove();
-  toEnd();
-});
+function send(text, kind = "text") {
+  const room = rooms.get(current);
+  const sent = () => {
+    room?.mark?.remove();
+    toEnd();
+  };
+  if (!room?.peer) return want("send", { room: current || undefined, kind, text }, sent);
+  return kind === "text" ? want("direct", { peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
+}
+function msg(rest) {
+  const [, nick, text] = /^(\S+)\s+([^]+)$/.exec(rest) || [];
+  return text ? want("direct", { nick, text }, (answer) => enter(talkWith(answer).name)) : "name the peer and the text: /msg NAME TEXT";
+}
 const invite = (room, role) => want("invite", { room, role }, async (answer) => {
   if (role) {
     await look();
@@ -635,7 +712,7 @@ const tell = (text) => (rooms.has(current) ? note(rooms.get(current), text) : to
 const mute = (nick) => want("mute", { nick }, (peer) => tell(`${label(peer)} is muted: you do not see what it says; /unmute ends that`));
 const unmute = (nick) => want("unmute", { nick }, (peer) => tell(`${label(peer)} is not muted any more`));
 const muted = () => want("muted", {}, (answer) => tell(`muted: ${answer.muted.map(label).join(", ") || "nobody"}`));
-const names = (room) => `${room.name}: ${[me, ...room.members].map(label).join(", ")}`;
+const names = (room) => `${titleOf(room)}: ${[me, ...room.members].map(label).join(", ")}`;
 const diagnose = () => {
   $("node").open = true;
   view("side");
@@ -650,6 +727,7 @@ const HELP = `/join ROOM or an invitation: join a room
 /names: list who is here; /rooms: in all rooms
 /nick NAME: change your name
 /me DOES: send an action
+/msg NAME TEXT: write to one peer; so does a click on a member
 /mute NAME: hide what a peer says; /unmute NAME: show it again; /muted: list the hidden ones
 /connect ADDR: dial a peer
 /peers, /whoami: show connections and addresses
@@ -660,6 +738,7 @@ const commands = {
   join: [join],
   nick: [rename],
   me: [(text) => send(text, "action")],
+  msg: [msg],
   mute: [mute],
   unmute: [unmute],
   muted: [, muted],
@@ -680,11 +759,12 @@ Object.assign(commands, { h: commands.help, "?": commands.help, q: commands.quit
 
 function say(text) {
   if (isInvitation(text.trim())) return join(text.trim());
-  if (/#[\w-]{72}/.test(text) && !/^\/(\/|join)/.test(text)) return "This would let all readers into a private room: paste the invitation alone to join, or begin with // to send it";
+  if (/#[\w-]{72}/.test(text) && !/^\/(\/|join|msg )/.test(text)) return "This would let all readers into a private room: paste the invitation alone to join, or begin with // to send it";
   const [, word, rest] = /^\/(?!\/)(\S*)\s*([^]*)$/.exec(text) || [];
   if (word === undefined) return send(text.replace(/^\/\//, "/"));
   const [given, bare = given && (() => `/${word} needs a word after it; /help lists the commands`)] = Object.hasOwn(commands, word) ? commands[word] : [];
   if (!bare) return `/${word} is not a command; /help lists the commands, //${word} sends it as text`;
+  if (rooms.get(current)?.peer && (/^re(move|voke)$/.test(word) || !rest && /^(leave|invite)$/.test(word))) return `/${word} works in rooms only`;
   return given && rest ? given(rest) : bare();
 }
 
@@ -762,6 +842,11 @@ function grow() {
   $("text").style.height = $("text").scrollHeight + 2 + "px";
 }
 $("text").addEventListener("input", grow);
+$("text").addEventListener("input", () => {
+  const peer = rooms.get(current)?.peer;
+  // The node spaces the marks.
+  if (peer && /^[^/]/.test($("text").value)) ask("typing", { peerId: peer.peerId });
+});
 
 addEventListener("hashchange", () => {
   takeToken(location.hash);

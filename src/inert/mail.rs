@@ -1,0 +1,60 @@
+//! Replaces messages to one peer in a build without them.
+
+use std::time::Instant;
+
+use async_channel::Sender;
+use libp2p::{PeerId, identity::Keypair};
+
+use crate::{
+    api::{Answer, EventBus, MailCommand, Refusal},
+    config::Config,
+    connections::Connections,
+    features,
+    protocols::Streams,
+    rooms::{PeerName, RoomEvent, Rooms},
+};
+
+pub(crate) struct Mail;
+
+/// There is never one.
+pub(crate) struct Input;
+
+impl Mail {
+    pub(crate) fn new(_: &Config, _: &Keypair, _: &Streams, _: &EventBus) -> Self {
+        Mail
+    }
+
+    pub(crate) fn begin(&self, _: &mut Rooms) {}
+
+    pub(crate) fn on_command(
+        &mut self,
+        _: MailCommand,
+        answer: Sender<Result<Answer, Refusal>>,
+        _: &mut Rooms,
+    ) {
+        // The client may be gone.
+        let _ = answer.try_send(Err(Refusal::NotBuilt(features::MAIL.noun)));
+    }
+
+    pub(crate) fn resolve(&self, _: &PeerName, _: &Rooms) -> Result<PeerId, Refusal> {
+        Err(Refusal::NotBuilt(features::MAIL.noun))
+    }
+
+    pub(crate) fn on_room(&mut self, _: &RoomEvent, _: &Rooms, _: Instant) {}
+
+    pub(crate) fn on_connected(&mut self, _: PeerId, _: Instant) {}
+
+    pub(crate) async fn next(&mut self) -> Input {
+        std::future::pending().await
+    }
+
+    pub(crate) fn on_input(&mut self, _: Input, _: &Rooms) {}
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        None
+    }
+
+    pub(crate) fn poll(&mut self, _: &mut Connections, _: Instant) {}
+
+    pub(crate) async fn end(&mut self) {}
+}

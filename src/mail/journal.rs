@@ -1,0 +1,217 @@
+//! The file of letters and contacts. A change appends a record, which replaces earlier ones of the same letter or contact: so a
+//! letter costs flash its own size, and not that of all others. The file is written anew when enough of it may be obsolete.
+//!
+//! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the first four bytes of its
+//! SHA-256. It contains five fields:
+//!
+//! | | | | | |
+//! |---|---|---|---|---|
+//! | a [`MailState`] | sender | recipient | ID | envelope |
+//! | 0, for a contact | peer ID | nickname | 1 if it is addressed | card |
+
+use std::{
+    fs,
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use async_channel::Receiver;
+use libp2p::PeerId;
+
+use super::{
+    contacts::Contacts,
+    store::{Letter, Store},
+    wire::hash,
+};
+use crate::{api::MailState, files, limits, on_thread::on_thread, rooms::Nick};
+
+const CHECK_BYTES: usize = 4;
+
+#[derive(Default)]
+pub(super) struct Journal {
+    /// `None`: letters end with this run.
+    file: Option<PathBuf>,
+    /// Bytes that may still be appended. 0 also if the file is missing or its end is in doubt.
+    slack: usize,
+    /// The write under way.
+    writing: Option<Receiver<io::Result<()>>>,
+    /// The last write failed.
+    has_failed: bool,
+}
+
+impl Journal {
+    /// Reads what earlier runs have left, up to the first damaged record.
+    pub(super) fn open(file: Option<PathBuf>, store: &mut Store, contacts: &mut Contacts) -> Self {
+        let Some(path) = &file else { return Journal::default() };
+        let mut bytes = Vec::new();
+        let read =
+            files::open(path).and_then(|file| file.take(limits::MAIL_JOURNAL_BYTES).read_to_end(&mut bytes));
+        if let Err(e) = read
+            && e.kind() != io::ErrorKind::NotFound
+        {
+            log::warn!("'{}' cannot be read, so direct messages end with this run: {e}", path.display());
+            return Journal::default();
+        }
+        let damaged = decode(&bytes, store, contacts);
+        let mut slack = 0;
+        if damaged > 0 {
+            log::warn!("the last {damaged} bytes of '{}' are damaged, and are left out", path.display());
+        } else if !bytes.is_empty() {
+            slack = (encode(store, contacts, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
+                .saturating_sub(bytes.len());
+        }
+        Journal { file, slack, ..Journal::default() }
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        self.writing.is_some()
+    }
+
+    /// Whether letters outlast this run.
+    pub(super) fn is_lasting(&self) -> bool {
+        self.file.is_some() && !self.has_failed
+    }
+
+    /// Trims the store, and begins to write what has changed, if anything. Not to be called during a write.
+    ///
+    /// # Errors
+    /// The system refuses a thread. That is for [`Self::on_written`].
+    pub(super) fn write(&mut self, store: &mut Store, contacts: &mut Contacts) -> io::Result<()> {
+        let mut bytes = encode(store, contacts, false);
+        store.trim();
+        let Some(path) = self.file.clone().filter(|_| !bytes.is_empty()) else { return Ok(()) };
+        let left = self.slack.checked_sub(bytes.len());
+        self.slack = left.unwrap_or(limits::MAIL_JOURNAL_SLACK_BYTES);
+        if left.is_none() {
+            bytes = encode(store, contacts, true);
+        }
+        let write = if left.is_some() { append } else { files::write_atomically };
+        self.writing = Some(on_thread(move || write(&path, &bytes))?);
+        Ok(())
+    }
+
+    /// Waits for the end of a write.
+    pub(super) async fn written(&self) -> io::Result<()> {
+        match &self.writing {
+            // Without a result the thread has panicked.
+            Some(writing) => writing.recv().await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into())),
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns what the operator must know.
+    pub(super) fn on_written(&mut self, result: io::Result<()>) -> Option<String> {
+        self.writing = None;
+        let is_known = std::mem::replace(&mut self.has_failed, result.is_err());
+        let error = result.err()?;
+        self.slack = 0;
+        let path = self.file.as_ref().filter(|_| !is_known)?.display();
+        Some(format!("'{path}' cannot be written, so direct messages end with this run: {error}"))
+    }
+}
+
+fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = fs::OpenOptions::new().append(true).open(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+/// The records of all, or of what has changed. Afterwards nothing counts as changed.
+fn encode(store: &mut Store, contacts: &mut Contacts, is_whole: bool) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for contact in &mut contacts.0 {
+        if std::mem::take(&mut contact.is_changed) || is_whole && contact.is_lasting() {
+            let nick = contact.nick.as_ref().map_or("", Nick::as_str).as_bytes();
+            put_record(
+                &mut bytes,
+                &[&[0], &contact.peer.to_bytes(), nick, &[contact.is_addressed.into()], &contact.card],
+            );
+        }
+    }
+    for Letter { id, from, to, state, data, is_changed, .. } in &mut store.letters {
+        if std::mem::take(is_changed) || is_whole {
+            put_record(&mut bytes, &[&[*state as u8], &from.to_bytes(), &to.to_bytes(), id, data]);
+        }
+    }
+    bytes
+}
+
+fn put_record(bytes: &mut Vec<u8>, fields: &[&[u8]; 5]) {
+    let mut record = Vec::new();
+    fields.iter().for_each(|field| put_field(&mut record, field));
+    put_field(bytes, &record);
+    bytes.extend_from_slice(&hash(&record)[..CHECK_BYTES]);
+}
+
+fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
+    const { assert!(2 * limits::MAIL_REQUEST_BYTES < u16::MAX as usize) };
+    bytes.extend_from_slice(&(field.len() as u16).to_be_bytes());
+    bytes.extend_from_slice(field);
+}
+
+/// Returns the number of bytes from the first damaged record on.
+fn decode(mut bytes: &[u8], store: &mut Store, contacts: &mut Contacts) -> usize {
+    while let Some(rest) = take_record(bytes, store, contacts) {
+        bytes = rest;
+    }
+    store.trim();
+    bytes.len()
+}
+
+/// Applies the first record, and returns what follows it.
+fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, contacts: &mut Contacts) -> Option<&'a [u8]> {
+    let mut record = take_field(&mut bytes)?;
+    let rest = bytes.strip_prefix(&hash(record)[..CHECK_BYTES])?;
+    let mut field = || take_field(&mut record);
+    let (kind, peer) = (*field()?.first()?, PeerId::from_bytes(field()?).ok()?);
+    if kind == 0 {
+        let contact = contacts.see(peer, str::from_utf8(field()?).ok()?.parse().ok());
+        (contact.is_addressed, contact.card) = (field()? == [1], field()?.to_vec());
+        return Some(rest);
+    }
+    let state = *MailState::ALL.get(usize::from(kind) - 1)?;
+    let (to, id, data) = (PeerId::from_bytes(field()?).ok()?, field()?.try_into().ok()?, field()?.to_vec());
+    match store.find(&id, &to) {
+        Some(letter) => letter.state = state,
+        None => {
+            store.letters.push(Letter { id, from: peer, to, state, data, origin: None, is_changed: false })
+        }
+    }
+    Some(rest)
+}
+
+fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    let (field, rest) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
+    *bytes = rest;
+    Some(field)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cut_or_a_flipped_bit_costs_only_the_records_from_there_on() {
+        let (local, contacts) = (PeerId::random(), &mut Contacts::default());
+        let letters = vec![Letter::new(local, PeerId::random(), MailState::Sent, b"hi".to_vec())];
+        let mut store = Store { local, letters };
+        let mut bytes = encode(&mut store, contacts, false);
+        let first = bytes.len();
+        assert!(encode(&mut store, contacts, false).is_empty());
+        store.letters[0].set(MailState::Delivered);
+        bytes.extend(encode(&mut store, contacts, false));
+        let mut read = |bytes: &[u8]| {
+            let mut store = Store { local, letters: Vec::new() };
+            let damaged = decode(bytes, &mut store, contacts);
+            (store.letters.iter().map(|letter| letter.state).collect::<Vec<_>>(), damaged)
+        };
+        assert_eq!(read(&bytes), (vec![MailState::Delivered], 0));
+        for at in first..bytes.len() {
+            assert_eq!(read(&bytes[..at]), (vec![MailState::Sent], at - first));
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            assert_eq!(read(&flipped), (vec![MailState::Sent], bytes.len() - first));
+        }
+    }
+}

@@ -1,0 +1,389 @@
+//! The letters of a node: the commands of faces, and the rule that nothing is confirmed or shown before it is on the disk.
+
+mod receiving;
+mod sending;
+
+use std::{io, pin::Pin, time::Instant};
+
+use async_channel::Sender;
+use libp2p::{PeerId, Stream, identity::Keypair};
+use prost::Message as _;
+use smol::future;
+
+use self::sending::Courier;
+use super::{
+    contacts::Contacts,
+    journal::Journal,
+    store::{Letter, Store},
+    wire::{self, Card, Request, Verdict},
+};
+use crate::{
+    api::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal},
+    config::{Config, MailConfig},
+    connections::Connections,
+    flat::FlatMap,
+    limits,
+    protocols::{Caller, Protocol, StreamEvent, Streams},
+    rate_limit::{self, Bucket, Rate},
+    rooms::{
+        Nick, PeerName, PeerNameError, RoomEvent, Rooms,
+        envelope::{self, Body, Envelope},
+    },
+};
+
+pub(crate) struct Mail {
+    key: Keypair,
+    config: MailConfig,
+    /// A user or a program is at standard input and output, so a letter is read when it is shown.
+    is_attended: bool,
+    store: Store,
+    contacts: Contacts,
+    journal: Journal,
+    /// In order. The first `covered` ones wait for the write under way, the others for the next one.
+    effects: Vec<Effect>,
+    covered: usize,
+    /// A write is wanted.
+    is_unsaved: bool,
+    couriers: Vec<Courier>,
+    /// The number of the latest request. Wraps.
+    attempt: u32,
+    paces: Paces,
+    /// When [`Self::poll`] has something to do.
+    due: Option<Instant>,
+    protocol: Protocol<Outcome>,
+    streams: Streams,
+    event_bus: EventBus,
+}
+
+/// Token buckets.
+#[derive(Default)]
+struct Paces {
+    letters: FlatMap<PeerId, Bucket>,
+    marks_in: FlatMap<PeerId, Bucket>,
+    marks_out: FlatMap<PeerId, Bucket>,
+    card_writes: Option<Bucket>,
+}
+
+/// What happens when the journal has all changes so far.
+enum Effect {
+    Show(Direct),
+    Answer(Sender<Result<Answer, Refusal>>, Direct),
+    Acknowledge(Caller, Box<Stream>),
+}
+
+/// The result of a task on a stream.
+pub(crate) enum Outcome {
+    /// A peer waits for a verdict.
+    Asked(Caller, Box<Stream>, Request),
+    /// The attempt with this number has offered a letter.
+    Offered(u32, io::Result<Verdict>),
+    /// The mailbox of this node says that it is none.
+    Disowned,
+    Nothing,
+}
+
+/// All tasks have one type, which saves code.
+type Exchange = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+
+/// For [`Mail::on_input`].
+pub(crate) enum Input {
+    Stream(Box<StreamEvent<Outcome>>),
+    Written(io::Result<()>),
+}
+
+impl Mail {
+    pub(crate) fn new(config: &Config, key: &Keypair, streams: &Streams, event_bus: &EventBus) -> Self {
+        let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
+        let mut contacts = Contacts::default();
+        let journal =
+            Journal::open(config.kept.as_ref().map(|kept| kept.mail.clone()), &mut store, &mut contacts);
+        Mail {
+            key: key.clone(),
+            config: config.mail.clone(),
+            is_attended: config.stdin,
+            store,
+            contacts,
+            journal,
+            effects: Vec::new(),
+            covered: 0,
+            is_unsaved: false,
+            couriers: Vec::new(),
+            attempt: 0,
+            paces: Paces::default(),
+            due: Some(Instant::now()),
+            protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.mail.is_off),
+            streams: streams.clone(),
+            event_bus: event_bus.clone(),
+        }
+    }
+
+    /// To be called once, when faces have subscribed, and before the first announcement.
+    pub(crate) fn begin(&self, rooms: &mut Rooms) {
+        if let Some(card) = self.card() {
+            rooms.set_card(card.encode_to_vec());
+        }
+        let is_unread =
+            |letter: &&Letter| letter.state == MailState::Unread && !rooms.is_silenced(&letter.from);
+        if let count @ 1.. = self.store.letters.iter().filter(is_unread).count() {
+            self.publish(MailEvent::Unread(count));
+        }
+    }
+
+    pub(crate) fn on_command(
+        &mut self,
+        command: MailCommand,
+        answer: Sender<Result<Answer, Refusal>>,
+        rooms: &mut Rooms,
+    ) {
+        let now = Instant::now();
+        self.due = Some(now);
+        let result = match command {
+            MailCommand::Send(name, text) => match self.send(&name, text, rooms, now) {
+                Ok(direct) => {
+                    self.defer(Effect::Answer(answer, direct.clone()));
+                    return self.defer(Effect::Show(direct));
+                }
+                Err(refusal) => Err(refusal),
+            },
+            MailCommand::Typing(name) => self.resolve(&name, rooms).map(|peer| {
+                self.send_mark(peer, now);
+                Answer::Done
+            }),
+            MailCommand::Inbox { peer, peek } => self.list(peer.as_ref(), peek, rooms),
+        };
+        // The client may be gone.
+        let _ = answer.try_send(result);
+    }
+
+    pub(crate) fn on_room(&mut self, event: &RoomEvent, rooms: &Rooms, now: Instant) {
+        const WRITES: Rate = Rate { burst: limits::MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
+        let RoomEvent::Card(peer, card) = event else { return };
+        let contact = self.contacts.see(*peer, rooms.nick_of(peer));
+        if contact.card != *card && card.len() <= limits::MAIL_CARD_BYTES {
+            (contact.card, contact.is_changed) = (card.clone(), true);
+            // Otherwise it is written with the next letter, or at the end.
+            if let bucket @ Some(_) = WRITES.take(self.paces.card_writes, now) {
+                (self.paces.card_writes, self.is_unsaved, self.due) = (bucket, true, Some(now));
+            }
+        }
+        self.wake(peer, now);
+    }
+
+    pub(crate) async fn next(&mut self) -> Input {
+        let Self { journal, protocol, .. } = self;
+        let written = async { Input::Written(journal.written().await) };
+        future::or(written, async { Input::Stream(Box::new(protocol.next().await)) }).await
+    }
+
+    pub(crate) fn on_input(&mut self, input: Input, rooms: &Rooms) {
+        let now = Instant::now();
+        match input {
+            Input::Written(result) => self.on_written(result),
+            Input::Stream(event) => match *event {
+                StreamEvent::Inbound(caller, stream) => return self.accept(caller, stream),
+                StreamEvent::Done(Outcome::Asked(caller, stream, request)) => {
+                    return self.on_request(caller, stream, request, rooms, now);
+                }
+                StreamEvent::Done(Outcome::Offered(attempt, result)) => {
+                    self.on_offered(attempt, result, rooms, now)
+                }
+                StreamEvent::Done(Outcome::Disowned) => self.report(format!(
+                    "the node at --mailbox holds no mail for this one; start it with --mailbox-for {}",
+                    self.store.local
+                )),
+                StreamEvent::Done(Outcome::Nothing) => return,
+            },
+        }
+        self.due = Some(now);
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Writes what has changed, and offers the letters that are due.
+    pub(crate) fn poll(&mut self, connections: &mut Connections, now: Instant) {
+        if self.due.take_if(|due| *due <= now).is_some() {
+            self.save();
+            self.plan(connections, now);
+            self.dispatch(connections, now);
+        }
+    }
+
+    /// Waits until all is written.
+    pub(crate) async fn end(&mut self) {
+        self.is_unsaved = true;
+        self.save();
+        while self.journal.is_writing() {
+            let result = self.journal.written().await;
+            self.on_written(result);
+            self.save();
+        }
+        let is_waiting = |letter: &&Letter| matches!(letter.state, MailState::Sent | MailState::Unread);
+        let lost = self.store.letters.iter().filter(is_waiting).count();
+        if lost > 0 && !self.journal.is_lasting() {
+            self.report(format!(
+                "{lost} undelivered or unread direct messages end with this run; --state-dir keeps them"
+            ));
+        }
+    }
+
+    /// Puts a text into the outbox.
+    fn send(
+        &mut self,
+        name: &PeerName,
+        text: String,
+        rooms: &mut Rooms,
+        now: Instant,
+    ) -> Result<Direct, Refusal> {
+        match text.len() {
+            0 => return Err(Refusal::EmptyText),
+            1..=limits::TEXT_BYTES => {}
+            bytes => return Err(Refusal::TooLong(bytes)),
+        }
+        let (to, time) = (self.resolve(name, rooms)?, rooms.tick());
+        let refusal = |why: &str| Refusal::Mail(format!("cannot write to {to}: {why}"));
+        if to == self.store.local {
+            return Err(Refusal::Itself(to));
+        }
+        if rooms.is_silenced(&to) {
+            return Err(refusal("it is muted or denied, and could not answer"));
+        }
+        let invalid = || refusal("it is not the peer ID of a key");
+        let data = wire::sign(&self.key, &to, rooms.nick(), time, text).ok_or_else(invalid)?;
+        let letter = Letter::new(self.store.local, to, MailState::Sent, data);
+        while !self.store.has_room(&letter) {
+            let full = || refusal("the outbox is full; wait until earlier messages are delivered");
+            let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
+            self.show(expired, rooms);
+        }
+        let contact = self.contacts.see(to, rooms.nick_of(&to));
+        contact.is_changed |= !std::mem::replace(&mut contact.is_addressed, true);
+        let direct = self.direct(&letter, rooms).ok_or_else(invalid)?;
+        self.store.letters.push(letter);
+        self.wake(&to, now);
+        Ok(direct)
+    }
+
+    fn list(&mut self, name: Option<&PeerName>, peek: bool, rooms: &Rooms) -> Result<Answer, Refusal> {
+        let peer = name.map(|name| self.resolve(name, rooms)).transpose()?;
+        let mut listed = Vec::new();
+        for at in 0..self.store.letters.len() {
+            let letter = &self.store.letters[at];
+            if peer.is_some_and(|peer| peer != *letter.peer()) {
+                continue;
+            }
+            if let Some(direct) = self.direct(letter, rooms) {
+                listed.push(direct);
+            }
+            if !peek && letter.state == MailState::Unread {
+                self.store.letters[at].set(MailState::Read);
+                self.is_unsaved = true;
+            }
+        }
+        Ok(Answer::Inbox(listed))
+    }
+
+    /// Finds a peer among the members and the peers that this node has written to, so that a member cannot take the name of one
+    /// that is away; otherwise among all that were seen.
+    pub(crate) fn resolve(&self, name: &PeerName, rooms: &Rooms) -> Result<PeerId, Refusal> {
+        let among = |is_any: bool| {
+            let members = rooms.iter().flat_map(|(_, members)| members.iter());
+            let contacts = self.contacts.0.iter().filter(|contact| is_any || contact.is_addressed);
+            let contacts = contacts.map(|contact| (&contact.peer, contact.nick.as_ref()));
+            name.resolve(&mut members.map(|(peer, member)| (peer, member.nick.as_ref())).chain(contacts))
+        };
+        let found = match among(false) {
+            Err(PeerNameError::Unknown(_)) => among(true),
+            found => found,
+        };
+        found.map_err(Refusal::PeerName)
+    }
+
+    /// A letter for faces. `None`: it is another peer's, its peer is muted, or only its ID is left.
+    fn direct(&self, letter: &Letter, rooms: &Rooms) -> Option<Direct> {
+        let (peer, state) = (*letter.peer(), letter.state);
+        if rooms.is_silenced(&peer) || !state.is_received() && letter.from != self.store.local {
+            return None;
+        }
+        let Envelope { nick, time, body: Body::Letter(text), .. } =
+            envelope::read(&letter.data).ok()?.trust()
+        else {
+            return None;
+        };
+        let nick =
+            if state.is_received() { Some(rooms.marked(&peer, nick)) } else { self.nick_of(&peer, rooms) };
+        Some(Direct { peer, nick, state, text, time_ms: time.ms(), id: letter.id })
+    }
+
+    fn nick_of(&self, peer: &PeerId, rooms: &Rooms) -> Option<Nick> {
+        Some(rooms.marked(peer, self.contacts.get(peer)?.nick.clone()?))
+    }
+
+    fn card(&self) -> Option<Card> {
+        Card::new(&self.key, self.config.mailbox.as_ref()?)
+    }
+
+    /// Saves a letter that is new or has changed, and then shows it.
+    fn show(&mut self, at: usize, rooms: &Rooms) {
+        self.is_unsaved = true;
+        if let Some(direct) = self.direct(&self.store.letters[at], rooms) {
+            self.defer(Effect::Show(direct));
+        }
+    }
+
+    fn defer(&mut self, effect: Effect) {
+        self.effects.push(effect);
+        self.is_unsaved = true;
+    }
+
+    fn save(&mut self) {
+        if self.journal.is_writing() || !std::mem::take(&mut self.is_unsaved) {
+            return;
+        }
+        self.covered = self.effects.len();
+        match self.journal.write(&mut self.store, &mut self.contacts) {
+            Ok(()) if self.journal.is_writing() => {}
+            Ok(()) => self.take_effect(),
+            failure => self.on_written(failure),
+        }
+    }
+
+    /// A node whose disk fails goes on like one without a disk.
+    fn on_written(&mut self, result: io::Result<()>) {
+        if let Some(problem) = self.journal.on_written(result) {
+            self.report(problem);
+        }
+        self.take_effect();
+    }
+
+    fn take_effect(&mut self) {
+        for _ in 0..std::mem::take(&mut self.covered) {
+            match self.effects.remove(0) {
+                Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
+                // The client may be gone.
+                Effect::Answer(answer, direct) => drop(answer.try_send(Ok(Answer::Direct(Box::new(direct))))),
+                Effect::Acknowledge(caller, stream) => self.reply(caller, stream, Verdict::Taken),
+            }
+        }
+    }
+
+    fn publish(&self, event: MailEvent) {
+        self.event_bus.publish(Event::Mail(Box::new(event)));
+    }
+
+    fn report(&self, problem: String) {
+        // An attended node shows the event.
+        if !self.is_attended {
+            log::warn!("{problem}");
+        }
+        self.event_bus.publish(Event::Problem(problem));
+    }
+}
+
+/// Takes a token of a peer, if it has one.
+fn take(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
+    let Some(bucket) = rate.take(buckets.get(&peer).copied(), now) else { return false };
+    rate_limit::store(buckets, limits::MAIL_CONTACTS, peer, bucket);
+    true
+}

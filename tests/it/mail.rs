@@ -1,0 +1,281 @@
+//! Messages to one peer: they arrive once, whichever node is away or killed, and a hostile peer gets its share at most.
+//!
+//! Letters of one sender arrive in order, so a later one shows that nothing else came before it. Dropping a node kills it.
+
+use std::{
+    fs,
+    sync::Arc,
+    time::{Instant, SystemTime, UNIX_EPOCH},
+};
+
+use futures::{AsyncReadExt, AsyncWriteExt};
+use libp2p::identity::Keypair;
+use prost::Message as _;
+use warren::{
+    limits,
+    mail::wire::{self, Card, Request, Verdict},
+    rooms::{
+        clock::Timestamp,
+        envelope::{Body, seal},
+    },
+};
+
+use crate::{
+    hostile::Hostile,
+    net::{Dir, Ended, Json, LOOPBACK, Node, Program, finish, pair},
+    streams::Silent,
+};
+
+/// The files of a node, which outlast it.
+struct Home(Arc<Dir>, &'static str);
+
+impl Home {
+    fn new(nick: &'static str) -> Self {
+        Home(Arc::new(Dir::new()), nick)
+    }
+
+    fn start(&self, options: &[&str]) -> Node {
+        let (state, control) = (self.0.path("kept"), self.0.path("control"));
+        let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--nick", self.1];
+        let files = ["--state-dir", &state, "--control", &control];
+        Node::start_in(self.0.clone(), self.1, &[&words[..], &files, options].concat())
+    }
+
+    fn ctl(&self, words: &[&str]) -> Ended {
+        finish(&self.0, &[&["ctl", "--control", &self.0.path("control")], words].concat())
+    }
+}
+
+fn write(node: &mut Node, to: &str, text: &str) {
+    assert_eq!(node.done("direct", &[("nick", to), ("text", text)]).text("state"), "sent");
+}
+
+fn until_state(node: &mut Node, text: &str, state: &str) {
+    node.wait(state, |event| event.text("text") == text && event.text("state") == state);
+}
+
+fn until_named(node: &mut Node, nick: &str) {
+    node.wait(nick, |event| event.text("nick") == nick);
+}
+
+fn until_problem(node: &mut Node, part: &str) {
+    node.wait(part, |event| event.text("message").contains(part));
+}
+
+fn next_text(node: &mut Node) -> String {
+    node.event("direct").text("text").into()
+}
+
+/// A client that sends whatever a test wants.
+struct Eve(Keypair, Silent);
+
+impl Eve {
+    fn stranger(node: &Node) -> Self {
+        let key = Keypair::generate_ed25519();
+        let connection = smol::block_on(Silent::dial_as(&key, &node.addr));
+        Eve(key, connection)
+    }
+
+    fn join(&self, node: &mut Node) -> Hostile {
+        let neighbour = Hostile::meet(&node.addr);
+        neighbour.say(&self.envelope("lobby", &Body::Here(Vec::new(), Vec::new())));
+        until_named(node, "eve");
+        neighbour
+    }
+
+    fn envelope(&self, room: &str, body: &Body) -> Vec<u8> {
+        let now = Timestamp::from_ms(
+            SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_millis() as u64,
+        );
+        seal(&self.0, &room.parse().expect("a room"), &"eve".parse().expect("a nickname"), now, body)
+            .expect("signed")
+    }
+
+    fn letter(&self, to: &str, text: &str) -> Request {
+        Request { letter: self.envelope(to, &Body::Letter(text.into())), ..Request::default() }
+    }
+
+    fn ask(&mut self, request: &Request) -> Option<Verdict> {
+        let mut stream = smol::block_on(self.1.open(wire::PROTOCOL.as_ref()));
+        smol::block_on(self.1.drive(async {
+            let mut verdict = [0];
+            stream.write_all(&request.encode_length_delimited_to_vec()).await.ok()?;
+            stream.flush().await.ok()?;
+            stream.read_exact(&mut verdict).await.ok()?;
+            Some(verdict[0].into())
+        }))
+    }
+}
+
+#[test]
+fn a_terminal_writes_to_a_member_that_is_no_neighbour() {
+    let (mut hub, mut bob) = pair();
+    let dir = Dir::new();
+    let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--nick", "cy", "--bootstrap", &hub.addr];
+    let mut cy = Program::start("cy", &dir, &words);
+    cy.line_with("bob (");
+    cy.write("/msg bob for you\n");
+    cy.line_with("[from you, sent] to bob");
+    cy.line_with("[from you, delivered] to bob");
+    assert_eq!(next_text(&mut bob), "for you");
+    write(&mut bob, "cy", "\x1b[2Jthanks");
+    assert!(cy.line_with("[to you] bob").ends_with("\u{fffd}[2Jthanks"));
+    cy.write("/inbox bob\n");
+    cy.line_with("for you");
+    assert!(hub.done("inbox", &[]).list("messages").is_empty());
+}
+
+#[test]
+fn letters_outlast_a_killed_sender_and_a_lost_receipt_shows_none_twice() {
+    let (adas, bobs) = (Home::new("ada"), Home::new("bob"));
+    let mut ada = adas.start(&[]);
+    let bob = bobs.start(&["--bootstrap", &ada.addr]);
+    until_named(&mut ada, "bob");
+    drop(bob);
+    ada.event("member_left");
+    write(&mut ada, "bob", "one");
+    let waited = adas.ctl(&["msg", "--wait", "0", "bob", "two"]);
+    assert_eq!((waited.code, &*waited.stdout), (Some(1), "sent\n"));
+    drop(ada);
+    let undelivered = fs::read(adas.0.path("kept/mail")).expect("a journal");
+
+    let mut ada = adas.start(&[]);
+    let mut bob = bobs.start(&["--bootstrap", &ada.addr]);
+    assert_eq!([next_text(&mut bob), next_text(&mut bob)], ["one", "two"]);
+    until_state(&mut ada, "two", "delivered");
+    drop((ada, bob));
+
+    // The power failed while the first receipt was written.
+    fs::write(adas.0.path("kept/mail"), [&undelivered[..], b"\x01\x10torn"].concat()).expect("written");
+    let mut ada = adas.start(&[]);
+    let mut bob = bobs.start(&["--bootstrap", &ada.addr]);
+    until_state(&mut ada, "two", "delivered");
+    assert_eq!(adas.ctl(&["msg", "--wait", "30", "bob", "three"]).stdout, "sent\ndelivered\n");
+    assert_eq!(next_text(&mut bob), "three");
+    drop(ada);
+    assert_eq!(adas.start(&[]).done("inbox", &[]).list("messages").len(), 3);
+}
+
+#[test]
+fn a_mailbox_hands_over_what_it_cannot_read_when_the_sender_is_gone() {
+    let (adas, bobs, pis) = (Home::new("ada"), Home::new("bob"), Home::new("pi"));
+    let owner = bobs.start(&[]).peer.clone();
+    let as_mailbox = ["--room", "shed", "--mailbox-for", &owner];
+    let (mut ada, pi) = (adas.start(&[]), pis.start(&as_mailbox));
+    let bob = bobs.start(&["--bootstrap", &ada.addr, "--mailbox", &pi.addr]);
+    until_named(&mut ada, "bob");
+    drop(bob);
+    ada.done("quit", &[]);
+    drop(ada);
+    let mut ada = adas.start(&[]);
+    write(&mut ada, "bob", "under the pot");
+    until_state(&mut ada, "under the pot", "held");
+    drop((ada, pi));
+    let held = fs::read(pis.0.path("kept/mail")).expect("a journal");
+    assert!(!String::from_utf8_lossy(&held).contains("under the pot"));
+
+    let pi = pis.start(&as_mailbox);
+    let mut bob = bobs.start(&["--mailbox", &pi.addr]);
+    assert_eq!(next_text(&mut bob), "under the pot");
+    let mut ada = adas.start(&["--bootstrap", &bob.addr]);
+    until_state(&mut ada, "under the pot", "delivered");
+    write(&mut ada, "bob", "found it?");
+    assert_eq!(next_text(&mut bob), "found it?");
+    until_problem(&mut Node::start("cy", &["--mailbox", &pi.addr]), "--mailbox-for");
+}
+
+#[test]
+fn a_mailbox_takes_a_share_from_peers_with_the_token_of_an_owner() {
+    let bob = Keypair::generate_secp256k1();
+    let owner = bob.public().to_peer_id();
+    let pi = Node::start("pi", &["--mailbox-for", &owner.to_string()]);
+    let mut eve = Eve::stranger(&pi);
+    let own = eve.0.clone();
+    let mut deposit = |key: &Keypair, mailbox: &str, to| {
+        let card = Card::new(key, &mailbox.parse().expect("an address")).expect("a card");
+        eve.ask(&card.deposit(&to, &[0; 20 * 800]).expect("sealed")).expect("a verdict")
+    };
+    assert_eq!(deposit(&own, &pi.addr, owner), Verdict::Refused);
+    assert_eq!(deposit(&own, &pi.addr, own.public().to_peer_id()), Verdict::Refused);
+    assert_eq!(deposit(&bob, &format!("/p2p/{owner}"), owner), Verdict::Refused, "for another mailbox");
+    assert_eq!([(); 4].map(|()| deposit(&bob, &pi.addr, owner)), [Verdict::Taken; 4]);
+    assert_eq!(deposit(&bob, &pi.addr, owner), Verdict::Full);
+}
+
+#[test]
+fn a_stranger_gets_nothing_and_a_member_its_share_until_it_is_muted() {
+    let home = Home::new("bob");
+    let mut bob = home.start(&["--no-stdin"]);
+    let (mut eve, to) = (Eve::stranger(&bob), bob.peer.clone());
+    assert_eq!(eve.ask(&eve.letter(&to, "of a stranger")), Some(Verdict::Refused));
+    assert_eq!(eve.ask(&Request::default()), Some(Verdict::Refused));
+
+    let _neighbour = eve.join(&mut bob);
+    let mut ada = Node::beside(&bob, "ada", &[]);
+    let mut forged = eve.letter(&to, "forged");
+    *forged.letter.last_mut().expect("a signature") ^= 1;
+    let owner = to.parse::<libp2p::PeerId>().expect("a peer ID").to_bytes();
+    for request in [
+        forged,
+        eve.letter(&ada.peer, "to another peer"),
+        Eve::stranger(&bob).letter(&to, "of another author"),
+        Request { letter: eve.envelope(&to, &Body::text("said in a room")), ..Request::default() },
+        Request { owner, ..eve.letter(&to, "as its mailbox") },
+    ] {
+        assert_eq!(eve.ask(&request), Some(Verdict::Refused));
+    }
+    assert_eq!(eve.ask(&eve.letter(&to, &"x".repeat(2 * limits::TEXT_BYTES))), None);
+
+    let mut flood = |n: usize| eve.ask(&eve.letter(&to, &format!("{n:16000}"))).expect("a verdict");
+    assert_eq!((0..10).filter(|n| flood(*n) == Verdict::Taken).count(), 4);
+    write(&mut ada, &to, "honest");
+    until_state(&mut ada, "honest", "delivered");
+    assert_eq!(home.ctl(&["inbox"]).stdout.matches("[to you, new]").count(), 5);
+    assert_eq!(flood(10), Verdict::Taken, "read letters make room");
+    home.ctl(&["mute", "eve"]);
+    assert_eq!(flood(11), Verdict::Refused);
+    assert_eq!(Json::parse(home.ctl(&["--json", "inbox"]).stdout.trim()).list("messages").len(), 1);
+}
+
+#[test]
+fn a_sender_learns_of_refusals_and_of_a_full_outbox() {
+    let bob = Node::start("bob", &["--room", "den"]);
+    let mut ada = Node::beside(&bob, "ada", &[]);
+    let long = "x".repeat(limits::TEXT_BYTES);
+    (0..3).for_each(|_| write(&mut ada, &bob.peer, &long));
+    let (own, longer) = (ada.peer.clone(), long.clone() + "x");
+    for (to, text, part) in [
+        (&*bob.peer, &*long, "outbox is full"),
+        (&bob.peer, &longer, "16385 bytes"),
+        (&bob.peer, "", "empty"),
+        (&own, "hi", "itself"),
+        ("zed", "hi", "'zed'"),
+    ] {
+        let refusal = ada.ask("direct", &[("nick", to), ("text", text)]);
+        assert!(refusal.text("message").contains(part), "{refusal:?}");
+    }
+    until_problem(&mut ada, "takes none");
+    ada.done("join", &[("room", "den")]);
+    until_state(&mut ada, &long, "delivered");
+}
+
+#[test]
+fn typing_marks_are_spaced_and_can_be_switched_off() {
+    let mut bob = Node::start("bob", &[]);
+    let (to, begun) = (bob.peer.clone(), Instant::now());
+    let typists = [&["--no-typing"][..], &[]].map(|options| {
+        let mut typist = Node::beside(&bob, "typist", options);
+        for text in ["one", "two", "three", "four"] {
+            typist.done("typing", &[("peerId", &to)]);
+            write(&mut typist, &to, text);
+            until_state(&mut typist, text, "delivered");
+        }
+        typist
+    });
+    assert_eq!(bob.event("typing").text("peerId"), typists[1].peer);
+    let allowed = begun.elapsed().as_secs() / limits::TYPING_INTERVAL.as_secs();
+    bob.done("quit", &[]);
+    let more =
+        std::iter::from_fn(|| bob.next_event()).filter(|event| event.text("event") == "typing").count();
+    assert!(more as u64 <= allowed, "{more} more marks");
+}
