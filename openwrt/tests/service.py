@@ -37,6 +37,9 @@ RUN = {
     "allow": ([PEER], [f"allow {PEER}"]),
     "deny": ([OTHER], [f"deny {OTHER}"]),
     "author_rate": ("05", ["author-rate 5"]),
+    "mailbox": (ADDR, [f"mailbox {ADDR}"]),
+    "mailbox_for": ([PEER], [f"mailbox-for {PEER}"]),
+    "typing": ("0", ["no-typing"]),
     "dht": ("off", ["dht off"]),
     "discovery": ("0", ["no-discovery"]),
     "mdns": ("off", ["no-mdns"]),
@@ -426,7 +429,7 @@ class Safe(Case):
     # Names that the service, its hook or the node has ever used in one of the node's folders, and one that a careless
     # loop takes for two.
     NAMES = ["warren.conf", "warren.conf.new", "lasting", "clock-set", "control", "identity.key", "clock", "peers",
-             "history", "web-token", "private-rooms", "muted", "hosts", "resolv.conf", "a\nsecret"]
+             "history", "web-token", "private-rooms", "muted", "mail", "hosts", "resolv.conf", "a\nsecret"]
     PLACES = ["etc/warren", "var/run/warren"]
     OWN = ["etc/warren", "tmp/run/warren", "tmp/run/warren-service", "tmp/lock", "proc", "sys", "dev", "usr/bin/warren"]
 

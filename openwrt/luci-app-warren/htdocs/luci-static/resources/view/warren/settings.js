@@ -57,6 +57,11 @@ const PEERS = [
 		_('Peer IDs. If there are some, only these connect, and bootstrap peers and relays.'), { validate: isPeer } ],
 	[ form.DynamicList, 'deny', _('Denied peers'), _('No connection with them, and what they write is ignored.'),
 		{ validate: isPeer } ],
+	[ form.DynamicList, 'mailbox_for', _('Mailbox for'),
+		_('Peer IDs. The node holds their direct messages while they are away.'), { validate: isPeer } ],
+	[ form.Value, 'mailbox', _('Own mailbox'), _('Address of the node that does the same for this one.'),
+		{ validate: isPeerAddress, depends: { mode: 'run' } } ],
+	[ form.Flag, 'typing', _('Typing marks'), '', { 'default': '1', depends: { mode: 'run' } } ],
 	[ form.Value, 'author_rate', _('Messages of one author'),
 		_('As many a second are accepted on average. Without a number, all.'), { datatype: 'range(1,1000)' } ]
 ];
