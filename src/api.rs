@@ -12,6 +12,7 @@ mod snapshot;
 #[cfg(not(feature = "metrics"))]
 #[path = "api/inert/snapshot.rs"]
 mod snapshot;
+mod transfers;
 
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ pub use self::{
     nat::{NatInfo, NatSummary, Reachability, RouterReport, StunCounts, Support, quic_addr},
     requests::{Request, Requests},
     snapshot::*,
+    transfers::{FileCommand, Transfer, TransferState},
 };
 use crate::{
     config::Changes,
@@ -70,6 +72,8 @@ pub enum Command {
     Muted,
     /// Write to one peer, or list such messages.
     Mail(MailCommand),
+    /// Send, accept or list files.
+    File(FileCommand),
     /// Change the nickname.
     Nick(Nick),
     /// List the connected peers.
@@ -133,6 +137,8 @@ pub enum Answer {
     History(Room, Vec<Message>),
     /// To [`Command::WhoAmI`].
     WhoAmI(WhoAmI),
+    /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
+    Transfers(Vec<Transfer>),
     /// To [`Command::Stats`].
     Stats(Box<Stats>),
     /// To [`Command::Status`].
@@ -186,6 +192,8 @@ pub enum Refusal {
     Mute(#[from] MuteError),
     #[error("{0}")]
     Mail(String),
+    #[error("{0}")]
+    File(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
     #[error("not reloaded, and nothing has changed: {0}")]
@@ -255,6 +263,8 @@ pub enum Event {
     Said(Message),
     /// An event about messages to one peer.
     Mail(Box<MailEvent>),
+    /// A transfer is in a new state. `is_progress`: only its offset is new.
+    Transfer { transfer: Box<Transfer>, is_progress: bool },
     /// The type of the node's NAT, as far as it is known now.
     Nat(NatSummary),
     /// Whether peers can dial this node, and at which addresses, according to peers that have tried.

@@ -8,7 +8,10 @@ mod relay;
 
 pub use self::{
     completions::{Completions, NoCompletions},
-    ctl::{Ctl, CtlCommand, Inbox as CtlInbox, Listen as CtlListen, Msg as CtlMsg, Send as CtlSend},
+    ctl::{
+        Ctl, CtlCommand, Files as CtlFiles, Inbox as CtlInbox, Listen as CtlListen, Msg as CtlMsg,
+        Send as CtlSend, SendFile as CtlSendFile,
+    },
     options::{Needs, NotBuilt, Options},
     pubsub::{Invite, Publish, Subscribe},
     relay::Relay,
@@ -141,6 +144,15 @@ pub struct Run {
     /// directory for persistent state (default: $XDG_STATE_HOME/warren or ~/.local/state/warren)
     #[argh(option, arg_name = "dir")]
     pub state_dir: Option<String>,
+
+    /// peer that may offer files, which wait for acceptance, as '[SIZE] from PEER [to DIR]'; PEER is a peer ID or 'room NAME';
+    /// may be repeated (default: none; of any size; to `files` in the state directory)
+    #[argh(option, arg_name = "rule")]
+    pub allow_files: Vec<String> => Reload if TRANSFERS,
+
+    /// the same for files that are accepted at once, as '100M from PEER to /srv/inbox'; may be repeated
+    #[argh(option, arg_name = "rule")]
+    pub accept_files: Vec<String> => Reload if TRANSFERS,
 
     /// text to send once to the first room, as soon as another member is there; may be repeated
     #[argh(option, arg_name = "text")]

@@ -5,6 +5,7 @@ mod access;
 mod addresses;
 mod error;
 mod file;
+mod file_rule;
 mod grantee;
 mod keep;
 mod mail;
@@ -19,6 +20,7 @@ pub(crate) use self::keep::time;
 pub use self::{
     addresses::{AddressError, dialable},
     error::ConfigError,
+    file_rule::FileRule,
     grantee::{Grantee, GranteeError},
     mail::MailConfig,
     relay::{RELAY_PORT, RelayLimits},
@@ -91,6 +93,8 @@ pub struct Config {
     pub author_rate: Option<u32>,
     /// Messages to one peer.
     pub mail: MailConfig,
+    /// The peers that may send files.
+    pub file_rules: Vec<FileRule>,
     /// Run as a relay.
     pub is_relay: bool,
     /// Limits on what a relay gives to its peers.
@@ -300,6 +304,7 @@ fn check_run(
         deny,
         author_rate: author_rate(options.author_rate.as_deref())?,
         mail,
+        file_rules: file_rule::rules(&options.accept_files, &options.allow_files)?,
         is_relay: relay_port.is_some(),
         relay_limits: RelayLimits::default(),
         needs_key_file: relay_port.is_some() || state_dir.is_some(),

@@ -40,6 +40,7 @@ features! {
     QUIC: "quic", "QUIC";
     RELAY_SERVER: "relay-server", "the relay";
     STUN: "stun", "STUN";
+    TRANSFERS: "transfers", "file transfers";
     WEB: "web", "the web page";
 }
 

@@ -43,4 +43,5 @@ pub mod rooms;
 mod shares;
 pub mod standard_streams;
 mod timeout;
+mod transfers;
 pub mod transport;

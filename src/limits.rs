@@ -11,14 +11,15 @@ mod mesh;
 mod nat;
 mod private;
 mod relay;
+mod transfers;
 mod transport;
 mod web;
 
 use std::time::Duration;
 
 pub use self::{
-    authors::*, discovery::*, history::*, mail::*, mesh::*, nat::*, private::*, relay::*, transport::*,
-    web::*,
+    authors::*, discovery::*, history::*, mail::*, mesh::*, nat::*, private::*, relay::*, transfers::*,
+    transport::*, web::*,
 };
 
 // ---- rooms and messages -------------------------------------------------------------------------

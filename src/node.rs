@@ -60,6 +60,7 @@ use crate::{
     protocols::{Caller, Streams, streams},
     relay::Attestor,
     rooms::{self, Context, Nick, Room, Rooms},
+    transfers::{self, Transfers},
     transport::{self, Built},
 };
 
@@ -71,6 +72,7 @@ pub struct Node {
     rooms: Rooms,
     mail: Mail,
     traversal: Traversal,
+    transfers: Transfers,
     dht: Dht,
     attestor: Attestor,
     reloads: Reloads,
@@ -138,6 +140,7 @@ enum Task {
     Connection(manager::Event),
     Reread(reload::Reread),
     Traversal(nat::Event),
+    Transfers(transfers::Event),
     Rooms(rooms::StreamResult),
     Mail(mail::Input),
     Attestation(Caller, Stream),
@@ -176,6 +179,7 @@ impl Node {
             rooms: Rooms::new(config, &key, nick, &streams, event_bus.clone()),
             mail: Mail::new(config, &key, &streams, &event_bus),
             traversal: Traversal::new(config, &key, side, &streams),
+            transfers: Transfers::new(config, &streams, &event_bus),
             dht: Dht::new(),
             attestor: Attestor::new(&streams, config.is_relay),
             reloads: Reloads::new(config),
@@ -201,6 +205,7 @@ impl Node {
         for room in &config.rooms {
             self.join_configured(room, config).map_err(|why| StartError::Room { room: room.clone(), why })?;
         }
+        self.transfers.configure(config, &self.rooms);
         Ok(())
     }
 
@@ -224,6 +229,7 @@ impl Node {
                 }
                 Some(Task::Reread(read)) => self.on_reread(read),
                 Some(Task::Traversal(event)) => self.on_traversal(event),
+                Some(Task::Transfers(event)) => self.transfers.on_event(event, &self.rooms),
                 Some(Task::Rooms(result)) => self.on_rooms(result),
                 Some(Task::Mail(input)) => self.mail.on_input(input, &self.rooms),
                 Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
@@ -259,6 +265,7 @@ impl Node {
         let connection = async { Some(Task::Connection(connections.next().await)) };
         let connection = future::or(connection, async { Some(Task::Reread(reloads.read().await)) });
         let exchange = async { Some(Task::Traversal(traversal.next().await)) };
+        let exchange = future::or(exchange, async { Some(Task::Transfers(self.transfers.next().await)) });
         let exchange = future::or(exchange, async { Some(Task::Rooms(rooms.next().await)) });
         let exchange = future::or(exchange, async { Some(Task::Mail(mail.next().await)) });
         let exchange = future::or(exchange, async {
@@ -356,6 +363,7 @@ impl Node {
                 self.rooms.history(room, before, limit, &wanted)
             }
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
+            Command::File(command) => return self.transfers.on_command(command, answer, &self.rooms),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(Answer::Stats(Box::new(self.stats()))),
             Command::Status => {

@@ -3,6 +3,7 @@
 pub(crate) mod absences;
 mod clock;
 pub(crate) mod faults;
+pub(crate) mod files;
 pub(crate) mod gossip_siege;
 mod honest;
 pub(crate) mod interop;

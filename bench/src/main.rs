@@ -30,6 +30,7 @@ struct Args {
 enum Command {
     Absences(absences::Args),
     Faults(faults::Args),
+    Files(checks::files::Args),
     Gossip(gossip::Args),
     GossipSiege(gossip_siege::Args),
     Footprint(footprint::Args),
@@ -56,6 +57,7 @@ fn main() -> ExitCode {
     let done = match args.command {
         Command::Absences(args) => absences::run(args),
         Command::Faults(args) => faults::run(args),
+        Command::Files(args) => checks::files::run(args),
         Command::Gossip(args) => gossip::run(args),
         Command::GossipSiege(args) => gossip_siege::run(args),
         Command::Footprint(args) => footprint::run(args),

@@ -53,6 +53,8 @@ RUN = {
     "verbose": ("2", ["verbose", "verbose"]),
     "relay": ([ADDR], [f"relay {ADDR}"]),
     "stun_server": (["192.0.2.9:3478"], ["stun-server 192.0.2.9:3478"]),
+    "allow_files": (["from room den"], ["allow-files from room den"]),
+    "accept_files": (["1M from room den to /tmp/in"], ["accept-files 1M from room den to /tmp/in"]),
     "plain": ("1", ["plain"]),
     "transport": ("quic", ["quic-only"]),
     "udp_port": ("0004001", ["udp-port 4001"]),

@@ -207,6 +207,9 @@ fn size(event: &Event) -> usize {
             MailEvent::Direct(message) => size_of_val(message) + message.text.len(),
             other => size_of_val(other),
         },
+        Event::Transfer { transfer, .. } => {
+            size_of_val(&**transfer) + transfer.name.len() + transfer.path.len() + transfer.cause.len()
+        }
         Event::Problem(text) => text.len(),
         _ => 0,
     };

@@ -32,6 +32,8 @@ pub enum CtlCommand {
     Listen(Listen),
     Msg(Msg),
     Inbox(Inbox),
+    SendFile(SendFile),
+    Files(Files),
     Join(Join),
     Leave(Leave),
     Remove(Remove),
@@ -132,6 +134,40 @@ pub struct Inbox {
     /// peer ID or nickname of the peer (default: all)
     #[argh(positional)]
     pub peer: Option<String>,
+}
+
+/// Send a file to one peer, and wait until it has arrived. The node goes on if this command is interrupted.
+#[derive(ArgsInfo, FromArgs, Debug)]
+#[argh(subcommand, name = "send-file", help_triggers("-h", "--help"))]
+pub struct SendFile {
+    /// give the node a copy, if it cannot read the file or the file will change
+    #[argh(switch)]
+    pub copy: bool,
+
+    /// do not wait
+    #[argh(switch)]
+    pub no_wait: bool,
+
+    /// peer ID or nickname of the peer
+    #[argh(positional)]
+    pub peer: String,
+
+    /// path of the file
+    #[argh(positional)]
+    pub file: String,
+}
+
+/// List the files that are offered, sent and received.
+#[derive(ArgsInfo, FromArgs, Debug)]
+#[argh(subcommand, name = "files", help_triggers("-h", "--help"))]
+pub struct Files {
+    /// accept the file with this number
+    #[argh(option, arg_name = "n")]
+    pub accept: Option<String>,
+
+    /// decline the file with this number, or end its transfer
+    #[argh(option, arg_name = "n")]
+    pub cancel: Option<String>,
 }
 
 /// Join a room.

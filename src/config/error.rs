@@ -53,6 +53,10 @@ pub enum ConfigError {
     PublishTooLong(usize),
     #[error("--{0} '' is empty; leave it out or give it a value")]
     Empty(&'static str),
+    #[error(
+        "--{option} '{value}' is not a rule; write it like '100M from PEER to /srv/inbox', with a peer ID or 'room NAME'; size and directory may be left out"
+    )]
+    FileRule { option: &'static str, value: String },
     #[error("--keep '{0}' is not a time up to 30 days, as 72h, 3d or 30m, and not off")]
     Keep(String),
     #[error("--keep-bytes '{0}' is not a size up to 256M, as 4M or 512K")]

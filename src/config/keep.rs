@@ -28,7 +28,7 @@ pub(crate) fn time(value: &str) -> Option<Duration> {
 }
 
 /// A whole number with one of the units.
-fn quantity(value: &str, units: &[(char, u64)]) -> Option<u64> {
+pub(super) fn quantity(value: &str, units: &[(char, u64)]) -> Option<u64> {
     let (number, (_, factor)) = units.iter().find_map(|unit| Some((value.strip_suffix(unit.0)?, unit)))?;
     // Also refuses a sign.
     number

@@ -20,6 +20,10 @@ pub struct Kept {
     pub web_token: PathBuf,
     /// The keys of private rooms.
     pub private_rooms: PathBuf,
+    /// A directory: the list of transfers, and uploads.
+    pub transfers: PathBuf,
+    /// A directory: received files for which no rule names another.
+    pub files: PathBuf,
     /// The muted peers.
     pub muted: PathBuf,
     /// Messages to and from single peers.
@@ -46,6 +50,8 @@ impl Kept {
                     history: beside(".history")?,
                     web_token: beside(".web-token")?,
                     private_rooms: beside(".private-rooms")?,
+                    transfers: beside(".transfers")?,
+                    files: beside(".files")?,
                     muted: beside(".muted")?,
                     mail: beside(".mail")?,
                 })
@@ -60,17 +66,26 @@ impl Kept {
         own.or_else(|| usual_state_dir().as_deref().map(Kept::in_dir)).map(|kept| kept.private_rooms)
     }
 
-    /// All of them.
+    /// All but the directories.
     pub fn all(&self) -> [&PathBuf; 7] {
-        let Kept { peers, clock, history, web_token, private_rooms, muted, mail } = self;
+        let Kept { peers, clock, history, web_token, private_rooms, muted, mail, .. } = self;
         [peers, clock, history, web_token, private_rooms, muted, mail]
     }
 
     fn in_dir(dir: &Path) -> Self {
-        let [peers, clock, history, web_token, private_rooms, muted, mail] =
-            ["peers", "clock", "history", "web-token", "private-rooms", "muted", "mail"]
-                .map(|name| dir.join(name));
-        Kept { peers, clock, history, web_token, private_rooms, muted, mail }
+        let [peers, clock, history, web_token, private_rooms, muted, mail, transfers, files] = [
+            "peers",
+            "clock",
+            "history",
+            "web-token",
+            "private-rooms",
+            "muted",
+            "mail",
+            "transfers",
+            "files",
+        ]
+        .map(|name| dir.join(name));
+        Kept { peers, clock, history, web_token, private_rooms, muted, mail, transfers, files }
     }
 }
 

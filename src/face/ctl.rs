@@ -7,6 +7,7 @@ pub(super) mod display;
 mod input;
 mod mail;
 mod pubsub;
+pub(super) mod transfers;
 
 pub use self::pubsub::{OwnNode, publish, subscribe};
 
@@ -66,6 +67,8 @@ pub enum CtlError {
     Invite,
     #[error("'{0}' is private: join it with a node that stays, by 'warren ctl join' or 'warren run --room'")]
     Private(Room),
+    #[error("give one of --accept and --cancel")]
+    AcceptAndCancel,
     #[error("the node has ended")]
     Gone,
     #[error("the node accepts no more clients: {0}")]
@@ -130,7 +133,7 @@ impl CtlError {
     /// 1: the node refused, or a file failed; 2: an argument is invalid; 3: no node answers.
     pub fn code(&self) -> u8 {
         match self {
-            CtlError::Invite | CtlError::Private(_) => 2,
+            CtlError::Invite | CtlError::AcceptAndCancel | CtlError::Private(_) => 2,
             CtlError::Name(_) | CtlError::Invitation(_) | CtlError::Address(_) | CtlError::Peer { .. } => 2,
             CtlError::NoRoom | CtlError::Word(_) | CtlError::PeerName(_) | CtlError::NobodyToUnmute => 2,
             CtlError::NoSubject(_) | CtlError::TwoTexts(_) => 2,
@@ -171,6 +174,8 @@ pub fn run(args: cli::Ctl) -> Result<(), CtlError> {
             let room = args.room.map(|room| room.parse()).transpose()?;
             Command::History { room, before: None, limit, wanted: Earlier::Conversation }
         }
+        CtlCommand::Files(args) => transfers::command(&args)?,
+        CtlCommand::SendFile(args) => return transfers::send(&args, control, json),
         CtlCommand::Nat(_) => Command::Nat,
         CtlCommand::Reload(_) => Command::Reload,
         CtlCommand::Quit(_) => Command::Quit,

@@ -7,6 +7,7 @@ mod fields;
 mod mail;
 mod object;
 mod reading;
+mod transfers;
 mod value;
 
 use std::fmt::Write as _;
@@ -91,6 +92,10 @@ pub fn event(event: &Event) -> String {
         Event::MemberJoined { room, peer, nick } => member("member_joined", room, peer, nick.as_ref()),
         Event::MemberRenamed { room, peer, nick } => member("member_renamed", room, peer, Some(nick)),
         Event::MemberLeft { room, peer, nick } => member("member_left", room, peer, nick.as_ref()),
+        Event::Transfer { .. } if !features::TRANSFERS.is_built => String::new(),
+        Event::Transfer { transfer, is_progress } => {
+            transfers::transfer(Object::event(if *is_progress { "file_progress" } else { "file" }), transfer)
+        }
         Event::Nat(summary) => nat(Object::event("nat"), summary).line(),
         Event::Reachability { verdict, addrs } => Object::event("reachability")
             .text("verdict", verdict.word())
@@ -134,6 +139,8 @@ pub fn answer(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) ->
             let messages = messages.iter().map(|message| self::message(Object::new(), message).line());
             ok.show("room", room).array("messages", messages)
         }
+        Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
+        Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
         Answer::Stats(stats) => self::stats(ok, stats),
         Answer::Status(me, stats, diagnosis) => {
@@ -201,6 +208,7 @@ pub fn command(command: &Command, id: u32) -> String {
         Command::Muted => cmd("muted"),
         Command::Mail(command) => mail::command(command, &cmd),
         Command::Nick(nick) => cmd("nick").show("nick", nick),
+        Command::File(command) => transfers::command(command, &cmd),
         Command::Peers => cmd("peers"),
         Command::Rooms => cmd("rooms"),
         Command::History { room, before, limit, wanted } => {
@@ -441,6 +449,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::PeerName(_) | Refusal::Itself(_) => "no_such_peer",
         Refusal::Mute(_) => "mute",
         Refusal::Mail(_) => "direct",
+        Refusal::File(_) => "file",
         Refusal::Publish(_) => "publish",
         Refusal::Reload(_) => "reload",
         Refusal::NameTaken(_) => "name_taken",

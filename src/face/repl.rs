@@ -10,6 +10,7 @@ mod interactive;
 mod interactive;
 mod parse;
 mod render;
+mod transfers;
 
 use std::{io, path::PathBuf};
 

@@ -112,6 +112,7 @@ impl Node {
             self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(me)));
         }
         self.change_rooms(&leave, join, &new);
+        self.transfers.configure(&new, &self.rooms);
         self.change_peers(&new, now);
         self.change_access(&new);
         self.swarm.behaviour_mut().set_relay_limits(&new);

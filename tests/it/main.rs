@@ -38,6 +38,8 @@ mod repl;
 #[cfg(feature = "autonat")]
 mod streams;
 mod tidy;
+#[cfg(all(feature = "autonat", feature = "control", feature = "private", feature = "transfers"))]
+mod transfers;
 #[cfg(feature = "autonat")]
 mod unread;
 mod usage;

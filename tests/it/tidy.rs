@@ -136,6 +136,7 @@ fn every_limit_has_a_reason_and_is_used() {
             "src/limits/nat.rs",
             "src/limits/private.rs",
             "src/limits/relay.rs",
+            "src/limits/transfers.rs",
             "src/limits/transport.rs",
             "src/limits/web.rs",
         ],

@@ -202,7 +202,7 @@ fn the_page_is_served_with_a_strict_policy() {
         .iter()
         .filter_map(|path| get(&at, path, "").split_once("\r\n\r\n").map(|(_, file)| file.len()))
         .sum();
-    assert!(bytes < 48_000, "the page is for a router's flash: {bytes}");
+    assert!(bytes < 53_000, "the page is for a router's flash: {bytes}");
     let page = get(&at, "/", "");
     for inline in ["<style", "style=\"", "onclick=", "javascript:"] {
         assert!(!page.contains(inline), "the policy would stop {inline}");
@@ -507,4 +507,26 @@ fn an_address_in_use_is_waited_for_and_an_invalid_one_quoted() {
     let file = dir.file("warren.conf", "web 127.0.0.1:0\n", 0o600);
     let node = Node::start("node", &["--config", &file]);
     assert!(get(&page(&node).at, "/", "").starts_with("HTTP/1.1 200 "));
+}
+
+#[cfg(feature = "transfers")]
+#[test]
+fn the_page_uploads_files_and_names_no_path() {
+    let (mut ada, page) = served("ada", &[]);
+    let mut bob = Node::beside(&ada, "bob", &["--accept-files", &format!("from {}", ada.peer)]);
+    let mut client = Client::of_page(&page);
+    let mut ask = |fields: &str| {
+        client.say(&format!(r#"{{"id":"it","peerId":"{}",{fields}}}"#, bob.peer));
+        client.until(|event| event.text("id") == "it").text("error").to_owned()
+    };
+    assert_eq!(ask(r#""cmd":"send_file","path":"/etc/passwd""#), "file");
+    assert!(ada.done("files", &[]).list("files").is_empty());
+    assert_eq!(ask(r#""cmd":"send_copy","name":"/etc/passwd","path":"/etc/passwd","size":2"#), "");
+    assert_eq!(ask(r#""cmd":"upload","transfer":1,"bytes":"aGk=""#), "");
+    assert_eq!(ask(r#""cmd":"send_copy","name":"shorter than its bytes","size":1"#), "");
+    assert_eq!(ask(r#""cmd":"upload","transfer":2,"bytes":"aGk=""#), "file");
+    assert_eq!(ask(r#""cmd":"send_copy","name":"more than the disk","size":9000000000000000"#), "file");
+    let done = bob.wait("the file", |event| event.text("state") == "done");
+    assert_eq!(done.text("name"), "_etc_passwd");
+    assert_eq!(std::fs::read(done.text("path")).expect("arrived"), b"hi");
 }

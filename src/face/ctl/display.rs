@@ -17,6 +17,8 @@ pub(in crate::face) fn answer(command: &Command, answer: &JsonValue) -> String {
         Command::Peers => peers(answer),
         Command::Rooms => rooms(answer),
         Command::History { .. } => history(answer),
+        Command::File(_) if features::TRANSFERS.is_built => super::transfers::list(answer),
+        Command::File(_) => String::new(),
         Command::Nat => nat(answer),
         Command::Reload => reload(answer),
         Command::Join(_) | Command::Accept(_) => format!("in {} now", answer.text("room")),
@@ -139,7 +141,7 @@ fn peers(answer: &JsonValue) -> String {
 }
 
 /// A nickname with the end of the peer ID.
-fn label(peer: &JsonValue) -> String {
+pub(super) fn label(peer: &JsonValue) -> String {
     text::label(&peer.text("peerId"), peer.text("nick"), peer.has("nickTaken"))
 }
 

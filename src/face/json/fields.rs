@@ -38,6 +38,12 @@ const COMMANDS: &[&str] = &[
     "peers",
     "rooms",
     "history",
+    "send_file",
+    "send_copy",
+    "upload",
+    "accept_file",
+    "cancel_file",
+    "files",
     "whoami",
     "stats",
     "status",
@@ -101,6 +107,10 @@ impl Fields {
                 let limit = limit.min(limits::HISTORY_SHOWN_MOST);
                 let before = self.number("before")?;
                 ("history", Command::History { room, before, limit, wanted: self.earlier()? })
+            }
+            "send_file" | "send_copy" | "upload" | "accept_file" | "cancel_file" | "files" => {
+                let name = self.name().unwrap_or_default();
+                (name, Command::File(super::transfers::parse(name, self)?))
             }
             "whoami" => ("whoami", Command::WhoAmI),
             "stats" => ("stats", Command::Stats),
@@ -180,7 +190,7 @@ impl Fields {
     }
 
     /// A whole number that is not negative.
-    fn number(&self, name: &str) -> Result<Option<u64>, BadLine> {
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, BadLine> {
         match field(&self.0, name) {
             None | Some(JsonValue::Null) => Ok(None),
             Some(JsonValue::Number(number))
@@ -245,7 +255,7 @@ pub(super) fn value<T: FromWord>(name: &str, word: &str) -> Result<T, BadLine> {
     T::parse(word).map_err(|why| bad_value(name, word, &why))
 }
 
-fn bad_value(name: &str, word: &str, why: &str) -> BadLine {
+pub(super) fn bad_value(name: &str, word: &str, why: &str) -> BadLine {
     BadLine::new("bad_value", format!("'{}' is no good as '{name}': {why}", quote(word)))
 }
 

@@ -64,8 +64,11 @@ enum Input {
     End,
 }
 
-const COMMANDS: [&str; 22] = [
+const COMMANDS: [&str; 26] = [
+    "/accept ",
+    "/cancel ",
     "/connect ",
+    "/files",
     "/help",
     "/history",
     "/inbox",
@@ -84,6 +87,7 @@ const COMMANDS: [&str; 22] = [
     "/remove ",
     "/revoke",
     "/rooms",
+    "/send ",
     "/status",
     "/unmute ",
     "/whoami",

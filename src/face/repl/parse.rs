@@ -36,6 +36,7 @@ pub(super) const HELP: &str = "\
 * /invite [ROOM]  print a line that lets others in /names          list who is in the current room
 * /private ROOM   make a room that only invited peers read, or invite to it
 * /remove PEER    remove a member of it            /revoke         end its open invitations
+* /send PEER FILE offer a file to one peer         /files          list files; /accept N and /cancel N answer an offer
 * /status         what works, and what to do       /history        list what was said in the current room
 * /msg NAME TEXT  write to one peer                /inbox [NAME]   list such messages
 * /mute NAME      hide what a peer says            /unmute NAME    show it again; /muted lists the hidden ones
@@ -101,6 +102,9 @@ pub(super) fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
         ("msg" | "inbox", _) if !features::MAIL.is_built => bad(Refusal::NotBuilt(features::MAIL.noun)),
         ("msg" | "inbox", _) => mail(word, rest),
         ("names", _) => ParsedLine::Names,
+        ("send" | "files" | "accept" | "cancel", _) => {
+            super::transfers::parse(word, rest).map_or_else(ParsedLine::Bad, ParsedLine::Command)
+        }
         ("status", _) => ParsedLine::Status,
         ("join", line) if Invitation::is_meant(line) => accept(line),
         ("join", room) => room.parse().map_or_else(bad, ParsedLine::Join),

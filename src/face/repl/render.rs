@@ -47,6 +47,7 @@ pub(super) fn answer(command: &Command, answer: &Answer) -> Option<String> {
         (Answer::Invitation(line), _) => Some(invitation(line)),
         (Answer::Peers(peers), _) => Some(peer_list(peers)),
         (Answer::Rooms(rooms), _) => Some(room_list(rooms)),
+        (Answer::Transfers(_), _) => super::transfers::list(command, answer),
         (Answer::WhoAmI(me), _) => Some(who_am_i(me)),
         (Answer::History(room, messages), _) if messages.is_empty() => {
             Some(format!("* nothing was said in {room} lately"))
@@ -154,6 +155,7 @@ pub(super) fn render(event: &Event, style: Style) -> Option<String> {
         Event::PeerDisconnected { peer, cause } => {
             format!("* disconnected from {}: {}", short(peer), printable(cause))
         }
+        Event::Transfer { .. } => super::transfers::render(event)?,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
         Event::Reachability { verdict, .. } => format!("* {}", verdict.sentence()),
         Event::RoomOpened(room) => format!("* a member was reached: {room} is open"),

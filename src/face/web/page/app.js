@@ -11,6 +11,7 @@ const ALONE = 15_000; // ms after the node's start until advice is given
 const GROUP = 180_000; // ms within which messages of one author are grouped
 const TYPING = 7_000; // ms for which a typing mark is shown; the next one comes after 5 s
 const TALKS = 64; // conversations with single peers
+const UPLOAD = 72 * 1024; // bytes of a file in one command
 const WAIT = [1_000, 30_000]; // first and longest delay of a reconnection, in ms
 
 const $ = (id) => document.getElementById(id);
@@ -167,6 +168,8 @@ const handlers = {
   direct: addDirect,
   direct_state: addDirect,
   typing: (event) => setTyping(rooms.get(keyOf(event)), true),
+  file: onFile,
+  file_progress: drawFile,
   room_opened: soon,
   member_joined: (event) => here(event, "is here"),
   member_left: (event) => here(event, "left"),
@@ -207,6 +210,7 @@ async function lookNow() {
   for (const [event, isOwn] of waiting) if (rooms.has(event.room)) addMessage(event, isOwn);
   drawRooms();
   drawTalk();
+  listFiles();
   if (!isOpen) return;
   peers = withPeers.peers;
   drawPeers();
@@ -556,6 +560,7 @@ function drawTalk() {
     return line;
   };
   keep($("members"), room ? [item(me, true), ...members.slice(0, SHOWN).map((member) => item(member))] : [], "Not in any room.");
+  drawReceivers(members);
   if (document.activeElement !== $("nick")) $("nick").value = me.nick;
 }
 
@@ -667,6 +672,88 @@ async function copy(text, button) {
   toast("Copied");
 }
 
+// ---- files ----
+
+async function listFiles() {
+  const { files } = await ask("files");
+  if (!files) return;
+  $("files").hidden = false;
+  for (const row of [...$("filelist").children]) if (!files.some((file) => row.id === "file" + file.transfer)) row.remove();
+  files.forEach(drawFile);
+}
+
+function onFile(file) {
+  drawFile(file);
+  if (file.direction === "inbound" && file.state === "offered") tell(`${label(file)} offers ${file.name}: accept it under Members`);
+}
+
+function drawFile(file) {
+  const { transfer, state, size, path, cause } = file;
+  const isInbound = file.direction === "inbound";
+  const [factor, unit] = [[1e9, "GB"], [1e6, "MB"], [1e3, "kB"]].find(([factor]) => size >= factor) || [1, "bytes"];
+  const how = isInbound && state === "done" ? "saved as " + path : cause ? `${state} (${cause})` : state;
+  const text = `${+(size / factor).toFixed(1)} ${unit} ${isInbound ? "from" : "to"} ${label(file)}: ${how}`;
+  const row = $("file" + transfer) || el("li");
+  if (!row.id) $("filelist").prepend(row);
+  row.id = "file" + transfer;
+  // Progress alone leaves the buttons in place, so that no click is lost.
+  if (row.dataset.text !== file.name + text) {
+    row.dataset.text = file.name + text;
+    const buttons = el("div", undefined, "row");
+    const button = (name, cmd) => {
+      const button = el("button", name, "copy");
+      button.dataset.key = cmd;
+      button.setAttribute("aria-label", `${name} ${file.name}`);
+      button.onclick = async () => complain("to", await want(cmd, { transfer }));
+      buttons.append(button);
+    };
+    const isOffer = isInbound && state === "offered";
+    if (isOffer) button("Accept", "accept_file");
+    if (!["done", "cancelled", "failed"].includes(state)) button(isOffer ? "Decline" : "Cancel", "cancel_file");
+    const bar = el("progress");
+    bar.hidden = !["preparing", "running"].includes(state);
+    bar.setAttribute("aria-label", file.name);
+    keepFocus(row, () => row.replaceChildren(el("b", file.name), el("p", text), bar, buttons));
+  }
+  row.querySelector("progress").value = file.offset / size || 0;
+}
+
+// The members to choose from. A chosen one that has left is not replaced by another.
+function drawReceivers(members) {
+  const options = [new Option("Member …", ""), ...members.slice(0, SHOWN).map((member) => new Option(label(member), member.peerId))];
+  const { value, children } = $("to");
+  if (options.length === children.length && options.every((option, i) => option.isEqualNode(children[i]))) return;
+  $("to").replaceChildren(...options);
+  $("to").value = members.some((member) => member.peerId === value) ? value : "";
+}
+
+// Copies a file to the node, which sends it on, also when this page is closed.
+async function upload(peerId, file) {
+  let answer = await ask("send_copy", { peerId, name: file.name, size: file.size });
+  for (let at = 0; answer.files && at < file.size; at += UPLOAD) {
+    drawFile(answer.files[0]);
+    const { transfer } = answer.files[0];
+    const reader = new FileReader();
+    reader.readAsDataURL(file.slice(at, at + UPLOAD));
+    await new Promise((done) => (reader.onloadend = done));
+    if (reader.error) return want("cancel_file", { transfer }, () => reader.error.message);
+    answer = await ask("upload", { transfer, bytes: reader.result.split(",")[1] });
+  }
+  return answer.message;
+}
+
+$("pick").onclick = () => ($("to").value ? $("file").click() : complain("to", "Choose a member first."));
+$("to").onchange = () => complain("to");
+$("file").onchange = async () => {
+  const [peerId, files, errors] = [$("to").value, [...$("file").files], []];
+  $("file").value = "";
+  for (const file of files) {
+    const why = await upload(peerId, file);
+    if (why) errors.push(`${file.name}: ${why}.`);
+    complain("to", errors.join(" "));
+  }
+};
+
 // ---- commands of the user; each returns the error, if there is one ----
 
 const isInvitation = (text) => /^warren:\S/i.test(text);
@@ -743,6 +830,7 @@ const commands = {
   unmute: [unmute],
   muted: [, muted],
   connect: [connect],
+  send: [, () => "a page sends files by the button under Members"],
   leave: [(room) => leave(room), () => (current ? leave(current) : "name the room to leave: /leave ROOM")],
   invite: [(room) => invite(room), () => invite(current || undefined)],
   private: [(room) => invite(room, "member")],

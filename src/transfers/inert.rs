@@ -1,0 +1,36 @@
+//! Replaces the transfers in a build without them, which refuses their options and commands.
+
+use async_channel::Sender;
+
+use crate::{
+    api::{Answer, EventBus, FileCommand, Refusal},
+    config::Config,
+    features,
+    protocols::Streams,
+    rooms::Rooms,
+};
+
+pub(crate) struct Transfers;
+
+pub(crate) enum Event {}
+
+impl Transfers {
+    pub(crate) fn new(_: &Config, _: &Streams, _: &EventBus) -> Self {
+        Transfers
+    }
+
+    pub(crate) fn configure(&mut self, _: &Config, _: &Rooms) {}
+
+    pub(crate) fn next(&mut self) -> std::future::Pending<Event> {
+        std::future::pending()
+    }
+
+    pub(crate) fn on_event(&mut self, event: Event, _: &Rooms) {
+        match event {}
+    }
+
+    pub(crate) fn on_command(&mut self, _: FileCommand, asker: Sender<Result<Answer, Refusal>>, _: &Rooms) {
+        // The client may be gone.
+        let _ = asker.try_send(Err(Refusal::NotBuilt(features::TRANSFERS.noun)));
+    }
+}

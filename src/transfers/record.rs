@@ -1,0 +1,144 @@
+//! What a node remembers of a transfer. Each slot of the list has one small file, which is written when a transfer begins, is
+//! accepted, and ends. Progress is not in it: the incomplete file has that.
+
+use std::{fs, io, path::Path};
+
+use super::wire::Verdict;
+use crate::{
+    api::{Transfer, TransferState as State},
+    files, limits,
+};
+
+#[derive(Clone)]
+pub(crate) struct Record {
+    pub(super) transfer: Transfer,
+    /// Names the transfer between the two peers.
+    pub(super) token: u64,
+    /// When the file to send was last modified, in nanoseconds. With another time it is another file.
+    pub(super) modified: u64,
+    /// The receiver has asked for pieces.
+    pub(super) has_begun: bool,
+    /// Where this is saved. Empty: the node has no state directory.
+    pub(super) file: String,
+}
+
+impl Record {
+    /// Reads a record as it is after a restart. `None`: there is none, or it is damaged, which is logged.
+    pub(super) fn load(file: String) -> Option<Self> {
+        let record = match files::read_any(Path::new(&file), 4 * limits::FILE_PATH_BYTES as u64) {
+            Ok(bytes) => Self::decode(&String::from_utf8_lossy(&bytes), &file),
+            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                return None;
+            }
+            Err(_) => None,
+        };
+        let Some(mut record) = record else {
+            log::warn!("skipped the transfer in '{file}', which cannot be read");
+            return None;
+        };
+        files::remove_leftovers(Path::new(&file));
+        let Transfer { state, is_inbound, size, .. } = record.transfer;
+        match state {
+            // The node ended just before it gave the file its name.
+            State::Done if is_inbound && Path::new(&record.beside("part")).exists() => {
+                record.set(State::Waiting, "")
+            }
+            State::Done => record.transfer.offset = size,
+            State::Running => record.set(State::Waiting, ""),
+            _ => {}
+        }
+        Some(record)
+    }
+
+    /// Fields end with NUL, which no path has.
+    fn decode(text: &str, file: &str) -> Option<Self> {
+        let mut fields = text.split('\0');
+        let mut numbers = [0; 6];
+        for number in &mut numbers {
+            *number = fields.next()?.parse().ok()?;
+        }
+        let [number, size, is_inbound, token, modified, has_begun] = numbers;
+        let (peer, word) = (fields.next()?.parse().ok()?, fields.next()?);
+        let state = State::ALL.into_iter().find(|state| state.word() == word)?;
+        let (name, path, cause) = (fields.next()?, fields.next()?, fields.next()?);
+        let (name, path, cause, is_inbound) = (name.into(), path.into(), cause.into(), is_inbound == 1);
+        let transfer =
+            Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
+        Some(Record { transfer, token, modified, has_begun: has_begun == 1, file: file.into() })
+    }
+
+    /// Blocks. A failure is logged: the transfer goes on, but does not outlast a restart.
+    pub(super) fn save(&self) {
+        let Transfer { number, peer, is_inbound, name, size, state, path, cause, .. } = &self.transfer;
+        let mut text = String::new();
+        for number in [*number, *size, (*is_inbound).into(), self.token, self.modified, self.has_begun.into()]
+        {
+            text += &format!("{number}\0");
+        }
+        text += &format!("{peer}\0{}\0{name}\0{path}\0{cause}\0", state.word());
+        if !self.file.is_empty()
+            && let Err(e) = files::write_atomically(Path::new(&self.file), text.as_bytes())
+        {
+            log::warn!("cannot save the transfer in '{}', so a restart forgets it: {e}", self.file);
+        }
+    }
+
+    /// Removes the files that the node made for a transfer that has ended. Blocks.
+    pub(super) fn clean(&self) {
+        // They may never have been made.
+        let remove = |path: String| drop(fs::remove_file(path));
+        match (self.transfer.is_inbound, self.transfer.path.is_empty()) {
+            (true, false) => {
+                remove(self.beside("part"));
+                remove(self.beside("hashes"));
+            }
+            (false, true) => remove(self.source()),
+            _ => {}
+        }
+    }
+
+    /// The path of the file to send.
+    pub(super) fn source(&self) -> String {
+        if self.transfer.path.is_empty() {
+            format!("{}.upload", self.file)
+        } else {
+            self.transfer.path.clone()
+        }
+    }
+
+    /// The directory of the file to receive.
+    pub(super) fn dir(&self) -> &str {
+        self.transfer.path.rsplit_once('/').unwrap_or_default().0
+    }
+
+    /// The path of a hidden file in it. No received file has such a name.
+    pub(super) fn beside(&self, kind: &str) -> String {
+        format!("{}/.warren-{}-{}.{kind}", self.dir(), self.transfer.number, self.token)
+    }
+
+    pub(super) fn set(&mut self, state: State, cause: &str) {
+        self.transfer.state = state;
+        self.transfer.cause = cause.into();
+        if state == State::Done {
+            self.transfer.offset = self.transfer.size;
+        }
+    }
+
+    /// The receiver has replied with something else than a valid request for pieces.
+    pub(super) fn on_verdict(&mut self, verdict: Verdict) {
+        let (state, cause) = match verdict {
+            Verdict::Done => (State::Done, ""),
+            Verdict::Cancelled => (State::Cancelled, "by the peer"),
+            // What has arrived is not given up for a mistake in the receiver's configuration.
+            Verdict::NotAllowed => (
+                if self.has_begun { State::Waiting } else { State::Failed },
+                "the peer has not named this node in --allow-files",
+            ),
+            Verdict::TooLarge => (State::Failed, "the peer allows only smaller files"),
+            Verdict::Busy => (State::Waiting, "the peer has too many transfers"),
+            Verdict::Failed => (State::Failed, "the peer cannot store the file"),
+            Verdict::Send => (State::Failed, "the peer sent a malformed message"),
+        };
+        self.set(state, cause);
+    }
+}

@@ -1,0 +1,376 @@
+//! The transfers of a node: commands, offers of peers, and the threads that they share.
+
+mod slot;
+
+use std::{io, path::Path, task::Poll, time::Instant};
+
+use async_channel::{Receiver, Sender};
+use libp2p::{PeerId, Stream};
+use smol::future;
+
+use self::slot::{Lane, Slot, Step, Wait};
+use super::{
+    record::Record,
+    wire::{self, Offer, Verdict},
+    worker::{Job, Report, Worker},
+};
+use crate::{
+    api::{self, Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State},
+    config::{Config, FileRule},
+    limits,
+    on_thread::on_thread,
+    protocols::{Protocol, StreamEvent, Streams},
+    rooms::Rooms,
+};
+
+const NO_STATE: &str = "this node has no state directory for the file; start it with --state-dir";
+
+pub(crate) struct Transfers {
+    protocol: Protocol<()>,
+    streams: Streams,
+    event_bus: EventBus,
+    rules: Vec<FileRule>,
+    /// The directories of the records and of received files. `None`: the node has no state directory.
+    dirs: Option<[String; 2]>,
+    /// At most [`limits::TRANSFERS`]. A slot keeps its index and its file.
+    slots: Vec<Slot>,
+    /// Streams of named peers whose offers are being read.
+    callers: Vec<(PeerId, Wait)>,
+    reporter: Sender<Box<Report>>,
+    reports: Receiver<Box<Report>>,
+    /// Changes that faces were told of.
+    changes: u64,
+}
+
+/// What [`Transfers::next`] has waited for.
+pub(crate) enum Event {
+    Inbound(PeerId, Box<Stream>),
+    Offer(PeerId, Box<(Stream, Offer)>),
+    Report(Box<Report>),
+    /// A slot has changed by itself.
+    Changed,
+}
+
+type Asker = Sender<Result<Answer, Refusal>>;
+
+impl Transfers {
+    /// Reads the saved transfers. They go on after [`Self::configure`].
+    pub(crate) fn new(config: &Config, streams: &Streams, event_bus: &EventBus) -> Self {
+        let dirs =
+            config.kept.as_ref().and_then(|kept| Some([absolute(&kept.transfers)?, absolute(&kept.files)?]));
+        let mut slots = Vec::new();
+        if let Some([dir, _]) = &dirs
+            && Path::new(dir).exists()
+        {
+            for record in (0..limits::TRANSFERS).filter_map(|index| Record::load(format!("{dir}/{index}"))) {
+                let mut slot = Slot::new(record);
+                if slot.state() == State::Preparing {
+                    slot.end(State::Failed, "a broken upload");
+                }
+                slot.shown = Some(slot.state());
+                slots.push(slot);
+            }
+        }
+        let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
+        Transfers {
+            protocol: Protocol::new(streams, wire::PROTOCOL, 1, false),
+            streams: streams.clone(),
+            event_bus: event_bus.clone(),
+            rules: Vec::new(),
+            dirs,
+            slots,
+            callers: Vec::new(),
+            reporter,
+            reports,
+            changes: 0,
+        }
+    }
+
+    /// Applies the rules, also to running transfers.
+    pub(crate) fn configure(&mut self, config: &Config, rooms: &Rooms) {
+        self.rules = config.file_rules.clone();
+        self.protocol.offer(!self.rules.is_empty());
+        self.advance(rooms);
+    }
+
+    pub(crate) async fn next(&mut self) -> Event {
+        let Self { protocol, slots, callers, reports, .. } = self;
+        let step = future::poll_fn(|cx| {
+            for slot in &mut *slots {
+                if let Some(Poll::Ready(step)) = slot.wait.as_mut().map(|wait| wait.as_mut().poll(cx)) {
+                    slot.wait = None;
+                    slot.on_step(step);
+                    return Poll::Ready(Event::Changed);
+                }
+            }
+            for index in (0..callers.len()).rev() {
+                if let Poll::Ready(step) = callers[index].1.as_mut().poll(cx)
+                    && let ((peer, _), Some(Ok(Step::OfferRead(stream, offer)))) =
+                        (callers.swap_remove(index), step)
+                {
+                    return Poll::Ready(Event::Offer(peer, Box::new((stream, offer))));
+                }
+            }
+            Poll::Pending
+        });
+        // This struct holds a sender itself, and the protocol has no tasks.
+        let report = async { reports.recv().await.map_or(Event::Changed, Event::Report) };
+        let inbound = async {
+            match protocol.next().await {
+                StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream),
+                StreamEvent::Done(()) => Event::Changed,
+            }
+        };
+        future::or(report, future::or(step, inbound)).await
+    }
+
+    pub(crate) fn on_event(&mut self, event: Event, rooms: &Rooms) {
+        match event {
+            Event::Inbound(peer, stream) => return self.on_inbound(peer, *stream, rooms),
+            Event::Offer(peer, read) => match self.on_offer(peer, read.1, rooms) {
+                Ok(slot) => {
+                    // The sender has given up the earlier stream, whose end may not have shown here.
+                    slot.cut();
+                    slot.job = Some(Job::Carry(read.0));
+                }
+                Err(verdict) => verdict.end(read.0),
+            },
+            Event::Report(report) => {
+                let slot = &mut self.slots[report.slot];
+                if report.is_last {
+                    slot.worker = None;
+                } else if slot.state() == State::Running {
+                    slot.has_progress = true;
+                }
+                if let Some(record) = report.record {
+                    slot.on_report(record);
+                }
+            }
+            Event::Changed => {}
+        }
+        self.advance(rooms);
+    }
+
+    /// Nothing is read from a peer that no rule names, and nothing is kept for it.
+    fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, rooms: &Rooms) {
+        let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
+        if rule(&self.rules, &peer, 0, rooms).is_none() {
+            log::debug!("refused a file from {peer}, which --allow-files does not name");
+            Verdict::NotAllowed.end(stream);
+        } else if own >= limits::TRANSFERS_PER_PEER || self.callers.len() >= limits::TRANSFERS_OPEN {
+            Verdict::Busy.end(stream);
+        } else {
+            let read =
+                async move { Offer::read(&mut stream).await.map(|offer| Step::OfferRead(stream, offer)) };
+            self.callers.push((peer, slot::wait(limits::TRANSFER_STALL, Box::pin(read))));
+        }
+    }
+
+    /// Finds the transfer of an offer, or adds it.
+    fn on_offer(&mut self, peer: PeerId, offer: Offer, rooms: &Rooms) -> Result<&mut Slot, Verdict> {
+        let is_meant = |Slot { record: Record { transfer, token, .. }, .. }: &Slot| {
+            let is_same_file =
+                *token == offer.token && transfer.size == offer.size && transfer.name == offer.name;
+            transfer.is_inbound && transfer.peer == peer && is_same_file
+        };
+        let known = self.slots.iter().position(is_meant);
+        if offer.is_withdrawn {
+            if let Some(index) = known {
+                self.slots[index].end(State::Cancelled, "by the peer");
+            }
+            return Err(Verdict::Cancelled);
+        }
+        if let Some(index) = known {
+            return Ok(&mut self.slots[index]);
+        }
+        let rule = rule(&self.rules, &peer, offer.size, rooms).ok_or(Verdict::TooLarge)?;
+        let dir = rule.dir.as_ref().or(self.dirs.as_ref().map(|[_, files]| files));
+        let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
+        let (state, cause) = match (dir, rule.is_automatic) {
+            (None, _) => (State::Failed, NO_STATE),
+            (_, true) => (State::Waiting, ""),
+            (_, false) => (State::Offered, ""),
+        };
+        let slot = self.add(peer, true, offer, path).ok_or(Verdict::Busy)?;
+        slot.record.set(state, cause);
+        slot.is_unsaved = true;
+        Ok(slot)
+    }
+
+    /// `None`: too many transfers are open.
+    fn add(&mut self, peer: PeerId, is_inbound: bool, offer: Offer, path: String) -> Option<&mut Slot> {
+        let (mut open, mut with_peer, mut number, mut free) = (0, 0, 1, None);
+        for (index, slot) in self.slots.iter().enumerate() {
+            let transfer = &slot.record.transfer;
+            number = transfer.number.saturating_add(1).max(number);
+            if !transfer.state.has_ended() && transfer.is_inbound == is_inbound {
+                open += 1;
+                with_peer += usize::from(transfer.peer == peer);
+            }
+            let age = (slot.changed, transfer.number);
+            if slot.is_free() && free.is_none_or(|(_, oldest)| age < oldest) {
+                free = Some((index, age));
+            }
+        }
+        if open >= limits::TRANSFERS_OPEN || with_peer >= limits::TRANSFERS_PER_PEER {
+            return None;
+        }
+        let index = if self.slots.len() < limits::TRANSFERS { self.slots.len() } else { free?.0 };
+        let Offer { token, size, name, .. } = offer;
+        let (state, cause, file) = (State::Preparing, String::new(), self.file_of(index).unwrap_or_default());
+        let transfer =
+            Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
+        let slot = Slot::new(Record { transfer, token, modified: 0, has_begun: false, file });
+        match self.slots.get_mut(index) {
+            Some(old) => *old = slot,
+            None => self.slots.push(slot),
+        }
+        self.slots.get_mut(index)
+    }
+
+    /// The file for the record of a slot. A new slot gets the first one that no other has.
+    fn file_of(&self, index: usize) -> Option<String> {
+        let [dir, _] = self.dirs.as_ref()?;
+        let is_unused = |file: &String| self.slots.iter().all(|slot| slot.record.file != *file);
+        match self.slots.get(index) {
+            Some(slot) => Some(slot.record.file.clone()),
+            None => (0..limits::TRANSFERS).map(|index| format!("{dir}/{index}")).find(is_unused),
+        }
+    }
+
+    /// Answers at once, or when the file to send has been examined or written.
+    pub(crate) fn on_command(&mut self, command: FileCommand, asker: Asker, rooms: &Rooms) {
+        match self.run(command, rooms) {
+            Ok(Some(slot)) if slot.state() == State::Preparing => slot.asker = Some(asker),
+            Ok(Some(slot)) => reply(&asker, Ok(Answer::Transfers(vec![shown(slot, rooms)]))),
+            Ok(None) => {
+                let mut all: Vec<Transfer> = Vec::new();
+                for slot in &self.slots {
+                    let earlier =
+                        all.iter().filter(|other| other.number < slot.record.transfer.number).count();
+                    all.insert(earlier, shown(slot, rooms));
+                }
+                reply(&asker, Ok(Answer::Transfers(all)));
+            }
+            Err(refusal) => reply(&asker, Err(refusal)),
+        }
+        self.advance(rooms);
+    }
+
+    /// Returns the transfer that a command is about; `None` for all.
+    fn run(&mut self, command: FileCommand, rooms: &Rooms) -> Result<Option<&mut Slot>, Refusal> {
+        let refuse = |why: &str| Refusal::File(why.into());
+        let (peer, name, size, path) = match command {
+            FileCommand::List => return Ok(None),
+            FileCommand::Accept(number) | FileCommand::Cancel(number) | FileCommand::Upload(number, _) => {
+                let slot = self.slots.iter_mut().find(|slot| slot.record.transfer.number == number);
+                let done =
+                    slot.ok_or("is not in the list of files").and_then(|slot| slot.on_command(command));
+                return done.map(Some).map_err(|why| Refusal::File(format!("transfer {number} {why}")));
+            }
+            FileCommand::SendCopy { .. } if self.dirs.is_none() => return Err(refuse(NO_STATE)),
+            FileCommand::SendCopy { peer, name, size } => (peer, wire::safe_name(&name), size, String::new()),
+            FileCommand::Send { peer, path } => {
+                let path =
+                    absolute(Path::new(&path)).ok_or_else(|| refuse("the path is too long, or not text"))?;
+                (peer, wire::safe_name(path.rsplit_once('/').unwrap_or_default().1), 0, path)
+            }
+        };
+        let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name };
+        let slot = self.add(rooms.resolve(&peer)?, false, offer, path);
+        let slot = slot.ok_or_else(|| refuse("too many transfers are open; wait for one, or cancel it"))?;
+        slot.job = Some(Job::Prepare(Vec::new()));
+        Ok(Some(slot))
+    }
+
+    /// Starts what each transfer needs next, and informs the faces.
+    fn advance(&mut self, rooms: &Rooms) {
+        for index in 0..self.slots.len() {
+            let slot = &mut self.slots[index];
+            let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
+            if is_inbound && !state.has_ended() && rule(&self.rules, &peer, size, rooms).is_none() {
+                slot.cut();
+                if let Some(Job::Carry(stream)) = slot.job.take() {
+                    Verdict::NotAllowed.end(stream);
+                }
+            }
+            if let Some(lane) = slot.advance(&self.streams)
+                && let Err(e) = self.start(index, lane)
+            {
+                self.slots[index].end(State::Failed, &format!("cannot start a thread: {e}"));
+            }
+            self.show(index, rooms);
+        }
+    }
+
+    /// Starts the next job of a slot, if its lane has room.
+    fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
+        let is_in_lane = |slot: &&Slot| slot.worker.as_ref().is_some_and(|(other, _)| *other == lane);
+        if self.slots.iter().filter(is_in_lane).count() >= limits::TRANSFER_THREADS {
+            return Ok(());
+        }
+        let slot = &mut self.slots[index];
+        let job = slot.job.take_if(|_| !slot.is_unsaved).unwrap_or(Job::Save);
+        let (stopper, stop) = async_channel::bounded(1);
+        let (record, reports) = (slot.record.clone(), self.reporter.clone());
+        let worker = Worker { slot: index, record, reports, stop, next_report: Instant::now() };
+        on_thread(move || worker.run(job))?;
+        (slot.worker, slot.is_unsaved) = (Some((lane, stopper)), false);
+        Ok(())
+    }
+
+    /// Answers the client that waits for a slot, and publishes what has changed.
+    fn show(&mut self, index: usize, rooms: &Rooms) {
+        let slot = &mut self.slots[index];
+        let state = slot.state();
+        let is_prepared = state != State::Preparing || slot.job.is_none() && slot.worker.is_none();
+        if let Some(asker) = slot.asker.take_if(|_| is_prepared) {
+            let transfer = shown(slot, rooms);
+            if state == State::Failed {
+                reply(&asker, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
+                // Other clients need not learn of a mistyped path.
+                slot.shown.get_or_insert(state);
+            } else {
+                reply(&asker, Ok(Answer::Transfers(vec![transfer])));
+            }
+        }
+        let is_progress = std::mem::take(&mut slot.has_progress);
+        if is_prepared && (slot.shown.replace(state) != Some(state) || is_progress) {
+            self.changes += 1;
+            slot.changed = self.changes;
+            let transfer = Box::new(shown(slot, rooms));
+            if !is_progress {
+                log::info!(
+                    "file '{}' with {}: {} {}",
+                    transfer.name,
+                    transfer.peer,
+                    state.word(),
+                    transfer.cause
+                );
+            }
+            self.event_bus.publish(api::Event::Transfer { transfer, is_progress });
+        }
+    }
+}
+
+/// The first rule that lets a peer send so many bytes.
+fn rule<'a>(rules: &'a [FileRule], peer: &PeerId, size: u64, rooms: &Rooms) -> Option<&'a FileRule> {
+    rules.iter().find(|rule| size <= rule.most_bytes && rooms.includes(&rule.from, peer))
+}
+
+fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
+    let mut transfer = slot.record.transfer.clone();
+    transfer.nick = rooms.nick_of(&transfer.peer);
+    transfer
+}
+
+/// A path that means the same after a restart in another directory.
+fn absolute(path: &Path) -> Option<String> {
+    let path = std::env::current_dir().unwrap_or_default().join(path);
+    path.to_str().filter(|path| (1..=limits::FILE_PATH_BYTES).contains(&path.len())).map(String::from)
+}
+
+fn reply(asker: &Asker, result: Result<Answer, Refusal>) {
+    // The client may be gone.
+    let _ = asker.try_send(result);
+}

@@ -1,0 +1,262 @@
+//! One transfer in the list of a node: what it waits for, and which job it needs next.
+
+use std::{io, pin::Pin, sync::Arc, time::Duration};
+
+use async_channel::Sender;
+use futures::{AsyncReadExt, AsyncWriteExt};
+use libp2p::Stream;
+use warren_timer::Delay;
+
+use super::Asker;
+use crate::{
+    api::{FileCommand, Transfer, TransferState as State},
+    limits,
+    protocols::{Lease, Streams},
+    timeout::timeout,
+    transfers::{
+        record::Record,
+        wire::{Offer, PIECE, PROTOCOL, Reply, Verdict},
+        worker::Job,
+    },
+};
+
+pub(super) struct Slot {
+    pub(super) record: Record,
+    /// The record on disk is older.
+    pub(super) is_unsaved: bool,
+    /// The state that faces know.
+    pub(super) shown: Option<State>,
+    /// Faces do not know its offset.
+    pub(super) has_progress: bool,
+    /// When it last changed, as a count of changes: the slot that has rested longest is used again.
+    pub(super) changed: u64,
+    /// It waits for a thread. An inbound stream also waits for acceptance.
+    pub(super) job: Option<Job>,
+    /// The job that runs. Closing the channel cuts its stream.
+    pub(super) worker: Option<(Lane, Sender<()>)>,
+    /// The client that waits for a [`Job::Prepare`].
+    pub(super) asker: Option<Asker>,
+    pub(super) wait: Option<Wait>,
+    lease: Option<Arc<Lease>>,
+    /// Before the next offer.
+    pause: Duration,
+    /// The offset that the receiver last asked for.
+    confirmed: u64,
+}
+
+/// Jobs of one lane share [`limits::TRANSFER_THREADS`], so that none waits for a job of another kind.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    Disk,
+    Inbound,
+    Outbound,
+}
+
+/// Waits for a peer without a thread. `None`: the time is over.
+pub(super) type Wait = Pin<Box<dyn Future<Output = Option<io::Result<Step>>> + Send>>;
+
+/// What has happened on a stream.
+pub(crate) enum Step {
+    OfferRead(Stream, Offer),
+    OfferWritten(Stream),
+    ReplyRead(Stream, Reply),
+}
+
+pub(super) fn wait(time: Duration, step: Pin<Box<dyn Future<Output = io::Result<Step>> + Send>>) -> Wait {
+    Box::pin(timeout(time, step))
+}
+
+impl Slot {
+    pub(super) fn new(record: Record) -> Self {
+        Slot {
+            record,
+            is_unsaved: false,
+            shown: None,
+            has_progress: false,
+            changed: 0,
+            job: None,
+            worker: None,
+            asker: None,
+            wait: None,
+            lease: None,
+            pause: Duration::ZERO,
+            confirmed: 0,
+        }
+    }
+
+    pub(super) fn state(&self) -> State {
+        self.record.transfer.state
+    }
+
+    /// Whether another transfer may have this slot.
+    pub(super) fn is_free(&self) -> bool {
+        self.state().has_ended() && self.worker.is_none() && !self.is_unsaved
+    }
+
+    /// Ends the transfer, unless it has ended.
+    pub(super) fn end(&mut self, state: State, cause: &str) {
+        if !self.state().has_ended() {
+            self.record.set(state, cause);
+            self.on_ended();
+        }
+    }
+
+    /// This node has ended the transfer. A receiver that misses the withdrawal gives up after its own patience.
+    fn on_ended(&mut self) {
+        self.cut();
+        self.is_unsaved = true;
+        self.pause = Duration::ZERO;
+        self.wait = self.lease.take().filter(|_| self.state() != State::Done).map(|lease| self.offer(lease));
+    }
+
+    /// Has the worker give up its stream.
+    pub(super) fn cut(&self) {
+        if let Some((_, stop)) = &self.worker {
+            stop.close();
+        }
+    }
+
+    /// Runs a command about this transfer. An error completes the sentence "transfer 3 ...".
+    pub(super) fn on_command(&mut self, command: FileCommand) -> Result<&mut Self, &'static str> {
+        let Transfer { state, is_inbound, size, offset, .. } = self.record.transfer;
+        match command {
+            _ if state.has_ended() => return Err("has ended"),
+            FileCommand::Accept(_) if is_inbound && state == State::Offered => {
+                self.record.set(State::Waiting, "");
+                self.is_unsaved = true;
+            }
+            FileCommand::Accept(_) => return Err("is no offer that waits for acceptance here"),
+            FileCommand::Upload(_, bytes) => {
+                if state != State::Preparing {
+                    return Err("is no upload in progress");
+                }
+                if self.asker.is_some() || bytes.len() as u64 > size - offset {
+                    // Later bytes would be in the wrong place.
+                    self.end(State::Failed, "a broken upload");
+                    return Err("has failed: wait for each answer, and upload no more than the size");
+                }
+                self.job = Some(Job::Prepare(bytes));
+            }
+            _ => self.end(State::Cancelled, ""),
+        }
+        Ok(self)
+    }
+
+    /// A worker reports its copy of the record.
+    pub(super) fn on_report(&mut self, record: Record) {
+        // A file that was complete before it was cancelled is there.
+        if !self.state().has_ended() || record.transfer.state == State::Done {
+            self.record = record;
+            if self.state().has_ended() {
+                self.on_ended();
+            }
+        }
+    }
+
+    /// [`Self::wait`] has ended.
+    pub(super) fn on_step(&mut self, step: Option<io::Result<Step>>) {
+        match step {
+            _ if self.state().has_ended() => {}
+            None => self.end(State::Failed, "it has waited too long"),
+            Some(Ok(Step::OfferWritten(mut stream))) => {
+                if !self.record.has_begun && self.record.transfer.cause.is_empty() {
+                    self.record.set(State::Offered, "");
+                }
+                let read = async move {
+                    let mut reply = Reply::default();
+                    stream.read_exact(&mut reply).await?;
+                    Ok(Step::ReplyRead(stream, reply))
+                };
+                self.wait = Some(wait(limits::TRANSFER_PATIENCE, Box::pin(read)));
+            }
+            Some(Ok(Step::ReplyRead(stream, reply))) => self.on_reply(stream, &reply),
+            Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => self.on_verdict(Verdict::NotAllowed),
+            Some(_) => self.record.transfer.state = State::Waiting,
+        }
+    }
+
+    fn on_reply(&mut self, stream: Stream, reply: &Reply) {
+        let ((verdict, offset), size) = (Verdict::decode(reply), self.record.transfer.size);
+        if verdict != Verdict::Send || offset != size && (offset > size || !offset.is_multiple_of(PIECE)) {
+            return self.on_verdict(verdict);
+        }
+        if std::mem::replace(&mut self.confirmed, offset) < offset {
+            self.pause = limits::TRANSFER_RETRY_FIRST;
+        }
+        self.record.transfer.offset = offset;
+        self.is_unsaved |= !std::mem::replace(&mut self.record.has_begun, true);
+        self.job = Some(Job::Carry(stream));
+    }
+
+    fn on_verdict(&mut self, verdict: Verdict) {
+        self.record.on_verdict(verdict);
+        if self.state().has_ended() {
+            // The receiver needs no withdrawal.
+            self.lease = None;
+            self.on_ended();
+        }
+    }
+
+    /// Does what needs no thread, and returns the lane of the next job if there is one.
+    pub(super) fn advance(&mut self, streams: &Streams) -> Option<Lane> {
+        let Transfer { peer, state, is_inbound, .. } = self.record.transfer;
+        if self.worker.is_some() {
+            return None;
+        }
+        if self.is_unsaved {
+            return Some(Lane::Disk);
+        }
+        if state.has_ended() {
+            if let (Some(Job::Carry(stream)), true) = (self.job.take(), is_inbound) {
+                let verdict = match state {
+                    State::Done => Verdict::Done,
+                    State::Cancelled => Verdict::Cancelled,
+                    _ => Verdict::Failed,
+                };
+                verdict.end(stream);
+            }
+            return None;
+        }
+        let lane = match &self.job {
+            Some(Job::Carry(_)) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
+            Some(Job::Carry(_)) => Some(Lane::Outbound),
+            Some(_) => Some(Lane::Disk),
+            None => None,
+        };
+        if lane.is_some() {
+            self.wait = None;
+        } else if self.wait.is_none() {
+            self.wait = Some(if is_inbound || state == State::Preparing {
+                let time = if is_inbound { limits::TRANSFER_PATIENCE } else { limits::TRANSFER_STALL };
+                wait(time, Box::pin(std::future::pending()))
+            } else {
+                let lease = self.lease.get_or_insert_with(|| Arc::new(streams.lease(peer))).clone();
+                self.offer(lease)
+            });
+        }
+        lane
+    }
+
+    /// Offers the file after the pause, or withdraws the offer of a transfer that has ended.
+    fn offer(&mut self, lease: Arc<Lease>) -> Wait {
+        let Record { transfer, token, .. } = &self.record;
+        let is_withdrawn = transfer.state.has_ended();
+        let offer =
+            Offer { is_withdrawn, token: *token, size: transfer.size, name: transfer.name.clone() }.encode();
+        let pause = self.pause;
+        self.pause = (pause * 2).max(limits::TRANSFER_RETRY_FIRST).min(limits::TRANSFER_RETRY_MOST);
+        let write = async move {
+            Delay::new(pause).await;
+            let mut stream = lease.open(PROTOCOL).await?;
+            // A receiver that refuses does not read the offer. Its reply says so, and any other error shows there, too.
+            let _ = stream.write_all(&offer).await;
+            let _ = stream.flush().await;
+            if is_withdrawn {
+                // The lease lasts until the receiver has closed the stream.
+                stream.read_exact(&mut [0]).await?;
+            }
+            Ok(Step::OfferWritten(stream))
+        };
+        wait(if is_withdrawn { limits::TRANSFER_STALL } else { limits::TRANSFER_PATIENCE }, Box::pin(write))
+    }
+}

@@ -1,0 +1,109 @@
+//! The protocol `/warren/file/1.0.0`. Numbers are big-endian.
+//!
+//! ```text
+//! sender    offer   kind (1: 0 offers, 1 withdraws)  token (8)  size (8)  length of the name (1)  name (UTF-8)
+//! receiver  reply   verdict (1)  offset (8)              as soon as the offer is accepted or refused
+//! sender    pieces  SHA-256 (32)  data (256 KiB; the last one has the rest)        after `Send`, from the offset on
+//! receiver  reply                                        when the file is on its disk
+//! ```
+//!
+//! The sender chooses the token. It is the same in each offer of one transfer.
+
+use std::io;
+
+use futures::{AsyncReadExt, AsyncWriteExt, FutureExt};
+use libp2p::{Stream, StreamProtocol};
+use sha2::{Digest, Sha256};
+
+use crate::{limits, rooms::is_invisible};
+
+pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/1.0.0");
+pub(super) const HASH_BYTES: usize = 32;
+pub(super) const PIECE: u64 = limits::PIECE_BYTES as u64;
+
+pub(crate) struct Offer {
+    pub(super) is_withdrawn: bool,
+    pub(super) token: u64,
+    pub(super) size: u64,
+    /// A result of [`safe_name`].
+    pub(super) name: String,
+}
+
+/// What the receiver says. It has no text, so the sender learns no path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Send = 0,
+    Done = 1,
+    Cancelled = 2,
+    NotAllowed = 3,
+    TooLarge = 4,
+    /// Too many transfers are open: offer again later.
+    Busy = 5,
+    /// Also stands for verdicts that this version does not know.
+    Failed = 6,
+}
+
+pub(super) type Reply = [u8; 9];
+
+impl Offer {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let (kind, length) = ([self.is_withdrawn.into()], [self.name.len() as u8]);
+        [&kind[..], &self.token.to_be_bytes(), &self.size.to_be_bytes(), &length, self.name.as_bytes()]
+            .concat()
+    }
+
+    pub(super) async fn read(stream: &mut Stream) -> io::Result<Self> {
+        let mut head = [0; 18];
+        stream.read_exact(&mut head).await?;
+        let [kind @ (0 | 1), .., length] = head else { return Err(io::ErrorKind::InvalidData.into()) };
+        let mut name = vec![0; length.into()];
+        stream.read_exact(&mut name).await?;
+        let name = safe_name(&String::from_utf8_lossy(&name));
+        Ok(Offer { is_withdrawn: kind == 1, token: number(&head[1..9]), size: number(&head[9..17]), name })
+    }
+}
+
+impl Verdict {
+    pub(super) fn encode(self, offset: u64) -> Reply {
+        let mut reply = [self as u8; 9];
+        reply[1..].copy_from_slice(&offset.to_be_bytes());
+        reply
+    }
+
+    pub(super) fn decode(reply: &Reply) -> (Self, u64) {
+        let known = [Self::Send, Self::Done, Self::Cancelled, Self::NotAllowed, Self::TooLarge, Self::Busy];
+        (known.get(usize::from(reply[0])).copied().unwrap_or(Self::Failed), number(&reply[1..]))
+    }
+
+    /// Ends a stream with this verdict, and waits for nothing: a sender that misses it offers again.
+    pub(super) fn end(self, mut stream: Stream) {
+        stream.write_all(&self.encode(0)).now_or_never();
+        stream.close().now_or_never();
+    }
+}
+
+fn number(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// The part of a buffer that has the hash and the data of the piece at `offset`, in a file of `size` bytes.
+pub(super) fn piece(buffer: &mut [u8], offset: u64, size: u64) -> &mut [u8] {
+    &mut buffer[..HASH_BYTES + (size - offset).min(PIECE) as usize]
+}
+
+pub(super) fn hash(data: &[u8]) -> [u8; HASH_BYTES] {
+    Sha256::digest(data).into()
+}
+
+/// A name that is one entry of a directory, also on FAT, is not hidden, is no option of a command, and looks like what it is.
+/// Other characters become `_`.
+pub(super) fn safe_name(name: &str) -> String {
+    let mut safe = String::new();
+    for c in name.chars() {
+        let is_bad = is_invisible(c) || "/\\:*?\"<>|".contains(c) || safe.is_empty() && ".- ".contains(c);
+        if safe.len() + c.len_utf8() <= limits::FILE_NAME_BYTES {
+            safe.push(if is_bad { '_' } else { c });
+        }
+    }
+    if safe.is_empty() { "_".into() } else { safe }
+}
