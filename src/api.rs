@@ -13,6 +13,7 @@ mod snapshot;
 #[path = "api/inert/snapshot.rs"]
 mod snapshot;
 mod transfers;
+mod tunnels;
 
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub use self::{
     requests::{Request, Requests},
     snapshot::*,
     transfers::{FileCommand, Transfer, TransferState},
+    tunnels::{Call, OpenChannel, TunnelCommand},
 };
 use crate::{
     config::Changes,
@@ -74,6 +76,8 @@ pub enum Command {
     Mail(MailCommand),
     /// Send, accept or list files.
     File(FileCommand),
+    /// Use a service of a peer, or offer one.
+    Tunnel(TunnelCommand),
     /// Change the nickname.
     Nick(Nick),
     /// List the connected peers.
@@ -157,6 +161,8 @@ pub enum Answer {
     Direct(Box<Direct>),
     /// To [`MailCommand::Inbox`], the oldest first.
     Inbox(Vec<Direct>),
+    /// To [`TunnelCommand::Fleet`].
+    Fleet(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Muted`].
     Muted(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Reload`].
@@ -188,6 +194,8 @@ pub enum Refusal {
     PeerName(PeerNameError),
     #[error("{0} is this node itself; name another peer")]
     Itself(PeerId),
+    #[error("{0}")]
+    Tunnel(String),
     #[error("{0}")]
     Mute(#[from] MuteError),
     #[error("{0}")]

@@ -5,6 +5,7 @@ mod ctl;
 mod options;
 mod pubsub;
 mod relay;
+mod tunnels;
 
 pub use self::{
     completions::{Completions, NoCompletions},
@@ -15,6 +16,7 @@ pub use self::{
     options::{Needs, NotBuilt, Options},
     pubsub::{Invite, Publish, Subscribe},
     relay::Relay,
+    tunnels::{Ask, Forward, Serve, Ssh},
 };
 
 use argh::{ArgsInfo, EarlyExit, FromArgs};
@@ -48,6 +50,10 @@ pub enum Subcommand {
     Invite(Invite),
     Publish(Publish),
     Subscribe(Subscribe),
+    Ssh(Ssh),
+    Forward(Forward),
+    Serve(Serve),
+    Ask(Ask),
     Completions(Completions),
 }
 
@@ -128,6 +134,21 @@ pub struct Run {
     /// peer ID of a node whose direct messages this one holds, sealed, while that is away; may be repeated
     #[argh(option, arg_name = "peer")]
     pub mailbox_for: Vec<String> => Start if MAIL,
+
+    /// port to which a peer may connect through this node, as '22 from PEER', '53/udp from room NAME' for the members of a
+    /// private room, or '192.168.1.9:80 from PEER' beyond loopback; may be repeated
+    #[argh(option, arg_name = "rule")]
+    pub allow_forward: Vec<String> => Reload if FORWARD,
+
+    /// peer ID of a peer that may control this node with `warren ctl --peer` and read its metrics, or 'room NAME' for the
+    /// members of a private room; may be repeated
+    #[argh(option, arg_name = "peer")]
+    pub operator: Vec<String> => Reload if FLEET,
+
+    /// peer ID of a node for `warren ctl --all` and for /fleet at --metrics, or 'room NAME' for the members of a private
+    /// room; may be repeated (default: the members of all rooms)
+    #[argh(option, arg_name = "peer")]
+    pub fleet: Vec<String> => Reload if FLEET,
 
     /// key file; created if it is missing (default: identity.key in the state directory)
     #[argh(option, arg_name = "path")]
@@ -296,6 +317,10 @@ pub struct Id {
     /// print JSON
     #[argh(switch)]
     pub json: bool,
+
+    /// print the peer ID alone
+    #[argh(switch)]
+    pub short: bool,
 }
 
 /// Why parsing did not return a command.
@@ -362,7 +387,13 @@ fn split(args: &[String]) -> Vec<String> {
             split.push("run".into());
             continue;
         }
-        if is_ctl && arg == "--json" && !args[..at].iter().any(|arg| arg == "--") {
+        // The rest is for another program, or a text.
+        let is_value = split.last().is_some_and(|option: &String| option.starts_with('-'));
+        if arg == "--" || at > 0 && args[0] == "ssh" && !arg.starts_with('-') && !is_value {
+            split.extend_from_slice(&args[at..]);
+            break;
+        }
+        if is_ctl && arg == "--json" {
             split.insert(1, arg.clone());
             continue;
         }
@@ -377,7 +408,21 @@ fn split(args: &[String]) -> Vec<String> {
     split
 }
 
-const SUBCOMMANDS: [&str; 9] = ["run", "relay", "pub", "sub", "invite", "ctl", "id", "nat", "completions"];
+const SUBCOMMANDS: [&str; 13] = [
+    "run",
+    "relay",
+    "pub",
+    "sub",
+    "invite",
+    "ssh",
+    "forward",
+    "serve",
+    "ask",
+    "ctl",
+    "id",
+    "nat",
+    "completions",
+];
 
 /// Converts argh's early exit. An error becomes one line that names the matching help.
 fn exit(program: &str, args: &[&str], exit: EarlyExit) -> Exit {

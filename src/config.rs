@@ -15,6 +15,7 @@ mod server_name;
 mod service;
 mod state;
 mod transports;
+mod tunnels;
 
 pub(crate) use self::keep::time;
 pub use self::{
@@ -28,6 +29,7 @@ pub use self::{
     server_name::{NameError as ServerNameError, ServerName},
     service::{ControlSocket, runtime_dir},
     state::Kept,
+    tunnels::{Port, Service, TunnelConfig},
 };
 
 use std::{
@@ -95,6 +97,8 @@ pub struct Config {
     pub mail: MailConfig,
     /// The peers that may send files.
     pub file_rules: Vec<FileRule>,
+    /// What peers may use through tunnels, and the fleet.
+    pub tunnels: TunnelConfig,
     /// Run as a relay.
     pub is_relay: bool,
     /// Limits on what a relay gives to its peers.
@@ -169,6 +173,8 @@ pub struct IdConfig {
     pub identity_out: Option<PathBuf>,
     /// JSON instead of lines.
     pub json: bool,
+    /// The peer ID alone.
+    pub is_short: bool,
 }
 
 /// `warren nat`, checked.
@@ -222,6 +228,7 @@ impl IdConfig {
                 path("state-dir", options.state_dir)?,
             )?,
             generate,
+            is_short: options.short,
             identity_out: path("identity-out", options.identity_out)?,
             json: options.json,
         })
@@ -265,6 +272,7 @@ fn check_run(
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mail = MailConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
+    let tunnels = TunnelConfig::new(&options)?;
     let listen = match options.listen.is_empty() {
         true => everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports),
         false => {
@@ -302,6 +310,7 @@ fn check_run(
         no_discovery: options.no_discovery,
         allow,
         deny,
+        tunnels,
         author_rate: author_rate(options.author_rate.as_deref())?,
         mail,
         file_rules: file_rule::rules(&options.accept_files, &options.allow_files)?,

@@ -3,6 +3,7 @@
 
 pub mod control;
 pub mod ctl;
+pub mod fleet;
 #[cfg(any(feature = "metrics", feature = "web"))]
 pub mod http;
 #[cfg(not(all(feature = "metrics", feature = "web")))]

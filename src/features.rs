@@ -27,7 +27,9 @@ features! {
     CONTROL: "control", "the control socket";
     DNS: "dns", "name resolution";
     EDITOR: "editor", "the line editor";
+    FLEET: "fleet", "the control of other nodes";
     FOREIGN_KEYS: "foreign-keys", "RSA and ECDSA keys";
+    FORWARD: "forward", "forwarded ports";
     HISTORY: "history", "history on disk";
     KAD: "kad", "Kademlia";
     MAIL: "mail", "messages to one peer";
@@ -39,13 +41,17 @@ features! {
     QR: "qr", "QR codes";
     QUIC: "quic", "QUIC";
     RELAY_SERVER: "relay-server", "the relay";
+    REQUESTS: "requests", "requests to peers";
     STUN: "stun", "STUN";
     TRANSFERS: "transfers", "file transfers";
     WEB: "web", "the web page";
 }
 
+/// Whether a part of this build needs tunnels.
+pub const HAS_TUNNELS: bool = FORWARD.is_built || REQUESTS.is_built || FLEET.is_built;
+
 /// Whether a part of this build needs connections to single peers.
-pub const HAS_LEASES: bool = true;
+pub const HAS_LEASES: bool = HAS_TUNNELS || MAIL.is_built || TRANSFERS.is_built;
 
 #[cfg(test)]
 mod tests {

@@ -1,15 +1,11 @@
 //! Every user of a machine can list the arguments of all programs. So a warren that was given an invitation to a private room
 //! executes itself again, with its true arguments in its environment, which only its own user can read.
 
-use std::{
-    env,
-    ffi::{CString, OsString, c_char},
-    io,
-    os::unix::ffi::{OsStrExt as _, OsStringExt as _},
-    ptr,
-};
+use std::{env, os::unix::ffi::OsStrExt as _};
 
 use warren::rooms::Invitation;
+
+use crate::processes::execute;
 
 /// The true arguments, each before a separator that no text has.
 const VARIABLE: &str = "WARREN_HIDDEN_ARGUMENTS";
@@ -26,37 +22,16 @@ pub(super) fn hide(args: Vec<String>) -> Vec<String> {
             return hidden;
         }
     }
-    let shown = show(&args);
+    let mut shown = show(&args);
     if shown == args || args.iter().any(|arg| arg.contains(SEPARATOR)) {
         return args;
     }
-    let variable = OsString::from(format!("{VARIABLE}={}", args.join(&SEPARATOR.to_string())));
+    let variable = format!("{VARIABLE}={}", args.join(&SEPARATOR.to_string()));
     if let Ok(program) = env::current_exe() {
-        execute(program.into_os_string(), shown, variable);
+        shown.insert(0, env::args_os().next().unwrap_or_default().to_string_lossy().into());
+        let error = execute(program.as_os_str().as_bytes(), &shown, Some(&variable));
         // It returns only if it fails. Then the invitation still works.
-        log::debug!("the arguments are not hidden: {}", io::Error::last_os_error());
+        log::debug!("the arguments are not hidden: {error}");
     }
     args
-}
-
-/// Replaces this process, and returns if that fails. `std::process::Command` would do the same in 25 kB.
-fn execute(program: OsString, args: Vec<String>, variable: OsString) {
-    let name = env::args_os().next().unwrap_or_else(|| program.clone());
-    let pair = |(name, value): (OsString, OsString)| [name.as_bytes(), b"=", value.as_bytes()].concat();
-    let c_strings = |all: &mut dyn Iterator<Item = Vec<u8>>| -> Vec<CString> {
-        all.filter_map(|bytes| CString::new(bytes).ok()).collect()
-    };
-    let args = c_strings(&mut [name.into_vec()].into_iter().chain(args.into_iter().map(String::into_bytes)));
-    let vars = c_strings(
-        &mut env::vars_os().filter(|(name, _)| name != VARIABLE).map(pair).chain([variable.into_vec()]),
-    );
-    let pointers = |all: &[CString]| -> Vec<*const c_char> {
-        all.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect()
-    };
-    if let Ok(program) = CString::new(program.into_vec()) {
-        // SAFETY: both lists end with a null pointer, and their strings live until the call returns.
-        unsafe {
-            libc::execve(program.as_ptr(), pointers(&args).as_ptr(), pointers(&vars).as_ptr());
-        }
-    }
 }

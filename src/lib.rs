@@ -45,3 +45,8 @@ pub mod standard_streams;
 mod timeout;
 mod transfers;
 pub mod transport;
+#[cfg(any(feature = "fleet", feature = "forward", feature = "requests"))]
+mod tunnels;
+#[cfg(not(any(feature = "fleet", feature = "forward", feature = "requests")))]
+#[path = "tunnels/inert.rs"]
+mod tunnels;

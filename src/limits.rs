@@ -13,13 +13,14 @@ mod private;
 mod relay;
 mod transfers;
 mod transport;
+mod tunnels;
 mod web;
 
 use std::time::Duration;
 
 pub use self::{
     authors::*, discovery::*, history::*, mail::*, mesh::*, nat::*, private::*, relay::*, transfers::*,
-    transport::*, web::*,
+    transport::*, tunnels::*, web::*,
 };
 
 // ---- rooms and messages -------------------------------------------------------------------------

@@ -4,6 +4,7 @@ mod crash;
 mod hidden_arguments;
 #[cfg(all(target_env = "musl", target_feature = "crt-static"))]
 mod libc_shims;
+mod processes;
 mod time_zone;
 
 use std::process::ExitCode;
@@ -47,10 +48,14 @@ fn main() -> ExitCode {
         Some(Subcommand::Invite(args)) => program::invite(args),
         Some(Subcommand::Publish(args)) => program::publish(args),
         Some(Subcommand::Subscribe(args)) => program::subscribe(args),
+        Some(Subcommand::Forward(args)) => program::forward(args),
+        Some(Subcommand::Ssh(args)) => program::ssh(args, |args| processes::execute(b"ssh", args, None)),
+        Some(Subcommand::Serve(args)) => program::serve(args, processes::spawn),
+        Some(Subcommand::Ask(args)) => program::ask(args),
         Some(Subcommand::Completions(args)) => program::completions(args),
         None => {
             return usage(
-                "a subcommand is missing: run, relay, pub, sub, invite, ctl, id, nat or completions; see 'warren --help'",
+                "a subcommand is missing: run, relay, pub, sub, invite, ssh, forward, serve, ask, ctl, id, nat or completions; see 'warren --help'",
             );
         }
     };

@@ -62,6 +62,7 @@ use crate::{
     rooms::{self, Context, Nick, Room, Rooms},
     transfers::{self, Transfers},
     transport::{self, Built},
+    tunnels::Tunnels,
 };
 
 /// A node. Made by [`Node::new`], consumed by [`Node::run`].
@@ -75,6 +76,7 @@ pub struct Node {
     transfers: Transfers,
     dht: Dht,
     attestor: Attestor,
+    tunnels: Tunnels,
     reloads: Reloads,
     role: Role,
     /// What to do for peers to reach this relay, as the log has it already.
@@ -144,6 +146,7 @@ enum Task {
     Rooms(rooms::StreamResult),
     Mail(mail::Input),
     Attestation(Caller, Stream),
+    Tunnel(Caller, Box<Stream>),
     Snapshot(SnapshotRequest),
     Timer,
 }
@@ -182,6 +185,7 @@ impl Node {
             transfers: Transfers::new(config, &streams, &event_bus),
             dht: Dht::new(),
             attestor: Attestor::new(&streams, config.is_relay),
+            tunnels: Tunnels::new(config, local, &streams),
             reloads: Reloads::new(config),
             role: Role { is_relay: config.is_relay, is_external: !config.external.is_empty() },
             hidden: None,
@@ -233,6 +237,7 @@ impl Node {
                 Some(Task::Rooms(result)) => self.on_rooms(result),
                 Some(Task::Mail(input)) => self.mail.on_input(input, &self.rooms),
                 Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
+                Some(Task::Tunnel(caller, stream)) => self.tunnels.on_stream(caller, stream, &self.rooms),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
                 Some(Task::Timer) => {}
                 None => return self.end(None).await,
@@ -248,7 +253,9 @@ impl Node {
     /// Waits for the next thing to handle. `None`: end, because that was asked for or no handle is left.
     async fn next(&mut self) -> Option<Task> {
         let due = self.next_timeout();
-        let Self { swarm, connections, rooms, mail, traversal, attestor, reloads, api, timer, .. } = self;
+        let Self {
+            swarm, connections, rooms, mail, traversal, attestor, tunnels, reloads, api, timer, ..
+        } = self;
         if due != timer.due {
             timer.due = due;
             timer.delay.set(due);
@@ -275,6 +282,10 @@ impl Node {
         let exchange = future::or(exchange, async {
             Some(Task::Snapshot(api::next_snapshot_request(&inbox.snapshots).await))
         });
+        let exchange = future::or(exchange, async {
+            let (caller, stream) = tunnels.next().await;
+            Some(Task::Tunnel(caller, stream))
+        });
         let stop = async { inbox.stop.recv().await.ok().and(None) };
         // The race is decided at random when several are ready: neither faces nor network starve.
         let rest = future::or(timeout, future::or(connection, exchange));
@@ -289,6 +300,7 @@ impl Node {
             self.mail.next_timeout(),
             self.traversal.next_timeout(),
             self.dht.next_timeout(),
+            self.tunnels.next_timeout(),
         ];
         all.into_iter().flatten().min()
     }
@@ -306,6 +318,7 @@ impl Node {
         self.poll_connections(now);
         self.dht.poll(&self.rooms, &mut self.swarm, now);
         self.poll_traversal(now);
+        self.tunnels.poll(&self.rooms, now);
         let addrs = match self.rooms.is_announcement_due(now) {
             true => self.advertised(),
             false => Vec::new(),
@@ -352,6 +365,7 @@ impl Node {
             Command::Mute(peer) => self.mute(&peer),
             Command::Unmute(peer) => self.rooms.unmute(&peer),
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
+            Command::Tunnel(command) => return self.tunnels.on_command(command, &answer, &self.rooms),
             Command::Nick(nick) => {
                 self.rooms.set_nick(nick);
                 Ok(Answer::Done)

@@ -1,32 +1,32 @@
 //! The subcommands: each runs with a valid configuration until it ends.
 
+mod clients;
 mod named;
 
 use std::{
     fs,
     io::{self, IsTerminal},
     net::SocketAddr,
-    os::{fd::AsFd, unix::net::UnixStream},
+    os::fd::AsFd,
     path::Path,
     sync::Arc,
-    thread,
 };
 
 use async_signal::{Signal, Signals};
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use libp2p::identity::Keypair;
 use rustix::fs::FlockOperation;
 use smol::{Executor, Task, future};
 
+pub use self::clients::{ask, ctl, forward, invite, publish, serve, ssh, subscribe};
 use self::named::Named;
 use crate::{
     api::{Command, Handle},
     cli,
     config::{self, Config, ConfigError, IdConfig, IdentitySource, Kept, NatConfig},
     face::{
-        control::{self, Control, ControlError},
-        ctl::{self, CtlError, OwnNode},
-        json,
+        control::{Control, ControlError},
+        ctl, fleet, json,
         json_lines::{self, Carrier},
         metrics::MetricsServer,
         repl,
@@ -120,6 +120,7 @@ pub fn id(args: cli::Id) -> Result<(), Failure> {
     let kind = identity::kind(&key);
     let text = match config.json {
         true => json::identity(&peer, kind, &encoded) + "\n",
+        false if config.is_short => format!("{peer}\n"),
         false => format!("peer ID     {peer}\npublic key  {kind} {}\n", json::hex(&encoded)),
     };
     print(&text).map_err(Failure::Stdio)
@@ -140,69 +141,6 @@ pub fn nat(args: cli::Nat) -> Result<(), Failure> {
 /// `warren completions`.
 pub fn completions(args: cli::Completions) -> Result<(), Failure> {
     print(args.script()?).map_err(Failure::Stdio)
-}
-
-/// `warren ctl`.
-pub fn ctl(args: cli::Ctl) -> Result<(), Failure> {
-    client(|| ctl::run(args))
-}
-
-/// `warren invite`.
-pub fn invite(args: cli::Invite) -> Result<(), Failure> {
-    client(|| ctl::invite(args))
-}
-
-/// `warren pub`.
-pub fn publish(args: cli::Publish) -> Result<(), Failure> {
-    client(|| ctl::publish(args, own_node))
-}
-
-/// `warren sub`.
-pub fn subscribe(args: cli::Subscribe) -> Result<(), Failure> {
-    client(|| ctl::subscribe(args, own_node))
-}
-
-fn client(run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Failure> {
-    if !features::CONTROL.is_built {
-        let why = "cannot control a node: this warren was built without the control socket".into();
-        return Err(Failure::Ctl { code: 1, why });
-    }
-    ctl::unless_closed(run()).map_err(|e| Failure::Ctl { code: e.code(), why: e.to_string() })
-}
-
-/// Runs a node for one client, whose end of the connection is returned. It ends with the program.
-fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
-    let OwnNode { bootstrap, identity } = wanted;
-    let has_identity = identity.is_some();
-    let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    let args = cli::Run { bootstrap, identity, control: Some("off".into()), ..cli::Run::default() };
-    let config = Config { rooms: Vec::new(), ..Config::run(args).map_err(|e| e.to_string())? };
-    logs::set(config.log);
-    let (key, lock) = match has_identity {
-        true => find_key(&config).map_err(|e| e.to_string())?,
-        false => (identity::generate(), None),
-    };
-    let mut config = Config { kept: config.kept.filter(|_| has_identity), ..config };
-    config.mail.is_off = true;
-    let executor = Arc::new(Executor::new());
-    let (node, handle) = Node::new(&config, key, executor.clone()).map_err(|e| e.to_string())?;
-    let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
-    // So that an interrupted command says goodbye, too.
-    let signals = Signals::new([Signal::Int, Signal::Term]).map_err(|e| e.to_string())?;
-    let run = move || {
-        let _lock = lock;
-        let stop = handle_signals(signals, false, handle.clone(), executor.clone());
-        let served = async {
-            future::zip(node.run(), control::serve_client(theirs, handle, None)).await;
-        };
-        warren_timer::block_on(executor.run(Box::pin(future::or(served, stop))));
-    };
-    // As much as the main thread has: debug builds need it.
-    thread::Builder::new()
-        .stack_size(8 * 1024 * 1024)
-        .spawn(run)
-        .map_err(|e| format!("the system refuses a thread ({e})"))?;
-    Ok(ours)
 }
 
 fn node(mut config: Config) -> Result<(), Failure> {
@@ -240,18 +178,23 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
     let web = bind("web", config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
     let (node, handle) = Node::new(&config, key, executor.clone())?;
     if let Some(metrics) = metrics {
-        serve(&executor, &handle, metrics, |metrics, executor, handle| metrics.spawn(executor, handle))
+        when_open(&executor, &handle, metrics, |metrics, executor, handle| metrics.spawn(executor, handle))
             .detach();
+    }
+    if features::FLEET.is_built {
+        executor.spawn(fleet::serve(handle.clone(), executor.clone()).boxed()).detach();
     }
     let events = handle.subscribe();
     if input.is_some() {
         events.listen();
     }
     let control = control.filter(|_| features::CONTROL.is_built).map(|control| {
-        serve(&executor, &handle, control, |control, executor, handle| executor.spawn(control.serve(handle)))
+        when_open(&executor, &handle, control, |control, executor, handle| {
+            executor.spawn(control.serve(handle))
+        })
     });
-    let web =
-        web.map(|web| serve(&executor, &handle, web, |web, executor, handle| web.spawn(executor, handle)));
+    let web = web
+        .map(|web| when_open(&executor, &handle, web, |web, executor, handle| web.spawn(executor, handle)));
     let stop = handle_signals(signals, config.source.has_file(), handle.clone(), executor.clone());
     let ending = handle.clone();
     let history = config.kept.take().map(|kept| kept.history);
@@ -285,7 +228,7 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
 }
 
 /// Starts a server as soon as it is open. Returns what `start` returned, or nothing if the node has ended before.
-fn serve<T: Send + 'static, R: Send + 'static>(
+fn when_open<T: Send + 'static, R: Send + 'static>(
     executor: &Arc<Executor<'static>>,
     handle: &Handle,
     server: Named<T>,

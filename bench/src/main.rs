@@ -14,7 +14,7 @@ use argh::FromArgs;
 
 use self::checks::{
     absences, faults, gossip_siege, interop, metrics, nat, older, power_cuts, private, relay_siege, rooms,
-    siege,
+    siege, tunnels,
 };
 use self::measure::{footprint, gossip, history, link, memory, relay_load, transport};
 
@@ -50,6 +50,7 @@ enum Command {
     Sim(sim::Args),
     Study(study::Args),
     Transport(transport::Args),
+    Tunnels(tunnels::Args),
 }
 
 fn main() -> ExitCode {
@@ -77,6 +78,7 @@ fn main() -> ExitCode {
         Command::Sim(args) => sim::run(args),
         Command::Study(args) => study::run(args),
         Command::Transport(args) => transport::run(args),
+        Command::Tunnels(args) => tunnels::run(args),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -15,6 +15,18 @@ pub struct Ctl {
     #[argh(switch)]
     pub json: bool,
 
+    /// peer ID or nickname of another node to ask, which names this one with --operator
+    #[argh(option, arg_name = "peer")]
+    pub peer: Option<String>,
+
+    /// ask all nodes of the fleet, and name those that do not answer
+    #[argh(switch)]
+    pub all: bool,
+
+    /// how long to wait for an answer (default: 30; with --all 2.5)
+    #[argh(option, arg_name = "seconds")]
+    pub timeout: Option<String>,
+
     #[argh(subcommand)]
     pub command: CtlCommand,
 }

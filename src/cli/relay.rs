@@ -67,6 +67,21 @@ pub struct Relay {
     #[argh(option, arg_name = "peer")]
     pub mailbox_for: Vec<String> => Start if MAIL,
 
+    /// port to which a peer may connect through this node, as '22 from PEER', '53/udp from room NAME' for the members of a
+    /// private room, or '192.168.1.9:80 from PEER' beyond loopback; may be repeated
+    #[argh(option, arg_name = "rule")]
+    pub allow_forward: Vec<String> => Reload if FORWARD,
+
+    /// peer ID of a peer that may control this node with `warren ctl --peer` and read its metrics, or 'room NAME' for the
+    /// members of a private room; may be repeated
+    #[argh(option, arg_name = "peer")]
+    pub operator: Vec<String> => Reload if FLEET,
+
+    /// peer ID of a node for `warren ctl --all` and for /fleet at --metrics, or 'room NAME' for the members of a private
+    /// room; may be repeated (default: the members of all rooms)
+    #[argh(option, arg_name = "peer")]
+    pub fleet: Vec<String> => Reload if FLEET,
+
     /// key file; created if it is missing (default: identity.key in the state directory)
     #[argh(option, arg_name = "path")]
     pub identity: Option<String>,

@@ -43,6 +43,8 @@ pub enum ConfigError {
     Peer { option: &'static str, value: String },
     #[error("--allow and --deny both name '{0}'; leave one of them out")]
     AllowedAndDenied(PeerId),
+    #[error("--{option} {why}")]
+    Grant { option: &'static str, why: String },
     #[error("--{0} and --{1} cannot be used together; give one of them")]
     Conflict(&'static str, &'static str),
     #[error("--{option} was given more than {most} times; leave some out")]

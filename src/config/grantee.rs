@@ -1,6 +1,6 @@
 //! The peers to which an operator grants a right.
 
-use std::str::FromStr;
+use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 
@@ -34,5 +34,14 @@ impl FromStr for Grantee {
             (None, _) => None,
         };
         grantee.ok_or_else(|| GranteeError(text.chars().take(limits::PEER_ID_CHARS).collect()))
+    }
+}
+
+impl fmt::Display for Grantee {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Grantee::Peer(peer) => peer.fmt(f),
+            Grantee::Room(room) => write!(f, "room {room}"),
+        }
     }
 }

@@ -4,6 +4,9 @@
 //! answers of each client are limited. A client that does not read loses events and receives their number; it does not
 //! block the others.
 
+mod forward;
+mod upgraded;
+
 use std::{
     fs,
     io::{self, Write},
@@ -15,6 +18,7 @@ use std::{
         },
     },
     path::{Path, PathBuf},
+    task::Poll,
     time::Duration,
 };
 
@@ -25,13 +29,13 @@ use smol::future;
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::{
-    json,
-    json_lines::{self, Carrier},
-    stdio::{Lines, Output},
+    json::{self, BadLine, Upgrade},
+    json_lines::{self, Carrier, LineSource},
+    stdio::{Line, Lines, Output},
 };
 use crate::{
     api::{Command, Handle},
-    files, limits,
+    features, files, limits,
     timeout::timeout,
 };
 
@@ -97,7 +101,7 @@ impl Control {
 
     /// Serves clients until the node has ended and they have received the last events.
     pub async fn serve(self, handle: Handle) {
-        let mut clients = Clients::new();
+        let mut clients = Clients::default();
         loop {
             let accepted = async { Some(self.listener.accept().await) };
             let ended = async {
@@ -107,12 +111,17 @@ impl Control {
             // Serving the clients never completes, but goes on while the other two wait.
             match future::or(ended, future::race(accepted, serve_clients(&mut clients))).await {
                 Some(Ok((stream, _)))
-                    if clients.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
+                    if clients.lines.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
                 {
-                    let is_brief = clients.len() >= limits::CONTROL_CLIENTS;
+                    let is_brief = clients.lines.len() >= limits::CONTROL_CLIENTS;
                     let time = is_brief.then_some(limits::CONTROL_VISIT);
                     match stream.into_inner() {
-                        Ok(stream) => clients.push(Box::pin(serve_client(stream, handle.clone(), time))),
+                        Ok(stream) => clients.lines.push(Box::pin(serve_lines(
+                            stream,
+                            handle.clone(),
+                            time,
+                            Carrier::Socket,
+                        ))),
                         Err(e) => log::debug!("a client of the control socket is lost: {e}"),
                     }
                 }
@@ -126,7 +135,7 @@ impl Control {
             // A stream of new clients must not starve the node.
             future::yield_now().await;
         }
-        while clients.next().await.is_some() {}
+        while clients.lines.next().await.is_some() {}
     }
 }
 
@@ -173,39 +182,111 @@ fn lock(dir: &Path) -> Option<fs::File> {
 }
 
 /// One task for each client.
-type Clients = FuturesUnordered<future::Boxed<()>>;
-
-/// Serves the clients. Never completes.
-async fn serve_clients<T>(clients: &mut Clients) -> T {
-    while clients.next().await.is_some() {}
-    future::pending().await
+#[derive(Default)]
+struct Clients {
+    lines: FuturesUnordered<future::Boxed<Option<Upgraded>>>,
+    upgraded: FuturesUnordered<future::Boxed<()>>,
 }
 
-/// Serves one client until it disconnects or the node ends, or for some `time`.
-pub async fn serve_client(stream: UnixStream, handle: Handle, time: Option<Duration>) {
+/// A client that has left JSON lines.
+struct Upgraded(Result<Upgrade, BadLine>, UnixStream, Handle);
+
+/// The commands of a client. They end at an upgrade, if it may ask for one.
+struct Commands<'a> {
+    lines: Lines,
+    upgrade: Option<&'a mut Option<Result<Upgrade, BadLine>>>,
+}
+
+impl LineSource for Commands<'_> {
+    async fn next(&mut self) -> io::Result<Option<Line>> {
+        let line = self.lines.next().await?;
+        if let (true, Some(upgrade), Some(Line::Text(text))) =
+            (features::HAS_TUNNELS, &mut self.upgrade, &line)
+        {
+            **upgrade = Upgrade::parse(text);
+            return Ok(line.filter(|_| upgrade.is_none()));
+        }
+        Ok(line)
+    }
+}
+
+impl Upgraded {
+    fn serve(self) -> future::Boxed<()> {
+        match features::HAS_TUNNELS {
+            true => Box::pin(upgraded::serve(self.0, self.1.into(), self.2)),
+            false => Box::pin(async {}),
+        }
+    }
+}
+
+/// Serves the clients. Never completes.
+fn serve_clients<T>(clients: &mut Clients) -> impl Future<Output = T> {
+    future::poll_fn(|cx| {
+        while let Poll::Ready(Some(client)) = clients.lines.poll_next_unpin(cx) {
+            match client {
+                Some(client) if clients.upgraded.len() < limits::CONTROL_UPGRADES => {
+                    clients.upgraded.push(client.serve())
+                }
+                Some(client) => refuse(&client.1),
+                None => {}
+            }
+        }
+        while let Poll::Ready(Some(())) = clients.upgraded.poll_next_unpin(cx) {}
+        Poll::Pending
+    })
+}
+
+/// Serves one client on this machine until it disconnects or the node ends.
+pub async fn serve_client(stream: UnixStream, handle: Handle) {
+    if let Some(client) = serve_lines(stream, handle.clone(), None, Carrier::Socket).await {
+        future::or(handle.ended(), client.serve()).await;
+    }
+}
+
+/// The same for an operator on another machine, which cannot upgrade: that would lend it the rights of this node at others.
+pub(super) async fn serve_operator(stream: UnixStream, handle: Handle) {
+    serve_lines(stream, handle, None, Carrier::Page).await;
+}
+
+/// Serves JSON lines until the client disconnects or upgrades, until the node ends, or for some `time`.
+async fn serve_lines(
+    stream: UnixStream,
+    handle: Handle,
+    time: Option<Duration>,
+    carrier: Carrier,
+) -> Option<Upgraded> {
     let events = handle.subscribe_limited(limits::CONTROL_EVENT_BYTES);
-    let last = time.and_then(|_| stream.try_clone().ok());
+    let mut upgrade = None;
     let run = async {
         // No other process shares this open file, so it can be non-blocking.
         stream.set_nonblocking(true)?;
-        let input = Lines::throttled(stream.try_clone()?.into());
-        json_lines::run(&handle, events, Some(input), Output::new(stream.into()), Carrier::Socket).await
+        let lines = Lines::throttled(stream.try_clone()?.into());
+        let input = Commands { lines, upgrade: (carrier == Carrier::Socket).then_some(&mut upgrade) };
+        json_lines::run(
+            &handle,
+            events,
+            Some(input),
+            Output::new(stream.try_clone()?.into()),
+            Carrier::Socket,
+        )
+        .await
     };
     let result = match time {
         Some(time) => timeout(time, run).await,
         None => Some(run.await),
     };
-    match (result, last) {
-        (Some(Err(e)), _) => log::debug!("a client of the control socket has failed: {e}"),
-        (None, Some(stream)) => refuse(&stream),
-        _ => {}
+    match result {
+        Some(Err(e)) => log::debug!("a client of the control socket has failed: {e}"),
+        None => refuse(&stream),
+        Some(Ok(())) => {}
     }
     // The node may have ended.
     let _ = handle.ask(Command::Disconnected).await;
+    Some(Upgraded(upgrade?, stream, handle))
 }
 
 /// Sends an error to a client above the limit, if that does not block.
-fn refuse(mut stream: &UnixStream) {
+pub(super) fn refuse(mut stream: &UnixStream) {
     let message = format!("there are {} clients already; try again later", limits::CONTROL_CLIENTS);
     let line = json::error(None, None, "too_many_clients", &message) + "\n";
     // The socket is still non-blocking, and its empty buffer has room for a line.

@@ -4,12 +4,19 @@
 
 mod client;
 pub(super) mod display;
+mod fleet;
+mod forward;
 mod input;
 mod mail;
 mod pubsub;
+mod requests;
 pub(super) mod transfers;
 
-pub use self::pubsub::{OwnNode, publish, subscribe};
+pub use self::{
+    forward::{forward, ssh_command},
+    pubsub::{OwnNode, publish, subscribe},
+    requests::{Spawn, ask as request, serve},
+};
 
 use std::{
     env, fs, io,
@@ -22,6 +29,7 @@ use libp2p::{Multiaddr, PeerId};
 
 use self::{
     client::{ControlClient, Received},
+    fleet::Addressee,
     input::InputLines,
 };
 use crate::{
@@ -41,6 +49,12 @@ use crate::{
 /// Why `warren ctl` ends without success.
 #[derive(Debug, thiserror::Error)]
 pub enum CtlError {
+    /// An argument is invalid.
+    #[error("{0}")]
+    Usage(String),
+    /// A peer or a command did not do what it was asked for.
+    #[error("{0}")]
+    Failed(String),
     #[error("{0}")]
     Name(#[from] NameError),
     #[error("{0}")]
@@ -133,7 +147,7 @@ impl CtlError {
     /// 1: the node refused, or a file failed; 2: an argument is invalid; 3: no node answers.
     pub fn code(&self) -> u8 {
         match self {
-            CtlError::Invite | CtlError::AcceptAndCancel | CtlError::Private(_) => 2,
+            CtlError::Usage(_) | CtlError::Invite | CtlError::AcceptAndCancel | CtlError::Private(_) => 2,
             CtlError::Name(_) | CtlError::Invitation(_) | CtlError::Address(_) | CtlError::Peer { .. } => 2,
             CtlError::NoRoom | CtlError::Word(_) | CtlError::PeerName(_) | CtlError::NobodyToUnmute => 2,
             CtlError::NoSubject(_) | CtlError::TwoTexts(_) => 2,
@@ -162,9 +176,9 @@ pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
 /// # Errors
 /// See [`CtlError`].
 pub fn run(args: cli::Ctl) -> Result<(), CtlError> {
-    let (json, control) = (args.json, args.control);
+    let (json, node) = (args.json, Addressee::new(&args)?);
     let command = match args.command {
-        CtlCommand::Overview(_) => return overview(&mut connect(control)?, json),
+        CtlCommand::Overview(_) => return overview(&mut node.connect()?, json),
         CtlCommand::Status(_) => Command::Status,
         CtlCommand::Peers(_) => Command::Peers,
         CtlCommand::Rooms(_) => Command::Rooms,
@@ -175,7 +189,7 @@ pub fn run(args: cli::Ctl) -> Result<(), CtlError> {
             Command::History { room, before: None, limit, wanted: Earlier::Conversation }
         }
         CtlCommand::Files(args) => transfers::command(&args)?,
-        CtlCommand::SendFile(args) => return transfers::send(&args, control, json),
+        CtlCommand::SendFile(args) => return transfers::send(&args, &node, json),
         CtlCommand::Nat(_) => Command::Nat,
         CtlCommand::Reload(_) => Command::Reload,
         CtlCommand::Quit(_) => Command::Quit,
@@ -195,12 +209,15 @@ pub fn run(args: cli::Ctl) -> Result<(), CtlError> {
             (None, false) => Command::Muted,
             (None, true) => return Err(CtlError::NobodyToUnmute),
         },
-        CtlCommand::Send(args) => return send(args, || connect(control), json),
-        CtlCommand::Msg(args) => return mail::send(args, control, json),
-        CtlCommand::Inbox(args) => return mail::inbox(args, control, json),
-        CtlCommand::Listen(args) => return listen(args, || connect(control), json),
+        CtlCommand::Send(args) => return send(args, || node.connect(), json),
+        CtlCommand::Msg(args) => return mail::send(args, &node, json),
+        CtlCommand::Inbox(args) => return mail::inbox(args, &node, json),
+        CtlCommand::Listen(args) => return listen(args, || node.connect(), json),
     };
-    ask(&mut connect(control)?, &command, json)
+    if node.is_all() {
+        return node.ask_all(&command, json);
+    }
+    ask(&mut node.connect()?, &command, json)
 }
 
 /// Gives one command, and prints the answer.
@@ -209,7 +226,8 @@ fn ask(client: &mut ControlClient, command: &Command, json: bool) -> Result<(), 
     if json {
         return print_json(answer);
     }
-    print(&display::answer(command, &answer?.value))
+    // With --peer, another machine has written it.
+    display::answer(command, &answer?.value).split('\n').try_for_each(|line| print(&one_line(line)))
 }
 
 /// Prints an invitation to a room, at a terminal with a QR code.

@@ -40,3 +40,6 @@ impl Future for NoServer {
         match *self {}
     }
 }
+
+/// An operator gets no metrics.
+pub async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}

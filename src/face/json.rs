@@ -8,17 +8,21 @@ mod mail;
 mod object;
 mod reading;
 mod transfers;
+mod upgrade;
 mod value;
 
 use std::fmt::Write as _;
 
 use libp2p::PeerId;
 
-pub use self::reading::{Reading, read};
 use self::{
     fields::{Fields, quote, value},
     object::Object,
     value::string,
+};
+pub use self::{
+    reading::{Reading, read},
+    upgrade::{Upgrade, fleet_answer, scrape_target, upgraded},
 };
 
 use crate::{
@@ -151,6 +155,7 @@ pub fn answer(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) ->
         Answer::Direct(_) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
         Answer::Direct(message) => mail::direct(ok, message),
         Answer::Inbox(messages) => mail::inbox(ok, messages),
+        Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
         Answer::Invitation(invitation) => ok.show("room", &invitation.room).show("invitation", invitation),
         Answer::Joined { room, is_private } => {
@@ -199,8 +204,8 @@ pub fn command(command: &Command, id: u32) -> String {
         Command::Leave(room) => cmd("leave").show("room", room),
         Command::Visit(room) => cmd("visit").show("room", room),
         Command::Listen { own } => cmd("listen").flag("own", *own),
-        // Nobody is left to encode it.
-        Command::Disconnected => cmd("disconnected"),
+        // Only faces inside the node give these.
+        Command::Disconnected | Command::Tunnel(_) => cmd(""),
         Command::Connect(addr) => cmd("connect").show("addr", addr),
         Command::Disconnect(peer) => cmd("disconnect").show("peerId", peer),
         Command::Mute(peer) => named(cmd("mute"), peer),
@@ -447,6 +452,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Dial { .. } => "dial",
         Refusal::NotConnected(_) => "not_connected",
         Refusal::PeerName(_) | Refusal::Itself(_) => "no_such_peer",
+        Refusal::Tunnel(_) => "tunnel",
         Refusal::Mute(_) => "mute",
         Refusal::Mail(_) => "direct",
         Refusal::File(_) => "file",

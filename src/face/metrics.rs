@@ -4,6 +4,7 @@
 
 mod classic;
 mod encode;
+mod fleet;
 mod process;
 #[cfg(test)]
 mod tests;
@@ -12,10 +13,11 @@ use std::{io, net::SocketAddr, sync::Arc};
 
 use smol::Executor;
 
+pub use self::fleet::serve_operator;
 use super::http::{HttpServer, Outcome, Request, Response};
 use crate::{
     api::{Handle, Snapshot},
-    limits,
+    features, limits,
     timeout::timeout,
 };
 
@@ -65,23 +67,28 @@ async fn respond(request: &Request, is_loopback: bool, handle: &Handle) -> Respo
     if !matches!(request.method(), "GET" | "HEAD") {
         return Response::text(405, "only GET and HEAD are supported\n").with("allow", "GET, HEAD");
     }
-    let is_metrics = match request.path() {
-        "/metrics" => true,
-        "/healthz" => false,
-        _ => return Response::text(404, "only /metrics and /healthz are served\n"),
-    };
-    // A node that returns no snapshot in time does not do anything else either.
-    match timeout(limits::SNAPSHOT_TIMEOUT, handle.snapshot()).await.flatten() {
-        Some(snapshot) if is_metrics => metrics(request, snapshot),
-        Some(_) => Response::text(200, "ok\n"),
-        None => Response::text(503, "the node does not answer\n"),
+    match (request.path(), request.path().strip_prefix("/fleet")) {
+        ("/metrics", _) => in_format(request, own_metrics(handle).await),
+        ("/healthz", _) if snapshot(handle).await.is_some() => Response::text(200, "ok\n"),
+        ("/healthz", _) => in_format(request, None),
+        (_, Some(path)) if features::FLEET.is_built => fleet::respond(request, path, handle).await,
+        _ => Response::text(404, "only /metrics, /healthz and /fleet are served\n"),
     }
 }
 
-fn metrics(request: &Request, snapshot: Box<Snapshot>) -> Response {
-    let Ok(text) = encode::encode(snapshot, process::Usage::now()) else {
-        return Response::text(503, "the metrics cannot be encoded\n");
-    };
+/// A node that returns no snapshot in time does not do anything else either.
+async fn snapshot(handle: &Handle) -> Option<Box<Snapshot>> {
+    timeout(limits::SNAPSHOT_TIMEOUT, handle.snapshot()).await.flatten()
+}
+
+/// As OpenMetrics text. Writing to a string does not fail.
+async fn own_metrics(handle: &Handle) -> Option<String> {
+    encode::encode(snapshot(handle).await?, process::Usage::now()).ok()
+}
+
+/// Metrics in the format that the client accepts.
+fn in_format(request: &Request, text: Option<String>) -> Response {
+    let Some(text) = text else { return Response::text(503, "the node does not answer\n") };
     let is_open =
         request.header("accept").is_some_and(|types| types.contains("application/openmetrics-text"));
     let response = match is_open {

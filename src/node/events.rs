@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     api::{Event, NatInfo, Reachability},
+    config::Grantee,
     connections::{
         dial_error,
         manager::{Change, Established, Network},
@@ -174,7 +175,8 @@ impl Node {
         self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
         let behaviour = self.swarm.behaviour_mut();
         let is_bootstrap = self.connections.bootstraps.has(&peer);
-        if is_bootstrap || behaviour.relay_client.reservations().is_named(&peer) {
+        let has_rights = self.tunnels.names(&Grantee::Peer(peer));
+        if is_bootstrap || has_rights || behaviour.relay_client.reservations().is_named(&peer) {
             behaviour.on_named(peer);
         }
         if is_bootstrap {

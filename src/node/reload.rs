@@ -115,6 +115,7 @@ impl Node {
         self.transfers.configure(&new, &self.rooms);
         self.change_peers(&new, now);
         self.change_access(&new);
+        self.tunnels.set_config(&new, &self.rooms);
         self.swarm.behaviour_mut().set_relay_limits(&new);
         self.reloads.now = new;
         // The operator may have set the clock or changed the network: members need a new announcement.

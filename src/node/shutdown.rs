@@ -39,6 +39,7 @@ impl Node {
     async fn say_goodbye(&mut self) {
         let deadline = Instant::now() + limits::GOODBYE;
         self.in_rooms(|rooms, cx| rooms.end(cx));
+        self.tunnels.end();
         // Queued messages go out first: nothing reports when they have, so the network gets half of the time.
         self.drive(deadline - limits::GOODBYE / 2).await;
         let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();

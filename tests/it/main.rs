@@ -40,6 +40,8 @@ mod streams;
 mod tidy;
 #[cfg(all(feature = "autonat", feature = "control", feature = "private", feature = "transfers"))]
 mod transfers;
+#[cfg(feature = "default")]
+mod tunnels;
 #[cfg(feature = "autonat")]
 mod unread;
 mod usage;

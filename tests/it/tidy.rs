@@ -20,6 +20,7 @@ pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
     assert_eq!(options.keys().collect::<Vec<_>>(), ["id", "nat", "relay", "run"]);
     assert!(options["run"].len() >= 18 && options["id"].len() >= 6, "{options:?}");
     options.extend(options_in("src/cli/pubsub.rs"));
+    options.extend(options_in("src/cli/tunnels.rs"));
     for (name, of_ctl) in options_in("src/cli/ctl.rs") {
         options.insert(if name == "ctl" { name } else { format!("ctl {name}") }, of_ctl);
     }

@@ -7,7 +7,7 @@
 //!     └──── /metrics ── Prometheus ──────┘ ◀── queries of cluster/grafana/warren.json, rules of cluster/alerts.yml
 //! ```
 
-mod prometheus;
+pub(super) mod prometheus;
 mod queries;
 
 use std::net::TcpListener;
@@ -117,7 +117,7 @@ fn free_port() -> Result<u16> {
     Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
 }
 
-fn until(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
+pub(super) fn until(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     while !is_so()? {
         ensure!(Instant::now() < deadline, "in vain: {what}");

@@ -10,7 +10,7 @@
 
 mod memory;
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -23,6 +23,7 @@ use warren_lab::node::Node;
 use warren_lab::table::{Limit, aim, median, range};
 use warren_lab::{Lab, Scratch};
 
+use super::homes::World;
 use crate::program::{self, Data, Profile, Program};
 
 /// Aims: from the invitation to the first line that a guest reads, and from a removal to its end. Unit: seconds.
@@ -69,44 +70,6 @@ pub(crate) fn run(args: Args) -> Result<()> {
         removal(&warren, args.members, args.logs.as_deref())?;
     }
     Ok(())
-}
-
-/// Hosts, and where their programs keep their files.
-struct World<'a> {
-    lab: &'a Lab,
-    scratch: &'a Scratch,
-    warren: &'a Program,
-    logs: PathBuf,
-    /// Addresses that all know.
-    known: Vec<String>,
-}
-
-impl<'a> World<'a> {
-    fn new(lab: &'a Lab, scratch: &'a Scratch, warren: &'a Program, logs: Option<&Path>) -> Result<Self> {
-        let logs = logs.map_or_else(|| scratch.path("logs"), Path::to_owned);
-        fs::create_dir_all(&logs).with_context(|| format!("cannot make {}", logs.display()))?;
-        Ok(World { lab, scratch, warren, logs, known: Vec::new() })
-    }
-
-    /// Starts a node in a home. It keeps its files when it starts again.
-    fn start(&self, home: &Home, name: &str, words: &[&str]) -> Result<Node> {
-        let state = self.scratch.path(name);
-        fs::create_dir_all(&state)?;
-        let mut command = self.lab.command(&home.host, &self.warren.path);
-        command.args(words).arg("--state-dir").arg(state).args(["--json", "--no-mdns", "--no-portmap"]);
-        for addr in &self.known {
-            command.args(["--bootstrap", addr]);
-        }
-        command.env("RUST_LOG", "warren=info,warren::rooms=trace");
-        let log = File::options().create(true).append(true).open(self.log(name))?;
-        let mut node = Node::start_logged(name, command, None, Some(log))?;
-        node.wait_for("started")?;
-        Ok(node)
-    }
-
-    fn log(&self, name: &str) -> PathBuf {
-        self.logs.join(format!("{name}.log"))
-    }
 }
 
 fn invite(owner: &mut Node, role: &str) -> Result<String> {

@@ -10,13 +10,14 @@ use warren::transport::{Built, TransportSet, build};
 static EXECUTOR: Executor<'static> = Executor::new();
 
 fn main() -> Result<()> {
-    let carrier = std::env::args().nth(1).context("usage: warren-streams quic|tcp")?;
+    let carrier = std::env::args().nth(1).context("usage: warren-streams quic|tcp [ADDRESS]")?;
     let (carriers, addr) = match &*carrier {
         "quic" => (TransportSet::Quic, "/ip4/127.0.0.1/udp/0/quic-v1"),
         _ => (TransportSet::Tcp, "/ip4/127.0.0.1/tcp/0"),
     };
+    let addr = std::env::args().nth(2).unwrap_or(addr.into());
     let Built { transport, driver, .. } = build(&Keypair::generate_ed25519(), carriers)?;
     EXECUTOR.spawn(driver).detach();
     let spawn = |task| EXECUTOR.spawn(task).detach();
-    warren_timer::block_on(EXECUTOR.run(peer::run(transport, addr, spawn)))
+    warren_timer::block_on(EXECUTOR.run(peer::run(transport, &addr, spawn)))
 }

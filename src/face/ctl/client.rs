@@ -7,7 +7,8 @@ use std::{
         unix::net::UnixStream,
     },
     path::PathBuf,
-    time::Instant,
+    thread,
+    time::{Duration, Instant},
 };
 
 use rustix::{
@@ -20,7 +21,7 @@ use tinyjson::JsonValue;
 use super::{CtlError, RefusedCommand};
 use crate::{
     api::Command,
-    face::json::{self, Reading},
+    face::json::{self, Reading, Upgrade},
     limits,
 };
 
@@ -29,6 +30,10 @@ pub(super) struct ControlClient {
     stream: BufReader<UnixStream>,
     /// The number of commands so far, which are their IDs.
     asked: u32,
+    /// Where the node listens, unless it runs in this process.
+    path: Option<PathBuf>,
+    /// How long an answer may take.
+    pub(super) patience: Duration,
 }
 
 /// A line from the node, and its JSON value.
@@ -40,7 +45,8 @@ pub(super) struct Received {
 impl ControlClient {
     /// A client of a node that is connected already.
     pub(super) fn new(stream: UnixStream) -> Self {
-        ControlClient { stream: BufReader::new(stream), asked: 0 }
+        let stream = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, stream);
+        ControlClient { stream, asked: 0, path: None, patience: limits::CONTROL_TIMEOUT }
     }
 
     pub(super) fn connect(path: PathBuf) -> Result<Self, CtlError> {
@@ -52,7 +58,7 @@ impl ControlClient {
             Ok(UnixStream::from(OwnedFd::from(socket)))
         };
         match connect() {
-            Ok(stream) => Ok(ControlClient::new(stream)),
+            Ok(stream) => Ok(ControlClient { path: Some(path), ..ControlClient::new(stream) }),
             Err(why) if why.kind() == io::ErrorKind::PermissionDenied => Err(CtlError::not_allowed(&path)),
             Err(why) => Err(CtlError::NoNode { path, why }),
         }
@@ -61,14 +67,43 @@ impl ControlClient {
     /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.
     pub(super) fn ask(&mut self, command: &Command) -> Result<Received, CtlError> {
         self.asked += 1;
-        let line = json::command(command, self.asked) + "\n";
-        self.stream.get_ref().set_read_timeout(Some(limits::CONTROL_TIMEOUT)).map_err(CtlError::Broken)?;
+        self.exchange(json::command(command, self.asked), self.asked)
+    }
+
+    /// The same for an upgrade.
+    pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<Received, CtlError> {
+        self.exchange(upgrade.line(), 0)
+    }
+
+    /// The connection after an upgrade, without time limits.
+    pub(super) fn into_stream(self) -> Result<BufReader<UnixStream>, CtlError> {
+        let socket = self.stream.get_ref();
+        socket.set_read_timeout(None).and(socket.set_write_timeout(None)).map_err(CtlError::Broken)?;
+        Ok(self.stream)
+    }
+
+    /// Clients that upgrade come in bursts, and soon make way. So a first line that is refused for them is tried again.
+    fn exchange(&mut self, line: String, id: u32) -> Result<Received, CtlError> {
+        let (line, path, began) = (line + "\n", self.path.take(), Instant::now());
+        loop {
+            match (self.exchange_once(&line, id), &path) {
+                (Err(CtlError::Full(_)), Some(path)) if began.elapsed() < limits::CONTROL_PAUSE => {
+                    thread::sleep(began.elapsed().min(limits::CONTROL_LOCK));
+                    self.stream = Self::connect(path.clone())?.stream;
+                }
+                (answer, _) => return answer,
+            }
+        }
+    }
+
+    fn exchange_once(&mut self, line: &str, id: u32) -> Result<Received, CtlError> {
+        self.stream.get_ref().set_read_timeout(Some(self.patience)).map_err(CtlError::Broken)?;
         if let Err(e) = self.stream.get_mut().write_all(line.as_bytes()) {
-            return Err(self.read_refusal().unwrap_or_else(|| broken(e)));
+            return Err(self.read_refusal().unwrap_or_else(|| broken(e, self.patience)));
         }
         loop {
             let received = self.read()?.ok_or(CtlError::Gone)?;
-            let is_answer = received.value.number("id") == Some(self.asked.into());
+            let is_answer = received.value.number("id") == Some(id.into());
             match received.value.text("event") {
                 "ok" if is_answer => return Ok(received),
                 "error" if is_answer => {
@@ -128,7 +163,7 @@ impl ControlClient {
         loop {
             let mut line = String::new();
             let most = limits::CONTROL_LINE_BYTES as u64;
-            (&mut self.stream).take(most).read_line(&mut line).map_err(broken)?;
+            (&mut self.stream).take(most).read_line(&mut line).map_err(|e| broken(e, self.patience))?;
             match line.strip_suffix('\n') {
                 None if line.is_empty() => return Ok(None),
                 None => {
@@ -145,10 +180,10 @@ impl ControlClient {
     }
 }
 
-fn broken(e: io::Error) -> CtlError {
+fn broken(e: io::Error, patience: Duration) -> CtlError {
     match e.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-            let why = format!("no answer for {} s", limits::CONTROL_TIMEOUT.as_secs());
+            let why = format!("no answer for {} s", patience.as_secs());
             CtlError::Broken(io::Error::new(io::ErrorKind::TimedOut, why))
         }
         io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => CtlError::Gone,

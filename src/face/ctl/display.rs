@@ -48,7 +48,9 @@ pub(in crate::face) fn answer(command: &Command, answer: &JsonValue) -> String {
         Command::Mail(_) => String::new(),
         Command::Quit => "the node ends".into(),
         Command::Send { .. } | Command::WhoAmI | Command::Stats => String::new(),
-        Command::Visit(_) | Command::Listen { .. } | Command::Disconnected => String::new(),
+        Command::Visit(_) | Command::Listen { .. } | Command::Disconnected | Command::Tunnel(_) => {
+            String::new()
+        }
     }
 }
 
@@ -146,7 +148,7 @@ pub(super) fn label(peer: &JsonValue) -> String {
 }
 
 /// A peer ID with the nickname.
-fn peer(peer: &JsonValue) -> String {
+pub(super) fn peer(peer: &JsonValue) -> String {
     format!("{} {}", peer.text("peerId"), text::name(peer.text("nick")))
 }
 

@@ -6,7 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{CtlError, RefusedCommand, ask, client::Received, connect, print, print_json, pubsub::number};
+use super::{
+    CtlError, RefusedCommand, ask, client::Received, fleet::Addressee, print, print_json, pubsub::number,
+};
 use crate::{
     api::{Command, MailCommand, Refusal},
     cli,
@@ -15,12 +17,12 @@ use crate::{
 };
 
 /// Sends a message, and prints its state; with `--wait` also the next one.
-pub(super) fn send(args: cli::CtlMsg, control: Option<String>, json: bool) -> Result<(), CtlError> {
+pub(super) fn send(args: cli::CtlMsg, node: &Addressee, json: bool) -> Result<(), CtlError> {
     check_built()?;
     let wait = args.wait.map(|seconds| number("wait", &seconds)).transpose()?;
     let command = Command::Mail(MailCommand::Send(args.peer.parse()?, args.text.join(" ")));
     let show = |received: &Received| print(if json { &received.line } else { received.value.text("state") });
-    let mut client = connect(control)?;
+    let mut client = node.connect()?;
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),
         answer => answer?,
@@ -37,10 +39,10 @@ pub(super) fn send(args: cli::CtlMsg, control: Option<String>, json: bool) -> Re
     Err(failure(format!("the message was not delivered within {wait} s; it stays in the outbox")))
 }
 
-pub(super) fn inbox(args: cli::CtlInbox, control: Option<String>, json: bool) -> Result<(), CtlError> {
+pub(super) fn inbox(args: cli::CtlInbox, node: &Addressee, json: bool) -> Result<(), CtlError> {
     check_built()?;
     let peer = args.peer.map(|peer| peer.parse()).transpose()?;
-    ask(&mut connect(control)?, &Command::Mail(MailCommand::Inbox { peer, peek: false }), json)
+    ask(&mut node.connect()?, &Command::Mail(MailCommand::Inbox { peer, peek: false }), json)
 }
 
 fn check_built() -> Result<(), CtlError> {

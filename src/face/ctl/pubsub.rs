@@ -32,10 +32,12 @@ pub struct OwnNode {
     pub bootstrap: Vec<Multiaddr>,
     /// Its key file; otherwise it has a temporary key.
     pub identity: Option<String>,
+    /// It has the key in the user's state directory instead.
+    pub is_user: bool,
 }
 
 /// Starts a node, and returns the client's end of a control connection with it.
-type Start = fn(OwnNode) -> Result<UnixStream, String>;
+pub(super) type Start = fn(OwnNode) -> Result<UnixStream, String>;
 
 /// Sends the given text, or each line of standard input.
 ///
@@ -48,7 +50,7 @@ pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
         return Err(CtlError::NoSubject("retain"));
     }
     let file = args.file.map(|path| read(path, words.first(), subject.is_some())).transpose()?;
-    let own = OwnNode { bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
+    let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(limits::PUBLISH_WAIT);
     let (mut client, is_own) = open(args.control, own, start)?;
     client.ask(&Command::Visit(room.clone()))?;
@@ -150,7 +152,7 @@ pub fn subscribe(args: Subscribe, start: Start) -> Result<(), CtlError> {
     if args.last && pattern.is_none() {
         return Err(CtlError::NoSubject("last"));
     }
-    let own = OwnNode { bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
+    let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let count = args.count.as_deref().map(|value| number("count", value)).transpose()?;
     let deadline = seconds("timeout", args.timeout.as_deref())?.map(|timeout| Instant::now() + timeout);
     let (mut client, is_own) = open(args.control, own, start)?;
@@ -350,7 +352,11 @@ fn peers(words: Vec<String>, addrs: Vec<Multiaddr>) -> Result<Vec<Multiaddr>, Ct
 }
 
 /// A connection with the node that runs, or else with one of this process, and whether it is that.
-fn open(control: Option<String>, own: OwnNode, start: Start) -> Result<(ControlClient, bool), CtlError> {
+pub(super) fn open(
+    control: Option<String>,
+    own: OwnNode,
+    start: Start,
+) -> Result<(ControlClient, bool), CtlError> {
     if own.identity.is_none() {
         let is_named = control.is_some();
         for path in existing_sockets(control)? {

@@ -8,7 +8,7 @@ use std::{
 
 use tinyjson::JsonValue;
 
-use super::{CtlError, connect, display, print, pubsub};
+use super::{CtlError, display, fleet::Addressee, print, pubsub};
 use crate::{
     api::{Command, FileCommand},
     cli,
@@ -28,7 +28,7 @@ pub(super) fn command(args: &cli::CtlFiles) -> Result<Command, CtlError> {
 }
 
 /// Offers a file, and waits until the peer has it.
-pub(super) fn send(args: &cli::CtlSendFile, control: Option<String>, json: bool) -> Result<(), CtlError> {
+pub(super) fn send(args: &cli::CtlSendFile, node: &Addressee, json: bool) -> Result<(), CtlError> {
     let failed = |why: &dyn ToString| CtlError::File { path: args.file.clone(), why: why.to_string() };
     let peer = args.peer.parse()?;
     let mut file = files::open(Path::new(&args.file)).map_err(|e| failed(&e))?;
@@ -42,7 +42,7 @@ pub(super) fn send(args: &cli::CtlSendFile, control: Option<String>, json: bool)
         },
         false => FileCommand::Send { peer, path },
     };
-    let mut client = connect(control)?;
+    let mut client = node.connect()?;
     let mut answer = client.ask(&Command::File(command)).map_err(advise)?;
     let number = answer.value.list("files").first().map_or(0, |transfer| count(transfer, "transfer"));
     while left > 0 {

@@ -9,7 +9,9 @@ use super::{
 };
 use crate::{
     api::{Command, Earlier},
-    base64, limits,
+    base64,
+    config::{Grantee, Port, Service},
+    limits,
     rooms::{Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject},
 };
 
@@ -244,7 +246,7 @@ macro_rules! value_by_from_str {
         })*
     };
 }
-value_by_from_str!(Room, Nick, Subject, Pattern, Multiaddr, PeerId, PeerName);
+value_by_from_str!(Room, Nick, Subject, Pattern, Multiaddr, PeerId, PeerName, Grantee, Port, Service);
 
 pub(super) fn value<T: FromWord>(name: &str, word: &str) -> Result<T, BadLine> {
     // The time to decode base58 grows with the square of the length.

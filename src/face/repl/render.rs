@@ -27,7 +27,7 @@ pub(super) fn answer(command: &Command, answer: &Answer) -> Option<String> {
         (Answer::Removed(peer, others), _) => Some(removed(peer, others)),
         // There are no typed commands with the other answers.
         (Answer::Done | Answer::Joined { .. } | Answer::Sent { .. } | Answer::Stats(_), _) => None,
-        (Answer::Status(..) | Answer::Nat(_) | Answer::Reloaded(_), _) => None,
+        (Answer::Status(..) | Answer::Nat(_) | Answer::Reloaded(_) | Answer::Fleet(_), _) => None,
         (Answer::Peer(peer, nick), command) => {
             let peer = plain_label(peer, nick.as_ref());
             Some(match command {

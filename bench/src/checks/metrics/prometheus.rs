@@ -12,7 +12,7 @@ use warren_lab::http::get;
 
 use super::{free_port, until};
 
-pub(super) struct Prometheus {
+pub(crate) struct Prometheus {
     child: Child,
     port: u16,
 }
@@ -40,6 +40,11 @@ impl Prometheus {
             ensure!(config.matches(committed).count() == 1, "prometheus.yml has no '{committed}'");
             config = config.replace(committed, ours);
         }
+        Self::with(&config, scratch)
+    }
+
+    /// The same with any configuration.
+    pub(crate) fn with(config: &str, scratch: &Scratch) -> Result<Self> {
         let file = scratch.path("prometheus.yml");
         std::fs::write(&file, config)?;
         let port = free_port()?;
@@ -74,7 +79,7 @@ impl Prometheus {
     }
 
     /// The one number that a query finds, if it does.
-    pub(super) fn value(&self, query: &str) -> Result<Option<f64>> {
+    pub(crate) fn value(&self, query: &str) -> Result<Option<f64>> {
         Ok(self.query(query)?.first().copied())
     }
 

@@ -1,0 +1,143 @@
+//! What a tunnel costs: a forwarded port beside QUIC alone, and requests beside their command alone.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use serde_json::json;
+use warren_lab::kind::Kind;
+use warren_lab::node::Node;
+use warren_lab::table::{Limit, aim, median};
+
+use super::{Args, DELAY, Machine, PATIENCE, Running, World, output};
+use crate::measure::transport::{Streams, streams};
+
+const RUNS: usize = 5;
+const CHUNK: usize = 100_000;
+
+/// Clients that ask at once, and the requests of each.
+const CLIENTS: usize = 8;
+const REQUESTS: usize = 500;
+
+/// From a home behind a NAT to a public host, since QUIC alone punches no holes.
+pub(super) fn port(world: &mut World<'_>, args: &Args) -> Result<()> {
+    let (laptop, server) = pair(world, Kind::PortRestricted)?;
+    let mut forward =
+        Running::start(&mut laptop.client(world, &["forward", "9", &format!("{}:9", server.peer)]))?;
+    forward.line()?;
+    let sink = server.home.host.on(|| Ok(TcpListener::bind("127.0.0.1:9")?))?;
+    let program = streams(args.streams.clone(), Streams::Warren)?;
+    let alone = |machine: &Machine| {
+        let mut command = world.lab.command(&machine.home.host, &program);
+        command.args(["quic", "/ip4/0.0.0.0/udp/9/quic-v1"]);
+        Node::start("QUIC alone", command, None)
+    };
+    let (mut sender, mut receiver) = (alone(&laptop)?, alone(&server)?);
+    receiver.listening()?;
+    sender.line(&format!("connect /ip4/{}/udp/9/quic-v1 1", server.home.public[0]))?;
+    sender.wait_for("connected")?;
+    for (link, bytes) in
+        [("no delay", args.megabytes * 2_000_000), ("10 ms each way", args.megabytes * 200_000)]
+    {
+        if link != "no delay" {
+            world.lab.slow_down(DELAY)?;
+        }
+        let (mut quic, mut tunnel) = (Vec::new(), Vec::new());
+        for _ in 0..RUNS {
+            quic.push(measure([sender.pid(), receiver.pid()], bytes, || {
+                sender.line(&format!("upload {bytes}"))?;
+                sender.wait("moved", PATIENCE, |event| event.is("moved")).map(drop)
+            })?);
+            tunnel.push(measure([laptop.node.pid(), server.node.pid()], bytes, || {
+                upload(&laptop, &sink, bytes)
+            })?);
+        }
+        let [quic, tunnel] = [quic, tunnel]
+            .map(|runs| [0, 1].map(|at| median(&runs.iter().map(|run| run[at]).collect::<Vec<_>>())));
+        println!(
+            "  {link}: QUIC alone {:.1} MB/s, {:.1} CPU s/GB; a port {:.1} MB/s, {:.1} CPU s/GB",
+            quic[0], quic[1], tunnel[0], tunnel[1]
+        );
+        aim("speed of a port", tunnel[0] / quic[0], "x", Limit::AtLeast(0.8));
+        aim("CPU of a port", tunnel[1] / quic[1], "x", Limit::AtMost(1.3));
+    }
+    Ok(())
+}
+
+/// Each request starts a `cat`.
+pub(super) fn requests(world: &mut World<'_>, _: &Args) -> Result<()> {
+    let (laptop, server) = pair(world, Kind::Public)?;
+    let mut serve =
+        Running::start(&mut server.client(world, &["serve", "echo", "--from", &laptop.peer, "--", "cat"]))?;
+    serve.line()?;
+    let (control, open) = (
+        &laptop.control,
+        format!("{}\n", json!({"upgrade": "open", "peer": server.peer, "service": "echo"})),
+    );
+    let ask = || {
+        let mut socket = BufReader::new(UnixStream::connect(control)?);
+        socket.get_mut().write_all(open.as_bytes())?;
+        let answer = (&mut socket).lines().map_while(Result::ok).find(|line| line.contains("\"upgrade\""));
+        ensure!(answer.as_ref().is_some_and(|line| line.contains("\"ok\"")), "the node answers {answer:?}");
+        let request = format!("100\n{:0100}", fastrand::u64(..));
+        socket.get_mut().write_all(request.as_bytes())?;
+        ensure!(io::read_to_string(socket)? == request, "the response differs");
+        Ok(())
+    };
+    let (alone, served) = (rate(&|| output(&mut Command::new("cat")).map(drop))?, rate(&ask)?);
+    println!(
+        "  {CLIENTS} clients: {served:.0} requests a second, {:.2} of the {alone:.0} times that `cat` alone starts",
+        served / alone
+    );
+    aim("requests", served, "a second", Limit::AtLeast(1000.0));
+    Ok(())
+}
+
+/// Connected by QUIC.
+fn pair(world: &World<'_>, kind: Kind) -> Result<(Machine, Machine)> {
+    let mut laptop = Machine::start(world, "laptop", (kind, 2), &["run", "--quic-only"])?;
+    let words =
+        ["run", "--quic-only", "--udp-port", "4001", "--allow-forward", &format!("9 from {}", laptop.peer)];
+    let server = Machine::start(world, "server", (Kind::Public, 3), &words)?;
+    laptop.node.command(
+        json!({"cmd": "connect", "addr": format!("/ip4/{}/udp/4001/quic-v1", server.home.public[0])}),
+    )?;
+    laptop.node.members(1)?;
+    Ok((laptop, server))
+}
+
+/// MB/s, and CPU seconds of both processes for each GB.
+fn measure(pids: [u32; 2], bytes: u64, transfer: impl FnOnce() -> Result<()>) -> Result<[f64; 2]> {
+    let cpu = || {
+        pids.iter().map(|pid| Ok(warren_lab::process::usage(*pid)?.cpu.as_secs_f64())).sum::<Result<f64>>()
+    };
+    let (before, began) = (cpu()?, Instant::now());
+    transfer()?;
+    Ok([bytes as f64 / 1e6 / began.elapsed().as_secs_f64(), (cpu()? - before) * 1e9 / bytes as f64])
+}
+
+fn upload(laptop: &Machine, sink: &TcpListener, bytes: u64) -> Result<()> {
+    let mut source = laptop.home.host.on(|| Ok(TcpStream::connect("127.0.0.1:9")?))?;
+    let chunks = 0..bytes / CHUNK as u64;
+    let mut written = chunks.clone();
+    std::thread::spawn(move || written.try_for_each(|_| source.write_all(&[0; CHUNK])));
+    let (mut stream, mut chunk) = (sink.accept()?.0, vec![0; CHUNK]);
+    stream.set_read_timeout(Some(PATIENCE))?;
+    chunks.into_iter().try_for_each(|_| stream.read_exact(&mut chunk)).context("the upload breaks off")
+}
+
+/// How often something is done in a second.
+fn rate(act: &(dyn Fn() -> Result<()> + Sync)) -> Result<f64> {
+    let began = Instant::now();
+    std::thread::scope(|scope| {
+        let clients: Vec<_> =
+            (0..CLIENTS).map(|_| scope.spawn(|| (0..REQUESTS).try_for_each(|_| act()))).collect();
+        clients
+            .into_iter()
+            .try_for_each(|client| client.join().map_err(|_| anyhow!("a client has panicked"))?)
+    })?;
+    Ok((CLIENTS * REQUESTS) as f64 / began.elapsed().as_secs_f64())
+}

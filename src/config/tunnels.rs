@@ -1,0 +1,157 @@
+//! What peers may use of this node through tunnels, and which nodes are its fleet.
+
+use std::{
+    fmt,
+    net::{Ipv4Addr, SocketAddr},
+    str::FromStr,
+};
+
+use super::{ConfigError, Grantee, at_most};
+use crate::{cli, features, limits};
+
+/// From `--allow-forward`, `--operator` and `--fleet`.
+#[derive(Clone, Debug, Default)]
+pub struct TunnelConfig {
+    pub grants: Vec<(Service, Grantee)>,
+    pub fleet: Vec<Grantee>,
+}
+
+/// A TCP or UDP port, written `[HOST:]PORT[/udp]`. The host is an IP address, and 127.0.0.1 if it is left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Port {
+    pub addr: SocketAddr,
+    pub is_udp: bool,
+}
+
+/// What a channel leads to at the other peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Service {
+    Port(Port),
+    /// What a program serves: a letter, then letters, digits and `-_.`.
+    Named(String),
+    /// JSON lines, as on the control socket. Written `/control`.
+    Control,
+    /// The metrics, once, as OpenMetrics text. Written `/metrics`.
+    Metrics,
+}
+
+impl TunnelConfig {
+    pub(super) fn new(options: &cli::Run) -> Result<Self, ConfigError> {
+        let mut config = TunnelConfig::default();
+        // Otherwise the options were refused before.
+        if features::HAS_TUNNELS {
+            each("allow-forward", &options.allow_forward, &mut |value| {
+                let (port, peer) = value
+                    .split_once(" from ")
+                    .ok_or_else(|| format!("'{value}' is not like '22 from PEER'"))?;
+                config.grants.push((Service::Port(port.trim().parse()?), grantee(peer)?));
+                Ok(())
+            })?;
+            each("operator", &options.operator, &mut |value| {
+                config.grants.push((Service::Control, grantee(value)?));
+                grantee(value).map(|operator| config.grants.push((Service::Metrics, operator)))
+            })?;
+            each("fleet", &options.fleet, &mut |value| grantee(value).map(|node| config.fleet.push(node)))?;
+        }
+        Ok(config)
+    }
+}
+
+fn each(
+    option: &'static str,
+    values: &[String],
+    take: &mut dyn FnMut(&str) -> Result<(), String>,
+) -> Result<(), ConfigError> {
+    at_most(option, values.len(), limits::GRANTS)?;
+    values.iter().try_for_each(|value| take(value)).map_err(|why| ConfigError::Grant { option, why })
+}
+
+fn grantee(text: &str) -> Result<Grantee, String> {
+    Grantee::from_str(text).map_err(|e| e.to_string())
+}
+
+impl FromStr for Port {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let udp = text.strip_suffix("/udp");
+        let addr = udp.or(text.strip_suffix("/tcp")).unwrap_or(text);
+        let addr = match addr.strip_prefix("localhost:").unwrap_or(addr).parse() {
+            Ok(port) => Some(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)),
+            Err(_) => addr.parse().ok(),
+        };
+        let port = addr.map(|addr| Port { addr, is_udp: udp.is_some() });
+        port.ok_or_else(|| format!("'{text}' is not a port, as 22, 53/udp or 192.168.1.9:80"))
+    }
+}
+
+impl fmt::Display for Port {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.addr, if self.is_udp { "/udp" } else { "" })
+    }
+}
+
+impl Service {
+    /// A service of a program.
+    ///
+    /// # Errors
+    /// A sentence that quotes the name and says what one consists of.
+    pub fn named(name: &str) -> Result<Self, String> {
+        let is_valid = name.len() <= limits::SERVICE_NAME_BYTES
+            && name.as_bytes().first().is_some_and(u8::is_ascii_alphabetic)
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        let most = limits::SERVICE_NAME_BYTES;
+        match is_valid {
+            true => Ok(Service::Named(name.into())),
+            false => Err(format!(
+                "'{name}' is not the name of a service: up to {most} letters, digits and -_., a letter first"
+            )),
+        }
+    }
+
+    pub fn is_udp(&self) -> bool {
+        matches!(self, Service::Port(port) if port.is_udp)
+    }
+}
+
+impl FromStr for Service {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "/control" => Ok(Service::Control),
+            "/metrics" => Ok(Service::Metrics),
+            _ => text.parse().map(Service::Port).or_else(|_| Service::named(text)),
+        }
+    }
+}
+
+impl fmt::Display for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Service::Port(port) => port.fmt(f),
+            Service::Named(name) => f.write_str(name),
+            Service::Control => f.write_str("/control"),
+            Service::Metrics => f.write_str("/metrics"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_has_one_name_on_the_wire() {
+        let name = |text: &str| text.parse::<Service>().map(|service| service.to_string());
+        for text in ["22", "22/tcp", "localhost:22", "127.0.0.1:22"] {
+            assert_eq!(name(text).as_deref(), Ok("127.0.0.1:22"));
+        }
+        for text in ["[::1]:53/udp", "/control", "cpu.temp"] {
+            assert_eq!(name(text).as_deref(), Ok(text));
+        }
+        for text in ["", "65536", "22/sctp", "nas:80", "/other", "a b"] {
+            assert!(name(text).is_err_and(|why| why.contains(&format!("'{text}'"))), "{text}");
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! `warren serve` and `warren ask`. A channel carries one request and one response.
+//!
+//! Each is a line with the length of its body in decimal, then the body. A response can be a line `error TEXT` instead. So a
+//! command never sees half a request, and a caller never half a response.
+
+use std::{
+    fs::File,
+    io::{self, IoSliceMut, IsTerminal, Read, Seek, Write},
+    mem::MaybeUninit,
+    net::Shutdown,
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::net::UnixStream,
+    },
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
+
+use async_signal::{Signal, Signals};
+use futures::StreamExt;
+use rustix::{
+    event::{PollFd, PollFlags, Timespec},
+    fs::MemfdFlags,
+    io::Errno,
+    net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendFlags},
+    process::{self, Pid, WaitOptions},
+};
+
+use super::{
+    CtlError, connect,
+    forward::node,
+    print,
+    pubsub::{Start, number},
+};
+use crate::{
+    cli,
+    config::{Grantee, Service},
+    face::json::Upgrade,
+    limits,
+    on_thread::on_thread,
+    standard_streams::{print_error, write},
+};
+
+/// Starts a command in a process group of its own, with one more `NAME=VALUE` in its environment, and with these files as standard
+/// input and output. Only `main` has such a function, and gives it to `warren serve` alone: a node cannot start a process.
+pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
+
+/// Sends one request, and prints the response.
+///
+/// # Errors
+/// See [`CtlError`].
+pub fn ask(args: cli::Ask, start: Start) -> Result<(), CtlError> {
+    let open = Upgrade::Open(args.peer.parse()?, Service::named(&args.name).map_err(CtlError::Usage)?);
+    let time = seconds(args.timeout, 2 * limits::REQUEST_SECONDS)?;
+    let mut request = Vec::new();
+    if !io::stdin().is_terminal() {
+        let input = io::stdin().take(limits::REQUEST_BYTES as u64 + 1).read_to_end(&mut request);
+        input
+            .and_then(check_length)
+            .map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
+    }
+    let deadline = Deadline { at: Instant::now() + time, node: None };
+    let mut client = node(args.control, args.bootstrap, start)?;
+    client.patience = time;
+    client.upgrade(&open)?;
+    let channel = client.into_stream()?;
+    let early = channel.buffer().to_vec();
+    let socket = channel.get_ref().as_fd();
+    // The response says why the request was not taken.
+    let _ = deadline.write(socket, &message(&request));
+    let response = deadline.read_message(socket, early);
+    write(response.map_err(|e| CtlError::Failed(format!("'{}' at {}: {e}", args.name, args.peer)))?)
+        .map_err(CtlError::Stdio)
+}
+
+/// Answers requests until a signal comes or the node ends. Commands that still run are killed.
+///
+/// # Errors
+/// See [`CtlError`].
+pub fn serve(args: cli::Serve, spawn: Spawn) -> Result<(), CtlError> {
+    let service = Service::named(&args.name).map_err(CtlError::Usage)?;
+    if args.from.is_empty() || args.command.is_empty() {
+        return Err(CtlError::Usage(format!(
+            "a peer or the command is missing: warren serve {service} --from PEER -- COMMAND"
+        )));
+    }
+    let mut from = Vec::new();
+    for grantee in &args.from {
+        from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
+    }
+    let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, limits::TUNNEL_CHANNELS)?;
+    let time = seconds(args.timeout, limits::REQUEST_SECONDS)?;
+    let mut client = connect(args.control)?;
+    client.upgrade(&Upgrade::Serve(service, from))?;
+    let server =
+        Arc::new(Server { node: client.into_stream()?.into_inner(), command: args.command, time, spawn });
+    let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));
+    let mut signals = Signals::new([Signal::Int, Signal::Term]).map_err(system)?;
+    let mut workers = Vec::new();
+    for _ in 0..jobs {
+        let server = server.clone();
+        workers.push(on_thread(move || server.work()).map_err(system)?);
+    }
+    print(&format!("serving {}", args.name))?;
+    let signal = async { signals.next().await.is_some() };
+    let is_stopped = warren_timer::block_on(smol::future::or(signal, async {
+        workers[0].recv().await.is_ok_and(|_| false)
+    }));
+    // It may be closed already. Each worker notices it, and returns that as its error.
+    let _ = server.node.shutdown(Shutdown::Both);
+    workers.iter().for_each(|worker| drop(worker.recv_blocking()));
+    if is_stopped { Ok(()) } else { Err(CtlError::Gone) }
+}
+
+/// What the workers share.
+struct Server {
+    node: UnixStream,
+    command: Vec<String>,
+    time: Duration,
+    spawn: Spawn,
+}
+
+impl Server {
+    /// Answers one request after the other until the connection with the node ends.
+    fn work(&self) -> io::Result<()> {
+        loop {
+            (&self.node).write_all(b"\n")?;
+            let mut peer = [0; limits::PEER_ID_CHARS];
+            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+            let mut control = RecvAncillaryBuffer::new(&mut space);
+            let length = rustix::net::recvmsg(
+                &self.node,
+                &mut [IoSliceMut::new(&mut peer)],
+                &mut control,
+                RecvFlags::CMSG_CLOEXEC,
+            )?
+            .bytes;
+            // Without a socket the node has ended, or this process has too many files. The next write tells.
+            if let Some(RecvAncillaryMessage::ScmRights(mut sockets)) = control.drain().next()
+                && let Some(socket) = sockets.next()
+            {
+                self.answer(&String::from_utf8_lossy(&peer[..length]), socket.as_fd());
+            }
+        }
+    }
+
+    fn answer(&self, peer: &str, socket: BorrowedFd<'_>) {
+        let deadline = || Deadline { at: Instant::now() + self.time, node: Some(self.node.as_fd()) };
+        let request = deadline().read_message(socket, Vec::new());
+        let response = match request.and_then(|request| self.run(peer, &request, &deadline())) {
+            Ok(output) => message(&output),
+            Err(e) => {
+                print_error(&format!("a request of {peer} has failed: {e}"));
+                format!("error {e}\n").into_bytes()
+            }
+        };
+        // The caller may not wait any more.
+        let _ = deadline().write(socket, &response);
+    }
+
+    /// Returns what the command prints, if it succeeds.
+    fn run(&self, peer: &str, request: &[u8], deadline: &Deadline<'_>) -> io::Result<Vec<u8>> {
+        // A file, since a pipe would block if the command prints before it reads.
+        let mut input = File::from(rustix::fs::memfd_create(c"request", MemfdFlags::CLOEXEC)?);
+        input.write_all(request).and_then(|()| input.rewind())?;
+        let (reader, writer) = io::pipe()?;
+        let child =
+            (self.spawn)(&self.command, &format!("WARREN_PEER={peer}"), [input.as_fd(), writer.as_fd()])
+                .map_err(|e| io::Error::other(format!("the command cannot start: {e}")))?;
+        drop(writer);
+        let mut output = Vec::new();
+        let why = match deadline.finish(child, reader.as_fd(), &mut output) {
+            Ok(status) => match (status.exit_status(), status.terminating_signal()) {
+                (Some(0), _) => return Ok(output),
+                (Some(code), _) => format!("the command has ended with status {code}"),
+                (None, signal) => format!("the command has ended by signal {}", signal.unwrap_or_default()),
+            },
+            Err(e) => {
+                // It may have left its group, or ended meanwhile.
+                let _ = (
+                    process::kill_process_group(child, process::Signal::KILL),
+                    process::kill_process(child, process::Signal::KILL),
+                );
+                process::waitpid(Some(child), WaitOptions::empty())?;
+                format!("the command was killed: {e}")
+            }
+        };
+        Err(io::Error::other(why))
+    }
+}
+
+/// I/O that fails at a time, however slowly the bytes come, and when the connection with the node ends.
+struct Deadline<'a> {
+    at: Instant,
+    node: Option<BorrowedFd<'a>>,
+}
+
+impl Deadline<'_> {
+    /// Reads what a process prints, and waits for its end.
+    fn finish(
+        &self,
+        child: Pid,
+        pipe: BorrowedFd<'_>,
+        output: &mut Vec<u8>,
+    ) -> io::Result<process::WaitStatus> {
+        while self.read(pipe, output)? {
+            check_length(output.len())?;
+        }
+        // Its end follows that of its output within microseconds, unless it has closed that. Kernels of routers have no pidfd.
+        let began = Instant::now();
+        loop {
+            if let Some((_, status)) = process::waitpid(Some(child), WaitOptions::NOHANG)? {
+                return Ok(status);
+            }
+            self.wait(pipe, PollFlags::IN)?;
+            thread::sleep(began.elapsed().min(limits::DELIVERY_LOOK));
+        }
+    }
+
+    /// Returns the body. `bytes`: what was read already.
+    fn read_message(&self, socket: BorrowedFd<'_>, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+        loop {
+            let head = &bytes[..bytes.len().min(limits::COMMAND_WORD_BYTES)];
+            if let Some(end) = head.iter().position(|byte| *byte == b'\n') {
+                let line = String::from_utf8_lossy(&head[..end]);
+                let why = line.strip_prefix("error ").unwrap_or("the first line is not a length");
+                let length =
+                    line.parse().map_err(|_| io::Error::other(why.to_owned())).and_then(check_length)?;
+                if let Some(body) = bytes[end + 1..].get(..length) {
+                    return Ok(body.to_vec());
+                }
+            } else {
+                check_length(bytes.len())?;
+            }
+            if !self.read(socket, &mut bytes)? {
+                return Err(io::Error::other("the connection was lost"));
+            }
+        }
+    }
+
+    /// Appends some bytes. Returns false at the end.
+    fn read(&self, file: BorrowedFd<'_>, bytes: &mut Vec<u8>) -> io::Result<bool> {
+        self.wait(file, PollFlags::IN)?;
+        bytes.reserve(4096);
+        Ok(rustix::io::read(file, rustix::buffer::spare_capacity(bytes))? > 0)
+    }
+
+    fn write(&self, socket: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            match rustix::net::send(socket, bytes, SendFlags::DONTWAIT) {
+                Err(Errno::AGAIN) => self.wait(socket, PollFlags::OUT)?,
+                sent => bytes = &bytes[sent?..],
+            }
+        }
+        Ok(())
+    }
+
+    fn wait(&self, file: BorrowedFd<'_>, flags: PollFlags) -> io::Result<()> {
+        while let Some(rest) = self.at.checked_duration_since(Instant::now()) {
+            // poll(2) always reports a closed socket.
+            let node = PollFd::from_borrowed_fd(self.node.unwrap_or(file), PollFlags::empty());
+            let mut files = [PollFd::from_borrowed_fd(file, flags), node];
+            match rustix::event::poll(&mut files, Timespec::try_from(rest).ok().as_ref()) {
+                Ok(0) | Err(Errno::INTR) => {}
+                Ok(_) if self.node.is_some() && !files[1].revents().is_empty() => {
+                    return Err(io::Error::other("the service ends"));
+                }
+                ready => return Ok(ready.map(drop)?),
+            }
+        }
+        Err(io::Error::other("it takes longer than --timeout allows"))
+    }
+}
+
+fn message(body: &[u8]) -> Vec<u8> {
+    [format!("{}\n", body.len()).as_bytes(), body].concat()
+}
+
+fn check_length(length: usize) -> io::Result<usize> {
+    match length <= limits::REQUEST_BYTES {
+        true => Ok(length),
+        false => Err(io::Error::other(format!(
+            "a request or response has at most {} bytes",
+            limits::REQUEST_BYTES
+        ))),
+    }
+}
+
+pub(super) fn seconds(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
+    positive("timeout", value, default, 86_400).map(|seconds| Duration::from_secs(seconds as u64))
+}
+
+fn positive(
+    option: &'static str,
+    value: Option<String>,
+    default: usize,
+    most: usize,
+) -> Result<usize, CtlError> {
+    let Some(value) = value else { return Ok(default) };
+    let number = number(option, &value).ok().filter(|number| (1..=most).contains(number));
+    number.ok_or_else(|| {
+        CtlError::Usage(format!("--{option} '{value}' is not a whole number from 1 to {most}"))
+    })
+}

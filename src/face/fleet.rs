@@ -1,0 +1,39 @@
+//! Serves the peers that `--operator` names: the JSON lines of the control socket, and the metrics.
+
+use std::{os::fd::OwnedFd, sync::Arc};
+
+use smol::{Executor, Task, future};
+
+use super::{control, metrics};
+use crate::{
+    api::{Call, Command, Handle, TunnelCommand},
+    config::Service,
+    limits,
+};
+
+/// Runs until the node ends.
+pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
+    let (calls, queue) = async_channel::bounded(limits::FLEET_CLIENTS);
+    for service in [Service::Control, Service::Metrics] {
+        let serve = TunnelCommand::Serve { service, from: Vec::new(), calls: calls.clone() };
+        // The node may have ended.
+        let _ = handle.submit(Command::Tunnel(serve)).await;
+    }
+    let mut clients: Vec<Task<()>> = Vec::new();
+    while let Ok(Call { peer, service, socket }) = queue.recv().await {
+        clients.retain(|client| !client.is_finished());
+        let socket = OwnedFd::from(socket);
+        let client: future::Boxed<()> = match service {
+            _ if clients.len() >= limits::FLEET_CLIENTS => {
+                control::refuse(&socket.into());
+                continue;
+            }
+            Service::Control => {
+                log::info!("the operator {peer} controls this node");
+                Box::pin(control::serve_operator(socket.into(), handle.clone()))
+            }
+            _ => Box::pin(metrics::serve_operator(socket, handle.clone())),
+        };
+        clients.push(executor.spawn(client));
+    }
+}

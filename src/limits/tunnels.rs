@@ -1,0 +1,91 @@
+//! Limits of tunnels between two peers, and of what they carry: ports, requests and the control of a fleet.
+
+use std::time::Duration;
+
+use super::*;
+
+/// Tunnels that this node begins, and as many that peers begin. Unit: tunnels. Each keeps a connection from being pruned.
+pub const TUNNELS: usize = CONNECTIONS_LOW;
+
+/// Channels of one tunnel. Unit: channels, each a file descriptor. A browser opens six to a server.
+pub const TUNNEL_CHANNELS: usize = 128;
+
+/// What all tunnels may hold: unacknowledged and unread data, and credit that peers have not used yet. Unit: bytes. Windows shrink
+/// as this fills, and at last new channels are refused.
+pub const TUNNEL_BYTES: usize = 6 * 1024 * 1024;
+
+/// The first and the smallest window of a channel. Unit: bytes. Part of the protocol: both ends assume it.
+pub const TUNNEL_WINDOW: usize = 16 * 1024;
+
+/// The greatest window of a channel, and the most unacknowledged data of a tunnel. Unit: bytes. Credit returns in quarters, and the
+/// other three have to fill the stream below.
+pub const TUNNEL_WINDOW_MOST: usize = 2 * QUIC_STREAM_WINDOW as usize;
+
+/// Unacknowledged bytes at which a tunnel ends. Unit: bytes. Only a peer that asks and never acknowledges gets there.
+pub const TUNNEL_LOG_BYTES: usize = TUNNEL_WINDOW_MOST + 32 * 1024;
+
+/// Bytes that are read at once: the greatest datagram and its length.
+pub const TUNNEL_READ_BYTES: usize = 64 * 1024 + 2;
+
+/// Reads or writes of one socket before the next one has its turn. Unit: calls.
+pub const TUNNEL_CALLS: usize = 16;
+
+/// A tunnel frees its buffers after this without data. Unit: time.
+pub const TUNNEL_TRIM: Duration = Duration::from_secs(2);
+
+/// A tunnel ends after this without a stream or without a channel, and a half-closed channel after this without data. Unit: time.
+/// A router restarts in less, and Prometheus scrapes more often.
+pub const TUNNEL_PATIENCE: Duration = Duration::from_secs(5 * 60);
+
+/// How long a channel may take to open. Unit: time. Two dials that time out.
+pub const TUNNEL_OPEN: Duration = Duration::from_secs(20);
+
+/// The least time between two streams of a tunnel on the same connection. Unit: time.
+pub const TUNNEL_REOPEN: Duration = Duration::from_millis(250);
+
+/// Peers without a right that receive their refusal at once. Unit: streams. Those of others are reset.
+pub const TUNNEL_REFUSALS: usize = 8;
+
+/// A peer that has lost a right loses its channels after this at the latest. Unit: time.
+pub const TUNNEL_REVIEW: Duration = Duration::from_secs(1);
+
+/// Bytes of the name of a service. An IPv6 address with port and protocol has 51.
+pub const SERVICE_NAME_BYTES: usize = 64;
+
+/// Values of each option that grants a right, and grantees of a service. Unit: grants, of about 150 bytes.
+pub const GRANTS: usize = 256;
+
+/// Senders to one forwarded UDP port. Unit: channels. The one that was silent longest makes way.
+pub const UDP_FLOWS: usize = 48;
+
+/// A flow of datagrams ends after this without one. Unit: time. Source: RFC 4787, REQ-5.
+pub const UDP_FLOW_IDLE: Duration = Duration::from_secs(2 * 60);
+
+/// Clients of the control socket that forward, serve, or wait for a channel. Unit: clients, each a file descriptor.
+pub const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
+
+/// The body of a request or a response. Unit: bytes. More is a file.
+pub const REQUEST_BYTES: usize = 1024 * 1024;
+
+/// Commands that `warren serve` runs at once, unless it is told otherwise. Unit: processes, each with up to two bodies.
+pub const REQUEST_JOBS: usize = 16;
+
+/// How long `warren serve` waits for a request and its command, unless it is told otherwise. Unit: seconds. `warren ask` waits
+/// twice as long, since a request may wait for its turn.
+pub const REQUEST_SECONDS: usize = 30;
+
+/// How long `warren ctl --all` waits for the nodes of a fleet, unless it is told otherwise. Unit: time. A dial through a relay
+/// takes ten round trips.
+pub const FLEET_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// How long a scrape waits for a node of the fleet. Unit: time. Prometheus gives up after 10 s, and should learn the reason.
+pub const FLEET_SCRAPE: Duration = Duration::from_secs(8);
+
+/// The metrics of one node of a fleet. Unit: bytes. One with all its rooms has less than half.
+pub const FLEET_METRICS_BYTES: usize = 512 * 1024;
+
+/// Operators' connections that a node serves at once. Unit: clients, each as costly as one of the control socket.
+pub const FLEET_CLIENTS: usize = 8;
+
+const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs() && UDP_FLOWS < TUNNEL_CHANNELS);
+const _: () = assert!(2 * TUNNEL_CHANNELS * TUNNEL_WINDOW < TUNNEL_BYTES);

@@ -1,0 +1,159 @@
+//! The subcommands that are clients of a node, and the node that some of them run if there is none.
+
+use std::{
+    fs::File,
+    io,
+    os::unix::net::UnixStream,
+    sync::{Arc, Mutex},
+    thread::{self, JoinHandle},
+    time::Instant,
+};
+
+use async_signal::{Signal, Signals};
+use libp2p::identity::Keypair;
+use smol::{Executor, future};
+
+use super::{Failure, find_key, handle_signals};
+use crate::{
+    api::Handle,
+    cli,
+    config::{Config, IdentitySource},
+    face::{
+        control,
+        ctl::{self, CtlError, OwnNode},
+    },
+    features::{self, Feature},
+    identity, limits, logs,
+    node::Node,
+};
+
+/// The node of this process, if its client has upgraded and so cannot ask it to quit.
+static OWN_NODE: Mutex<Option<(Handle, JoinHandle<()>)>> = Mutex::new(None);
+
+/// `warren ctl`.
+pub fn ctl(args: cli::Ctl) -> Result<(), Failure> {
+    client(features::CONTROL, || ctl::run(args))
+}
+
+/// `warren invite`.
+pub fn invite(args: cli::Invite) -> Result<(), Failure> {
+    client(features::CONTROL, || ctl::invite(args))
+}
+
+/// `warren pub`.
+pub fn publish(args: cli::Publish) -> Result<(), Failure> {
+    client(features::CONTROL, || ctl::publish(args, own_node))
+}
+
+/// `warren sub`.
+pub fn subscribe(args: cli::Subscribe) -> Result<(), Failure> {
+    client(features::CONTROL, || ctl::subscribe(args, own_node))
+}
+
+/// `warren forward`.
+pub fn forward(args: cli::Forward) -> Result<(), Failure> {
+    client(features::FORWARD, || ctl::forward(args, own_node))
+}
+
+/// `warren ssh`. `execute` replaces this process by `ssh` with these arguments, or returns why it cannot.
+pub fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Failure> {
+    client(features::FORWARD, || {
+        let error = execute(&ctl::ssh_command(args)?);
+        Err(CtlError::Failed(format!("cannot run 'ssh': {error}; install OpenSSH, or use 'warren forward'")))
+    })
+}
+
+/// `warren serve`.
+pub fn serve(args: cli::Serve, spawn: ctl::Spawn) -> Result<(), Failure> {
+    client(features::REQUESTS, || ctl::serve(args, spawn))
+}
+
+/// `warren ask`.
+pub fn ask(args: cli::Ask) -> Result<(), Failure> {
+    client(features::REQUESTS, || ctl::request(args, own_node))
+}
+
+/// Inlined, so that a build without the feature has none of `run`.
+#[inline(always)]
+fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Failure> {
+    match feature.is_built {
+        true => finish(run()),
+        false => {
+            Err(Failure::Ctl { code: 1, why: format!("this warren was built without {}", feature.noun) })
+        }
+    }
+}
+
+fn finish(result: Result<(), CtlError>) -> Result<(), Failure> {
+    if let Some((handle, thread)) = OWN_NODE.lock().ok().and_then(|mut node| node.take()) {
+        handle.stop();
+        // It fails only after a panic, which was reported.
+        let _ = thread.join();
+    }
+    ctl::unless_closed(result).map_err(|e| Failure::Ctl { code: e.code(), why: e.to_string() })
+}
+
+/// Runs a node for one client, whose end of the connection is returned. It ends with the program.
+fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
+    let OwnNode { bootstrap, identity, is_user } = wanted;
+    let has_identity = is_user || identity.is_some();
+    let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
+    let args = cli::Run { bootstrap, identity, control: Some("off".into()), ..cli::Run::default() };
+    let mut config = Config { rooms: Vec::new(), ..Config::run(args).map_err(|e| e.to_string())? };
+    logs::set(config.log);
+    // A temporary identity would have no rights.
+    if let IdentitySource::State(path) = &config.identity
+        && is_user
+    {
+        config.identity = IdentitySource::File(path.clone());
+    }
+    let (key, lock) = match has_identity {
+        true => user_key(&config, is_user)?,
+        false => (identity::generate(), None),
+    };
+    config.kept.take_if(|_| !has_identity);
+    config.mail.is_off = true;
+    let executor = Arc::new(Executor::new());
+    let (node, handle) = Node::new(&config, key, executor.clone()).map_err(|e| e.to_string())?;
+    let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
+    // So that an interrupted command says goodbye, too. ssh ends its ProxyCommand by SIGHUP.
+    let hup = is_user.then_some(Signal::Hup);
+    let signals =
+        Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup)).map_err(|e| e.to_string())?;
+    let ending = handle.clone();
+    let run = move || {
+        let _lock = lock;
+        let stop = handle_signals(signals, false, handle.clone(), executor.clone());
+        let served = async {
+            future::zip(node.run(), control::serve_client(theirs, handle)).await;
+        };
+        warren_timer::block_on(executor.run(Box::pin(future::or(served, stop))));
+    };
+    // As much as the main thread has: debug builds need it.
+    let thread = thread::Builder::new()
+        .stack_size(8 * 1024 * 1024)
+        .spawn(run)
+        .map_err(|e| format!("the system refuses a thread ({e})"))?;
+    if is_user && let Ok(mut node) = OWN_NODE.lock() {
+        *node = Some((ending, thread));
+    }
+    Ok(ours)
+}
+
+/// The node of the command before may still be saying goodbye: ssh does not wait for its `ProxyCommand`.
+fn user_key(config: &Config, is_user: bool) -> Result<(Keypair, Option<File>), String> {
+    let deadline = Instant::now() + 4 * limits::GOODBYE;
+    loop {
+        match find_key(config) {
+            Err(Failure::InUse(_)) if is_user && Instant::now() < deadline => {
+                thread::sleep(limits::CONTROL_LOCK)
+            }
+            Err(Failure::InUse(path)) if is_user => {
+                return Err(format!(
+                    "another warren uses '{path}'; several commands at once need 'warren run' with its control socket"
+                ));
+            }
+            key => return key.map_err(|e| e.to_string()),
+        }
+    }
+}

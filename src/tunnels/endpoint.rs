@@ -1,0 +1,323 @@
+//! The socket of a channel. Datagrams travel in the channel's byte stream, each behind its length as two bytes, big-endian.
+
+use std::{
+    io::{self, Read},
+    net::Shutdown,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+
+use async_channel::Sender;
+use async_io::Async;
+use libp2p::PeerId;
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
+
+use super::session::{Channel, Log, Reason};
+use crate::{
+    api::{Answer, Call, OpenChannel, Refusal},
+    config::{Port, Service},
+    limits,
+};
+
+/// Where the answer to a command goes.
+pub(super) type Reply = Sender<Result<Answer, Refusal>>;
+
+pub(super) struct Endpoint {
+    socket: Async<Arc<Socket>>,
+    service: Service,
+    /// At the initiator: the face that opened the channel.
+    reply: Option<Reply>,
+    /// Until the channel is accepted.
+    greeting: Option<String>,
+    /// The last read, and the last write, would have blocked. A task has many sockets, and asks the kernel only about ready ones.
+    is_blocked: [bool; 2],
+    /// The socket takes no more data. It may still have an answer to read.
+    is_broken: bool,
+    is_shut_down: bool,
+    /// The received part of a datagram, and the part of one that waits for credit.
+    arriving: Vec<u8>,
+    leaving: Vec<u8>,
+    /// When data last moved.
+    pub(super) active: Instant,
+}
+
+#[derive(Clone, Copy)]
+enum Direction {
+    Read,
+    Write,
+}
+
+impl Endpoint {
+    /// At the initiator.
+    pub(super) fn of_face(open: OpenChannel, reply: Reply, now: Instant) -> io::Result<Self> {
+        Ok(Endpoint {
+            reply: Some(reply),
+            greeting: Some(open.greeting),
+            ..Self::new(open.socket, open.service, now)?
+        })
+    }
+
+    /// At the other end: connects to a port, or hands a call to the face that serves it.
+    pub(super) fn of_service(
+        peer: PeerId,
+        service: &Service,
+        calls: Option<&Sender<Call>>,
+        now: Instant,
+    ) -> Result<Self, Reason> {
+        let socket = match (service, calls) {
+            (Service::Port(port), _) => connect(port).map_err(|_| Reason::Refused)?,
+            (_, Some(calls)) if !calls.is_closed() => {
+                let (ours, socket) =
+                    Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
+                calls.try_send(Call { peer, service: service.clone(), socket }).map_err(|_| Reason::Busy)?;
+                ours
+            }
+            _ => return Err(Reason::Denied),
+        };
+        Self::new(Arc::new(socket), service.clone(), now).map_err(|_| Reason::Busy)
+    }
+
+    fn new(socket: Arc<Socket>, service: Service, now: Instant) -> io::Result<Self> {
+        // The sender has waited to fill its segments already, if it wanted to. Other sockets than TCP's refuse this.
+        let _ = socket.set_tcp_nodelay(true);
+        Ok(Endpoint {
+            socket: Async::new(socket)?,
+            service,
+            reply: None,
+            greeting: None,
+            is_blocked: [false; 2],
+            is_broken: false,
+            is_shut_down: false,
+            arriving: Vec::new(),
+            leaving: Vec::new(),
+            active: now,
+        })
+    }
+
+    /// When the channel ends unless something happens.
+    pub(super) fn deadline(&self, channel: &Channel) -> Option<Instant> {
+        let is_half_closed = channel.has_sent_all || channel.has_received_all || channel.reset.is_some();
+        let time = match (channel.is_accepted, self.service.is_udp()) {
+            (false, _) => limits::TUNNEL_OPEN,
+            (true, true) => limits::UDP_FLOW_IDLE,
+            (true, false) => is_half_closed.then_some(limits::TUNNEL_PATIENCE)?,
+        };
+        Some(self.active + time)
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.arriving.len() + self.leaving.len()
+    }
+
+    /// Moves some data in both directions, and sets `active` if there was any.
+    ///
+    /// # Errors
+    /// The channel is to be reset.
+    pub(super) fn poll(
+        &mut self,
+        (channel, log): (&mut Channel, &mut Log),
+        buffer: &mut [u8],
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Reason> {
+        if self.deadline(channel).is_some_and(|deadline| deadline <= now) {
+            return Err(Reason::TimedOut);
+        }
+        if !self.poll_accepted(channel, log, cx)? {
+            return Ok(());
+        }
+        for _ in 0..limits::TUNNEL_CALLS {
+            let (written, read) = match self.service.is_udp() {
+                true => {
+                    (self.write_datagram(channel, log, cx), self.read_datagram(channel, log, buffer, cx)?)
+                }
+                false => (self.write(channel, log, cx), self.read(channel, log, buffer, cx)?),
+            };
+            if written.is_pending() && read.is_pending() {
+                return if self.is_broken && channel.has_sent_all { Err(Reason::Lost) } else { Ok(()) };
+            }
+            self.active = now;
+        }
+        cx.waker().wake_by_ref();
+        Ok(())
+    }
+
+    /// The channel has ended. A face that still waits learns why, and a TCP peer does not take a reset for the end of the data.
+    pub(super) fn close(&self, peer: PeerId, reason: Reason) {
+        match (&self.reply, &self.greeting) {
+            // The face may not wait any more.
+            (Some(reply), Some(_)) => drop(reply.try_send(Err(refusal(peer, &self.service, reason)))),
+            _ if self.is_shut_down => {}
+            // If this fails, the socket is closed in the ordinary way.
+            _ => drop(self.socket.get_ref().set_linger(Some(Duration::ZERO))),
+        }
+    }
+
+    /// Accepts the channel when the socket is connected, or tells the face that the other end has.
+    fn poll_accepted(
+        &mut self,
+        channel: &mut Channel,
+        log: &mut Log,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, Reason> {
+        let socket = self.socket.get_ref();
+        match (&self.reply, channel.is_accepted) {
+            (_, false) if channel.reset.is_some() => return Err(Reason::Lost),
+            (Some(reply), false) if reply.is_closed() => return Err(Reason::Lost),
+            (Some(reply), true) => {
+                let Some(greeting) = self.greeting.take() else { return Ok(true) };
+                // The face may not wait any more.
+                let _ = reply.try_send(Ok(Answer::Done));
+                // A client that waits for the greeting has read what came before it, so there is room.
+                if !greeting.is_empty() && socket.send(greeting.as_bytes()).ok() != Some(greeting.len()) {
+                    return Err(Reason::Lost);
+                }
+            }
+            (None, false) if socket.peer_addr().is_ok() => channel.accept(log),
+            (None, false) if self.socket.poll_writable(cx).is_ready() => match socket.take_error() {
+                Ok(None) => cx.waker().wake_by_ref(),
+                _ => return Err(Reason::Refused),
+            },
+            _ => {}
+        }
+        Ok(channel.is_accepted)
+    }
+
+    fn write(&mut self, channel: &mut Channel, log: &mut Log, cx: &mut Context<'_>) -> Poll<()> {
+        let unread = channel.unread();
+        if unread.is_empty() {
+            if channel.has_received_all && !std::mem::replace(&mut self.is_shut_down, true) {
+                // The next read reports a socket that has failed.
+                let _ = self.socket.get_ref().shutdown(Shutdown::Write);
+            }
+            return Poll::Pending;
+        }
+        let written = ready!(self.call(Direction::Write, cx, &mut |socket| socket.send(unread)));
+        self.is_broken |= written.is_err();
+        channel.consume(written.unwrap_or(unread.len()), log);
+        Poll::Ready(())
+    }
+
+    fn read(
+        &mut self,
+        channel: &mut Channel,
+        log: &mut Log,
+        buffer: &mut [u8],
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), Reason>> {
+        let room = channel.room(log).min(buffer.len());
+        if room == 0 {
+            return Poll::Pending;
+        }
+        match ready!(self.call(Direction::Read, cx, &mut |mut socket| socket.read(&mut buffer[..room]))) {
+            Ok(0) => channel.finish(log),
+            Ok(length) => channel.send(&buffer[..length], log),
+            Err(_) => return Poll::Ready(Err(Reason::Lost)),
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn write_datagram(&mut self, channel: &mut Channel, log: &mut Log, cx: &mut Context<'_>) -> Poll<()> {
+        let length = self.arriving.first_chunk().map_or(0, |length| u16::from_be_bytes(*length));
+        let missing = 2 + usize::from(length) - self.arriving.len();
+        if missing == 0 {
+            let datagram = std::mem::take(&mut self.arriving);
+            // An error loses one datagram, as UDP may.
+            let sent = self.call(Direction::Write, cx, &mut |socket| socket.send(&datagram[2..]));
+            if sent.is_pending() {
+                self.arriving = datagram;
+            }
+            return sent.map(drop);
+        }
+        let part = missing.min(channel.unread().len());
+        if part == 0 {
+            return Poll::Pending;
+        }
+        self.arriving.extend_from_slice(&channel.unread()[..part]);
+        channel.consume(part, log);
+        Poll::Ready(())
+    }
+
+    fn read_datagram(
+        &mut self,
+        channel: &mut Channel,
+        log: &mut Log,
+        buffer: &mut [u8],
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), Reason>> {
+        let room = channel.room(log);
+        if room == 0 {
+            return Poll::Pending;
+        }
+        if self.leaving.is_empty() {
+            match self.call(Direction::Read, cx, &mut |mut socket| socket.read(buffer)) {
+                Poll::Ready(Ok(length)) => {
+                    self.leaving = [&(length as u16).to_be_bytes(), &buffer[..length]].concat()
+                }
+                // ICMP has reported that nothing listens. That may change.
+                Poll::Ready(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
+                    return Poll::Ready(Ok(()));
+                }
+                Poll::Pending if !self.reply.as_ref().is_some_and(Sender::is_closed) => return Poll::Pending,
+                _ => return Poll::Ready(Err(Reason::Lost)),
+            }
+        }
+        let (sent, rest) = self.leaving.split_at(room.min(self.leaving.len()));
+        channel.send(sent, log);
+        self.leaving = rest.to_vec();
+        Poll::Ready(Ok(()))
+    }
+
+    /// Makes a system call when the socket is ready for it.
+    fn call(
+        &mut self,
+        direction: Direction,
+        cx: &mut Context<'_>,
+        call: &mut dyn FnMut(&Socket) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        let is_blocked = &mut self.is_blocked[direction as usize];
+        loop {
+            match direction {
+                _ if !*is_blocked => {}
+                Direction::Read => ready!(self.socket.poll_readable(cx))?,
+                Direction::Write => ready!(self.socket.poll_writable(cx))?,
+            }
+            let result = call(self.socket.get_ref());
+            *is_blocked = result.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::WouldBlock);
+            if !*is_blocked {
+                return Poll::Ready(result);
+            }
+        }
+    }
+}
+
+/// Why a channel was not opened, and what to do.
+pub(super) fn refusal(peer: PeerId, service: &Service, reason: Reason) -> Refusal {
+    let why = match (reason, service) {
+        (Reason::Denied, Service::Port(_)) => {
+            "not allowed; that node needs 'allow-forward PORT from PEER' with the peer ID of this one"
+        }
+        (Reason::Denied, Service::Named(_)) => {
+            "not allowed or not served; that node needs 'warren serve NAME --from PEER' with the peer ID of this one"
+        }
+        (Reason::Denied, _) => "not allowed; that node needs 'operator PEER' with the peer ID of this one",
+        (Reason::Refused, _) => "nothing listens there",
+        (Reason::Busy, _) => "too many connections; try again later",
+        (Reason::TimedOut, _) => "no answer; it is off, or shares neither a room nor a relay with this node",
+        (Reason::Unsupported, _) => "its warren is too old, or was built without this",
+        (Reason::Lost, _) => "the connection was lost",
+    };
+    Refusal::Tunnel(format!("'{service}' at {peer}: {why}"))
+}
+
+/// Begins to connect.
+fn connect(port: &Port) -> io::Result<Socket> {
+    let kind = if port.is_udp { Type::DGRAM } else { Type::STREAM };
+    let socket = Socket::new(Domain::for_address(port.addr), kind.nonblocking(), None)?;
+    match socket.connect(&port.addr.into()) {
+        Err(e) if Errno::from_io_error(&e) != Some(Errno::INPROGRESS) => Err(e),
+        _ => Ok(socket),
+    }
+}

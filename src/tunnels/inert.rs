@@ -1,0 +1,45 @@
+//! Replaces the tunnels in a build without them, which refuses their options and has no face that uses them.
+
+use std::time::Instant;
+
+use async_channel::Sender;
+use libp2p::{PeerId, Stream};
+
+use crate::{
+    api::{Answer, Refusal, TunnelCommand},
+    config::{Config, Grantee},
+    protocols::{Caller, Streams},
+    rooms::Rooms,
+};
+
+pub(crate) struct Tunnels;
+
+impl Tunnels {
+    pub(crate) fn new(_: &Config, _: PeerId, _: &Streams) -> Self {
+        Tunnels
+    }
+
+    pub(crate) fn set_config(&mut self, _: &Config, _: &Rooms) {}
+
+    pub(crate) fn names(&self, _: &Grantee) -> bool {
+        false
+    }
+
+    pub(crate) fn on_command(&mut self, _: TunnelCommand, _: &Sender<Result<Answer, Refusal>>, _: &Rooms) {}
+
+    pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
+        std::future::pending().await
+    }
+
+    pub(crate) fn on_stream(&mut self, _: Caller, stream: Box<Stream>, _: &Rooms) {
+        drop(stream);
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        None
+    }
+
+    pub(crate) fn poll(&mut self, _: &Rooms, _: Instant) {}
+
+    pub(crate) fn end(&mut self) {}
+}

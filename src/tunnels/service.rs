@@ -1,0 +1,249 @@
+//! The tunnels of a node, and the rights of peers.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Instant,
+};
+
+use async_channel::Sender;
+use futures::{AsyncReadExt, AsyncWriteExt, channel::mpsc};
+use libp2p::{PeerId, Stream};
+
+use super::{
+    driver::{Right, Tunnel, TunnelInput},
+    endpoint::{Endpoint, Reply, refusal},
+    link::PROTOCOL,
+    session::{REFUSAL, Reason},
+};
+use crate::{
+    api::{Answer, Call, OpenChannel, Refusal, TunnelCommand},
+    config::{Config, Grantee, Service, TunnelConfig},
+    limits,
+    protocols::{Caller, Protocol, StreamEvent, Streams},
+    rooms::Rooms,
+    timeout::io_timeout,
+};
+
+pub(crate) struct Tunnels {
+    local: PeerId,
+    config: TunnelConfig,
+    streams: Streams,
+    protocol: Protocol<()>,
+    tunnels: Vec<Running>,
+    served: Vec<Served>,
+    /// The bytes that the tunnels hold.
+    memory: Arc<AtomicUsize>,
+    /// When to look at the members of private rooms again.
+    review: Option<Instant>,
+}
+
+/// The node's handle of a tunnel. Dropping it ends the tunnel.
+struct Running {
+    peer: PeerId,
+    is_initiator: bool,
+    inputs: mpsc::Sender<TunnelInput>,
+}
+
+/// A service of a face.
+struct Served {
+    service: Service,
+    from: Vec<Grantee>,
+    calls: Sender<Call>,
+}
+
+impl Tunnels {
+    pub(crate) fn new(config: &Config, local: PeerId, streams: &Streams) -> Self {
+        Tunnels {
+            local,
+            config: config.tunnels.clone(),
+            streams: streams.clone(),
+            protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
+            tunnels: Vec::new(),
+            served: Vec::new(),
+            memory: Arc::default(),
+            review: None,
+        }
+    }
+
+    /// A right that the operator has withdrawn ends at once, also for open channels.
+    pub(crate) fn set_config(&mut self, config: &Config, rooms: &Rooms) {
+        self.config = config.tunnels.clone();
+        self.review(rooms);
+    }
+
+    /// Whether the operator has granted something to this peer or room.
+    pub(crate) fn names(&self, grantee: &Grantee) -> bool {
+        self.config.grants.iter().any(|(_, named)| named == grantee)
+            || self.served.iter().any(|served| !served.calls.is_closed() && served.from.contains(grantee))
+    }
+
+    pub(crate) fn on_command(&mut self, command: TunnelCommand, reply: &Reply, rooms: &Rooms) {
+        let result = match command {
+            TunnelCommand::Open(open) => {
+                let (peer, service) = (open.peer, open.service.clone());
+                if self.open(open, reply).is_some() {
+                    return;
+                }
+                Err(refusal(peer, &service, Reason::Busy))
+            }
+            TunnelCommand::Serve { service, from, calls } => {
+                self.serve(Served { service, from, calls }, rooms)
+            }
+            TunnelCommand::Resolve(name) => {
+                rooms.resolve(&name).map(|peer| Answer::Peer(peer, rooms.nick_of(&peer)))
+            }
+            TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms),
+        };
+        // The face may not wait any more.
+        let _ = reply.try_send(result);
+    }
+
+    /// Waits for a stream of a peer, which is for [`Self::on_stream`].
+    pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
+        loop {
+            if let StreamEvent::Inbound(caller, stream) = self.protocol.next().await {
+                return (caller, stream);
+            }
+        }
+    }
+
+    /// A peer without any right has no tunnel, and nothing that it sends is looked at.
+    pub(crate) fn on_stream(&mut self, caller: Caller, mut stream: Box<Stream>, rooms: &Rooms) {
+        let rights = self.rights(&caller.peer, rooms);
+        if !rights.is_empty() {
+            // If there are too many tunnels, the peer tries again.
+            self.send(caller.peer, false, TunnelInput::Rights(rights));
+            self.send(caller.peer, false, TunnelInput::Stream(stream));
+            return;
+        }
+        log::debug!("{} has no right to a tunnel", caller.peer);
+        let refuse = async move {
+            stream.write_all(&REFUSAL).await?;
+            stream.flush().await?;
+            // A reset could overtake the refusal, so this waits for the end behind the peer's hello.
+            stream.read_exact(&mut [0; REFUSAL.len() + 1]).await
+        };
+        self.protocol.serve(caller, async { drop(io_timeout(limits::STREAM_PATIENCE, refuse).await) }, ());
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.review
+    }
+
+    /// Any event of the node may have changed the members of a private room, so a review follows it.
+    pub(crate) fn poll(&mut self, rooms: &Rooms, now: Instant) {
+        if self.review.take_if(|due| *due <= now).is_some() {
+            self.review(rooms);
+        } else if self.tunnels.iter().any(|tunnel| !tunnel.is_initiator) {
+            self.review.get_or_insert(now + limits::TUNNEL_REVIEW);
+        }
+    }
+
+    /// Ends all tunnels.
+    pub(crate) fn end(&mut self) {
+        self.tunnels.clear();
+    }
+
+    /// `None`: a limit is reached.
+    fn open(&mut self, open: OpenChannel, reply: &Reply) -> Option<()> {
+        if self.memory.load(Ordering::Relaxed) >= limits::TUNNEL_BYTES {
+            return None;
+        }
+        let (peer, service) = (open.peer, open.service.clone());
+        let endpoint = Endpoint::of_face(open, reply.clone(), Instant::now()).ok()?;
+        self.send(peer, true, TunnelInput::Open(service, Box::new(endpoint)))
+    }
+
+    fn serve(&mut self, new: Served, rooms: &Rooms) -> Result<Answer, Refusal> {
+        self.served.retain(|served| !served.calls.is_closed());
+        if self.served.iter().any(|served| served.service == new.service) {
+            return Err(Refusal::Tunnel(format!(
+                "'{}' is served here already; choose another name",
+                new.service
+            )));
+        }
+        for grantee in &new.from {
+            if let Grantee::Room(room) = grantee
+                && !rooms.is_private(room)
+            {
+                return Err(Refusal::NotPrivate(room.clone()));
+            }
+        }
+        self.served.push(new);
+        self.review(rooms);
+        Ok(Answer::Done)
+    }
+
+    fn fleet(&self, or_members: bool, rooms: &Rooms) -> Result<Answer, Refusal> {
+        let mut nodes = vec![(self.local, Some(rooms.nick().clone()))];
+        let mut add = |peer: &PeerId| {
+            if nodes.iter().all(|(known, _)| known != peer) {
+                nodes.push((*peer, rooms.nick_of(peer)));
+            }
+        };
+        match &*self.config.fleet {
+            [] if or_members => {
+                rooms.iter().for_each(|(_, members)| members.iter().for_each(|(peer, _)| add(peer)))
+            }
+            [] => {
+                return Err(Refusal::Tunnel(
+                    "this would go to all members of all rooms; name your nodes with --fleet".into(),
+                ));
+            }
+            named => named.iter().for_each(|grantee| rooms.peers_of(grantee).iter().for_each(&mut add)),
+        }
+        Ok(Answer::Fleet(nodes))
+    }
+
+    fn rights(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Right> {
+        let served = || self.served.iter().filter(|served| !served.calls.is_closed());
+        let mut rights = Vec::new();
+        let mut grant = |service: &Service, grantee: &Grantee| {
+            if rooms.includes(grantee, peer) {
+                let face = served().find(|served| served.service == *service);
+                rights.push((service.clone(), face.map(|face| face.calls.clone())));
+            }
+        };
+        self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee));
+        served().for_each(|served| served.from.iter().for_each(|grantee| grant(&served.service, grantee)));
+        rights
+    }
+
+    /// Gives each peer's tunnel its rights, and ends it if there are none.
+    fn review(&mut self, rooms: &Rooms) {
+        let mut tunnels = std::mem::take(&mut self.tunnels);
+        tunnels.retain_mut(|tunnel| {
+            if tunnel.is_initiator {
+                return true;
+            }
+            let rights = self.rights(&tunnel.peer, rooms);
+            let has_any = !rights.is_empty();
+            tunnel.inputs.try_send(TunnelInput::Rights(rights)).is_ok() && has_any
+        });
+        self.tunnels = tunnels;
+    }
+
+    /// Begins the tunnel if there is none. `None`: a limit is reached.
+    fn send(&mut self, peer: PeerId, is_initiator: bool, input: TunnelInput) -> Option<()> {
+        self.tunnels.retain(|tunnel| !tunnel.inputs.is_closed());
+        let mut others = 0;
+        for tunnel in self.tunnels.iter_mut().filter(|tunnel| tunnel.is_initiator == is_initiator) {
+            if tunnel.peer == peer {
+                return tunnel.inputs.try_send(input).ok();
+            }
+            others += 1;
+        }
+        if others >= limits::TUNNELS {
+            return None;
+        }
+        let (mut inputs, receiver) = mpsc::channel(limits::TUNNEL_CHANNELS);
+        inputs.try_send(input).ok()?;
+        let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
+        self.streams.spawn(Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone()));
+        self.tunnels.push(Running { peer, is_initiator, inputs });
+        Some(())
+    }
+}

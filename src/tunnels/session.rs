@@ -1,0 +1,378 @@
+//! The protocol `/warren/tunnel/1.0.0`. Pure.
+//!
+//! Each end writes one sequence of frames, and keeps its bytes until the other end has acknowledged them. Each stream begins with a
+//! hello in both directions, and goes on with the first byte that the other end lacks, also in the middle of a frame. Numbers are
+//! big-endian, and counts of bytes wrap at 2^32.
+//!
+//! ```text
+//! hello   session: 8   random; another one than before means that the sender has restarted. 0: the peer has no right here
+//!         other: 8     the session of the other end, as far as the sender knows it
+//!         received: 4  bytes of that session that the sender has
+//! frame   kind: 1, channel: 4, value: 4
+//!         0 data       `value` bytes follow, within the channel's credit, which begins at 16,384
+//!         1 open       from the initiator; the name of a service follows, `value` bytes
+//!         2 accept     data may flow
+//!         3 credit     for `value` more bytes
+//!         4 finish     the sender has no more data
+//!         5 reset      the channel ends; `value` is a `Reason`
+//!         6 poll       requests an acknowledgement
+//!         7 ack        the sender has `value` bytes
+//!         8 end        of the tunnel
+//! ```
+//! Frames of other kinds are ignored, and nothing follows them.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+
+use crate::limits;
+
+const DATA: u8 = 0;
+const OPEN: u8 = 1;
+const ACCEPT: u8 = 2;
+const CREDIT: u8 = 3;
+const FINISH: u8 = 4;
+const RESET: u8 = 5;
+const POLL: u8 = 6;
+const ACK: u8 = 7;
+const END: u8 = 8;
+
+const HEADER_BYTES: usize = 9;
+
+pub(super) type Hello = [u8; 20];
+
+/// The hello for a peer without any right.
+pub(super) const REFUSAL: Hello = [0; 20];
+
+type SessionId = [u8; 8];
+
+/// Why a channel or a tunnel ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// A socket has failed, or the other node has ended.
+    Lost = 0,
+    /// The peer has no right to the service, or there is no such service.
+    Denied = 1,
+    /// Nothing listens at the port.
+    Refused = 2,
+    /// A limit is reached.
+    Busy = 3,
+    TimedOut = 4,
+    /// The peer does not speak the protocol, or violates it.
+    Unsupported = 5,
+}
+
+/// One end of a tunnel. `E` is what the driver keeps with a channel.
+pub(super) struct Session<E> {
+    is_initiator: bool,
+    id: SessionId,
+    other: Option<SessionId>,
+    pub(super) log: Log,
+    pub(super) channels: Vec<(Channel, Option<E>)>,
+    next_channel: u32,
+    received: u32,
+    /// The received part of a header, and of the name behind it.
+    frame: Vec<u8>,
+    /// The channel of the data that is being received, and how many bytes are missing.
+    data: (u32, usize),
+}
+
+/// The bytes of this end that the other one has not acknowledged.
+#[derive(Default)]
+pub(super) struct Log {
+    bytes: VecDeque<u8>,
+    /// The number of bytes before them.
+    acknowledged: u32,
+    /// How many of them the present stream has taken.
+    written: usize,
+    /// How many were added since the last request for an acknowledgement.
+    unpolled: usize,
+    /// The greatest window of the log and of each channel, by the memory that is left.
+    share: usize,
+}
+
+/// One byte stream in each direction.
+#[derive(Default)]
+pub(super) struct Channel {
+    id: u32,
+    pub(super) service: String,
+    pub(super) is_accepted: bool,
+    pub(super) has_sent_all: bool,
+    pub(super) has_received_all: bool,
+    /// Nothing more is sent or received. What is unread can still be read.
+    pub(super) reset: Option<Reason>,
+    unread: VecDeque<u8>,
+    /// Bytes that this end may send.
+    credit: usize,
+    /// Bytes that the other end may send.
+    granted: usize,
+    /// What `granted` and `unread` may be together. Grows with the data, as in TCP's slow start.
+    window: usize,
+}
+
+impl<E> Session<E> {
+    pub(super) fn new(is_initiator: bool, random: u64) -> Self {
+        Session {
+            is_initiator,
+            id: random.max(1).to_be_bytes(),
+            other: None,
+            log: Log { share: limits::TUNNEL_WINDOW, ..Log::default() },
+            channels: Vec::new(),
+            next_channel: 0,
+            received: 0,
+            frame: Vec::new(),
+            data: (0, 0),
+        }
+    }
+
+    /// For a new stream. Nothing of the old one may be received after this.
+    pub(super) fn hello(&self) -> Hello {
+        let mut hello = REFUSAL;
+        hello[..8].copy_from_slice(&self.id);
+        hello[8..16].copy_from_slice(&self.other.unwrap_or_default());
+        hello[16..].copy_from_slice(&self.received.to_be_bytes());
+        hello
+    }
+
+    /// Returns whether the stream can be used: one that a later stream has overtaken asks for bytes that are gone.
+    pub(super) fn on_hello(&mut self, hello: &Hello) -> Result<bool, Reason> {
+        let id = *hello.first_chunk().filter(|id| **id != [0; 8]).ok_or(Reason::Denied)?;
+        if self.other.replace(id).is_some_and(|other| other != id) {
+            self.on_restart();
+        }
+        self.log.written = 0;
+        Ok(self.log.acknowledge(
+            if hello[8..16] == self.id { number(&hello[16..]) } else { 0 },
+            self.log.bytes.len(),
+        ))
+    }
+
+    /// The other end has lost its channels. Those that it had not accepted have sent no data, and are opened again.
+    fn on_restart(&mut self) {
+        self.log = Log { share: self.log.share, ..Log::default() };
+        (self.received, self.data) = (0, (0, 0));
+        self.frame.clear();
+        for (channel, _) in &mut self.channels {
+            match self.is_initiator && !channel.is_accepted && channel.reset.is_none() {
+                true => self.log.push_bytes(OPEN, channel.id, channel.service.as_bytes()),
+                false => channel.reset = channel.reset.or(Some(Reason::Lost)),
+            }
+        }
+    }
+
+    /// Opens a channel to a service. Beyond the limit it is reset at once.
+    pub(super) fn open(&mut self, service: String, endpoint: E) {
+        self.next_channel = self.next_channel.wrapping_add(1);
+        let mut channel = Channel::new(self.next_channel, service);
+        match self.channels.len() < limits::TUNNEL_CHANNELS {
+            true => self.log.push_bytes(OPEN, channel.id, channel.service.as_bytes()),
+            false => channel.reset = Some(Reason::Busy),
+        }
+        self.channels.push((channel, Some(endpoint)));
+    }
+
+    /// Takes bytes of the stream. A channel that the other end opens has no `E` yet.
+    ///
+    /// # Errors
+    /// The tunnel ends.
+    pub(super) fn receive(&mut self, mut bytes: &[u8]) -> Result<(), Reason> {
+        while let [byte, ..] = bytes {
+            let (id, missing) = self.data;
+            let (taken, rest) = bytes.split_at(missing.min(bytes.len()).max(1));
+            self.received = self.received.wrapping_add(taken.len() as u32);
+            bytes = rest;
+            if missing == 0 {
+                self.frame.push(*byte);
+                self.parse()?;
+                continue;
+            }
+            self.data.1 -= taken.len();
+            if let Some(channel) = find(&mut self.channels, id) {
+                channel.granted = channel.granted.checked_sub(taken.len()).ok_or(Reason::Unsupported)?;
+                channel.unread.extend(taken);
+            }
+        }
+        if self.log.bytes.len() > limits::TUNNEL_LOG_BYTES { Err(Reason::Unsupported) } else { Ok(()) }
+    }
+
+    /// Handles the frame if it is complete.
+    fn parse(&mut self) -> Result<(), Reason> {
+        let Some((header, name)) = self.frame.split_first_chunk::<HEADER_BYTES>() else { return Ok(()) };
+        let (id, value) = (number(&header[1..]), number(&header[5..]));
+        let (length, is_full) = (value as usize, self.channels.len() >= limits::TUNNEL_CHANNELS);
+        match (header[0], find(&mut self.channels, id)) {
+            (DATA, _) => self.data = (id, length),
+            (OPEN, known) if self.is_initiator || known.is_some() || length > limits::SERVICE_NAME_BYTES => {
+                return Err(Reason::Unsupported);
+            }
+            (OPEN, _) if name.len() < length => return Ok(()),
+            (OPEN, _) if is_full => self.log.push(RESET, id, Reason::Busy as u32),
+            (OPEN, _) => self.channels.push((Channel::new(id, String::from_utf8_lossy(name).into()), None)),
+            (ACCEPT, Some(channel)) => channel.is_accepted |= self.is_initiator,
+            (CREDIT, Some(channel)) => channel.credit = channel.credit.saturating_add(length),
+            (FINISH, Some(channel)) => (channel.has_received_all, channel.granted) = (true, 0),
+            (RESET, Some(channel)) => channel.reset = Some(Reason::of(value)),
+            (POLL, _) => self.log.push(ACK, 0, self.received),
+            // A hello may have overtaken it.
+            (ACK, _) => drop(self.log.acknowledge(value, self.log.written)),
+            (END, _) => return Err(Reason::Lost),
+            _ => {}
+        }
+        self.frame.clear();
+        Ok(())
+    }
+
+    /// Frees the memory that holds no bytes.
+    pub(super) fn trim(&mut self) {
+        self.log.poll();
+        self.log.bytes.shrink_to_fit();
+        self.channels.iter_mut().for_each(|(channel, _)| channel.unread.shrink_to_fit());
+    }
+}
+
+impl Log {
+    /// `free`: the bytes that are left for all tunnels. No window takes more than an eighth of them.
+    pub(super) fn set_free(&mut self, free: usize) {
+        self.share = (free / 8).clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// The next bytes for the stream.
+    pub(super) fn unwritten(&mut self) -> &[u8] {
+        if self.unpolled >= self.share / 4 {
+            self.poll();
+        }
+        match self.bytes.as_slices() {
+            (first, _) if self.written < first.len() => &first[self.written..],
+            (first, second) => &second[self.written - first.len()..],
+        }
+    }
+
+    pub(super) fn on_written(&mut self, bytes: usize) {
+        self.written += bytes;
+    }
+
+    pub(super) fn end(&mut self) {
+        self.push(END, 0, 0);
+    }
+
+    /// Requests an acknowledgement if that frees much: otherwise two ends would acknowledge each other for ever.
+    fn poll(&mut self) {
+        if self.unpolled >= limits::TUNNEL_WINDOW / 4 {
+            self.push(POLL, 0, 0);
+            self.unpolled = 0;
+        }
+    }
+
+    /// The other end has `received` bytes. Returns whether these end within the first `most` of the log.
+    fn acknowledge(&mut self, received: u32, most: usize) -> bool {
+        let new = received.wrapping_sub(self.acknowledged) as usize;
+        if new <= most {
+            self.bytes.drain(..new);
+            (self.acknowledged, self.written) = (received, self.written.saturating_sub(new));
+        }
+        new <= most
+    }
+
+    fn push(&mut self, kind: u8, channel: u32, value: u32) {
+        self.extend(&[kind]);
+        self.extend(&channel.to_be_bytes());
+        self.extend(&value.to_be_bytes());
+    }
+
+    fn push_bytes(&mut self, kind: u8, channel: u32, bytes: &[u8]) {
+        self.push(kind, channel, bytes.len() as u32);
+        self.extend(bytes);
+    }
+
+    fn extend(&mut self, bytes: &[u8]) {
+        self.bytes.extend(bytes);
+        self.unpolled += bytes.len();
+    }
+}
+
+impl Channel {
+    fn new(id: u32, service: String) -> Self {
+        let window = limits::TUNNEL_WINDOW;
+        Channel { id, service, credit: window, granted: window, window, ..Channel::default() }
+    }
+
+    pub(super) fn accept(&mut self, log: &mut Log) {
+        self.is_accepted = true;
+        log.push(ACCEPT, self.id, 0);
+    }
+
+    /// How many bytes may be sent now.
+    pub(super) fn room(&self, log: &Log) -> usize {
+        let is_open = self.is_accepted && !self.has_sent_all && self.reset.is_none();
+        if is_open { self.credit.min(log.share.saturating_sub(log.len())) } else { 0 }
+    }
+
+    /// Sends at most [`Self::room`] bytes.
+    pub(super) fn send(&mut self, bytes: &[u8], log: &mut Log) {
+        self.credit -= bytes.len();
+        log.push_bytes(DATA, self.id, bytes);
+    }
+
+    pub(super) fn finish(&mut self, log: &mut Log) {
+        self.has_sent_all = true;
+        log.push(FINISH, self.id, 0);
+    }
+
+    /// Ends the channel, and drops what is unread.
+    pub(super) fn abort(&mut self, reason: Reason, log: &mut Log) {
+        self.unread.clear();
+        if self.reset.is_none() {
+            self.reset = Some(reason);
+            log.push(RESET, self.id, reason as u32);
+        }
+    }
+
+    /// The next received bytes.
+    pub(super) fn unread(&self) -> &[u8] {
+        self.unread.as_slices().0
+    }
+
+    /// So many of them were read, which gives the other end credit.
+    pub(super) fn consume(&mut self, bytes: usize, log: &mut Log) {
+        self.unread.drain(..bytes);
+        self.window = (self.window + bytes).min(log.share);
+        let free = self.window.saturating_sub(self.memory());
+        if free >= self.window / 4 && !self.has_received_all && self.reset.is_none() {
+            self.granted += free;
+            log.push(CREDIT, self.id, free as u32);
+        }
+    }
+
+    /// The bytes that the other end can make this channel hold.
+    pub(super) fn memory(&self) -> usize {
+        self.granted + self.unread.len()
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.unread.is_empty() && (self.reset.is_some() || self.has_sent_all && self.has_received_all)
+    }
+}
+
+impl Reason {
+    fn of(value: u32) -> Self {
+        let known = [Reason::Lost, Reason::Denied, Reason::Refused, Reason::Busy, Reason::TimedOut];
+        known.get(value as usize).copied().unwrap_or(Reason::Lost)
+    }
+}
+
+/// Frames for a channel that was reset may still arrive, and after a restart its number is used again.
+fn find<E>(channels: &mut [(Channel, E)], id: u32) -> Option<&mut Channel> {
+    channels
+        .iter_mut()
+        .map(|(channel, _)| channel)
+        .find(|channel| channel.id == id && channel.reset.is_none())
+}
+
+fn number(bytes: &[u8]) -> u32 {
+    bytes.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
+}

@@ -1,0 +1,158 @@
+use proptest::prelude::*;
+
+use super::*;
+
+type End = Session<()>;
+
+/// Gives both a new stream. What the old one had taken and not delivered is lost.
+fn connect(a: &mut End, b: &mut End) {
+    let hellos = [a.hello(), b.hello()];
+    assert_eq!([a.on_hello(&hellos[1]), b.on_hello(&hellos[0])], [Ok(true); 2]);
+}
+
+fn take(from: &mut End, most: usize) -> Vec<u8> {
+    let mut bytes = from.log.unwritten().to_vec();
+    bytes.truncate(most);
+    from.log.on_written(bytes.len());
+    bytes
+}
+
+fn settle(a: &mut End, b: &mut End) {
+    while !a.log.unwritten().is_empty() || !b.log.unwritten().is_empty() {
+        b.receive(&take(a, usize::MAX)).expect("valid");
+        a.receive(&take(b, usize::MAX)).expect("valid");
+    }
+}
+
+/// Two ends with accepted channels.
+fn pair(channels: usize) -> (End, End) {
+    let (mut a, mut b) = (End::new(true, 1), End::new(false, 2));
+    connect(&mut a, &mut b);
+    (0..channels).for_each(|_| a.open("echo".into(), ()));
+    settle(&mut a, &mut b);
+    b.channels.iter_mut().for_each(|(channel, _)| channel.accept(&mut b.log));
+    settle(&mut a, &mut b);
+    (a, b)
+}
+
+/// Sends what fits, and returns it.
+fn send(end: &mut End, at: usize, most: usize) -> Vec<u8> {
+    let channel = &mut end.channels[at].0;
+    let mut bytes = vec![0; most.min(channel.room(&end.log))];
+    fastrand::fill(&mut bytes);
+    channel.send(&bytes, &mut end.log);
+    bytes
+}
+
+fn read(end: &mut End, at: usize) -> Vec<u8> {
+    let channel = &mut end.channels[at].0;
+    let bytes: Vec<u8> = channel.unread.iter().copied().collect();
+    channel.consume(bytes.len(), &mut end.log);
+    bytes
+}
+
+fn frame(kind: u8, channel: u32, value: u32) -> Vec<u8> {
+    [&[kind][..], &channel.to_be_bytes(), &value.to_be_bytes()].concat()
+}
+
+#[test]
+fn the_wire_format_stays() {
+    let mut a = End::new(true, 7);
+    a.open("up".into(), ());
+    assert_eq!(take(&mut a, 99), b"\x01\0\0\0\x01\0\0\0\x02up");
+    let (_, b) = pair(1);
+    assert_eq!(&b.hello(), b"\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\x0d");
+}
+
+#[test]
+fn a_channel_that_is_not_read_holds_up_no_other() {
+    let (mut a, mut b) = pair(2);
+    for _ in 0..20 {
+        send(&mut a, 0, usize::MAX);
+        settle(&mut a, &mut b);
+    }
+    assert_eq!(b.channels[0].0.unread.len(), limits::TUNNEL_WINDOW);
+    let sent = send(&mut a, 1, 100);
+    settle(&mut a, &mut b);
+    assert_eq!((sent.len(), read(&mut b, 1)), (100, sent));
+}
+
+#[test]
+fn a_restart_ends_open_channels_and_repeats_those_that_wait() {
+    let (mut a, _) = pair(1);
+    a.open("later".into(), ());
+    let mut b = End::new(false, 3);
+    connect(&mut a, &mut b);
+    settle(&mut a, &mut b);
+    assert_eq!([a.channels[0].0.reset, a.channels[1].0.reset], [Some(Reason::Lost), None]);
+    assert_eq!(b.channels.iter().map(|(channel, _)| &channel.service).collect::<Vec<_>>(), ["later"]);
+}
+
+#[test]
+fn an_overtaken_stream_is_not_used() {
+    let (mut a, mut b) = pair(1);
+    let old = a.hello();
+    send(&mut b, 0, 9000);
+    settle(&mut a, &mut b);
+    assert_eq!(b.on_hello(&old), Ok(false));
+}
+
+#[test]
+fn violations_end_the_tunnel() {
+    let beyond_credit = [frame(DATA, 1, u32::MAX), vec![0; limits::TUNNEL_WINDOW + 1]].concat();
+    let never_acknowledged = frame(POLL, 0, 0).repeat(limits::TUNNEL_LOG_BYTES / HEADER_BYTES + 1);
+    for bytes in [beyond_credit, never_acknowledged, frame(OPEN, 1, 0), frame(OPEN, 2, u32::MAX)] {
+        assert_eq!(pair(1).1.receive(&bytes), Err(Reason::Unsupported));
+    }
+    assert_eq!(pair(1).0.receive(&frame(OPEN, 2, 0)), Err(Reason::Unsupported), "only the initiator opens");
+}
+
+#[test]
+fn the_initiator_cannot_accept_nor_open_without_end() {
+    let (_, mut b) = pair(0);
+    for id in 0..1000 {
+        b.receive(&[frame(OPEN, id, 0), frame(ACCEPT, id, 0)].concat()).expect("valid");
+    }
+    assert_eq!(b.channels.len(), limits::TUNNEL_CHANNELS);
+    assert!(b.channels.iter().all(|(channel, _)| !channel.is_accepted));
+}
+
+proptest! {
+    #[test]
+    fn data_arrives_once_and_in_order_wherever_streams_break(steps in prop::collection::vec((0..8, 0..17_u32, any::<usize>()), 0..200)) {
+        let (mut a, mut b) = pair(1);
+        // The count wraps on the way.
+        (a.log.acknowledged, b.received) = (a.log.acknowledged.wrapping_sub(9000), b.received.wrapping_sub(9000));
+        let (mut sent, mut received) = (Vec::new(), Vec::new());
+        for (step, bits, random) in steps {
+            let size = random % (1 << bits);
+            match step {
+                0 | 1 => sent.extend(send(&mut a, 0, size)),
+                2 | 3 => b.receive(&take(&mut a, size)).expect("valid"),
+                4 => a.receive(&take(&mut b, size)).expect("valid"),
+                5 => received.extend(read(&mut b, 0)),
+                6 => [&mut a, &mut b][random % 2].log.set_free(size * 100),
+                _ => {
+                    drop([take(&mut a, size), take(&mut b, size)]);
+                    connect(&mut a, &mut b);
+                }
+            }
+        }
+        settle(&mut a, &mut b);
+        received.extend(read(&mut b, 0));
+        settle(&mut a, &mut b);
+        prop_assert!(sent == received);
+        prop_assert!(a.channels[0].0.room(&a.log) > 0, "the sender can go on");
+    }
+
+    #[test]
+    fn no_frame_panics(frames in prop::collection::vec((0..10_u8, 0..3_u32, prop_oneof![0..20_u32, any::<u32>()]), 0..50)) {
+        let (_, mut b) = pair(1);
+        for (kind, channel, value) in frames {
+            if b.receive(&frame(kind, channel, value)).is_err() {
+                break;
+            }
+            drop([send(&mut b, 0, 99), read(&mut b, 0), take(&mut b, 50)]);
+        }
+    }
+}
