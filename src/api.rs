@@ -216,6 +216,10 @@ pub enum Refusal {
     Closed(Room),
     #[error("only an owner of '{0}' can do that")]
     NotOwner(Room),
+    #[error(
+        "members of '{0}' have rights on the node's machine; do this there, with 'warren invite' or 'warren ctl join'"
+    )]
+    GrantsRights(Room),
     #[error("the invitation to '{0}' has expired; ask for a new one")]
     Expired(Room),
     #[error("the room has {most} open invitations; revoke them first", most = limits::PRIVATE_INVITATIONS)]
@@ -440,9 +444,21 @@ impl Handle {
 
     /// Sends a command and returns the receiver of its answer, so that a face can send the next command earlier.
     /// Answers arrive in the order of the commands.
-    pub async fn submit(&self, command: Command) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
+    pub fn submit(
+        &self,
+        command: Command,
+    ) -> impl Future<Output = Result<Receiver<Result<Answer, Refusal>>, Refusal>> {
+        self.submit_as(command, false)
+    }
+
+    /// The same for a face whose users may be on other machines: see [`Request::is_remote`].
+    pub async fn submit_as(
+        &self,
+        command: Command,
+        is_remote: bool,
+    ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
-        self.requests.send(command, answer).await?;
+        self.requests.send(command, answer, is_remote).await?;
         Ok(receiver)
     }
 

@@ -326,7 +326,10 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
     }
 
-    fn on_request(&mut self, Request { command, answer, client }: Request) {
+    fn on_request(&mut self, Request { command, answer, client, is_remote }: Request) {
+        if is_remote && let Some(refusal) = self.refuse_remote(&command) {
+            return reply(&answer, Err(refusal));
+        }
         let result = match command {
             Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
                 Err(Refusal::NotBuilt(features::MODERATION.noun))

@@ -20,6 +20,8 @@ pub struct Request {
     /// The receiver may be gone.
     pub answer: Sender<Result<Answer, Refusal>>,
     pub client: u32,
+    /// From the page or an operator. These can neither name a path of this machine nor grant a right.
+    pub is_remote: bool,
 }
 
 /// The client's side of the queue. A clone is another client.
@@ -59,8 +61,9 @@ impl RequestSender {
         &self,
         command: Command,
         answer: Sender<Result<Answer, Refusal>>,
+        is_remote: bool,
     ) -> Result<(), Refusal> {
-        let request = Request { command, answer, client: self.client };
+        let request = Request { command, answer, client: self.client, is_remote };
         self.requests.send(request).await.map_err(|_| Refusal::Ended)
     }
 
@@ -114,7 +117,7 @@ mod tests {
 
     fn send(client: &RequestSender, command: Command) {
         let (answer, _) = async_channel::bounded(1);
-        block_on(client.send(command, answer)).expect("a place in the queue");
+        block_on(client.send(command, answer, false)).expect("a place in the queue");
     }
 
     fn text(text: &str) -> Command {

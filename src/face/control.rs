@@ -245,7 +245,7 @@ pub async fn serve_client(stream: UnixStream, handle: Handle) {
 
 /// The same for an operator on another machine, which cannot upgrade: that would lend it the rights of this node at others.
 pub(super) async fn serve_operator(stream: UnixStream, handle: Handle) {
-    serve_lines(stream, handle, None, Carrier::Page).await;
+    serve_lines(stream, handle, None, Carrier::Remote).await;
 }
 
 /// Serves JSON lines until the client disconnects or upgrades, until the node ends, or for some `time`.
@@ -262,14 +262,7 @@ async fn serve_lines(
         stream.set_nonblocking(true)?;
         let lines = Lines::throttled(stream.try_clone()?.into());
         let input = Commands { lines, upgrade: (carrier == Carrier::Socket).then_some(&mut upgrade) };
-        json_lines::run(
-            &handle,
-            events,
-            Some(input),
-            Output::new(stream.try_clone()?.into()),
-            Carrier::Socket,
-        )
-        .await
+        json_lines::run(&handle, events, Some(input), Output::new(stream.try_clone()?.into()), carrier).await
     };
     let result = match time {
         Some(time) => timeout(time, run).await,

@@ -10,8 +10,8 @@ use super::{
     stdio::{Line, Lines, Output},
 };
 use crate::{
-    api::{Answer, Command, EventReader, FileCommand, Handle, Item, Refusal},
-    features, limits,
+    api::{Answer, Command, EventReader, Handle, Item, Refusal},
+    limits,
 };
 
 /// An answer to write, in the order of the commands.
@@ -53,8 +53,8 @@ pub enum Carrier {
     Stdio,
     /// One of several sockets: when its input ends, earlier commands are answered, and then the connection is closed.
     Socket,
-    /// The same for the web page, whose users do not have the rights of the node's user on this machine.
-    Page,
+    /// The same for the web page and for operators, which do not have the rights of the node's user on this machine.
+    Remote,
 }
 
 impl Carrier {
@@ -62,7 +62,7 @@ impl Carrier {
     fn answers(self) -> usize {
         match self {
             Carrier::Stdio => limits::COMMANDS,
-            Carrier::Socket | Carrier::Page => limits::CONTROL_ANSWERS,
+            Carrier::Socket | Carrier::Remote => limits::CONTROL_ANSWERS,
         }
     }
 }
@@ -95,6 +95,7 @@ async fn read(
     answers: Sender<QueuedAnswer>,
     carrier: Carrier,
 ) -> io::Result<()> {
+    let is_remote = carrier == Carrier::Remote;
     while let Some(line) = input.next().await? {
         let parsed = match line {
             Line::Text(line) if line.trim().is_empty() => continue,
@@ -105,13 +106,8 @@ async fn read(
             Line::NotText => Err(bad_line("bad_json", "a line is not UTF-8".into())),
         };
         let answer = match parsed {
-            Ok(json::ParsedCommand { command: Command::File(FileCommand::Send { .. }), name, id })
-                if features::WEB.is_built && carrier == Carrier::Page =>
+            Ok(json::ParsedCommand { command, name, id }) => match handle.submit_as(command, is_remote).await
             {
-                let why = "the page cannot name a path on the node's machine; use send_copy";
-                QueuedAnswer::Ready(json::error(Some(name), id.as_deref(), "file", why))
-            }
-            Ok(json::ParsedCommand { command, name, id }) => match handle.submit(command).await {
                 Ok(answer) => QueuedAnswer::Awaited { name, id, answer },
                 Err(refusal) => QueuedAnswer::Ready(json::answer(name, id.as_deref(), &Err(refusal))),
             },
@@ -125,7 +121,7 @@ async fn read(
     match carrier {
         // End of input. No client waits for the answer.
         Carrier::Stdio => drop(handle.submit(Command::Quit).await),
-        Carrier::Socket | Carrier::Page => drop(answers),
+        Carrier::Socket | Carrier::Remote => drop(answers),
     }
     future::pending().await
 }
@@ -143,7 +139,7 @@ async fn write(
         let answer = async {
             match (answers.next().await, carrier) {
                 (Some(line), _) => Some(Next::Answer(line)),
-                (None, Carrier::Socket | Carrier::Page) => None,
+                (None, Carrier::Socket | Carrier::Remote) => None,
                 // The node is about to end.
                 (None, Carrier::Stdio) => future::pending().await,
             }

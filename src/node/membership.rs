@@ -4,10 +4,10 @@ use libp2p::Multiaddr;
 
 use super::Node;
 use crate::{
-    api::{Answer, Event, Refusal},
-    config::Config,
+    api::{Answer, Command, Event, FileCommand, Refusal},
+    config::{Config, Grantee},
     connections::peer_of,
-    limits,
+    features, limits,
     rooms::{Invitation, PeerName, Role, Room},
 };
 
@@ -82,6 +82,26 @@ impl Node {
             let peer = self.mail.resolve(name, &self.rooms).map_err(|_| refusal)?;
             self.rooms.mute(&PeerName::Id(peer))
         })
+    }
+
+    /// Why the page or an operator must not give this command. An invitation to a room whose members have rights would grant
+    /// them, and so would another room under that name.
+    pub(super) fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
+        let room = match command {
+            _ if !features::HAS_LEASES => return None,
+            Command::File(FileCommand::Send { .. }) => {
+                return Some(Refusal::File(
+                    "the page and operators cannot name a path on the node's machine; use send_copy".into(),
+                ));
+            }
+            Command::Invite { room, .. } => room.as_ref().or(self.rooms.order().first())?,
+            Command::Accept(invitation) => &invitation.room,
+            _ => return None,
+        };
+        let members = Grantee::Room(room.clone());
+        let has_rights = self.tunnels.names(&members)
+            || self.reloads.now.file_rules.iter().any(|rule| rule.from == members);
+        has_rights.then(|| Refusal::GrantsRights(room.clone()))
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {

@@ -21,7 +21,7 @@ pub(super) type Reread = Box<Result<Config, ConfigError>>;
 
 /// The configuration in force.
 pub(super) struct Reloads {
-    now: Config,
+    pub(super) now: Config,
     /// The options at the start, some of which cannot change.
     start: ConfigSource,
     /// The file is being read.

@@ -169,12 +169,15 @@ fn a_peer_gets_what_it_was_named_for_and_nothing_else() {
 #[test]
 fn a_member_of_a_private_room_has_its_rights_until_it_is_removed() {
     let port = echo();
-    let mut pi = Machine::start("pi", &format!("allow-forward {port} from room family"));
+    let mut pi =
+        Machine::start("pi", &format!("allow-forward {port} from room family\noperator room family"));
     let mut ada = Machine::beside(&mut pi, "ada", "");
     let invited = pi.node.done("invite", &[("room", "family"), ("role", "member")]);
     ada.node.done("join", &[("room", invited.text("invitation"))]);
     let (_forward, addr) = ada.forward(&pi, port);
     let stream = until("the right", || TcpStream::connect(&addr).ok().filter(is_echoed));
+    let replace = ["ctl", "--peer", &pi.node.peer, "join", invited.text("invitation")];
+    assert_fails(&ada.run(&replace, ""), "have rights");
     pi.node.done("remove", &[("room", "family"), ("peerId", &ada.node.peer)]);
     until("the end of the right", || (!is_echoed(&stream)).then_some(()));
 }

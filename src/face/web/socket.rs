@@ -49,7 +49,7 @@ pub(super) async fn serve(
     };
     let input = LineReader { socket: &socket, is_pinged: false };
     let run =
-        json_lines::run(&handle, events, Some(input), LineWriter { socket: &socket }, Carrier::Page).await;
+        json_lines::run(&handle, events, Some(input), LineWriter { socket: &socket }, Carrier::Remote).await;
     if let Err(e) = &run {
         log::debug!("a WebSocket has failed: {e}");
     }
