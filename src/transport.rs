@@ -14,7 +14,7 @@ pub(crate) mod netlink;
 pub mod quic;
 #[cfg(feature = "quic")]
 mod quic_preference;
-mod readiness;
+pub(crate) mod readiness;
 pub mod tcp;
 pub(crate) mod unread;
 mod waiting;

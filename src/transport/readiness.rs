@@ -8,10 +8,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll, Wake, Waker},
+    task::{Context, Poll, Wake, Waker, ready},
 };
 
+use async_io::{Async, ReadableOwned, WritableOwned};
 use futures::task::AtomicWaker;
+use socket2::Socket;
 
 /// Ready when a socket may be ready: wraps one of `async_io`'s futures for that.
 ///
@@ -67,6 +69,68 @@ impl Wake for Event {
     }
 }
 
+/// One of many sockets of a task: after a call has blocked, the next one is made only when the socket has had an event.
+///
+/// `Async::poll_readable` cannot do that. While the reactor's thread is back in epoll before the task runs, it takes each event
+/// for an old one, which was seen to last for seconds.
+pub(crate) struct PolledSocket {
+    socket: Arc<Async<Arc<Socket>>>,
+    readable: Option<Readiness<ReadableOwned<Arc<Socket>>>>,
+    writable: Option<Readiness<WritableOwned<Arc<Socket>>>>,
+}
+
+/// A system call that reads or writes.
+type SocketCall<'a> = &'a mut dyn FnMut(&Socket) -> io::Result<usize>;
+
+impl PolledSocket {
+    /// Makes the socket non-blocking.
+    pub(crate) fn new(socket: Arc<Socket>) -> io::Result<Self> {
+        Ok(PolledSocket { socket: Arc::new(Async::new(socket)?), readable: None, writable: None })
+    }
+
+    pub(crate) fn get_ref(&self) -> &Socket {
+        self.socket.get_ref()
+    }
+
+    pub(crate) fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        call: SocketCall<'_>,
+    ) -> Poll<io::Result<usize>> {
+        poll_call(&self.socket, &mut self.readable, Async::readable_owned, cx, call)
+    }
+
+    pub(crate) fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        call: SocketCall<'_>,
+    ) -> Poll<io::Result<usize>> {
+        poll_call(&self.socket, &mut self.writable, Async::writable_owned, cx, call)
+    }
+}
+
+fn poll_call<F: Future<Output = io::Result<()>> + Unpin>(
+    socket: &Arc<Async<Arc<Socket>>>,
+    blocked: &mut Option<Readiness<F>>,
+    arm: fn(Arc<Async<Arc<Socket>>>) -> F,
+    cx: &mut Context<'_>,
+    call: SocketCall<'_>,
+) -> Poll<io::Result<usize>> {
+    loop {
+        if let Some(readiness) = blocked {
+            let event = ready!(Pin::new(readiness).poll(cx));
+            *blocked = None;
+            event?;
+        }
+        match call(socket.get_ref()) {
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
+                *blocked = Some(Readiness::new(arm(socket.clone())))
+            }
+            result => return Poll::Ready(result),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::{
@@ -75,8 +139,6 @@ mod tests {
         thread,
         time::Duration,
     };
-
-    use async_io::Async;
 
     use super::*;
 

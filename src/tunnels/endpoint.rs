@@ -9,7 +9,6 @@ use std::{
 };
 
 use async_channel::Sender;
-use async_io::Async;
 use libp2p::PeerId;
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
@@ -19,20 +18,19 @@ use crate::{
     api::{Answer, Call, OpenChannel, Refusal},
     config::{Port, Service},
     limits,
+    transport::readiness::PolledSocket,
 };
 
 /// Where the answer to a command goes.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
 pub(super) struct Endpoint {
-    socket: Async<Arc<Socket>>,
+    socket: PolledSocket,
     service: Service,
     /// At the initiator: the face that opened the channel.
     reply: Option<Reply>,
     /// Until the channel is accepted.
     greeting: Option<String>,
-    /// The last read, and the last write, would have blocked. A task has many sockets, and asks the kernel only about ready ones.
-    is_blocked: [bool; 2],
     /// The socket takes no more data. It may still have an answer to read.
     is_broken: bool,
     is_shut_down: bool,
@@ -41,12 +39,6 @@ pub(super) struct Endpoint {
     leaving: Vec<u8>,
     /// When data last moved.
     pub(super) active: Instant,
-}
-
-#[derive(Clone, Copy)]
-enum Direction {
-    Read,
-    Write,
 }
 
 impl Endpoint {
@@ -83,11 +75,10 @@ impl Endpoint {
         // The sender has waited to fill its segments already, if it wanted to. Other sockets than TCP's refuse this.
         let _ = socket.set_tcp_nodelay(true);
         Ok(Endpoint {
-            socket: Async::new(socket)?,
+            socket: PolledSocket::new(socket)?,
             service,
             reply: None,
             greeting: None,
-            is_blocked: [false; 2],
             is_broken: false,
             is_shut_down: false,
             arriving: Vec::new(),
@@ -175,10 +166,10 @@ impl Endpoint {
                     return Err(Reason::Lost);
                 }
             }
-            (None, false) if socket.peer_addr().is_ok() => channel.accept(log),
-            (None, false) if self.socket.poll_writable(cx).is_ready() => match socket.take_error() {
-                Ok(None) => cx.waker().wake_by_ref(),
-                _ => return Err(Reason::Refused),
+            (None, false) => match self.socket.poll_write(cx, &mut check_connected) {
+                Poll::Ready(Ok(_)) => channel.accept(log),
+                Poll::Ready(Err(_)) => return Err(Reason::Refused),
+                Poll::Pending => {}
             },
             _ => {}
         }
@@ -194,7 +185,7 @@ impl Endpoint {
             }
             return Poll::Pending;
         }
-        let written = ready!(self.call(Direction::Write, cx, &mut |socket| socket.send(unread)));
+        let written = ready!(self.socket.poll_write(cx, &mut |socket| socket.send(unread)));
         self.is_broken |= written.is_err();
         channel.consume(written.unwrap_or(unread.len()), log);
         Poll::Ready(())
@@ -211,7 +202,7 @@ impl Endpoint {
         if room == 0 {
             return Poll::Pending;
         }
-        match ready!(self.call(Direction::Read, cx, &mut |mut socket| socket.read(&mut buffer[..room]))) {
+        match ready!(self.socket.poll_read(cx, &mut |mut socket| socket.read(&mut buffer[..room]))) {
             Ok(0) => channel.finish(log),
             Ok(length) => channel.send(&buffer[..length], log),
             Err(_) => return Poll::Ready(Err(Reason::Lost)),
@@ -225,7 +216,7 @@ impl Endpoint {
         if missing == 0 {
             let datagram = std::mem::take(&mut self.arriving);
             // An error loses one datagram, as UDP may.
-            let sent = self.call(Direction::Write, cx, &mut |socket| socket.send(&datagram[2..]));
+            let sent = self.socket.poll_write(cx, &mut |socket| socket.send(&datagram[2..]));
             if sent.is_pending() {
                 self.arriving = datagram;
             }
@@ -252,7 +243,7 @@ impl Endpoint {
             return Poll::Pending;
         }
         if self.leaving.is_empty() {
-            match self.call(Direction::Read, cx, &mut |mut socket| socket.read(buffer)) {
+            match self.socket.poll_read(cx, &mut |mut socket| socket.read(buffer)) {
                 Poll::Ready(Ok(length)) => {
                     self.leaving = [&(length as u16).to_be_bytes(), &buffer[..length]].concat()
                 }
@@ -268,28 +259,6 @@ impl Endpoint {
         channel.send(sent, log);
         self.leaving = rest.to_vec();
         Poll::Ready(Ok(()))
-    }
-
-    /// Makes a system call when the socket is ready for it.
-    fn call(
-        &mut self,
-        direction: Direction,
-        cx: &mut Context<'_>,
-        call: &mut dyn FnMut(&Socket) -> io::Result<usize>,
-    ) -> Poll<io::Result<usize>> {
-        let is_blocked = &mut self.is_blocked[direction as usize];
-        loop {
-            match direction {
-                _ if !*is_blocked => {}
-                Direction::Read => ready!(self.socket.poll_readable(cx))?,
-                Direction::Write => ready!(self.socket.poll_writable(cx))?,
-            }
-            let result = call(self.socket.get_ref());
-            *is_blocked = result.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::WouldBlock);
-            if !*is_blocked {
-                return Poll::Ready(result);
-            }
-        }
     }
 }
 
@@ -319,5 +288,12 @@ fn connect(port: &Port) -> io::Result<Socket> {
     match socket.connect(&port.addr.into()) {
         Err(e) if Errno::from_io_error(&e) != Some(Errno::INPROGRESS) => Err(e),
         _ => Ok(socket),
+    }
+}
+
+fn check_connected(socket: &Socket) -> io::Result<usize> {
+    match socket.peer_addr() {
+        Ok(_) => Ok(0),
+        Err(_) => Err(socket.take_error()?.unwrap_or(io::ErrorKind::WouldBlock.into())),
     }
 }

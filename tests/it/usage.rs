@@ -274,7 +274,8 @@ fn help_mentions_every_option() {
     let dir = Dir::new();
     for (subcommand, options) in crate::tidy::options() {
         // What follows 'ctl send' is said.
-        let takes_words = subcommand.contains(' ') || ["pub", "sub", "invite"].contains(&subcommand.as_str());
+        let takes_words = subcommand.contains(' ')
+            || ["pub", "sub", "invite", "ssh", "forward", "serve", "ask"].contains(&subcommand.as_str());
         let helps = if takes_words { 2 } else { 3 };
         for help in &["--help", "-h", "help"][..helps] {
             let ended = finish(&dir, &[&subcommand.split(' ').collect::<Vec<_>>()[..], &[help]].concat());

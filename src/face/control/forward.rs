@@ -10,7 +10,6 @@ use std::{
 };
 
 use async_channel::Receiver;
-use async_io::Async;
 use futures::StreamExt;
 use rustix::net::RecvFlags;
 use socket2::{Domain, Socket, Type};
@@ -20,6 +19,7 @@ use crate::{
     api::{Answer, Refusal},
     config::Port,
     limits,
+    transport::readiness::PolledSocket,
 };
 
 type Answers = Receiver<Result<Answer, Refusal>>;
@@ -27,7 +27,7 @@ type Answers = Receiver<Result<Answer, Refusal>>;
 pub(super) struct Listener {
     /// With the number that the system chose for 0.
     pub(super) port: Port,
-    socket: Async<Arc<Socket>>,
+    socket: PolledSocket,
     /// The open channels. That of the sender that was silent longest is the first.
     channels: Vec<(Pin<Box<Answers>>, Option<Flow>)>,
     /// For one datagram.
@@ -45,7 +45,7 @@ pub(super) struct Accepted {
 /// A sender of datagrams, and this end of the pair of sockets whose other end its channel has.
 pub(super) struct Flow {
     sender: SocketAddr,
-    socket: Async<Arc<Socket>>,
+    socket: PolledSocket,
 }
 
 impl Listener {
@@ -64,7 +64,7 @@ impl Listener {
         let buffer = vec![0; if port.is_udp { limits::TUNNEL_READ_BYTES } else { 0 }];
         Ok(Listener {
             port,
-            socket: Async::new(Arc::new(socket))?,
+            socket: PolledSocket::new(Arc::new(socket))?,
             channels: Vec::new(),
             buffer,
             pause: None,
@@ -97,13 +97,9 @@ impl Listener {
             self.pause = None;
         }
         for _ in 0..limits::TUNNEL_CALLS {
-            match self.accept() {
+            match ready!(self.poll_accept(cx)) {
                 Ok(Some(accepted)) => return Poll::Ready(Ok(accepted)),
                 Ok(None) => {}
-                // The next call reports an error.
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                    drop(ready!(self.socket.poll_readable(cx)))
-                }
                 Err(e) => {
                     self.pause = Some(Delay::at(Instant::now() + limits::TCP_ACCEPT_PAUSE));
                     return Poll::Ready(Err(Refusal::Tunnel(format!(
@@ -118,12 +114,21 @@ impl Listener {
     }
 
     /// `None`: a datagram of a sender that has a channel.
-    fn accept(&mut self) -> io::Result<Option<Accepted>> {
-        if !self.port.is_udp {
-            return Ok(Some(Accepted { socket: self.socket.get_ref().accept()?.0, flow: None }));
-        }
-        let (length, _, sender) = rustix::net::recvfrom(&self.socket, &mut *self.buffer, RecvFlags::empty())?;
-        let Some(Ok(sender)) = sender.map(SocketAddr::try_from) else { return Ok(None) };
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Accepted>>> {
+        let (mut accepted, mut sender) = (None, None);
+        let length = ready!(self.socket.poll_read(cx, &mut |socket| {
+            if !self.port.is_udp {
+                accepted = Some(Accepted { socket: socket.accept()?.0, flow: None });
+                return Ok(0);
+            }
+            let (length, _, from) = rustix::net::recvfrom(socket, &mut *self.buffer, RecvFlags::empty())?;
+            sender = from.and_then(|from| from.try_into().ok());
+            Ok(length)
+        }))?;
+        Poll::Ready(sender.map_or(Ok(accepted), |sender| self.on_datagram(sender, length)))
+    }
+
+    fn on_datagram(&mut self, sender: SocketAddr, length: usize) -> io::Result<Option<Accepted>> {
         // A flow whose queue is full loses the datagram, as at any router.
         let send = |flow: &Flow| drop(flow.socket.get_ref().send(&self.buffer[..length]));
         if let Some(at) =
@@ -135,7 +140,7 @@ impl Listener {
             return Ok(None);
         }
         let (ours, socket) = Socket::pair(Domain::UNIX, Type::DGRAM, None)?;
-        let flow = Flow { sender, socket: Async::new(Arc::new(ours))? };
+        let flow = Flow { sender, socket: PolledSocket::new(Arc::new(ours))? };
         send(&flow);
         Ok(Some(Accepted { socket, flow: Some(flow) }))
     }
@@ -143,12 +148,10 @@ impl Listener {
 
 impl Flow {
     /// The channel runs on the same thread, so no more comes than its queue has now.
-    fn poll_replies(&self, listener: &Socket, buffer: &mut [u8], cx: &mut Context<'_>) {
-        while let Poll::Ready(Ok(())) = self.socket.poll_readable(cx) {
-            while let Ok(length) = (&**self.socket.get_ref()).read(buffer) {
-                // An error loses one datagram, as UDP may.
-                let _ = listener.send_to(&buffer[..length], &self.sender.into());
-            }
+    fn poll_replies(&mut self, listener: &Socket, buffer: &mut [u8], cx: &mut Context<'_>) {
+        while let Poll::Ready(Ok(length)) = self.socket.poll_read(cx, &mut |mut socket| socket.read(buffer)) {
+            // An error loses one datagram, as UDP may.
+            let _ = listener.send_to(&buffer[..length], &self.sender.into());
         }
     }
 }

@@ -2,13 +2,12 @@
 
 use std::{
     future::poll_fn,
-    io::{self, IoSlice, Read},
+    io::{IoSlice, Read},
     mem::MaybeUninit,
     os::fd::{AsFd, OwnedFd},
     sync::Arc,
 };
 
-use async_io::Async;
 use libp2p::PeerId;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
 use smol::future;
@@ -21,6 +20,7 @@ use crate::{
     face::json::{self, BadLine, Upgrade},
     features, limits,
     rooms::PeerName,
+    transport::readiness::PolledSocket,
 };
 
 /// Serves a client until it disconnects, or its socket belongs to a channel.
@@ -72,11 +72,11 @@ impl UpgradedClient {
         let listen = Port { is_udp: service.is_udp(), ..listen };
         let mut listener = Listener::bind(listen)
             .map_err(|e| Refusal::Tunnel(format!("cannot listen at '{listen}': {e}; choose another port")))?;
-        let client = self.watch()?;
+        let mut client = self.watch()?;
         self.write(json::upgraded(&peer, Some(&listener.port)));
         loop {
             let next = async { Some(poll_fn(|cx| listener.poll(cx)).await) };
-            match future::or(async { read(&client).await.and(None) }, next).await {
+            match future::or(async { read(&mut client).await.and(None) }, next).await {
                 Some(Ok(Accepted { socket, flow })) => {
                     let open = OpenChannel {
                         peer,
@@ -94,14 +94,14 @@ impl UpgradedClient {
 
     async fn pass_calls(&self, service: Service, from: Vec<Grantee>) -> Result<(), Refusal> {
         let (calls, queue) = async_channel::bounded(limits::TUNNEL_CHANNELS);
-        let client = self.watch()?;
+        let mut client = self.watch()?;
         self.answer(&Ok(self.ask(TunnelCommand::Serve { service, from, calls }).await?));
         let mut wanted = 0_usize;
         loop {
             let call = async {
                 if wanted > 0 { queue.recv().await.ok().map(Some) } else { future::pending().await }
             };
-            match future::or(call, async { read(&client).await.map(|()| None) }).await {
+            match future::or(call, async { read(&mut client).await.map(|()| None) }).await {
                 // If this fails, the caller sees its channel end.
                 Some(Some(call)) => wanted -= usize::from(self.pass(&call)),
                 Some(None) => wanted = wanted.saturating_add(1),
@@ -139,8 +139,8 @@ impl UpgradedClient {
         self.handle.ask(Command::Tunnel(command))
     }
 
-    fn watch(&self) -> Result<Async<Arc<Socket>>, Refusal> {
-        Async::new(self.socket.clone()).map_err(|e| Refusal::Tunnel(e.to_string()))
+    fn watch(&self) -> Result<PolledSocket, Refusal> {
+        PolledSocket::new(self.socket.clone()).map_err(|e| Refusal::Tunnel(e.to_string()))
     }
 
     fn answer(&self, result: &Result<Answer, Refusal>) {
@@ -154,7 +154,10 @@ impl UpgradedClient {
 }
 
 /// Reads one byte. `None`: the client has disconnected.
-async fn read(client: &Async<Arc<Socket>>) -> Option<()> {
-    let read: io::Result<usize> = client.read_with(|socket| (&**socket).read(&mut [0])).await;
-    read.is_ok_and(|length| length > 0).then_some(())
+fn read(client: &mut PolledSocket) -> impl Future<Output = Option<()>> {
+    poll_fn(|cx| {
+        client
+            .poll_read(cx, &mut |mut socket| socket.read(&mut [0]))
+            .map(|read| matches!(read, Ok(1)).then_some(()))
+    })
 }
