@@ -106,7 +106,8 @@ impl Slot {
         self.cut();
         self.is_unsaved = true;
         self.pause = Duration::ZERO;
-        self.wait = self.lease.take().filter(|_| self.state() != State::Done).map(|lease| self.offer(lease));
+        let is_withdrawn = !self.record.transfer.is_inbound && self.state() != State::Done;
+        self.wait = self.lease.take().filter(|_| is_withdrawn).map(|lease| self.offer(lease));
     }
 
     /// Has the worker give up its stream.
@@ -159,7 +160,7 @@ impl Slot {
             _ if self.state().has_ended() => {}
             None => self.end(State::Failed, "it has waited too long"),
             Some(Ok(Step::OfferWritten(mut stream))) => {
-                if !self.record.has_begun && self.record.transfer.cause.is_empty() {
+                if !self.record.has_begun {
                     self.record.set(State::Offered, "");
                 }
                 let read = async move {
@@ -217,6 +218,9 @@ impl Slot {
             }
             return None;
         }
+        // The sender dials; the receiver only keeps the connection from being pruned.
+        let lease = || Arc::new(if is_inbound { streams.keep(peer) } else { streams.lease(peer) });
+        let lease = (state != State::Preparing).then(|| self.lease.get_or_insert_with(lease).clone());
         let lane = match &self.job {
             Some(Job::Carry(_)) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
             Some(Job::Carry(_)) => Some(Lane::Outbound),
@@ -226,12 +230,12 @@ impl Slot {
         if lane.is_some() {
             self.wait = None;
         } else if self.wait.is_none() {
-            self.wait = Some(if is_inbound || state == State::Preparing {
-                let time = if is_inbound { limits::TRANSFER_PATIENCE } else { limits::TRANSFER_STALL };
-                wait(time, Box::pin(std::future::pending()))
-            } else {
-                let lease = self.lease.get_or_insert_with(|| Arc::new(streams.lease(peer))).clone();
-                self.offer(lease)
+            self.wait = Some(match lease {
+                Some(lease) if !is_inbound => self.offer(lease),
+                // For the sender, or for acceptance.
+                Some(_) => wait(limits::TRANSFER_PATIENCE, Box::pin(std::future::pending())),
+                // For the next bytes of an upload.
+                None => wait(limits::TRANSFER_STALL, Box::pin(std::future::pending())),
             });
         }
         lane
