@@ -14,6 +14,7 @@ mod snapshot;
 mod snapshot;
 mod transfers;
 mod tunnels;
+mod values;
 
 use std::time::Duration;
 

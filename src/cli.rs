@@ -251,6 +251,22 @@ pub struct Run {
     #[argh(option, arg_name = "addr")]
     pub web: Option<String> => Start if WEB,
 
+    /// IP address and port at which to serve MQTT, as 127.0.0.1:1883 (default: none)
+    #[argh(option, arg_name = "addr")]
+    pub mqtt: Option<String> => Start if MQTT,
+
+    /// private room whose subjects are the topics of MQTT
+    #[argh(option, arg_name = "name")]
+    pub mqtt_room: Option<String> => Start if MQTT,
+
+    /// allow a public room for MQTT
+    #[argh(switch)]
+    pub mqtt_public: bool => Start if MQTT,
+
+    /// file with the users of MQTT, from mosquitto_passwd; needed beyond loopback
+    #[argh(option, arg_name = "file")]
+    pub mqtt_users: Option<String> => Start if MQTT,
+
     /// file with more options, one per line as `room home`; the command line takes precedence
     #[argh(option, arg_name = "file")]
     pub config: Option<String>,

@@ -9,6 +9,7 @@ mod file_rule;
 mod grantee;
 mod keep;
 mod mail;
+mod mqtt;
 mod relay;
 mod reload;
 mod server_name;
@@ -24,6 +25,7 @@ pub use self::{
     file_rule::FileRule,
     grantee::{Grantee, GranteeError},
     mail::MailConfig,
+    mqtt::{MqttConfig, MqttUser},
     relay::{RELAY_PORT, RelayLimits},
     reload::{Changes, ConfigSource},
     server_name::{NameError as ServerNameError, ServerName},
@@ -137,6 +139,8 @@ pub struct Config {
     pub metrics: Option<SocketAddr>,
     /// Where to serve the web page, if anywhere.
     pub web: Option<SocketAddr>,
+    /// The MQTT server, if there is one.
+    pub mqtt: Option<MqttConfig>,
 }
 
 /// Which DHT.
@@ -273,6 +277,8 @@ fn check_run(
     let mail = MailConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
     let tunnels = TunnelConfig::new(&options)?;
+    let mqtt = mqtt::check(&options)?;
+    let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     let listen = match options.listen.is_empty() {
         true => everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports),
         false => {
@@ -334,6 +340,7 @@ fn check_run(
         portmap,
         metrics,
         web,
+        mqtt,
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format)? },
         control: control(options.control)?,
         source: ConfigSource::default(),

@@ -6,13 +6,15 @@ pub mod ctl;
 pub mod fleet;
 #[cfg(any(feature = "metrics", feature = "web"))]
 pub mod http;
-#[cfg(not(all(feature = "metrics", feature = "web")))]
+#[cfg(not(all(feature = "metrics", feature = "mqtt", feature = "web")))]
 pub mod inert;
 pub mod json;
 pub mod json_lines;
 pub mod local_time;
 #[cfg(feature = "metrics")]
 pub mod metrics;
+#[cfg(feature = "mqtt")]
+pub mod mqtt;
 #[cfg(feature = "qr")]
 mod qr;
 #[cfg(not(feature = "qr"))]
@@ -26,5 +28,7 @@ pub mod web;
 
 #[cfg(not(feature = "metrics"))]
 pub use self::inert as metrics;
+#[cfg(not(feature = "mqtt"))]
+pub use self::inert as mqtt;
 #[cfg(not(feature = "web"))]
 pub use self::inert as web;

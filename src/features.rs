@@ -36,6 +36,7 @@ features! {
     MDNS: "mdns", "mDNS";
     METRICS: "metrics", "metrics";
     MODERATION: "moderation", "lists of muted, allowed and denied peers";
+    MQTT: "mqtt", "MQTT";
     PORTMAP: "portmap", "port mapping";
     PRIVATE: "private", "private rooms";
     QR: "qr", "QR codes";

@@ -8,6 +8,7 @@ mod discovery;
 mod history;
 mod mail;
 mod mesh;
+mod mqtt;
 mod nat;
 mod private;
 mod relay;
@@ -19,8 +20,8 @@ mod web;
 use std::time::Duration;
 
 pub use self::{
-    authors::*, discovery::*, history::*, mail::*, mesh::*, nat::*, private::*, relay::*, transfers::*,
-    transport::*, tunnels::*, web::*,
+    authors::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*, private::*, relay::*,
+    transfers::*, transport::*, tunnels::*, web::*,
 };
 
 // ---- rooms and messages -------------------------------------------------------------------------
@@ -51,6 +52,9 @@ pub const ENVELOPE_BYTES: usize = TEXT_BYTES + 1024;
 
 /// Bytes of a padded envelope in a frame of a private room. 160 are around it.
 pub const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
+
+/// Bytes of padded messages of a private room. Each is padded to the next size: most lines of chat look the same.
+pub const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
 
 const _: () =
     assert!(ENVELOPE_BYTES >= TEXT_BYTES + NICK_BYTES + ROOM_NAME_BYTES + KEY_BYTES + SIGNATURE_BYTES + 64);

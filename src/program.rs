@@ -29,6 +29,7 @@ use crate::{
         ctl, fleet, json,
         json_lines::{self, Carrier},
         metrics::MetricsServer,
+        mqtt::MqttServer,
         repl,
         stdio::{Lines, Output},
         web::WebServer,
@@ -177,6 +178,7 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
     let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
     let web = bind("web", config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
     let (node, handle) = Node::new(&config, key, executor.clone())?;
+    serve_mqtt(&mut config, &executor, &handle)?;
     if let Some(metrics) = metrics {
         when_open(&executor, &handle, metrics, |metrics, executor, handle| metrics.spawn(executor, handle))
             .detach();
@@ -225,6 +227,24 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
         Ok(())
     });
     warren_timer::block_on(executor.run(run))
+}
+
+/// Starts the MQTT server, if it is wanted, as soon as it is open.
+fn serve_mqtt(config: &mut Config, executor: &Executor<'static>, handle: &Handle) -> Result<(), Failure> {
+    if features::MQTT.is_built
+        && let Some(mqtt) = config.mqtt.take()
+        && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
+    {
+        let (retained_bytes, handle) = (config.keep.retained_bytes(), handle.clone());
+        // The type of the connections' tasks: each other one costs code.
+        let task: future::Boxed<()> = Box::pin(async move {
+            if let Some(server) = server.opened(&handle).await {
+                server.serve(mqtt, retained_bytes, handle).await;
+            }
+        });
+        executor.spawn(task).detach();
+    }
+    Ok(())
 }
 
 /// Starts a server as soon as it is open. Returns what `start` returned, or nothing if the node has ended before.

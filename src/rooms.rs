@@ -18,6 +18,7 @@ pub mod private;
 #[path = "rooms/inert/private.rs"]
 pub mod private;
 pub mod replay;
+pub mod series;
 mod service;
 mod weak_key;
 

@@ -37,6 +37,8 @@ pub enum ConfigError {
     Socket { option: &'static str, value: String, example: u16 },
     #[error("--web and --metrics cannot both be at '{0}'; give one of them another port")]
     OneAddress(SocketAddr),
+    #[error("{0}")]
+    Mqtt(String),
     #[error("--key-type '{0}' is not known; use secp256k1 or ed25519")]
     KeyType(String),
     #[error("--{option} '{value}' is not a peer ID; write it like 16Uiu2HAm..., as 'warren id' prints it")]

@@ -1,4 +1,4 @@
-//! Replaces the servers of metrics and of the web page in a build without them, which refuses the options for them.
+//! Replaces the servers of metrics, of MQTT and of the web page in a build without them, which refuses the options for them.
 
 use std::{
     io,
@@ -11,12 +11,13 @@ use std::{
 
 use smol::Executor;
 
-use crate::api::Handle;
+use crate::{api::Handle, config::MqttConfig};
 
 /// No value has this type.
 pub enum NoServer {}
 
 pub use NoServer as MetricsServer;
+pub use NoServer as MqttServer;
 pub use NoServer as WebServer;
 
 impl NoServer {
@@ -26,6 +27,10 @@ impl NoServer {
 
     pub fn open(addr: SocketAddr, _: Option<&Path>) -> io::Result<Self> {
         Self::bind(addr)
+    }
+
+    pub fn serve(self, _: MqttConfig, _: usize, _: Handle) -> Self {
+        self
     }
 
     pub fn spawn(self, _: &Arc<Executor<'static>>, _: Handle) -> Self {

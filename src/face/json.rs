@@ -107,9 +107,13 @@ pub fn event(event: &Event) -> String {
             .line(),
         Event::Message(message) => self::message(Object::event("message"), message).line(),
         Event::Said(message) => self::message(Object::event("said"), message).line(),
+        Event::Data(message) if message.content.is_of_series() => values(message, false),
         Event::Data(message) => self::message(Object::event("data"), message).line(),
         Event::History(messages) => {
             let line = |message: &Message| {
+                if message.content.is_of_series() {
+                    return values(message, true);
+                }
                 let name = if message.content.data().is_some() { "data" } else { "message" };
                 self::message(Object::event(name), message).flag("history", true).line()
             };
@@ -318,6 +322,16 @@ fn parse_object(line: &str) -> Result<ParsedCommand, BadLine> {
         Ok((name, command)) => Ok(ParsedCommand { command, name, id }),
         Err(bad) => Err(BadLine { name: fields.name(), id, ..bad }),
     }
+}
+
+/// A line for each value of a message.
+fn values(batch: &Message, is_history: bool) -> String {
+    let mut lines = Vec::new();
+    batch.unpack(&mut |value| {
+        let object = message(Object::event("data"), value);
+        lines.push(if is_history { object.flag("history", true) } else { object }.line());
+    });
+    lines.join("\n")
 }
 
 fn message(object: Object, message: &Message) -> Object {

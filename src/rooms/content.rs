@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr, sync::Arc};
 use sha2::{Digest, Sha256};
 
 use super::{NameError, check};
-use crate::limits;
+use crate::{features, limits};
 
 /// What a user says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct Data {
     pub bytes: Vec<u8>,
     /// Members keep the last value of the subject, however old. An empty one deletes it.
     pub is_retained: bool,
+    /// Its place in a [`series`](super::series), encoded. Empty: it has none.
+    pub series: Vec<u8>,
 }
 
 /// What a value is about, within a room: levels with a slash between them, as `kitchen/temp`. It is what MQTT calls a topic:
@@ -41,7 +43,7 @@ impl Content {
     pub fn size(&self) -> usize {
         match self {
             Content::Text(text) | Content::Action(text) => text.len(),
-            Content::Data(data) => data.subject.as_str().len() + data.bytes.len(),
+            Content::Data(data) => data.subject.as_str().len() + data.bytes.len() + data.series.len(),
         }
     }
 
@@ -56,6 +58,17 @@ impl Content {
 
     pub fn data(&self) -> Option<&Data> {
         if let Content::Data(data) = self { Some(data) } else { None }
+    }
+
+    /// Whether it belongs to a [`series`](super::series), and this build knows those.
+    pub fn is_of_series(&self) -> bool {
+        features::MQTT.is_built && self.data().is_some_and(|data| !data.series.is_empty())
+    }
+}
+
+impl Data {
+    pub fn new(subject: Subject, bytes: Vec<u8>, is_retained: bool) -> Self {
+        Data { subject, bytes, is_retained, series: Vec::new() }
     }
 }
 
@@ -77,11 +90,12 @@ impl Pattern {
     }
 
     pub fn matches(&self, subject: &str) -> bool {
-        let mut levels = subject.split('/');
-        for wanted in self.0.split('/') {
+        let is_slash = |byte: &u8| *byte == b'/';
+        let mut levels = subject.as_bytes().split(is_slash);
+        for wanted in self.0.as_bytes().split(is_slash) {
             match levels.next() {
-                _ if wanted == "#" => return true,
-                Some(level) if wanted == "+" || wanted == level => {}
+                _ if matches!(wanted, b"#") => return true,
+                Some(level) if matches!(wanted, b"+") || wanted == level => {}
                 _ => return false,
             }
         }

@@ -20,6 +20,7 @@
 //!   bytes   bytes   = 10;
 //!   bool    retain  = 11; // members keep the last one of its subject
 //!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
+//!   bytes   series  = 15; // see `series`
 //! }
 //! ```
 //!
@@ -38,7 +39,12 @@ use libp2p::{
 };
 use prost::Message as _;
 
-use super::{Content as Said, Data, Nick, Room, clock::Timestamp, history::Key, weak_key};
+use super::{
+    Content as Said, Data, Nick, Room,
+    clock::Timestamp,
+    history::{Class, Key},
+    weak_key,
+};
 use crate::{api::MessageId, limits};
 
 /// A decoded message. [`open`] returns only those with a valid signature.
@@ -75,7 +81,13 @@ pub enum Body {
 impl Envelope {
     /// What is remembered of it. `id`: the SHA-256 of its data.
     pub fn key(&self, id: MessageId) -> Key<'_> {
-        Key { author: &self.author, time: self.time, id, subject: self.body.retained() }
+        Key {
+            author: &self.author,
+            time: self.time,
+            id,
+            subject: self.body.retained(),
+            class: self.body.class(),
+        }
     }
 }
 
@@ -88,6 +100,15 @@ impl Body {
     /// Whether a user says it, and not the node itself.
     pub fn is_said(&self) -> bool {
         matches!(self, Body::Said(_))
+    }
+
+    /// In which of its author's shares of the history it counts.
+    pub fn class(&self) -> Class {
+        match self {
+            Body::Said(Said::Data(data)) if data.is_retained && data.bytes.is_empty() => Class::Deletion,
+            Body::Said(Said::Data(_)) => Class::Data,
+            _ => Class::Chat,
+        }
     }
 
     /// [`Subject::hash`](super::Subject::hash) of the subject whose last value this may be. 0: it is not retained.
@@ -156,6 +177,8 @@ struct Content {
     retain: bool,
     #[prost(bytes = "vec", tag = "12")]
     card: Vec<u8>,
+    #[prost(bytes = "vec", tag = "15")]
+    series: Vec<u8>,
 }
 
 const VERSION: u32 = 1;
@@ -195,6 +218,7 @@ pub fn seal(
         bytes: data.map_or_else(Vec::new, |data| data.bytes.clone()),
         retain: data.is_some_and(|data| data.is_retained),
         card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
+        series: data.map_or_else(Vec::new, |data| data.series.clone()),
     }
     .encode_to_vec();
     let signature = key.sign(&signed_bytes(&content))?;
@@ -297,7 +321,12 @@ impl Unverified {
             4 => Body::Gone,
             5 => match content.subject.parse() {
                 Ok(subject) => {
-                    let data = Data { subject, bytes: content.bytes, is_retained: content.retain };
+                    let data = Data {
+                        subject,
+                        bytes: content.bytes,
+                        is_retained: content.retain,
+                        series: content.series,
+                    };
                     Body::Said(Said::Data(data))
                 }
                 // Version 0.1 forwards it.
@@ -404,7 +433,7 @@ mod tests {
     fn data_has_a_subject() {
         let data = |subject: &str, bytes: &[u8]| {
             let subject = subject.parse().expect("valid");
-            Body::Said(Said::Data(Data { subject, bytes: bytes.to_vec(), is_retained: true }))
+            Body::Said(Said::Data(Data::new(subject, bytes.to_vec(), true)))
         };
         for body in [data("kitchen/temp", b"21.5"), data("x", &[0xff; 1000]), data("x", b"")] {
             assert_eq!(open(&sealed(&body)).map(|envelope| envelope.body), Ok(body));

@@ -11,7 +11,7 @@ pub mod sync;
 
 pub use self::{
     disk::Disk,
-    log::{Entry, History, Keep, Key},
+    log::{Class, Entry, History, Keep, Key},
     pass::Pass,
     service::Exchanges,
 };

@@ -7,6 +7,7 @@ mod peers;
 mod publishing;
 mod remembering;
 mod validation;
+mod visits;
 
 use std::{
     collections::VecDeque,
@@ -35,7 +36,7 @@ use super::{
 use crate::{
     api::{Event, EventBus, Refusal, RoomInfo, Stats},
     config::Config,
-    limits,
+    features, limits,
     mesh::{self, Router, TopicId},
     metrics::Metrics,
     protocols::{StreamEvent, Streams},
@@ -61,6 +62,8 @@ pub struct Rooms {
     /// Messages of plain rooms that were shown.
     plain_seen: Seen,
     private: PrivateRooms,
+    /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
+    never_public: Option<Room>,
     memory: Memory,
     authors: Authors,
     muted: Muted,
@@ -152,6 +155,7 @@ impl Rooms {
             replay: Replay::default(),
             plain_seen: Seen::default(),
             private,
+            never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| mqtt.room.clone()),
             memory,
             authors: Authors::new(config),
             muted: Muted::open(config.kept.as_ref().map(|kept| kept.muted.clone())),
@@ -198,36 +202,6 @@ impl Rooms {
         self.outgoing.is_some()
     }
 
-    /// Joins a room for as long as a client is connected.
-    pub fn visit(&mut self, room: Room, client: u32, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let is_joined = self.joined.contains_key(&room);
-        let is_visited = self.visits.iter().any(|(other, _)| *other == room);
-        if !is_joined {
-            self.join(room.clone(), cx)?;
-            if let Some(state) = self.joined.get_mut(&room) {
-                state.has_history = false;
-            }
-        }
-        if (!is_joined || is_visited) && !self.visits.contains(&(room.clone(), client)) {
-            self.visits.push((room, client));
-        }
-        Ok(())
-    }
-
-    /// Leaves the rooms that only this client visited.
-    pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
-        let (ended, others) =
-            std::mem::take(&mut self.visits).into_iter().partition(|(_, other)| *other == client);
-        self.visits = others;
-        let ended: Vec<(Room, u32)> = ended;
-        for (room, _) in ended {
-            if !self.visits.iter().any(|(other, _)| *other == room) {
-                // It may have been left already.
-                let _ = self.part(&room, cx);
-            }
-        }
-    }
-
     pub fn join(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.visits.retain(|(visited, _)| *visited != room);
         if self.joined.contains_key(&room) {
@@ -239,6 +213,9 @@ impl Rooms {
         }
         let now = Instant::now();
         let is_private = self.private.has(&room);
+        if features::MQTT.is_built && !is_private && self.never_public.as_ref() == Some(&room) {
+            return Err(Refusal::NotPrivate(room));
+        }
         let topic = match self.topic(&room) {
             Some(topic) => Some(cx.mesh.subscribe(topic.as_str(), now).ok_or(Refusal::TooManyRooms)?),
             None => None,

@@ -113,7 +113,7 @@ impl Publisher {
     /// Sends a text, or data, as soon as there is a receiver.
     fn send(&mut self, bytes: Vec<u8>) -> Result<(), CtlError> {
         let content = match self.subject.clone() {
-            Some(subject) => Content::Data(Data { subject, bytes, is_retained: self.is_retained }),
+            Some(subject) => Content::Data(Data::new(subject, bytes, self.is_retained)),
             None => Content::Text(String::from_utf8_lossy(&bytes).into_owned()),
         };
         let command = Command::Send { room: Some(self.room.clone()), content };

@@ -163,7 +163,7 @@ impl Fields {
             }
             None => self.text("text")?.into(),
         };
-        Ok(Content::Data(Data { subject: value("subject", subject)?, bytes, is_retained }))
+        Ok(Content::Data(Data::new(value("subject", subject)?, bytes, is_retained)))
     }
 
     /// Which messages from before are wanted.

@@ -175,7 +175,7 @@ fn a_command_is_parsed_as_it_was_encoded() {
     let text = "a \"b\"\n\u{1b}ü";
     let data = |bytes: &[u8], is_retained| {
         let subject = "kitchen/temp".parse().expect("valid");
-        Content::Data(Data { subject, bytes: bytes.into(), is_retained })
+        Content::Data(Data::new(subject, bytes.into(), is_retained))
     };
     let history = |wanted| Command::History { room: None, before: Some(7), limit: 3, wanted };
     let pattern: Pattern = "+/temp".parse().expect("valid");

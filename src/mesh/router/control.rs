@@ -92,6 +92,11 @@ impl Router {
         self.peers.iter().filter(move |(_, peer)| peer.subscribed.contains(topic)).map(|(id, _)| id)
     }
 
+    /// Whether no subscriber of a topic takes messages.
+    pub fn is_stalled(&self, topic: TopicId) -> bool {
+        !self.peers.values().any(|peer| peer.subscribed.contains(topic) && peer.takes_messages())
+    }
+
     /// The peers to which the messages of a topic go at once.
     pub fn mesh(&self, topic: TopicId) -> impl Iterator<Item = &PeerId> {
         self.peers.iter().filter(move |(_, peer)| peer.is_in_mesh(topic)).map(|(id, _)| id)

@@ -80,7 +80,7 @@ fn entries(room: &Room, count: u64) -> Vec<Entry> {
         let time = Timestamp::from_ms(now.ms() + number / 3);
         history.insert(
             room,
-            Key { author: &author, time, id: message_id(&data), subject: number % 7 },
+            Key { subject: number % 7, ..Key::new(&author, time, message_id(&data)) },
             &data,
             now,
         );

@@ -13,9 +13,6 @@ use crate::{
     rooms::{Room, clock::Timestamp},
 };
 
-/// Sizes of padded messages. What is longer is padded to the largest: most lines of chat look the same.
-const SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, limits::FRAME_MESSAGE_BYTES];
-
 /// The key of an epoch. Whoever has it reads and writes.
 pub(super) struct Epoch {
     secret: KeyBytes,
@@ -53,7 +50,10 @@ impl Epoch {
     /// # Errors
     /// It has more than [`limits::FRAME_MESSAGE_BYTES`], or the system has no random numbers.
     pub(super) fn seal(&self, time: Timestamp, keep: bool, message: &[u8]) -> Result<Vec<u8>, FrameError> {
-        let size = SIZES.into_iter().find(|size| message.len() + 2 <= *size).ok_or(FrameError::Long)?;
+        let size = limits::FRAME_SIZES
+            .into_iter()
+            .find(|size| message.len() + 2 <= *size)
+            .ok_or(FrameError::Long)?;
         let mut padded = Vec::with_capacity(size + 16);
         padded.extend((message.len() as u16).to_be_bytes());
         padded.extend_from_slice(message);

@@ -104,8 +104,7 @@ impl Rooms {
         if self.private.has(room)
             && let Some(time) = self.private.time_of(room, data).filter(|time| !self.is_future(*time))
         {
-            let (key, now) =
-                (Key { author: from, time, id: message_id(data), subject: 0 }, self.clock.time());
+            let (key, now) = (Key::new(from, time, message_id(data)), self.clock.time());
             self.memory.history.insert_id(room, key, now);
         }
     }
@@ -195,7 +194,7 @@ impl Rooms {
         }
         if is_kept {
             let author = self.local;
-            self.store(room, Key { author: &author, time, id, subject: 0 }, data);
+            self.store(room, Key::new(&author, time, id), data);
         }
         Ok(None)
     }

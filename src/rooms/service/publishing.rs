@@ -119,6 +119,13 @@ impl Rooms {
     pub(super) fn try_send(&mut self, outgoing: Outgoing, cx: &mut Context<'_>) {
         let result = match self.hand_over(&outgoing.room, &outgoing.sealed, &outgoing.body, cx) {
             Ok(id) => Ok(id),
+            // A series goes on while no peer takes messages: they get it from the history, and put it in order.
+            Err(error) if self.is_for_later(&outgoing, &error, cx) => {
+                let id = message_id(&outgoing.sealed.data);
+                self.store_own(&outgoing.room, &outgoing.sealed, &outgoing.body, id);
+                self.compare_room(&outgoing.room);
+                Ok(id)
+            }
             Err(SendError::Busy | SendError::Away) if Instant::now() < outgoing.give_up => {
                 self.outgoing = Some(outgoing);
                 return;
@@ -135,26 +142,35 @@ impl Rooms {
             Err(SendError::NoPeers | SendError::Away) => Err(Refusal::NoPeers(outgoing.room.clone())),
             Err(e) => Err(Refusal::Publish(e.to_string())),
         };
-        let Outgoing { room, body, client, answer, .. } = outgoing;
+        let Outgoing { room, body, client, answer, sealed, .. } = outgoing;
         let answered = result.map(|id| {
             self.latest_sent = Some(Instant::now());
             cx.stats.sent = cx.stats.sent.wrapping_add(1);
-            self.show_own(&room, body, id, client);
+            self.show_own(&room, body, (sealed.time, id), client);
             Answer::Sent { room, id }
         });
         // Nothing may wait for the answer any more.
         let _ = answer.try_send(answered);
     }
 
+    /// Whether a message that was not published is only remembered.
+    fn is_for_later(&self, outgoing: &Outgoing, error: &SendError, cx: &Context<'_>) -> bool {
+        matches!(&outgoing.body, Body::Said(content) if content.is_of_series())
+            && self.subscription(&outgoing.room).is_some_and(|topic| match error {
+                SendError::Busy => cx.mesh.is_stalled(topic),
+                error => matches!(error, SendError::NoPeers | SendError::Away),
+            })
+    }
+
     /// Shows a message of this node to all clients but the one that sent it.
-    fn show_own(&self, room: &Room, body: Body, id: MessageId, client: u32) {
+    fn show_own(&self, room: &Room, body: Body, (time, id): (Timestamp, MessageId), client: u32) {
         let Body::Said(content) = body else { return };
         let message = Message {
             room: room.clone(),
             author: Some(self.local),
             nick: self.plain.is_none().then(|| self.nick.clone()),
             content,
-            time_ms: self.clock.now().ms(),
+            time_ms: time.ms(),
             id,
         };
         let event = match message.content {
@@ -173,7 +189,11 @@ impl Rooms {
         id: MessageId,
     ) {
         let author = self.local;
-        self.store(room, Key { author: &author, time: *time, id, subject: body.retained() }, data);
+        self.store(
+            room,
+            Key { author: &author, time: *time, id, subject: body.retained(), class: body.class() },
+            data,
+        );
     }
 
     /// Whether this node is in a room only for as long as its clients are there.

@@ -75,7 +75,7 @@ impl Memory {
                     false => _ = memory.history.insert(&room, message.key(id), data, now),
                 }
             } else if let Some((time, author)) = private.kept(&room, data) {
-                memory.history.insert(&room, Key { author: &author, time, id, subject: 0 }, data, now);
+                memory.history.insert(&room, Key::new(&author, time, id), data, now);
             }
         };
         let dir = config.history.clone().filter(|_| is_on && features::HISTORY.is_built);
@@ -282,6 +282,14 @@ impl Rooms {
         }
     }
 
+    /// This node has remembered a message that its neighbours did not get.
+    pub(super) fn compare_room(&mut self, room: &Room) {
+        let Some(state) = self.joined.get(room) else { return };
+        for peer in state.members.iter_neighbours() {
+            self.memory.exchanges.request(room, *peer, Instant::now() + limits::HISTORY_PACE);
+        }
+    }
+
     /// Messages from before are wanted, too: if they were not, neighbours are asked.
     pub(super) fn want_history(&mut self, room: &Room) {
         let Some(state) = self.joined.get_mut(room) else { return };
@@ -395,11 +403,16 @@ impl Rooms {
         }
         messages.sort_by_key(|message| message.time_ms);
         // What was said a moment ago, and since this node is here, was not missed: it was only late.
-        let young = limits::HISTORY_YOUNG.min(state.joined.elapsed());
+        let here = state.joined.elapsed();
+        let young = limits::HISTORY_YOUNG.min(here);
         let time = self.clock.time();
         let young = time.back(young).ms()..=time.ahead(limits::HISTORY_YOUNG).ms();
-        let (late, missed): (Vec<_>, Vec<_>) =
-            messages.into_iter().partition(|message| young.contains(&message.time_ms));
+        // A series is delivered in full, however long the outage was.
+        let is_late = |message: &Message| match message.content.is_of_series() {
+            true => (time.back(here).ms()..=*young.end()).contains(&message.time_ms),
+            false => young.contains(&message.time_ms),
+        };
+        let (late, missed): (Vec<_>, Vec<_>) = messages.into_iter().partition(is_late);
         self.show_earlier(missed);
         for message in late {
             self.deliver(message, cx.stats);
@@ -472,13 +485,27 @@ impl Rooms {
             _ => history.entries(room, history.since(self.clock.time())),
         };
         let is_earlier = |entry: &&Entry| before.is_none_or(|before| entry.time.ms() < before);
-        let messages = entries.iter().rev().filter(is_earlier).filter_map(|entry| {
-            let envelope = recall(&self.private, room, entry.data.as_ref()?)?;
-            let envelope = Some(envelope).filter(|envelope| self.is_shown(Some(&envelope.author)))?;
-            let message = message(envelope, entry.id).filter(|message| wanted.includes(&message.content))?;
-            Some(self.as_of_now(message))
-        });
-        let mut messages: Vec<Message> = messages.take(limit).collect();
+        let mut messages = Vec::new();
+        for entry in entries.iter().rev().filter(is_earlier) {
+            let count = messages.len();
+            if count >= limit {
+                break;
+            }
+            let envelope = entry.data.as_ref().and_then(|data| recall(&self.private, room, data));
+            let envelope = envelope.filter(|envelope| self.is_shown(Some(&envelope.author)));
+            let Some(message) = envelope.and_then(|envelope| message(envelope, entry.id)) else { continue };
+            if message.content.is_of_series() && matches!(wanted, Earlier::Data(_)) {
+                message.unpack(&mut |value| {
+                    if wanted.includes(&value.content) {
+                        messages.push(self.as_of_now(value.clone()));
+                    }
+                });
+                messages[count..].reverse();
+                messages.truncate(limit);
+            } else if wanted.includes(&message.content) {
+                messages.push(self.as_of_now(message));
+            }
+        }
         messages.reverse();
         messages
     }

@@ -25,12 +25,7 @@ fn log(numbers: impl IntoIterator<Item = usize>, bytes: usize) -> (History, Peer
         // Several messages have the same time.
         let time = Timestamp::from_ms(NOON + n as u64 / 3);
         let id: MessageId = Sha256::digest(&data).into();
-        history.insert(
-            &den(),
-            Key { author: &author, time, id, subject: 0 },
-            &data,
-            Timestamp::from_ms(NOON),
-        );
+        history.insert(&den(), Key::new(&author, time, id), &data, Timestamp::from_ms(NOON));
     }
     (history, author)
 }
@@ -137,7 +132,7 @@ fn a_message_without_data_is_neither_sent_nor_waited_for() {
         let data = data(n, 100);
         let id = Sha256::digest(&data).into();
         let time = Timestamp::from_ms(NOON + n as u64 / 3);
-        small.insert(&den(), Key { author: &author, time, id, subject: 0 }, &data, Timestamp::from_ms(NOON));
+        small.insert(&den(), Key::new(&author, time, id), &data, Timestamp::from_ms(NOON));
     }
     assert_eq!(exchange(&log(0..0, 0).0, &small).received[0], (90..100).collect::<Vec<_>>());
     let cost = exchange(&small, &log(0..100, 100).0);

@@ -1,0 +1,172 @@
+//! The packets of a connected client (3.3 to 3.13).
+
+use std::{sync::Arc, time::Duration};
+
+use super::Broker;
+use crate::{
+    face::mqtt::{
+        connection::{Connection, Receipt},
+        packet::{
+            self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, Properties,
+            Reader, Reason, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
+        },
+        publication::Publication,
+        session::Terms,
+        subscriptions::{QOS, RETAIN_AS_PUBLISHED, Subscription},
+    },
+    limits,
+    rooms::series::{BATCH, Value},
+};
+
+// Reason codes that do not end a connection (2.4).
+const NO_SUBSCRIPTION: u8 = 0x11;
+const FAILURE: u8 = 0x80;
+const INVALID_FILTER: u8 = 0x8f;
+const NOT_SHARED: u8 = 0x9e;
+
+impl Broker {
+    pub(super) fn on_packet(
+        &mut self,
+        first: u8,
+        mut body: Reader<'_>,
+        slot: usize,
+        from: &mut Connection,
+    ) -> Result<(), Reason> {
+        let session = &mut self.sessions[slot];
+        match first {
+            PUBACK | PUBREC | PUBCOMP => {
+                let id = body.id()?;
+                // A PUBREC that refuses the message ends the exchange (4.3.3).
+                let kind = if body.byte().is_ok_and(|code| code >= FAILURE) { PUBCOMP } else { first };
+                session.queue.acknowledge(kind, id);
+                if kind == PUBREC {
+                    from.reply(PUBREL, id);
+                }
+            }
+            PUBREL => {
+                let id = body.id()?;
+                session.unreleased.retain(|other| *other != id);
+                from.reply(PUBCOMP, id);
+            }
+            PINGREQ if body.0.is_empty() => packet::write(&mut from.output, PINGRESP, &[]),
+            SUBSCRIBE | UNSUBSCRIBE => self.on_filters(first == SUBSCRIBE, body, slot, from)?,
+            DISCONNECT => self.on_disconnect(body, slot, from.is_v5)?,
+            _ if first & 0xf0 == PUBLISH => self.on_publish(first, body, slot, from)?,
+            _ => return Err(Reason::Protocol),
+        }
+        Ok(())
+    }
+
+    /// Validates a message or a will of a client.
+    pub(super) fn check(&self, value: &Value<'_>, is_retained: bool) -> Result<Arc<Publication>, Reason> {
+        match value.qos {
+            3.. => Err(Reason::Malformed),
+            _ if !packet::is_topic(value.subject) || value.subject == BATCH => Err(Reason::Topic),
+            _ => Ok(Publication::new(value, is_retained, Duration::ZERO, self.now)),
+        }
+    }
+
+    fn on_publish(
+        &mut self,
+        first: u8,
+        mut body: Reader<'_>,
+        slot: usize,
+        from: &mut Connection,
+    ) -> Result<(), Reason> {
+        let (qos, subject) = (first >> 1 & QOS, body.text()?);
+        let id = if qos > 0 { body.id()? } else { 0 };
+        let Properties(properties) = body.properties(from.is_v5, packet::OF_PUBLISH)?;
+        let message = self.check(&Value { subject, qos, properties, bytes: body.0 }, first & 1 != 0)?;
+        let unreleased = &mut self.sessions[slot].unreleased;
+        if qos < 2 || !unreleased.contains(&id) {
+            if qos == 2 {
+                if unreleased.len() >= limits::MQTT_IN_FLIGHT {
+                    return Err(Reason::InFlight);
+                }
+                unreleased.push(id);
+            }
+            self.publish(message, slot, &mut from.retained_bytes);
+        }
+        if qos > 0 {
+            let kind = if qos == 1 { PUBACK } else { PUBREC };
+            from.receipts.push(Receipt { envelope: self.outbox.latest(), kind, id });
+        }
+        Ok(())
+    }
+
+    /// Handles a SUBSCRIBE or an UNSUBSCRIBE.
+    fn on_filters(
+        &mut self,
+        subscribes: bool,
+        mut body: Reader<'_>,
+        slot: usize,
+        from: &mut Connection,
+    ) -> Result<(), Reason> {
+        let mut answer = body.id()?.to_be_bytes().to_vec();
+        let properties =
+            body.properties(from.is_v5, if subscribes { &[packet::SUBSCRIPTION_ID] } else { &[] })?;
+        let id = properties.number(packet::SUBSCRIPTION_ID).unwrap_or(0);
+        if from.is_v5 {
+            // It has no properties.
+            answer.push(0);
+        }
+        let mut wildcards = 0;
+        loop {
+            let filter = body.text()?;
+            if subscribes {
+                let options = body.byte()?;
+                if options & QOS == 3 || options >= if from.is_v5 { 0x30 } else { 3 } {
+                    return Err(Reason::Malformed);
+                }
+                wildcards += usize::from(packet::has_wildcard(filter));
+                let code = match filter.parse() {
+                    _ if wildcards > limits::MQTT_WILDCARDS => return Err(Reason::Quota),
+                    _ if filter.starts_with("$share/") => NOT_SHARED,
+                    Ok(filter) => self.subscribe(Subscription { filter, options, id }, slot)?,
+                    Err(_) => INVALID_FILTER,
+                };
+                answer.push(if from.is_v5 { code } else { code.min(FAILURE) });
+            } else {
+                let existed = self.sessions[slot].subscriptions.set(filter, None);
+                if from.is_v5 {
+                    answer.push(if existed { 0 } else { NO_SUBSCRIPTION });
+                }
+            }
+            if body.0.is_empty() {
+                packet::write(&mut from.output, if subscribes { SUBACK } else { UNSUBACK }, &[&answer]);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Adds a subscription, and queues its retained messages. Returns the granted QoS.
+    fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
+        let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
+        let most = match all < limits::MQTT_SUBSCRIPTION_BYTES_ALL {
+            true => limits::MQTT_SUBSCRIPTION_BYTES,
+            false => limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS,
+        };
+        let session = &mut self.sessions[slot];
+        let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
+        if is_new
+            && (session.subscriptions.bytes > most
+                || session.subscriptions.wildcards() > limits::MQTT_WILDCARDS)
+        {
+            return Err(Reason::Quota);
+        }
+        // Retain Handling: always, only for a new subscription, or never.
+        if new.options >> 4 <= u8::from(is_new) {
+            new.options |= RETAIN_AS_PUBLISHED;
+            for entry in self.retained.candidates(new.filter.as_str()) {
+                self.work += limits::MQTT_ITEM_BYTES;
+                if !entry.message.payload.is_empty() && new.matches(&entry.message.topic) {
+                    let mut terms = Terms::default();
+                    terms.add(&new, &entry.message);
+                    session.queue.push(&entry.message, terms);
+                }
+            }
+            self.trim();
+        }
+        Ok(new.options & QOS)
+    }
+}

@@ -1,0 +1,72 @@
+//! What the server knows of one connection of a client, without its socket. Pure.
+
+use std::net::IpAddr;
+
+use super::{Uptime, packet};
+use crate::limits;
+
+#[derive(Default)]
+pub(super) struct Connection {
+    pub(super) from: Option<IpAddr>,
+    /// Tells it from other connections of its session.
+    pub(super) number: u32,
+    /// The slot of its session, from its CONNECT on.
+    pub(super) session: Option<usize>,
+    pub(super) is_v5: bool,
+    /// Received, and not handled yet.
+    pub(super) input: Vec<u8>,
+    /// Not written yet.
+    pub(super) output: Vec<u8>,
+    /// The first packet of `input` is complete, and has to wait.
+    pub(super) is_paused: bool,
+    /// When its latest packet arrived.
+    pub(super) heard: Uptime,
+    /// For how long it may be silent. 0: for ever.
+    pub(super) patience_ms: u32,
+    /// The client's Receive Maximum and Maximum Packet Size.
+    pub(super) most_in_flight: usize,
+    pub(super) most_bytes: usize,
+    /// In the order of the client's messages.
+    pub(super) receipts: Vec<Receipt>,
+    /// Publishers wait for it until then.
+    pub(super) congested: Option<Uptime>,
+    /// Publishers have waited for it in vain.
+    pub(super) is_slow: bool,
+    /// What it has added to the retained messages.
+    pub(super) retained_bytes: usize,
+}
+
+/// A PUBACK or PUBREC that is due when the room has an envelope.
+pub(super) struct Receipt {
+    /// The envelope's number.
+    pub(super) envelope: u32,
+    pub(super) kind: u8,
+    pub(super) id: u16,
+}
+
+impl Connection {
+    pub(super) fn new(from: IpAddr, now: Uptime) -> Self {
+        let patience_ms = limits::MQTT_CONNECT.as_millis() as u32;
+        Connection { from: Some(from), heard: now, patience_ms, ..Connection::default() }
+    }
+
+    /// Writes a packet that is only a packet identifier.
+    pub(super) fn reply(&mut self, kind: u8, id: u16) {
+        packet::write(&mut self.output, kind, &[&id.to_be_bytes()]);
+    }
+
+    /// When it has been silent for too long.
+    pub(super) fn deadline(&self) -> Option<Uptime> {
+        (self.patience_ms > 0).then(|| Uptime(self.heard.0 + u64::from(self.patience_ms)))
+    }
+
+    /// Notes how many bytes wait for it.
+    pub(super) fn on_backlog(&mut self, bytes: usize, now: Uptime) {
+        self.is_slow |= bytes > 0 && self.congested.is_some_and(|until| until <= now);
+        if bytes == 0 || self.is_slow {
+            self.congested = None;
+        } else if bytes > limits::MQTT_CONGESTED_BYTES {
+            self.congested.get_or_insert(now.after(limits::MQTT_CONGESTED));
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Messages on their way into the room. Those that arrive while the node signs one envelope share the next one. Pure.
+
+use super::{Uptime, publication::Publication};
+use crate::{
+    limits,
+    rooms::{
+        Data,
+        series::{HEADER_BYTES, Position},
+    },
+};
+
+pub(super) struct Outbox {
+    /// That of the first batch. The room has all earlier ones.
+    pub(super) position: Position,
+    batches: Vec<Batch>,
+    /// A batch that is not urgent waits until then.
+    linger: Uptime,
+}
+
+#[derive(Default)]
+struct Batch {
+    records: Vec<u8>,
+    is_retained: bool,
+    /// It takes more records.
+    is_open: bool,
+    /// A client waits for its receipt.
+    is_awaited: bool,
+}
+
+impl Outbox {
+    pub(super) fn new(series: u32) -> Self {
+        Outbox { position: Position { series, number: 0 }, batches: Vec::new(), linger: Uptime(0) }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.batches.len() >= limits::MQTT_OUTBOX
+    }
+
+    pub(super) fn push(&mut self, message: &Publication) {
+        let (value, is_retained) = (message.value(), message.is_retained);
+        let most = limits::TEXT_BYTES - HEADER_BYTES - crate::rooms::series::BATCH.len();
+        let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= most;
+        if is_retained || !self.batches.last().is_some_and(fits) {
+            self.batches.push(Batch { is_retained, is_open: !is_retained, ..Batch::default() });
+        }
+        if let Some(batch) = self.batches.last_mut() {
+            value.write(&mut batch.records);
+            batch.is_awaited |= value.qos > 0;
+        }
+    }
+
+    /// The number of the envelope with the latest message.
+    pub(super) fn latest(&self) -> u32 {
+        self.position.number.wrapping_add(self.batches.len() as u32).wrapping_sub(1)
+    }
+
+    /// Whether the room has an envelope.
+    pub(super) fn is_stored(&self, number: u32) -> bool {
+        number.wrapping_sub(self.position.number) as usize >= self.batches.len()
+    }
+
+    /// When the next envelope is to be sent.
+    pub(super) fn due(&self) -> Option<Uptime> {
+        match &self.batches[..] {
+            [] => None,
+            [Batch { is_open: true, is_awaited: false, .. }] => Some(self.linger),
+            _ => Some(Uptime(0)),
+        }
+    }
+
+    /// The next envelope, if it is due: the same one until [`Self::on_stored`].
+    pub(super) fn next(&mut self, now: Uptime) -> Option<Data> {
+        self.due().filter(|due| *due <= now)?;
+        self.linger = now.after(limits::MQTT_LINGER);
+        let batch = self.batches.first_mut()?;
+        batch.is_open = false;
+        Data::of_records(self.position, &batch.records, batch.is_retained)
+    }
+
+    /// The room has the envelope of [`Self::next`].
+    pub(super) fn on_stored(&mut self) {
+        self.batches.remove(0);
+        self.position.number = self.position.number.wrapping_add(1);
+    }
+}

@@ -1,0 +1,143 @@
+//! The server's side of the node: it joins the room, sends the broker's envelopes there, and brings it the room's messages.
+
+use std::{
+    pin::{Pin, pin},
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use super::{
+    Uptime,
+    broker::{Broker, RoomState},
+};
+use crate::{
+    api::{Answer, Command, Earlier, Event, EventReader, Handle, Item, Refusal},
+    limits,
+    rooms::{Content, Room},
+};
+
+type Request = Pin<Box<dyn Future<Output = Result<Answer, Refusal>> + Send>>;
+
+pub(super) struct RoomLink {
+    /// Shared with the request: a clone would be another client.
+    node: Arc<Handle>,
+    events: EventReader,
+    room: Room,
+    step: Step,
+    request: Option<Request>,
+    /// When to repeat what the node has refused, if an envelope waits.
+    retry: Uptime,
+}
+
+/// What to ask of the node next.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Listen,
+    Join,
+    Visit,
+    LoadRetained,
+    Send,
+}
+
+impl RoomLink {
+    pub(super) fn new(node: Handle, room: Room) -> Self {
+        let events = node.subscribe();
+        RoomLink { node: Arc::new(node), events, room, step: Step::Listen, request: None, retry: Uptime(0) }
+    }
+
+    /// Hands the broker the room's messages. Ready: the node has ended.
+    pub(super) fn poll_events(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> Poll<()> {
+        while broker.is_ready() {
+            let event = match std::task::ready!(pin!(self.events.next()).poll(cx)) {
+                Some(Item::Event(event)) => event,
+                Some(Item::Missed(count)) => {
+                    broker.report(format_args!("clients are too slow: {count} envelopes were dropped"));
+                    self.step = self.step.min(Step::LoadRetained);
+                    continue;
+                }
+                None => return Poll::Ready(()),
+            };
+            let (messages, is_history) = match &*event {
+                Event::Data(message) => (std::slice::from_ref(message), false),
+                Event::History(messages) => (&messages[..], true),
+                _ => continue,
+            };
+            for message in messages.iter().filter(|message| message.room == self.room) {
+                broker.on_message(message, is_history);
+                // History does not say which values were deleted.
+                if is_history && message.content.data().is_some() {
+                    self.step = self.step.min(Step::LoadRetained);
+                }
+            }
+        }
+        Poll::Pending
+    }
+
+    /// Handles the node's answer, and makes the next request.
+    pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
+        loop {
+            if let Some(request) = &mut self.request {
+                let Poll::Ready(answer) = request.as_mut().poll(cx) else { return };
+                self.request = None;
+                self.on_answer(answer, broker);
+            }
+            let Some(command) = self.next_command(broker) else { return };
+            let node = self.node.clone();
+            self.request = Some(Box::pin(async move { node.ask(command).await }));
+        }
+    }
+
+    /// When [`Self::poll_requests`] has something to do.
+    pub(super) fn due(&self, broker: &Broker) -> Option<Uptime> {
+        let due = broker.outbox.due().filter(|_| self.request.is_none())?;
+        Some(if broker.room == RoomState::Closed { due.max(self.retry) } else { due })
+    }
+
+    fn next_command(&self, broker: &mut Broker) -> Option<Command> {
+        if broker.room == RoomState::Closed && self.due(broker)? > broker.now {
+            return None;
+        }
+        let room = self.room.clone();
+        Some(match self.step {
+            // The broker's own envelopes come back with their time.
+            Step::Listen => Command::Listen { own: true },
+            Step::Join => Command::Join(room),
+            // It listens in this room only.
+            Step::Visit => Command::Visit(room),
+            Step::LoadRetained => {
+                let wanted = Earlier::Last("#".parse().ok()?);
+                Command::History { room: Some(room), before: None, limit: limits::RETAINED_SUBJECTS, wanted }
+            }
+            Step::Send => {
+                Command::Send { room: Some(room), content: Content::Data(broker.outbox.next(broker.now)?) }
+            }
+        })
+    }
+
+    fn on_answer(&mut self, answer: Result<Answer, Refusal>, broker: &mut Broker) {
+        broker.work += 1;
+        match &answer {
+            Ok(Answer::Sent { .. }) => {
+                broker.outbox.on_stored();
+                broker.room = RoomState::Open;
+            }
+            Ok(Answer::History(_, messages)) => {
+                broker.on_retained(messages);
+                (self.step, broker.room) = (Step::Send, RoomState::Open);
+            }
+            Ok(Answer::Joined { .. }) => self.step = Step::Visit,
+            Ok(_) if self.step == Step::Listen => self.step = Step::Join,
+            Ok(_) => self.step = Step::LoadRetained,
+            Err(refusal) => {
+                let advice = match refusal {
+                    Refusal::NotPrivate(_) => {
+                        "; make it one with 'warren invite --private', or give --mqtt-public"
+                    }
+                    _ => "",
+                };
+                broker.report(format_args!("clients are refused for now: {refusal}{advice}"));
+                (self.retry, broker.room) = (broker.now.after(limits::MQTT_RETRY), RoomState::Closed);
+            }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Limits of the MQTT server.
+
+use std::time::Duration;
+
+use super::{HISTORY_SECOND, HISTORY_SYNC_BYTES, TEXT_BYTES};
+
+// ---- MQTT ---------------------------------------------------------------------------------------
+
+/// Connections of clients. They leave the node more than half of the usual 1,024 file descriptors.
+pub const MQTT_CONNECTIONS: usize = 400;
+
+/// Sessions, with or without a connection.
+pub const MQTT_SESSIONS: usize = MQTT_CONNECTIONS + 112;
+
+/// Seconds for which a session outlasts its connection, at most: a week. MQTT 3.1.1 has no end of its own.
+pub const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
+
+/// How long a new connection may take to send its CONNECT.
+pub const MQTT_CONNECT: Duration = Duration::from_secs(10);
+
+/// Bytes of a client identifier. The specification demands 23.
+pub const MQTT_NAME_BYTES: usize = 256;
+
+/// Bytes of a packet with a message or a will: it fits into an envelope with the headers of a series.
+pub const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;
+
+/// Bytes of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
+pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;
+
+/// Bytes of one read from a client, and of one write unless a packet goes beyond it.
+pub const MQTT_CHUNK_BYTES: usize = 16 * 1024;
+
+/// Bytes of incomplete packets of all connections. Beyond it, the connection with the most is closed.
+pub const MQTT_INPUT_BYTES: usize = 1024 * 1024;
+
+/// Unacknowledged messages in each direction of a connection: some envelopes full of small ones.
+pub const MQTT_IN_FLIGHT: usize = 512;
+
+/// Bytes of the subscriptions of one session: some 3,000, as a large Home Assistant has one for each entity.
+pub const MQTT_SUBSCRIPTION_BYTES: usize = 384 * 1024;
+
+/// The same of all sessions. Beyond it, a session may still have its equal share.
+pub const MQTT_SUBSCRIPTION_BYTES_ALL: usize = 1024 * 1024;
+
+/// Subscriptions of one session with a wildcard, and such filters in one packet. Each message is compared with each.
+pub const MQTT_WILDCARDS: usize = 256;
+
+/// Bytes that a queued message or a subscription costs beside its own.
+pub const MQTT_ITEM_BYTES: usize = 80;
+
+/// Bytes of the messages that wait for one session: all that a room remembers by default. Later ones are dropped and logged.
+pub const MQTT_QUEUE_BYTES: usize = 2 * HISTORY_SYNC_BYTES;
+
+/// The same of all sessions, a shared message counted for each. Beyond it, the longest queue loses its latest messages.
+pub const MQTT_QUEUE_BYTES_ALL: usize = 4 * MQTT_QUEUE_BYTES;
+
+/// Bytes that wait for a connected client before publishers are slowed down for it ...
+pub const MQTT_CONGESTED_BYTES: usize = 256 * 1024;
+
+/// ... and how long it may take to read them. Publishers do not wait again for a connection that took longer.
+pub const MQTT_CONGESTED: Duration = Duration::from_millis(500);
+
+/// Bytes that are queued or compared in one turn, before the node and the writes have theirs.
+pub const MQTT_TURN_BYTES: usize = 512 * 1024;
+
+/// Envelopes that wait for the room, of up to 16 kB. Publishers are slowed down while there are more.
+pub const MQTT_OUTBOX: usize = 8;
+
+/// The least time between two envelopes that are not full and that no client waits for: 50 signatures a second.
+pub const MQTT_LINGER: Duration = Duration::from_millis(20);
+
+/// The pause after the room refused an envelope, after a failed accept, and for an address after a wrong password.
+pub const MQTT_RETRY: Duration = Duration::from_secs(1);
+
+/// Addresses that pause after a wrong password. While there are as many, all do.
+pub const MQTT_SUSPECTS: usize = 16;
+
+/// Bytes of the password file: 500 users.
+pub const MQTT_USERS_BYTES: u64 = 64 * 1024;
+
+/// Iterations of PBKDF2 for a password. The node does nothing else meanwhile; `mosquitto_passwd` 2.0 uses 101.
+pub const MQTT_ITERATIONS: u32 = 20_000;
+
+/// Other nodes whose envelopes are put in order. The one that was silent longest makes way.
+pub const MQTT_SERIES: usize = 64;
+
+/// How long envelopes wait for an earlier one: until histories were compared, also at a second try.
+pub const MQTT_GAP: Duration = Duration::from_secs(20);
+
+/// Bytes of the envelopes that wait so.
+pub const MQTT_HELD_BYTES: usize = 2 * HISTORY_SYNC_BYTES;
+
+/// Bytes that a retained message costs a private room beside its own: envelope and admission before it is padded, and the frame after.
+pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
+
+/// Bytes of retained messages that a connection may have added if it is to use the last quarter of their budget.
+pub const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
+
+/// The least time between two warnings about clients. Those in between have the level info.
+pub const MQTT_REPORT: Duration = Duration::from_secs(10);
+
+const _: () = assert!(MQTT_GAP.as_secs() > 2 * HISTORY_SECOND.as_secs());
+const _: () = assert!(MQTT_CONGESTED_BYTES + MQTT_TURN_BYTES < MQTT_QUEUE_BYTES);

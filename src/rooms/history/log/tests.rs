@@ -1,0 +1,237 @@
+use proptest::prelude::*;
+
+use super::*;
+
+const NOON: u64 = 1_790_000_000_000;
+const KEEP: Keep = Keep { age: Duration::from_secs(3600), bytes: 40_000 };
+
+fn at(ms: u64) -> Timestamp {
+    Timestamp::from_ms(NOON + ms)
+}
+
+fn room() -> Room {
+    "den".parse().expect("a room")
+}
+
+fn id(n: usize) -> MessageId {
+    let mut id = [0; 32];
+    id[..8].copy_from_slice(&n.to_be_bytes());
+    id
+}
+
+fn key(author: &PeerId, n: usize) -> Key<'_> {
+    Key::new(author, at(n as u64), id(n))
+}
+
+fn add(history: &mut History, author: &PeerId, n: usize, bytes: usize) -> bool {
+    history.insert(&room(), key(author, n), &vec![0; bytes], at(100_000))
+}
+
+fn bytes(history: &History) -> usize {
+    history.logs.values().map(|log| log.bytes).sum()
+}
+
+fn ids(history: &History) -> Vec<MessageId> {
+    history.entries(&room(), Timestamp::default()).iter().map(|entry| entry.id).collect()
+}
+
+#[test]
+fn messages_are_kept_in_order_and_once() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    assert!([5, 3, 9].into_iter().all(|n| add(&mut history, &ada, n, 10)));
+    assert!(!add(&mut history, &ada, 3, 10));
+    assert_eq!(ids(&history), [3, 5, 9].map(id));
+    assert_eq!(history.entries(&room(), at(5)).len(), 2);
+    assert!(history.has(&room(), at(5), &id(5)) && !history.has(&room(), at(5), &id(6)));
+    history.forget(&room());
+    assert!(ids(&history).is_empty() && bytes(&history) == 0);
+}
+
+#[test]
+fn old_messages_are_forgotten_and_do_not_come_back() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    add(&mut history, &ada, 1, 10);
+    let later = at(0).ahead(KEEP.age * 2);
+    assert!(!history.insert(&room(), key(&ada, 2), b"late", later));
+    assert!(history.insert(&room(), Key { time: later, ..key(&ada, 3) }, b"new", later));
+    assert_eq!(ids(&history), [id(3)]);
+}
+
+#[test]
+fn the_data_that_does_not_fit_leaves_its_id_and_a_quiet_author_keeps_all() {
+    let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
+    add(&mut history, &bob, 0, 100);
+    (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
+    let entries = history.entries(&room(), Timestamp::default());
+    let with_data: Vec<_> = entries.iter().filter(|entry| entry.data.is_some()).collect();
+    assert_eq!((entries.len(), with_data.len()), (100, 10), "a room has a quarter of all bytes");
+    assert_eq!((with_data[0].id, with_data[9].id), (id(0), id(99)));
+    assert!(!add(&mut history, &ada, 1, 1000), "its ID is known");
+}
+
+#[test]
+fn an_unwanted_message_leaves_its_id() {
+    let (mut history, ada, eve) = (History::new(KEEP), PeerId::random(), PeerId::random());
+    history.insert_id(&room(), key(&eve, 1), at(100));
+    assert!(!add(&mut history, &eve, 1, 10), "it is known");
+    history.insert(&room(), Key { subject: 7, ..key(&eve, 2) }, b"eve", at(100));
+    history.insert(&room(), key(&ada, 3), b"ada", at(100));
+    history.drop_data(|_, data| data == b"eve");
+    assert_eq!(ids(&history), [1, 2, 3].map(id));
+    let stored: Vec<_> = history.stored().map(|(_, data)| data).collect();
+    assert_eq!(stored, [b"ada".as_slice().into()]);
+    assert_eq!(bytes(&history), 3);
+    history.insert_id(&room(), key(&eve, 4), at(0).ahead(KEEP.age * 2));
+    assert_eq!(ids(&history).len(), 3, "too old");
+}
+
+#[test]
+fn the_data_of_an_author_does_not_push_out_its_chat() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    add(&mut history, &ada, 0, 100);
+    for n in 1..limits::HISTORY_ENTRIES + 10 {
+        history.insert(&room(), Key { class: Class::Data, ..key(&ada, n) }, &[0; 100], at(100_000));
+    }
+    let first = &history.entries(&room(), at(0))[0];
+    assert!(first.id == id(0) && first.data.is_some());
+    assert!(history.has_of(&room(), at(100), &ada));
+}
+
+#[test]
+fn deletions_do_not_push_out_a_retained_value() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    history.insert(&room(), Key { subject: 1, class: Class::Data, ..key(&ada, 0) }, &[0; 2000], at(100_000));
+    for n in 2..limits::RETAINED_SUBJECTS + 10 {
+        let key = Key { subject: n as u64, class: Class::Deletion, ..key(&ada, n) };
+        history.insert(&room(), key, &[0; 100], at(100_000));
+    }
+    assert_eq!(size(&history.retained(&room())[0]), 2000);
+}
+
+#[test]
+fn rooms_share_the_bytes() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    for n in 0..400 {
+        let room = format!("room{}", n % 8).parse().expect("a room");
+        assert!(history.insert(&room, key(&ada, n), &[0; 1000], at(100_000)));
+        assert!(bytes(&history) <= KEEP.bytes);
+    }
+    assert_eq!(bytes(&history), KEEP.bytes);
+    assert!(history.logs.values().all(|log| log.bytes == KEEP.bytes / 8));
+}
+
+#[test]
+fn nothing_is_kept_if_that_is_wanted() {
+    let (mut history, ada) = (History::new(Keep { bytes: 0, ..KEEP }), PeerId::random());
+    assert!(!add(&mut history, &ada, 1, 10));
+    assert!(ids(&history).is_empty());
+}
+
+#[test]
+fn the_last_value_of_a_subject_stays_however_old() {
+    let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
+    let set = |history: &mut History, author, n, subject, now| {
+        history.insert(&room(), Key { subject, ..key(author, n) }, &[n as u8], now)
+    };
+    let values = |history: &History| -> Vec<u8> {
+        history.retained(&room()).iter().filter_map(|entry| Some(entry.data.as_ref()?[0])).collect()
+    };
+    for (author, n, subject) in [(&ada, 1, 7), (&bob, 5, 7), (&ada, 3, 7), (&ada, 2, 8)] {
+        assert!(set(&mut history, author, n, subject, at(100)));
+    }
+    assert_eq!(values(&history), [2, 5], "the later one counts, in whatever order they arrive");
+    let month = at(0).ahead(KEEP.age * 1000);
+    history.expire(month, |_| true);
+    assert_eq!((ids(&history).len(), values(&history)), (0, vec![2, 5]));
+    let compared = history.remembered(&room(), history.since(month), true).since(month, true);
+    assert_eq!(compared.len(), 2, "who was away for a month gets them, too");
+    assert_eq!(history.stored().count(), 2);
+    assert!(!set(&mut history, &ada, 4, 7, month) && set(&mut history, &ada, 6, 7, month));
+    assert_eq!(values(&history), [2, 6]);
+    history.expire(month, |_| false);
+    assert_eq!(values(&history), [0; 0], "nobody asks for them any more");
+}
+
+#[test]
+fn what_is_compared_has_no_message_twice() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    for n in 0..10 {
+        let subject = n as u64 % 2 * n as u64;
+        history.insert(&room(), Key { subject, ..key(&ada, n) }, b"x", at(100));
+    }
+    let compared = history.remembered(&room(), Timestamp::default(), true).since(at(4), true);
+    let ids: Vec<MessageId> = compared.iter().map(|entry| entry.id).collect();
+    assert_eq!(ids, [1, 3, 4, 5, 6, 7, 8, 9].map(id));
+}
+
+#[test]
+fn a_retained_value_outlasts_the_data_that_follows_it() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    history.insert(&room(), Key { subject: 1, ..key(&ada, 0) }, b"x", at(100_000));
+    (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
+    assert!(history.entries(&room(), at(0))[0].data.is_none());
+    let compared = history.remembered(&room(), at(0), true).since(at(0), true);
+    assert_eq!(compared[0].data.as_deref(), Some(&b"x"[..]));
+    assert!(history.stored().any(|(_, data)| *data == *b"x"));
+}
+
+#[test]
+fn a_message_keeps_its_data_where_the_retained_values_have_no_room() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    for n in 0..5 {
+        history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[7; 1000], at(100_000));
+    }
+    assert!(history.retained(&room())[0].data.is_none());
+    let compared = history.remembered(&room(), at(0), true).since(at(0), true);
+    assert!(compared.len() == 5 && compared.iter().all(|entry| entry.data.is_some()));
+}
+
+#[test]
+fn a_value_from_the_future_keeps_no_later_one_out() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    let ahead = Key { time: at(0).ahead(limits::CLOCK_RESERVE * 2), subject: 1, ..key(&ada, 0) };
+    history.insert(&room(), ahead, b"x", at(0));
+    assert!(history.retained(&room()).is_empty());
+    history.insert(&room(), Key { subject: 1, ..key(&ada, 1) }, b"y", at(1));
+    assert_eq!(history.retained(&room()).len(), 1);
+}
+
+#[test]
+fn retained_values_have_a_budget_of_their_own() {
+    let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
+    history.insert(&room(), Key { subject: 1, ..key(&bob, 0) }, b"x", at(100_000));
+    for n in 1..=limits::RETAINED_SUBJECTS + 10 {
+        history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[0; 100], at(100_000));
+    }
+    let retained = history.retained(&room());
+    let bytes: usize = retained.iter().map(size).sum();
+    assert_eq!((retained.len(), retained[0].id), (limits::RETAINED_SUBJECTS, id(0)));
+    assert!(bytes <= KEEP.bytes / 16 && bytes > KEEP.bytes / 20, "{bytes}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8))]
+
+    /// Whatever the order in which messages arrive, members end up with the same ones.
+    #[test]
+    fn too_many_messages_leave_the_same_ones_everywhere(seed: u64) {
+        let authors: Vec<PeerId> = (0..5).map(|_| PeerId::random()).collect();
+        // One author has most of them.
+        let author_of = |n: usize| &authors[if n.is_multiple_of(3) { n % 5 } else { 0 }];
+        let count = limits::HISTORY_ENTRIES + 500;
+        let mut random = fastrand::Rng::with_seed(seed);
+        let histories = [false, true].map(|is_mixed| {
+            let mut order: Vec<usize> = (0..count).collect();
+            if is_mixed {
+                random.shuffle(&mut order);
+            }
+            let mut history = History::new(KEEP);
+            for n in order {
+                add(&mut history, author_of(n), n, 1);
+            }
+            ids(&history)
+        });
+        prop_assert_eq!(histories[0].len(), limits::HISTORY_ENTRIES);
+        prop_assert_eq!(&histories[0], &histories[1]);
+    }
+}
