@@ -62,6 +62,11 @@ RUN = {
     "transport": ("quic", ["quic-only"]),
     "udp_port": ("0004001", ["udp-port 4001"]),
 }
+MQTT = {
+    "mqtt": ("127.0.0.1:1883", ["mqtt 127.0.0.1:1883"]),
+    "mqtt_room": ("den", ["mqtt-room den"]),
+    "mqtt_public": ("1", ["mqtt-public"]),
+}
 RELAY = {
     "mode": ("relay", []),
     "room": (["den"], ["room den"]),
@@ -143,7 +148,7 @@ class Case(unittest.TestCase):
 
 class Options(Case):
     def test_each_option_becomes_its_lines_and_the_node_runs_with_them(self):
-        for mode, options in (("run", RUN), ("relay", RELAY)):
+        for mode, options in (("run", RUN), ("run", MQTT), ("relay", RELAY)):
             self.assertEqual(self.start({name: value for name, (value, _) in options.items()}), [])
             text = (ROUTER.root / CONF).read_text().splitlines()
             self.assertEqual(text[2:5], ALWAYS)

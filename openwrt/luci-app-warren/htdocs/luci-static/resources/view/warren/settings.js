@@ -91,6 +91,13 @@ const NETWORK = [
 const SERVICE = [
 	[ form.Value, 'metrics', _('Metrics'), _('IP address and port for Prometheus.'), { validate: isSocket } ],
 	[ form.Value, 'web', _('Web page'), _('IP address and port.'), { validate: isSocket } ],
+	[ form.Value, 'mqtt', 'MQTT', _('IP address and port.'), { validate: isSocket, depends: { mode: 'run' } } ],
+	[ form.Value, 'mqtt_room', _('MQTT room'), _('Its subjects are the topics.'),
+		{ depends: { mode: 'run' } } ],
+	[ form.Value, 'mqtt_users', _('MQTT users'), _('A file from mosquitto_passwd, in /etc/warren. Needed beyond loopback.'),
+		{ depends: { mode: 'run' } } ],
+	[ form.Flag, 'mqtt_public', _('Public MQTT room'), _('Whoever knows its name reads and publishes.'),
+		{ depends: { mode: 'run' } } ],
 	[ form.Value, 'keep', _('History'), _('For members that were away: a time, as 72h or 3d, or off.'),
 		{ placeholder: '72h' } ],
 	[ form.Value, 'keep_bytes', _('Memory of the history'), '', { placeholder: '4M' } ],
