@@ -9,6 +9,7 @@ mod homes;
 mod honest;
 pub(crate) mod interop;
 pub(crate) mod metrics;
+pub(crate) mod mqtt;
 pub(crate) mod nat;
 pub(crate) mod older;
 pub(crate) mod power_cuts;

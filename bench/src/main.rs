@@ -13,8 +13,8 @@ use std::process::ExitCode;
 use argh::FromArgs;
 
 use self::checks::{
-    absences, faults, gossip_siege, interop, metrics, nat, older, power_cuts, private, relay_siege, rooms,
-    siege, tunnels,
+    absences, faults, gossip_siege, interop, metrics, mqtt, nat, older, power_cuts, private, relay_siege,
+    rooms, siege, tunnels,
 };
 use self::measure::{footprint, gossip, history, link, memory, relay_load, transport};
 
@@ -39,6 +39,7 @@ enum Command {
     Link(link::Args),
     Memory(memory::Args),
     Metrics(metrics::Args),
+    Mqtt(mqtt::Args),
     Nat(nat::Args),
     Older(older::Args),
     PowerCuts(power_cuts::Args),
@@ -67,6 +68,7 @@ fn main() -> ExitCode {
         Command::Link(args) => link::run(args),
         Command::Memory(args) => memory::run(args),
         Command::Metrics(args) => metrics::run(args),
+        Command::Mqtt(args) => mqtt::run(args),
         Command::Nat(args) => nat::run(args),
         Command::Older(args) => older::run(args),
         Command::PowerCuts(args) => power_cuts::run(args),

@@ -19,6 +19,8 @@ mod links;
 mod mail;
 #[cfg(feature = "metrics")]
 mod metrics;
+#[cfg(all(feature = "mqtt", feature = "private"))]
+mod mqtt;
 #[cfg(feature = "moderation")]
 mod muting;
 #[cfg(all(feature = "control", feature = "metrics", feature = "relay-server"))]

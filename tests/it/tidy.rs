@@ -134,6 +134,7 @@ fn every_limit_has_a_reason_and_is_used() {
             "src/limits/history.rs",
             "src/limits/mail.rs",
             "src/limits/mesh.rs",
+            "src/limits/mqtt.rs",
             "src/limits/nat.rs",
             "src/limits/private.rs",
             "src/limits/relay.rs",

@@ -9,6 +9,7 @@ pub mod http;
 pub mod impairment;
 pub mod kind;
 pub mod memory_limit;
+pub mod mqtt;
 mod network;
 pub mod node;
 pub mod process;
