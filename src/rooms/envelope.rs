@@ -20,7 +20,7 @@
 //!   bytes   bytes   = 10;
 //!   bool    retain  = 11; // members keep the last one of its subject
 //!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
-//!   bytes   series  = 15; // see `series`
+//!   bytes   series  = 15; // for kind 5: see `series.rs`
 //! }
 //! ```
 //!
