@@ -138,12 +138,8 @@ fn the_later_retained_value_counts() {
     let own = store(broker, 2);
     for (message, last) in [(&envelopes[0], 9), (&own, 9), (&envelopes[1], 9), (&envelopes[3], 3)] {
         broker.on_message(message, true);
-        assert!(talk(broker, client, &subscribe("t")).expect("an answer").ends_with(&publish(
-            RETAIN,
-            0,
-            "t",
-            &[last]
-        )));
+        let got = talk(broker, client, &subscribe("t")).expect("an answer");
+        assert!(got.ends_with(&publish(RETAIN, "t", &[last])), "{got:?}");
     }
 }
 
