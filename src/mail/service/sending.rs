@@ -57,9 +57,11 @@ impl Mail {
 
     /// Tries the routes to a peer and over it at once.
     pub(super) fn wake(&mut self, peer: &PeerId, now: Instant) {
-        for Courier { route, .. } in &mut self.couriers {
+        for Courier { route, lease, .. } in &mut self.couriers {
             if route.hop == *peer || route.to == *peer {
                 route.wake(now);
+                // The next lease begins without back-off, and with the present address of the mailbox.
+                *lease = None;
                 self.due = Some(now);
             }
         }
