@@ -8,6 +8,7 @@ pub(crate) mod gossip_siege;
 mod homes;
 mod honest;
 pub(crate) mod interop;
+pub(crate) mod mail;
 pub(crate) mod metrics;
 pub(crate) mod mqtt;
 pub(crate) mod nat;

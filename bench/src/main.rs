@@ -13,8 +13,8 @@ use std::process::ExitCode;
 use argh::FromArgs;
 
 use self::checks::{
-    absences, faults, gossip_siege, interop, metrics, mqtt, nat, older, power_cuts, private, relay_siege,
-    rooms, siege, tunnels,
+    absences, faults, gossip_siege, interop, mail, metrics, mqtt, nat, older, power_cuts, private,
+    relay_siege, rooms, siege, tunnels,
 };
 use self::measure::{footprint, gossip, history, link, memory, relay_load, transport};
 
@@ -29,6 +29,7 @@ struct Args {
 #[argh(subcommand)]
 enum Command {
     Absences(absences::Args),
+    Mail(mail::Args),
     Faults(faults::Args),
     Files(checks::files::Args),
     Gossip(gossip::Args),
@@ -58,6 +59,7 @@ fn main() -> ExitCode {
     let args: Args = argh::from_env();
     let done = match args.command {
         Command::Absences(args) => absences::run(args),
+        Command::Mail(args) => mail::run(args),
         Command::Faults(args) => faults::run(args),
         Command::Files(args) => checks::files::run(args),
         Command::Gossip(args) => gossip::run(args),
