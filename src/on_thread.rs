@@ -15,8 +15,13 @@ pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
         // The receiver may be gone.
         let _ = sender.try_send(work());
     };
-    thread::Builder::new().name("on_thread".into()).spawn(work)?;
+    spawn(Box::new(work))?;
     Ok(receiver)
+}
+
+/// Not generic, so that the binary has it once.
+fn spawn(work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+    thread::Builder::new().name("on_thread".into()).spawn(work).map(drop)
 }
 
 /// Starts the thread of `async_io`, which waits for all files and sockets. That crate starts it when it is first used, and

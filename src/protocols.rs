@@ -11,12 +11,15 @@ mod slots;
 pub(crate) mod streams;
 
 use std::{
+    any::Any,
     io,
+    marker::PhantomData,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use async_channel::{Receiver, Sender};
+use futures::{FutureExt as _, future::BoxFuture};
 use libp2p::{PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 use smol::{Executor, future};
 
@@ -72,13 +75,19 @@ impl Streams {
 }
 
 /// One such protocol. `T` is the result of a task.
-pub(crate) struct Protocol<T> {
+pub(crate) struct Protocol<T>(Runner, PhantomData<fn() -> T>);
+
+/// The result of any task.
+type Erased = Box<dyn Any + Send>;
+
+/// A [`Protocol`] without the type of its results, so that the binary has its channel and its tasks only once.
+struct Runner {
     name: StreamProtocol,
     streams: Streams,
     /// `None` while this node does not offer the protocol.
     inbound: Option<Receiver<()>>,
-    sender: Sender<(Option<SlotId>, T)>,
-    results: Receiver<(Option<SlotId>, T)>,
+    sender: Sender<(Option<SlotId>, Erased)>,
+    results: Receiver<(Option<SlotId>, Erased)>,
     /// Tasks that this node began itself.
     running: usize,
     /// Limit of these tasks, see [`Self::has_room`], and also of those that serve peers.
@@ -98,26 +107,17 @@ pub enum StreamEvent<T> {
 impl<T: Send + 'static> Protocol<T> {
     /// Offers the protocol if `is_offered`; [`Self::offer`] changes that.
     pub(crate) fn new(streams: &Streams, name: StreamProtocol, limit: usize, is_offered: bool) -> Self {
-        let (sender, results) = async_channel::bounded(limit);
-        let (streams, serving) = (streams.clone(), Slots::new(limit));
-        let mut protocol =
-            Protocol { name, streams, inbound: None, sender, results, running: 0, limit, serving };
-        protocol.offer(is_offered);
-        protocol
+        Protocol(Runner::new(streams, name, limit, is_offered), PhantomData)
     }
 
     /// Accepts inbound streams from now on, or refuses them.
     pub(crate) fn offer(&mut self, is_offered: bool) {
-        if is_offered && self.inbound.is_none() {
-            self.inbound = Some(self.streams.control.offer(self.name.clone()));
-        } else if !is_offered && self.inbound.take().is_some() {
-            self.streams.control.withdraw(&self.name);
-        }
+        self.0.offer(is_offered);
     }
 
     /// Opens a stream to a connected peer, see [`Streams::open`].
     pub(crate) fn open(&self, peer: PeerId) -> impl Future<Output = io::Result<Stream>> + Send + 'static {
-        self.streams.open(peer, self.name.clone())
+        self.0.streams.open(peer, self.0.name.clone())
     }
 
     /// The same on one connection of the peer.
@@ -126,32 +126,26 @@ impl<T: Send + 'static> Protocol<T> {
         peer: PeerId,
         connection: ConnectionId,
     ) -> impl Future<Output = io::Result<Stream>> + Send + 'static {
-        self.streams.control.clone().open(Target::Connection(peer, connection), self.name.clone())
+        self.0.streams.control.clone().open(Target::Connection(peer, connection), self.0.name.clone())
     }
 
     /// Whether this node may begin one more task.
     pub(crate) fn has_room(&self) -> bool {
-        self.running < self.limit
+        self.0.running < self.0.limit
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.running == 0 && self.serving.is_empty()
+        self.0.running == 0 && self.0.serving.is_empty()
     }
 
     /// Runs a task that this node begins. Its result is a [`StreamEvent::Done`].
     pub(crate) fn spawn(&mut self, task: impl Future<Output = T> + Send + 'static) {
-        self.running += 1;
-        let sender = self.sender.clone();
-        self.streams.spawn(async move {
-            let result = (None, task.await);
-            // The node may have ended.
-            let _ = sender.send(result).await;
-        });
+        self.0.spawn(Box::pin(task.map(erase)));
     }
 
     /// Whether [`Self::serve`] has a slot for a peer.
     pub(crate) fn has_slot(&self, caller: Caller) -> bool {
-        self.serving.has_one(caller, Instant::now())
+        self.0.serving.has_one(caller, Instant::now())
     }
 
     /// Runs a task that serves a peer, in the same way. It is dropped at once, without a result, if there is no slot for it,
@@ -173,6 +167,59 @@ impl<T: Send + 'static> Protocol<T> {
         task: impl Future<Output = T> + Send + 'static,
         displaced: T,
     ) {
+        self.0.serve(patience, caller, Box::pin(task.map(erase)), erase(displaced));
+    }
+
+    /// Waits for the next event. Results come first, since they make room for more tasks.
+    pub(crate) async fn next(&mut self) -> StreamEvent<T> {
+        match self.0.next().await {
+            StreamEvent::Inbound(caller, stream) => StreamEvent::Inbound(caller, stream),
+            StreamEvent::Done(result) => match result.downcast() {
+                Ok(result) => StreamEvent::Done(*result),
+                Err(_) => unreachable!("the runner has only the tasks of this protocol"),
+            },
+        }
+    }
+}
+
+fn erase<T: Send + 'static>(result: T) -> Erased {
+    Box::new(result)
+}
+
+impl Runner {
+    fn new(streams: &Streams, name: StreamProtocol, limit: usize, is_offered: bool) -> Self {
+        let (sender, results) = async_channel::bounded(limit);
+        let (streams, serving) = (streams.clone(), Slots::new(limit));
+        let mut runner = Runner { name, streams, inbound: None, sender, results, running: 0, limit, serving };
+        runner.offer(is_offered);
+        runner
+    }
+
+    fn offer(&mut self, is_offered: bool) {
+        if is_offered && self.inbound.is_none() {
+            self.inbound = Some(self.streams.control.offer(self.name.clone()));
+        } else if !is_offered && self.inbound.take().is_some() {
+            self.streams.control.withdraw(&self.name);
+        }
+    }
+
+    fn spawn(&mut self, task: BoxFuture<'static, Erased>) {
+        self.running += 1;
+        let sender = self.sender.clone();
+        self.streams.spawn(async move {
+            let result = (None, task.await);
+            // The node may have ended.
+            let _ = sender.send(result).await;
+        });
+    }
+
+    fn serve(
+        &mut self,
+        patience: Duration,
+        caller: Caller,
+        task: BoxFuture<'static, Erased>,
+        displaced: Erased,
+    ) {
         let (slot, end) = async_channel::bounded::<()>(1);
         let Some(id) = self.serving.take(caller, slot, patience, Instant::now()) else {
             return log::debug!("too many streams of {} are served to serve {}", self.name, caller.peer);
@@ -189,8 +236,7 @@ impl<T: Send + 'static> Protocol<T> {
         });
     }
 
-    /// Waits for the next event. Results come first, since they make room for more tasks.
-    pub(crate) async fn next(&mut self) -> StreamEvent<T> {
+    async fn next(&mut self) -> StreamEvent<Erased> {
         let Self { name, streams, inbound, results, running, serving, .. } = self;
         let result = async {
             match results.recv().await {
