@@ -42,6 +42,7 @@ pub mod relay;
 pub mod rooms;
 mod shares;
 pub mod standard_streams;
+mod task;
 mod timeout;
 mod transfers;
 pub mod transport;

@@ -60,6 +60,7 @@ use crate::{
     protocols::{Caller, Streams, streams},
     relay::Attestor,
     rooms::{self, Context, Nick, Room, Rooms},
+    task,
     transfers::{self, Transfers},
     transport::{self, Built},
     tunnels::Tunnels,
@@ -165,7 +166,7 @@ impl Node {
         let built =
             transport::build(&key, config.transports).map_err(|e| StartError::Transport(e.to_string()))?;
         let Built { transport, driver, circuits: mut relay_client, side, handshakes, budget } = built;
-        executor.spawn(driver).detach();
+        task::spawn(&executor, driver).detach();
         relay_client.set_named(config.relays.iter().cloned());
         let stream_behaviour = streams::Behaviour::default();
         let streams = Streams::new(stream_behaviour.control(), executor.clone());

@@ -13,7 +13,7 @@ use std::{
 };
 
 use async_signal::{Signal, Signals};
-use futures::{FutureExt, StreamExt};
+use futures::StreamExt;
 use libp2p::identity::Keypair;
 use rustix::fs::FlockOperation;
 use smol::{Executor, Task, future};
@@ -42,6 +42,7 @@ use crate::{
     node::{Node, StartError},
     on_thread,
     standard_streams::print,
+    task,
     timeout::timeout,
 };
 
@@ -178,25 +179,28 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
     let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
     let web = bind("web", config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
     let (node, handle) = Node::new(&config, key, executor.clone())?;
-    serve_mqtt(&mut config, &executor, &handle)?;
-    if let Some(metrics) = metrics {
-        when_open(&executor, &handle, metrics, |metrics, executor, handle| metrics.spawn(executor, handle))
+    if features::MQTT.is_built
+        && let Some(mqtt) = config.mqtt.take()
+        && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
+    {
+        let bytes = config.keep.retained_bytes();
+        when_open(&executor, &handle, server, move |server, _, handle| server.serve(mqtt, bytes, handle))
             .detach();
     }
+    if let Some(metrics) = metrics {
+        when_open(&executor, &handle, metrics, MetricsServer::run).detach();
+    }
     if features::FLEET.is_built {
-        executor.spawn(fleet::serve(handle.clone(), executor.clone()).boxed()).detach();
+        task::spawn(&executor, fleet::serve(handle.clone(), executor.clone())).detach();
     }
     let events = handle.subscribe();
     if input.is_some() {
         events.listen();
     }
-    let control = control.filter(|_| features::CONTROL.is_built).map(|control| {
-        when_open(&executor, &handle, control, |control, executor, handle| {
-            executor.spawn(control.serve(handle))
-        })
-    });
-    let web = web
-        .map(|web| when_open(&executor, &handle, web, |web, executor, handle| web.spawn(executor, handle)));
+    let control = control
+        .filter(|_| features::CONTROL.is_built)
+        .map(|control| when_open(&executor, &handle, control, |control, _, handle| control.serve(handle)));
+    let web = web.map(|web| when_open(&executor, &handle, web, WebServer::run));
     let stop = handle_signals(signals, config.source.has_file(), handle.clone(), executor.clone());
     let ending = handle.clone();
     let history = config.kept.take().map(|kept| kept.history);
@@ -211,15 +215,8 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
         if run_to_end(node, &ending, face, stop).await? {
             // The clients of the servers receive the last events, unless they do not read.
             let finished = async {
-                if let Some(control) = control
-                    && let Some(clients) = control.await
-                {
-                    clients.await;
-                }
-                if let Some(web) = web
-                    && let Some(clients) = web.await
-                {
-                    clients.await;
+                for server in [control, web].into_iter().flatten() {
+                    server.await;
                 }
             };
             timeout(limits::GOODBYE, finished).await;
@@ -229,35 +226,18 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
     warren_timer::block_on(executor.run(run))
 }
 
-/// Starts the MQTT server, if it is wanted, as soon as it is open.
-fn serve_mqtt(config: &mut Config, executor: &Executor<'static>, handle: &Handle) -> Result<(), Failure> {
-    if features::MQTT.is_built
-        && let Some(mqtt) = config.mqtt.take()
-        && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
-    {
-        let (retained_bytes, handle) = (config.keep.retained_bytes(), handle.clone());
-        // The type of the connections' tasks: each other one costs code.
-        let task: future::Boxed<()> = Box::pin(async move {
-            if let Some(server) = server.opened(&handle).await {
-                server.serve(mqtt, retained_bytes, handle).await;
-            }
-        });
-        executor.spawn(task).detach();
-    }
-    Ok(())
-}
-
-/// Starts a server as soon as it is open. Returns what `start` returned, or nothing if the node has ended before.
-fn when_open<T: Send + 'static, R: Send + 'static>(
+/// Runs a server as soon as it is open, unless the node has ended before.
+fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     executor: &Arc<Executor<'static>>,
     handle: &Handle,
     server: Named<T>,
-    start: fn(T, &Arc<Executor<'static>>, Handle) -> R,
-) -> Task<Option<R>> {
+    serve: impl FnOnce(T, Arc<Executor<'static>>, Handle) -> F + Send + 'static,
+) -> Task<()> {
     let (spawner, handle) = (executor.clone(), handle.clone());
-    executor.spawn(async move {
-        let server = server.opened(&handle).await?;
-        Some(start(server, &spawner, handle))
+    task::spawn(executor, async move {
+        if let Some(server) = server.opened(&handle).await {
+            serve(server, spawner, handle).await;
+        }
     })
 }
 
@@ -342,7 +322,7 @@ async fn handle_signals(
                 let handle = handle.clone();
                 // The node logs the result. A newer request replaces one that still waits: both read the same file.
                 let request = async move { drop(handle.ask(Command::Reload).await) };
-                reload.replace(executor.spawn(request));
+                reload.replace(task::spawn(&executor, request));
             }
             _ if is_stopping => break,
             _ => {

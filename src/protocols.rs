@@ -31,7 +31,7 @@ use self::{
     slots::{SlotId, Slots},
     streams::{Control, Target},
 };
-use crate::limits;
+use crate::{limits, task};
 
 /// Opens streams, and runs the tasks that handle them.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ impl Streams {
 
     /// Runs a task that has no result.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.executor.spawn(task).detach();
+        task::spawn(&self.executor, task).detach();
     }
 }
 

@@ -25,7 +25,7 @@ use smol::{Executor, Task, future};
 use warren_timer::Delay;
 
 pub use self::message::{Request, Response, take_request};
-use crate::{limits, timeout::timeout};
+use crate::{limits, task, timeout::timeout};
 
 /// A listening server.
 pub struct HttpServer {
@@ -68,7 +68,7 @@ impl HttpServer {
                     let handler = handler.clone();
                     let is_answered = Arc::new(AtomicBool::new(false));
                     let flag = is_answered.clone();
-                    let task = executor.spawn(async move {
+                    let task = task::spawn(&executor, async move {
                         if let Err(e) = serve(stream, handler, &flag).await {
                             log::debug!("HTTP with {from}: {e}");
                         }

@@ -1,13 +1,6 @@
 //! Replaces the servers of metrics, of MQTT and of the web page in a build without them, which refuses the options for them.
 
-use std::{
-    io,
-    net::SocketAddr,
-    path::Path,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
 use smol::Executor;
 
@@ -29,21 +22,9 @@ impl NoServer {
         Self::bind(addr)
     }
 
-    pub fn serve(self, _: MqttConfig, _: usize, _: Handle) -> Self {
-        self
-    }
+    pub async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
 
-    pub fn spawn(self, _: &Arc<Executor<'static>>, _: Handle) -> Self {
-        self
-    }
-}
-
-impl Future for NoServer {
-    type Output = ();
-
-    fn poll(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<()> {
-        match *self {}
-    }
+    pub async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
 }
 
 /// An operator gets no metrics.

@@ -48,14 +48,14 @@ impl MetricsServer {
         Ok(Self { server, is_loopback })
     }
 
-    /// Serves requests from now on.
-    pub fn spawn(self, executor: &Arc<Executor<'static>>, handle: Handle) {
+    /// Serves requests until it is dropped.
+    pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
         let Self { server, is_loopback } = self;
         let handler = move |request: Request| {
             let handle = handle.clone();
             async move { Outcome::Response(respond(&request, is_loopback, &handle).await) }
         };
-        executor.spawn(server.run(executor.clone(), handler)).detach();
+        server.run(executor, handler).await;
     }
 }
 

@@ -25,7 +25,7 @@ use smol::Executor;
 pub use self::socket::{Frames, Next};
 use self::token::Token;
 use super::http::{HttpServer, Outcome, Request, Response, Upgrade};
-use crate::{api::Handle, base64, limits, transport};
+use crate::{api::Handle, base64, limits, task, transport};
 
 /// The page's files: path, media type, content.
 const FILES: [(&str, &str, &[u8]); 4] = [
@@ -72,29 +72,21 @@ impl WebServer {
         Ok(Self { server, site: Site { port: addr.port(), token } })
     }
 
-    /// Serves requests from now on. The returned future stops that when it is dropped or awaited, and completes when
-    /// all WebSockets are closed: they stay open as long as the node runs, and receive its last events.
-    pub fn spawn(
-        self,
-        executor: &Arc<Executor<'static>>,
-        handle: Handle,
-    ) -> impl Future<Output = ()> + Send + use<> {
+    /// Serves requests until the node has ended and all pages have received the last events.
+    pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
         let Self { server, site } = self;
         let (slots, closed) = async_channel::bounded(1);
         // One copy for the server, however many connections it has.
         let slots: Arc<Slots> = Arc::new(slots);
         let site = Arc::new(site);
-        let spawner = executor.clone();
+        let (spawner, node) = (executor.clone(), handle.clone());
         let handler = move |request: Request| {
             let answer = site.answer(&request, &slots, &handle, &spawner);
             async move { answer }
         };
-        let task = executor.spawn(server.run(executor.clone(), handler));
-        async move {
-            drop(task);
-            // Nothing is ever sent: the channel closes with the last slot.
-            let _: Result<Infallible, _> = closed.recv().await;
-        }
+        smol::future::or(node.ended(), server.run(executor, handler)).await;
+        // Nothing is ever sent: the channel closes with the last slot.
+        let _: Result<Infallible, _> = closed.recv().await;
     }
 }
 
@@ -150,7 +142,7 @@ impl Site {
             Ok(response) => {
                 let (slot, handle, executor) = (Slots::clone(slots), handle.clone(), executor.clone());
                 let upgrade: Upgrade = Box::new(move |stream, early| {
-                    executor.spawn(socket::serve(stream, early, handle, slot)).detach();
+                    task::spawn(&executor, socket::serve(stream, early, handle, slot)).detach();
                 });
                 Outcome::Upgrade(response, upgrade)
             }

@@ -19,6 +19,7 @@ use crate::{
             verdict::{Filtering, Verdict},
         },
     },
+    task,
     timeout::timeout,
     transport::{
         self,
@@ -41,7 +42,7 @@ pub fn run(config: &NatConfig) -> Result<NatReport, String> {
 async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<NatReport, String> {
     let interfaces = transport::local_networks().unwrap_or_default();
     let (mut quic, driver) = quic::Transport::new(&Keypair::generate_ed25519()).map_err(|e| e.to_string())?;
-    let quic_task = executor.spawn(driver);
+    let quic_task = task::spawn(executor, driver);
     for addr in &config.listen {
         // A machine without IPv6 still has IPv4.
         if let Err(e) = quic.listen_on(ListenerId::next(), addr.clone()) {
@@ -50,7 +51,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
     }
     let with = driver::Config { servers: config.servers.clone(), ..driver::Config::default() };
     let (driver, stun) = driver::new(quic.datagrams(DatagramKind::Stun), with).map_err(|e| e.to_string())?;
-    let stun_task = executor.spawn(driver);
+    let stun_task = task::spawn(executor, driver);
     stun.addresses_changed();
     let mut verdicts = Verdicts::new();
     let begun = Instant::now();

@@ -8,14 +8,14 @@ use smol::Executor;
 use super::{Config, Event, PortMapper, Protocol, RequestedMapping};
 use crate::{
     api::{RouterReport, Support},
-    limits,
+    limits, task,
     timeout::timeout,
 };
 
 /// Requests a mapping of a UDP port, to learn which protocols the routers of IPv4 and IPv6 support. Takes about `time`.
 pub async fn probe(port: u16, executor: &Executor<'static>, time: Duration) -> Vec<RouterReport> {
     let (mapper, future) = PortMapper::new(Config::default());
-    let task = executor.spawn(future);
+    let task = task::spawn(executor, future);
     mapper.want(vec![RequestedMapping { protocol: Protocol::Udp, internal: port, external: port }]);
     let mut reports: LinearMap<bool, RouterReport, { limits::FAMILIES }> = LinearMap::new();
     let settled = async {
