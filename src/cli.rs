@@ -458,6 +458,7 @@ fn exit(program: &str, args: &[&str], exit: EarlyExit) -> Exit {
     };
     let meant = message.strip_prefix("Unrecognized argument: ").and_then(|word| meant(word, words));
     let meant = meant.map(|word| format!("; did you mean '{word}'?")).unwrap_or_default();
+    let meant = if subcommand == Some(&"ssh") { "; options of ssh follow the peer" } else { &meant };
     Exit::Usage(format!("{message}{meant}; see '{help}'"))
 }
 

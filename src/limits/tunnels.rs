@@ -5,14 +5,17 @@ use std::time::Duration;
 use super::*;
 
 /// Tunnels that this node begins, and as many that peers begin. Unit: tunnels. Each keeps a connection from being pruned.
-pub const TUNNELS: usize = CONNECTIONS_LOW;
+pub const TUNNELS: usize = FLEET_NODES + 8;
+
+/// Those of them that control and metrics may begin. Unit: tunnels. The others are left for ports and requests.
+pub const FLEET_NODES: usize = CONNECTIONS_LOW;
 
 /// Channels of one tunnel. Unit: channels, each a file descriptor. A browser opens six to a server.
 pub const TUNNEL_CHANNELS: usize = 128;
 
 /// What all tunnels may hold: unacknowledged and unread data, and credit that peers have not used yet. Unit: bytes. Windows shrink
 /// as this fills, and at last new channels are refused.
-pub const TUNNEL_BYTES: usize = 6 * 1024 * 1024;
+pub const TUNNEL_BYTES: usize = 8 * 1024 * 1024;
 
 /// The first and the smallest window of a channel. Unit: bytes. Part of the protocol: both ends assume it.
 pub const TUNNEL_WINDOW: usize = 16 * 1024;
@@ -83,6 +86,10 @@ pub const FLEET_SCRAPE: Duration = Duration::from_secs(8);
 
 /// The metrics of one node of a fleet. Unit: bytes. One with all its rooms has less than half.
 pub const FLEET_METRICS_BYTES: usize = 512 * 1024;
+
+/// A line of another node for `warren ctl --peer`; with `--all` an eighth. Unit: bytes. Hostile JSON takes 60 times as many when
+/// it is parsed.
+pub const FLEET_LINE_BYTES: usize = 1024 * 1024;
 
 /// Operators' connections that a node serves at once. Unit: clients, each as costly as one of the control socket.
 pub const FLEET_CLIENTS: usize = 8;

@@ -198,6 +198,11 @@ impl Tunnel {
             if let Err(reason) = endpoint.poll((channel, log), buffer, now, cx) {
                 channel.abort(reason, log);
             }
+            if endpoint.deadline(channel).is_some_and(|deadline| deadline <= now) {
+                channel.abort(Reason::TimedOut, log);
+            } else if endpoint.active + limits::TUNNEL_TRIM <= now {
+                channel.trim(log);
+            }
             if channel.is_over() {
                 channel.reset.into_iter().for_each(|reason| endpoint.close(*peer, reason));
                 *active = now;

@@ -89,11 +89,10 @@ impl Endpoint {
 
     /// When the channel ends unless something happens.
     pub(super) fn deadline(&self, channel: &Channel) -> Option<Instant> {
-        let is_half_closed = channel.has_sent_all || channel.has_received_all || channel.reset.is_some();
         let time = match (channel.is_accepted, self.service.is_udp()) {
             (false, _) => limits::TUNNEL_OPEN,
             (true, true) => limits::UDP_FLOW_IDLE,
-            (true, false) => is_half_closed.then_some(limits::TUNNEL_PATIENCE)?,
+            (true, false) => channel.is_lingering().then_some(limits::TUNNEL_PATIENCE)?,
         };
         Some(self.active + time)
     }
@@ -113,9 +112,6 @@ impl Endpoint {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Result<(), Reason> {
-        if self.deadline(channel).is_some_and(|deadline| deadline <= now) {
-            return Err(Reason::TimedOut);
-        }
         if !self.poll_accepted(channel, log, cx)? {
             return Ok(());
         }

@@ -195,6 +195,10 @@ impl Tunnels {
             }
             named => named.iter().for_each(|grantee| rooms.peers_of(grantee).iter().for_each(&mut add)),
         }
+        // Any peer can make up members. Of named nodes, those beyond the limit are reported.
+        if self.config.fleet.is_empty() {
+            nodes.truncate(1 + limits::FLEET_NODES);
+        }
         Ok(Answer::Fleet(nodes))
     }
 
@@ -236,7 +240,8 @@ impl Tunnels {
             }
             others += 1;
         }
-        if others >= limits::TUNNELS {
+        let is_fleet = matches!(input, TunnelInput::Open(Service::Control | Service::Metrics, _));
+        if others >= if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS } {
             return None;
         }
         let (mut inputs, receiver) = mpsc::channel(limits::TUNNEL_CHANNELS);

@@ -18,6 +18,7 @@
 //!         6 poll       requests an acknowledgement
 //!         7 ack        the sender has `value` bytes
 //!         8 end        of the tunnel
+//!         9 release    the sender is idle, and gives up `value` bytes of credit
 //! ```
 //! Frames of other kinds are ignored, and nothing follows them.
 
@@ -37,6 +38,7 @@ const RESET: u8 = 5;
 const POLL: u8 = 6;
 const ACK: u8 = 7;
 const END: u8 = 8;
+const RELEASE: u8 = 9;
 
 const HEADER_BYTES: usize = 9;
 
@@ -211,6 +213,10 @@ impl<E> Session<E> {
             (OPEN, _) => self.channels.push((Channel::new(id, String::from_utf8_lossy(name).into()), None)),
             (ACCEPT, Some(channel)) => channel.is_accepted |= self.is_initiator,
             (CREDIT, Some(channel)) => channel.credit = channel.credit.saturating_add(length),
+            (RELEASE, Some(channel)) => {
+                (channel.granted, channel.window) =
+                    (channel.granted.saturating_sub(length), limits::TUNNEL_WINDOW)
+            }
             (FINISH, Some(channel)) => (channel.has_received_all, channel.granted) = (true, 0),
             (RESET, Some(channel)) => channel.reset = Some(Reason::of(value)),
             (POLL, _) => self.log.push(ACK, 0, self.received),
@@ -227,14 +233,15 @@ impl<E> Session<E> {
     pub(super) fn trim(&mut self) {
         self.log.poll();
         self.log.bytes.shrink_to_fit();
-        self.channels.iter_mut().for_each(|(channel, _)| channel.unread.shrink_to_fit());
     }
 }
 
 impl Log {
-    /// `free`: the bytes that are left for all tunnels. No window takes more than an eighth of them.
+    /// `free`: the bytes that are left for all tunnels. Half of all are for new channels, and no window takes more than an
+    /// eighth of the rest.
     pub(super) fn set_free(&mut self, free: usize) {
-        self.share = (free / 8).clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
+        self.share = (free.saturating_sub(limits::TUNNEL_BYTES / 2) / 8)
+            .clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -316,6 +323,20 @@ impl Channel {
     pub(super) fn send(&mut self, bytes: &[u8], log: &mut Log) {
         self.credit -= bytes.len();
         log.push_bytes(DATA, self.id, bytes);
+    }
+
+    /// The channel is idle: frees its memory at both ends.
+    pub(super) fn trim(&mut self, log: &mut Log) {
+        self.unread.shrink_to_fit();
+        if self.credit > limits::TUNNEL_WINDOW && self.reset.is_none() {
+            log.push(RELEASE, self.id, (self.credit - limits::TUNNEL_WINDOW) as u32);
+            self.credit = limits::TUNNEL_WINDOW;
+        }
+    }
+
+    /// One direction has ended, and the other one does not wait for a slow reader. Its socket may be gone without a sign.
+    pub(super) fn is_lingering(&self) -> bool {
+        self.unread.is_empty() && (self.has_sent_all || self.has_received_all && self.credit > 0)
     }
 
     pub(super) fn finish(&mut self, log: &mut Log) {

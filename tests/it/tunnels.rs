@@ -202,6 +202,9 @@ fn a_command_that_hangs_floods_or_dies_costs_only_its_own_request() {
     assert!(hanging.log().contains("--timeout"), "{}", hanging.log());
     let child = format!("/proc/{}/cmdline", fs::read_to_string(pi.dir.path("pid")).expect("written").trim());
     until("the end of the command's child", || fs::read(&child).unwrap_or_default().is_empty().then_some(()));
+    // A caller that leaves takes its command along.
+    assert!(ada.run(&["ask", "--timeout", "2", peer, "sh"], "sleep 99").code != Some(0));
+    server.until_logged("the caller has left");
     server.signal(rustix::process::Signal::TERM);
     assert_eq!(server.ends_within(PATIENCE), Some(0));
     assert_fails(&ask("true"), "not served");

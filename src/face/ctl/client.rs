@@ -1,7 +1,7 @@
 //! The client's end of a control socket.
 
 use std::{
-    io::{self, BufRead, BufReader, Read, Write},
+    io::{self, BufRead, BufReader, Write},
     os::{
         fd::{AsFd, BorrowedFd, OwnedFd},
         unix::net::UnixStream,
@@ -34,6 +34,8 @@ pub(super) struct ControlClient {
     path: Option<PathBuf>,
     /// How long an answer may take.
     pub(super) patience: Duration,
+    /// The longest line.
+    pub(super) line_bytes: usize,
 }
 
 /// A line from the node, and its JSON value.
@@ -46,7 +48,13 @@ impl ControlClient {
     /// A client of a node that is connected already.
     pub(super) fn new(stream: UnixStream) -> Self {
         let stream = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, stream);
-        ControlClient { stream, asked: 0, path: None, patience: limits::CONTROL_TIMEOUT }
+        ControlClient {
+            stream,
+            asked: 0,
+            path: None,
+            patience: limits::CONTROL_TIMEOUT,
+            line_bytes: limits::CONTROL_LINE_BYTES,
+        }
     }
 
     pub(super) fn connect(path: PathBuf) -> Result<Self, CtlError> {
@@ -97,12 +105,12 @@ impl ControlClient {
     }
 
     fn exchange_once(&mut self, line: &str, id: u32) -> Result<Received, CtlError> {
-        self.stream.get_ref().set_read_timeout(Some(self.patience)).map_err(CtlError::Broken)?;
+        let began = Instant::now();
         if let Err(e) = self.stream.get_mut().write_all(line.as_bytes()) {
             return Err(self.read_refusal().unwrap_or_else(|| broken(e, self.patience)));
         }
         loop {
-            let received = self.read()?.ok_or(CtlError::Gone)?;
+            let received = self.read(began)?.ok_or(CtlError::Gone)?;
             let is_answer = received.value.number("id") == Some(id.into());
             match received.value.text("event") {
                 "ok" if is_answer => return Ok(received),
@@ -120,7 +128,7 @@ impl ControlClient {
 
     /// Reads why the node closed the connection, if it sent a reason.
     fn read_refusal(&mut self) -> Option<CtlError> {
-        let received = self.read().ok()??;
+        let received = self.read(Instant::now()).ok()??;
         let is_full = received.value.text("error") == "too_many_clients";
         is_full.then(|| CtlError::Full(received.value.text("message").into()))
     }
@@ -155,26 +163,38 @@ impl ControlClient {
                 }
             }
         }
-        self.read()?.map(Some).ok_or(CtlError::Gone)
+        self.read(Instant::now())?.map(Some).ok_or(CtlError::Gone)
     }
 
-    /// Reads a line; `None` at the end.
-    fn read(&mut self) -> Result<Option<Received>, CtlError> {
+    /// Reads a line, however slowly it comes within the patience since `began`; `None` at the end.
+    fn read(&mut self, began: Instant) -> Result<Option<Received>, CtlError> {
+        let (mut line, patience) = (Vec::new(), self.patience);
         loop {
-            let mut line = String::new();
-            let most = limits::CONTROL_LINE_BYTES as u64;
-            (&mut self.stream).take(most).read_line(&mut line).map_err(|e| broken(e, self.patience))?;
-            match line.strip_suffix('\n') {
-                None if line.is_empty() => return Ok(None),
-                None => {
-                    let why = format!("a line has more than {most} bytes, or no end");
-                    return Err(CtlError::Broken(io::Error::new(io::ErrorKind::InvalidData, why)));
-                }
-                Some(text) => match json::read(text) {
-                    Some(value) => return Ok(Some(Received { line: text.into(), value })),
-                    // Another version of the node may send other lines.
-                    None => continue,
-                },
+            if self.stream.buffer().is_empty() {
+                // The system refuses a time of 0.
+                let rest =
+                    self.stream.get_ref().set_read_timeout(Some(patience.saturating_sub(began.elapsed())));
+                rest.map_err(|_| broken(io::ErrorKind::TimedOut.into(), patience))?;
+            }
+            let length = match self.stream.fill_buf().and_then(|mut bytes| bytes.read_until(b'\n', &mut line))
+            {
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
+                length => length.map_err(|e| broken(e, patience))?,
+            };
+            self.stream.consume(length);
+            if line.is_empty() {
+                return Ok(None);
+            }
+            if length == 0 || line.len() > self.line_bytes {
+                let why = format!("a line has more than {} bytes, or no end", self.line_bytes);
+                return Err(CtlError::Broken(io::Error::new(io::ErrorKind::InvalidData, why)));
+            }
+            // Another version of the node may send other lines.
+            if line.pop_if(|byte| *byte == b'\n').is_some()
+                && let Ok(line) = String::from_utf8(std::mem::take(&mut line))
+                && let Some(value) = json::read(&line)
+            {
+                return Ok(Some(Received { line, value }));
             }
         }
     }

@@ -48,13 +48,14 @@ impl Addressee {
 
     /// Connects with the one node that is meant.
     pub(super) fn connect(&self) -> Result<ControlClient, CtlError> {
-        if self.is_all() {
+        if self.is_all() && self.peer.is_none() {
             return Err(CtlError::Usage("this command is for one node; use --peer instead of --all".into()));
         }
         let mut client = connect(self.control.clone())?;
         client.patience = self.time.unwrap_or(client.patience);
         if let Some(peer) = self.peer.as_ref().filter(|_| features::FLEET.is_built) {
             client.upgrade(&Upgrade::Open(peer.parse()?, Service::Control))?;
+            client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
         }
         Ok(client)
     }
@@ -74,7 +75,8 @@ impl Addressee {
         let (nodes, mut answers, mut failed) = (fleet.list("nodes"), Vec::new(), Vec::new());
         for node in nodes {
             let peer = (!answers.is_empty()).then(|| node.text("peerId").into());
-            let (one, command) = (Addressee { peer, is_all: false, ..self.clone() }, command.clone());
+            let (one, command) =
+                (Addressee { is_all: !answers.is_empty(), peer, ..self.clone() }, command.clone());
             let answer = on_thread(move || one.connect()?.ask(&command));
             answers.push(answer.map_err(|e| CtlError::Failed(format!("the system refuses a thread ({e})")))?);
         }

@@ -2,9 +2,15 @@
 
 use std::{
     env,
+    fs::File,
     io::{self, BufRead, Write},
     net::Shutdown,
     os::fd::AsFd,
+};
+
+use rustix::{
+    event::{PollFd, PollFlags},
+    io::Errno,
 };
 
 use super::{
@@ -17,9 +23,11 @@ use crate::{
     cli,
     config::{Port, Service},
     face::json::{Reading, Upgrade},
+    limits,
     on_thread::on_thread,
     rooms::PeerName,
     standard_streams::{print_error, write},
+    timeout::timeout,
 };
 
 /// Forwards a port until the node ends, or standard input and output until the peer closes.
@@ -91,14 +99,21 @@ fn join_stdio(client: ControlClient) -> Result<(), CtlError> {
     let mut channel = client.into_stream()?;
     let mut socket = channel.get_ref().try_clone().map_err(CtlError::Broken)?;
     let upload = move || {
-        // The other direction reports a broken channel.
-        let _ = copy(
-            &mut io::BufReader::with_capacity(crate::limits::TUNNEL_READ_BYTES, io::stdin()),
-            &mut |bytes| socket.write_all(bytes),
-        );
-        socket.shutdown(Shutdown::Write)
+        let mut input = io::BufReader::with_capacity(limits::TUNNEL_READ_BYTES, io::stdin());
+        copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
-    on_thread(upload).and_then(|_| copy(&mut channel, &mut |bytes| write(bytes))).map_err(CtlError::Stdio)
+    let uploaded = on_thread(upload).map_err(CtlError::Stdio)?;
+    copy(&mut channel, &mut |bytes| write(bytes)).map_err(CtlError::Stdio)?;
+    // The reader has its end now, and the peer may still read. poll(2) reports when both directions have ended.
+    let null = File::open("/dev/null").map_err(CtlError::Stdio)?;
+    rustix::stdio::dup2_stdout(null).map_err(|e| CtlError::Stdio(e.into()))?;
+    while rustix::event::poll(&mut [PollFd::new(channel.get_ref(), PollFlags::empty())], None)
+        == Err(Errno::INTR)
+    {}
+    match warren_timer::block_on(timeout(limits::GOODBYE, uploaded.recv())) {
+        Some(Ok(Ok(()))) => Ok(()),
+        _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),
+    }
 }
 
 /// `io::copy` would bring `splice` and `sendfile` into the binary, and leave lines without an end in a buffer.

@@ -60,7 +60,7 @@ pub fn ask(args: cli::Ask, start: Start) -> Result<(), CtlError> {
             .and_then(check_length)
             .map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
     }
-    let deadline = Deadline { at: Instant::now() + time, node: None };
+    let deadline = Deadline { at: Instant::now() + time, watched: None };
     let mut client = node(args.control, args.bootstrap, start)?;
     client.patience = time;
     client.upgrade(&open)?;
@@ -96,7 +96,10 @@ pub fn serve(args: cli::Serve, spawn: Spawn) -> Result<(), CtlError> {
     let server =
         Arc::new(Server { node: client.into_stream()?.into_inner(), command: args.command, time, spawn });
     let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));
-    let mut signals = Signals::new([Signal::Int, Signal::Term]).map_err(system)?;
+    let mut signals = Signals::new(
+        [Signal::Int, Signal::Term].into_iter().chain(io::stdin().is_terminal().then_some(Signal::Hup)),
+    )
+    .map_err(system)?;
     let mut workers = Vec::new();
     for _ in 0..jobs {
         let server = server.clone();
@@ -146,7 +149,8 @@ impl Server {
     }
 
     fn answer(&self, peer: &str, socket: BorrowedFd<'_>) {
-        let deadline = || Deadline { at: Instant::now() + self.time, node: Some(self.node.as_fd()) };
+        let deadline =
+            || Deadline { at: Instant::now() + self.time, watched: Some([self.node.as_fd(), socket]) };
         let request = deadline().read_message(socket, Vec::new());
         let response = match request.and_then(|request| self.run(peer, &request, &deadline())) {
             Ok(output) => message(&output),
@@ -177,23 +181,23 @@ impl Server {
                 (None, signal) => format!("the command has ended by signal {}", signal.unwrap_or_default()),
             },
             Err(e) => {
-                // It may have left its group, or ended meanwhile.
-                let _ = (
-                    process::kill_process_group(child, process::Signal::KILL),
-                    process::kill_process(child, process::Signal::KILL),
-                );
+                // It may have ended meanwhile.
+                let _ = process::kill_process(child, process::Signal::KILL);
                 process::waitpid(Some(child), WaitOptions::empty())?;
                 format!("the command was killed: {e}")
             }
         };
+        // The group may be empty.
+        let _ = process::kill_process_group(child, process::Signal::KILL);
         Err(io::Error::other(why))
     }
 }
 
-/// I/O that fails at a time, however slowly the bytes come, and when the connection with the node ends.
+/// I/O that fails at a time, however slowly the bytes come, and when the other end closes a watched socket.
 struct Deadline<'a> {
     at: Instant,
-    node: Option<BorrowedFd<'a>>,
+    /// At the server: its connection with the node, and the caller's socket.
+    watched: Option<[BorrowedFd<'a>; 2]>,
 }
 
 impl Deadline<'_> {
@@ -258,13 +262,14 @@ impl Deadline<'_> {
 
     fn wait(&self, file: BorrowedFd<'_>, flags: PollFlags) -> io::Result<()> {
         while let Some(rest) = self.at.checked_duration_since(Instant::now()) {
-            // poll(2) always reports a closed socket.
-            let node = PollFd::from_borrowed_fd(self.node.unwrap_or(file), PollFlags::empty());
-            let mut files = [PollFd::from_borrowed_fd(file, flags), node];
-            match rustix::event::poll(&mut files, Timespec::try_from(rest).ok().as_ref()) {
+            let [node, caller] =
+                self.watched.unwrap_or([file; 2]).map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::RDHUP));
+            let mut files = [PollFd::from_borrowed_fd(file, flags), node, caller];
+            let files = &mut files[..if self.watched.is_some() { 3 } else { 1 }];
+            match rustix::event::poll(files, Timespec::try_from(rest).ok().as_ref()) {
                 Ok(0) | Err(Errno::INTR) => {}
-                Ok(_) if self.node.is_some() && !files[1].revents().is_empty() => {
-                    return Err(io::Error::other("the service ends"));
+                Ok(_) if files[1..].iter().any(|file| !file.revents().is_empty()) => {
+                    return Err(io::Error::other("the caller has left, or the service ends"));
                 }
                 ready => return Ok(ready.map(drop)?),
             }

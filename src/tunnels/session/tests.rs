@@ -78,6 +78,22 @@ fn a_channel_that_is_not_read_holds_up_no_other() {
 }
 
 #[test]
+fn an_idle_channel_gives_its_window_back() {
+    let (mut a, mut b) = pair(1);
+    b.log.set_free(limits::TUNNEL_BYTES);
+    for _ in 0..50 {
+        send(&mut a, 0, usize::MAX);
+        settle(&mut a, &mut b);
+        read(&mut b, 0);
+        settle(&mut a, &mut b);
+    }
+    assert!(b.channels[0].0.memory() > limits::TUNNEL_WINDOW_MOST / 2);
+    a.channels[0].0.trim(&mut a.log);
+    settle(&mut a, &mut b);
+    assert_eq!(b.channels[0].0.memory(), limits::TUNNEL_WINDOW);
+}
+
+#[test]
 fn a_restart_ends_open_channels_and_repeats_those_that_wait() {
     let (mut a, _) = pair(1);
     a.open("later".into(), ());
@@ -119,7 +135,7 @@ fn the_initiator_cannot_accept_nor_open_without_end() {
 
 proptest! {
     #[test]
-    fn data_arrives_once_and_in_order_wherever_streams_break(steps in prop::collection::vec((0..8, 0..17_u32, any::<usize>()), 0..200)) {
+    fn data_arrives_once_and_in_order_wherever_streams_break(steps in prop::collection::vec((0..9, 0..17_u32, any::<usize>()), 0..200)) {
         let (mut a, mut b) = pair(1);
         // The count wraps on the way.
         (a.log.acknowledged, b.received) = (a.log.acknowledged.wrapping_sub(9000), b.received.wrapping_sub(9000));
@@ -131,7 +147,8 @@ proptest! {
                 2 | 3 => b.receive(&take(&mut a, size)).expect("valid"),
                 4 => a.receive(&take(&mut b, size)).expect("valid"),
                 5 => received.extend(read(&mut b, 0)),
-                6 => [&mut a, &mut b][random % 2].log.set_free(size * 100),
+                6 => [&mut a, &mut b][random % 2].log.set_free(size * 1000),
+                7 => a.channels[0].0.trim(&mut a.log),
                 _ => {
                     drop([take(&mut a, size), take(&mut b, size)]);
                     connect(&mut a, &mut b);
