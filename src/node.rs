@@ -327,8 +327,9 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
     }
 
-    fn on_request(&mut self, Request { command, answer, client, is_remote }: Request) {
-        if is_remote && let Some(refusal) = self.refuse_remote(&command) {
+    fn on_request(&mut self, Request { mut command, answer, client, is_remote }: Request) {
+        let refusal = if is_remote { self.refuse_remote(&command) } else { None };
+        if let Some(refusal) = refusal.or_else(|| self.mail.pin_name(&mut command, &self.rooms).err()) {
             return reply(&answer, Err(refusal));
         }
         let result = match command {

@@ -56,7 +56,7 @@ pub enum MailState {
     Held = 4,
     /// The recipient has stored it.
     Delivered = 5,
-    /// It waited for long, and made way in a full outbox.
+    /// It made way in a full outbox, being old or held. A mailbox may still deliver a held one.
     Expired = 6,
 }
 

@@ -49,6 +49,8 @@ struct Style {
     terminal: bool,
     /// Names are coloured.
     colour: bool,
+    /// The output is probably a log that others read, so it has no texts of direct messages.
+    is_log: bool,
 }
 
 impl Style {
@@ -69,7 +71,7 @@ pub async fn run(
 ) -> io::Result<()> {
     let terminal = output.is_terminal();
     let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let style = Style { terminal, colour };
+    let style = Style { terminal, colour, is_log: input.is_none() && !terminal };
     let (replies, shown) = async_channel::bounded(limits::COMMANDS);
     let Some(input) = input else {
         // Dropping the handle would end the node.

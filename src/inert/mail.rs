@@ -6,7 +6,7 @@ use async_channel::Sender;
 use libp2p::{PeerId, identity::Keypair};
 
 use crate::{
-    api::{Answer, EventBus, MailCommand, Refusal},
+    api::{Answer, Command, EventBus, MailCommand, Refusal},
     config::Config,
     connections::Connections,
     features,
@@ -38,6 +38,10 @@ impl Mail {
 
     pub(crate) fn resolve(&self, _: &PeerName, _: &Rooms) -> Result<PeerId, Refusal> {
         Err(Refusal::NotBuilt(features::MAIL.noun))
+    }
+
+    pub(crate) fn pin_name(&mut self, _: &mut Command, _: &Rooms) -> Result<(), Refusal> {
+        Ok(())
     }
 
     pub(crate) fn on_room(&mut self, _: &RoomEvent, _: &Rooms, _: Instant) {}

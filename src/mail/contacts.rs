@@ -10,7 +10,7 @@ pub(super) struct Contact {
     pub(super) nick: Option<Nick>,
     /// An encoded [`Card`](super::wire::Card). Empty: it has no mailbox.
     pub(super) card: Vec<u8>,
-    /// This node has written to it. It may answer, and made-up members do not push it out.
+    /// This node has written to it, or pinned its name. It may answer, and made-up members do not push it out.
     pub(super) is_addressed: bool,
     /// The journal lacks this state of it.
     pub(super) is_changed: bool,
@@ -34,6 +34,13 @@ impl Contacts {
 
     pub(super) fn is_addressed(&self, peer: &PeerId) -> bool {
         self.get(peer).is_some_and(|contact| contact.is_addressed)
+    }
+
+    /// Marks a peer as addressed, and returns whether the journal lacks something of it.
+    pub(super) fn address(&mut self, peer: PeerId, nick: Option<Nick>) -> bool {
+        let contact = self.see(peer, nick);
+        contact.is_changed |= !std::mem::replace(&mut contact.is_addressed, true);
+        contact.is_changed
     }
 
     /// Finds or adds a peer. Its nickname is `nick` from now on, if that is known.

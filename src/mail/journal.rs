@@ -35,12 +35,12 @@ pub(super) struct Journal {
     slack: usize,
     /// The write under way.
     writing: Option<Receiver<io::Result<()>>>,
-    /// The last write failed.
+    /// The last write failed, or the file cannot be read.
     has_failed: bool,
 }
 
 impl Journal {
-    /// Reads what earlier runs have left, up to the first damaged record.
+    /// Reads what earlier runs have left. A file with damaged records is copied, since the next write replaces it.
     pub(super) fn open(file: Option<PathBuf>, store: &mut Store, contacts: &mut Contacts) -> Self {
         let Some(path) = &file else { return Journal::default() };
         let mut bytes = Vec::new();
@@ -50,12 +50,17 @@ impl Journal {
             && e.kind() != io::ErrorKind::NotFound
         {
             log::warn!("'{}' cannot be read, so direct messages end with this run: {e}", path.display());
-            return Journal::default();
+            return Journal { has_failed: true, ..Journal::default() };
         }
         let damaged = decode(&bytes, store, contacts);
         let mut slack = 0;
         if damaged > 0 {
-            log::warn!("the last {damaged} bytes of '{}' are damaged, and are left out", path.display());
+            log::warn!("{damaged} bytes of '{}' are damaged, and are left out", path.display());
+            let mut copy = path.clone().into_os_string();
+            copy.push(".damaged");
+            if let Err(e) = files::write_atomically(Path::new(&copy), &bytes) {
+                log::warn!("cannot keep a copy of '{}': {e}", path.display());
+            }
         } else if !bytes.is_empty() {
             slack = (encode(store, contacts, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
                 .saturating_sub(bytes.len());
@@ -67,20 +72,26 @@ impl Journal {
         self.writing.is_some()
     }
 
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
     /// Whether letters outlast this run.
     pub(super) fn is_lasting(&self) -> bool {
         self.file.is_some() && !self.has_failed
     }
 
-    /// Trims the store, and begins to write what has changed, if anything. Not to be called during a write.
+    /// Trims the store, and begins to write what has changed, or all after a failure. Not to be called during a write.
     ///
     /// # Errors
     /// The system refuses a thread. That is for [`Self::on_written`].
     pub(super) fn write(&mut self, store: &mut Store, contacts: &mut Contacts) -> io::Result<()> {
         let mut bytes = encode(store, contacts, false);
         store.trim();
-        let Some(path) = self.file.clone().filter(|_| !bytes.is_empty()) else { return Ok(()) };
-        let left = self.slack.checked_sub(bytes.len());
+        let Some(path) = self.file.clone().filter(|_| self.has_failed || !bytes.is_empty()) else {
+            return Ok(());
+        };
+        let left = self.slack.checked_sub(bytes.len()).filter(|_| !self.has_failed);
         self.slack = left.unwrap_or(limits::MAIL_JOURNAL_SLACK_BYTES);
         if left.is_none() {
             bytes = encode(store, contacts, true);
@@ -104,7 +115,6 @@ impl Journal {
         self.writing = None;
         let is_known = std::mem::replace(&mut self.has_failed, result.is_err());
         let error = result.err()?;
-        self.slack = 0;
         let path = self.file.as_ref().filter(|_| !is_known)?.display();
         Some(format!("'{path}' cannot be written, so direct messages end with this run: {error}"))
     }
@@ -149,13 +159,20 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
     bytes.extend_from_slice(field);
 }
 
-/// Returns the number of bytes from the first damaged record on.
+/// Returns the number of damaged bytes. A damaged record is skipped by its length: a search for the next one would find records
+/// that a peer has forged inside a letter.
 fn decode(mut bytes: &[u8], store: &mut Store, contacts: &mut Contacts) -> usize {
-    while let Some(rest) = take_record(bytes, store, contacts) {
-        bytes = rest;
+    let mut damaged = 0;
+    while !bytes.is_empty() {
+        bytes = take_record(bytes, store, contacts).unwrap_or_else(|| {
+            let mut rest = bytes;
+            let rest = take_field(&mut rest).and_then(|_| rest.get(CHECK_BYTES..)).unwrap_or_default();
+            damaged += bytes.len() - rest.len();
+            rest
+        });
     }
     store.trim();
-    bytes.len()
+    damaged
 }
 
 /// Applies the first record, and returns what follows it.
@@ -192,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_or_a_flipped_bit_costs_only_the_records_from_there_on() {
+    fn a_cut_or_a_flipped_bit_spares_earlier_records() {
         let (local, contacts) = (PeerId::random(), &mut Contacts::default());
         let letters = vec![Letter::new(local, PeerId::random(), MailState::Sent, b"hi".to_vec())];
         let mut store = Store { local, letters };

@@ -18,7 +18,10 @@ use super::{
     wire::{self, Card, Request, Verdict},
 };
 use crate::{
-    api::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal},
+    api::{
+        Answer, Command, Direct, Event, EventBus, FileCommand, MailCommand, MailEvent, MailState, Refusal,
+        TunnelCommand,
+    },
     config::{Config, MailConfig},
     connections::Connections,
     flat::FlatMap,
@@ -257,8 +260,7 @@ impl Mail {
             let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
             self.show(expired, rooms);
         }
-        let contact = self.contacts.see(to, rooms.nick_of(&to));
-        contact.is_changed |= !std::mem::replace(&mut contact.is_addressed, true);
+        self.contacts.address(to, rooms.nick_of(&to));
         let direct = self.direct(&letter, rooms).ok_or_else(invalid)?;
         self.store.letters.push(letter);
         self.wake(&to, now);
@@ -298,6 +300,21 @@ impl Mail {
             found => found,
         };
         found.map_err(Refusal::PeerName)
+    }
+
+    /// Replaces the name in a command for a file, a port or a service by a peer ID, and remembers that peer as a letter does.
+    pub(crate) fn pin_name(&mut self, command: &mut Command, rooms: &Rooms) -> Result<(), Refusal> {
+        if let Command::File(FileCommand::Send { peer: name, .. } | FileCommand::SendCopy { peer: name, .. })
+        | Command::Tunnel(TunnelCommand::Resolve(name)) = command
+            && matches!(name, PeerName::Word(_))
+        {
+            let peer = self.resolve(name, rooms)?;
+            *name = PeerName::Id(peer);
+            if self.contacts.address(peer, rooms.nick_of(&peer)) {
+                (self.is_unsaved, self.due) = (true, Some(Instant::now()));
+            }
+        }
+        Ok(())
     }
 
     /// A letter for faces. `None`: it is another peer's, its peer is muted, or only its ID is left.
@@ -349,7 +366,7 @@ impl Mail {
         }
     }
 
-    /// A node whose disk fails goes on like one without a disk.
+    /// A node whose disk fails goes on, but see [`Self::receipt`].
     fn on_written(&mut self, result: io::Result<()>) {
         if let Some(problem) = self.journal.on_written(result) {
             self.report(problem);
@@ -363,8 +380,23 @@ impl Mail {
                 Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
                 // The client may be gone.
                 Effect::Answer(answer, direct) => drop(answer.try_send(Ok(Answer::Direct(Box::new(direct))))),
-                Effect::Acknowledge(caller, stream) => self.reply(caller, stream, Verdict::Taken),
+                Effect::Acknowledge(caller, stream) => self.reply(caller, stream, self.receipt(&caller.peer)),
             }
+        }
+    }
+
+    /// The verdict on a letter that was taken from `hop`. While the disk fails, the hop must keep its copy until the letter is read
+    /// or handed over.
+    fn receipt(&self, hop: &PeerId) -> Verdict {
+        let is_at_risk = |letter: &Letter| match letter.state {
+            MailState::Unread => letter.from == *hop || self.config.is_mailbox(hop),
+            MailState::Sent => letter.from == *hop,
+            _ => false,
+        };
+        if self.journal.has_failed() && self.store.letters.iter().any(is_at_risk) {
+            Verdict::Full
+        } else {
+            Verdict::Taken
         }
     }
 

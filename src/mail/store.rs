@@ -52,7 +52,7 @@ impl Letter {
     }
 
     fn archived_bytes(&self) -> usize {
-        let is_waiting = matches!(self.state, MailState::Unread | MailState::Sent);
+        let is_waiting = self.state == MailState::Unread || self.is_pending();
         if is_waiting || self.data.is_empty() { 0 } else { self.bytes() }
     }
 }
@@ -74,7 +74,8 @@ impl Store {
         let network = new.origin.map(Prefix::of_owner);
         let [mut in_all, mut in_box, mut of_network, mut of_peer] = [new.bytes(); 4];
         for letter in &self.letters {
-            if letter.state != new.state || (letter.from == self.local) != is_own {
+            let is_alike = if is_own { letter.is_pending() } else { letter.state == new.state };
+            if !is_alike || (letter.from == self.local) != is_own {
                 continue;
             }
             in_all += letter.bytes();
@@ -95,16 +96,17 @@ impl Store {
             && of_peer <= limits::MAIL_SHARE_BYTES
     }
 
-    /// Gives up an old letter of the outbox that is in the way of `new`, and returns its index.
+    /// Gives up an old or held letter of the outbox that is in the way of `new`, and returns its index.
     pub(super) fn expire_for(&mut self, new: &Letter, now: Timestamp) -> Option<usize> {
-        let is_sent = |letter: &Letter| letter.state == MailState::Sent && letter.from == self.local;
+        let is_sent = |letter: &Letter| letter.is_pending() && letter.from == self.local;
         let to_peer = self.letters.iter().filter(|letter| is_sent(letter) && letter.to == new.to);
         let has_share = to_peer.map(Letter::bytes).sum::<usize>() + new.bytes() <= limits::MAIL_SHARE_BYTES;
         let at = self.letters.iter().position(|letter| {
             is_sent(letter)
                 && (has_share || letter.to == new.to)
-                && envelope::read(&letter.data)
-                    .is_ok_and(|read| read.time() < now.back(limits::MAIL_PATIENCE))
+                && (letter.state == MailState::Held
+                    || envelope::read(&letter.data)
+                        .is_ok_and(|read| read.time() < now.back(limits::MAIL_PATIENCE)))
         })?;
         self.letters[at].set(MailState::Expired);
         Some(at)

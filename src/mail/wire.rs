@@ -47,7 +47,7 @@ pub struct Request {
 pub enum Verdict {
     /// The letter is stored, now or from before.
     Taken = 0,
-    /// The sender has used up its share, of bytes or of time.
+    /// The sender has used up its share, of bytes or of time, or the disk fails.
     Full = 1,
     /// The sender is a stranger or muted, or the request is invalid.
     Refused = 2,
@@ -91,10 +91,11 @@ impl Card {
         Some((card, peer_of(&addr)?, addr))
     }
 
-    /// The request that deposits a letter for the card's owner. `None`: nothing can be sealed to its key.
-    pub fn deposit(self, owner: &PeerId, letter: &[u8]) -> Option<Request> {
+    /// The request that deposits a letter for the card's owner. It is the same each time, so a mailbox recognises a repeat.
+    /// `None`: nothing can be sealed to its key.
+    pub fn deposit(self, sender: &Keypair, owner: &PeerId, letter: &[u8]) -> Option<Request> {
         Some(Request {
-            letter: sealed::seal(&self.seal_key, letter)?,
+            letter: sealed::seal(sender, &self.seal_key, letter)?,
             owner: owner.to_bytes(),
             token: self.token,
         })

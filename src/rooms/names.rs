@@ -24,7 +24,7 @@ pub enum PeerName {
 pub enum PeerNameError {
     #[error("'{0}' is neither a peer ID nor a nickname")]
     Malformed(String),
-    #[error("no peer here is called '{0}'; give its peer ID")]
+    #[error("no peer here is called '{0}'; give its peer ID, or wait until it has announced its name")]
     Unknown(Nick),
     /// With their peer IDs.
     #[error("several peers are called '{0}'; name one by its peer ID: {1}")]

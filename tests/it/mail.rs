@@ -191,15 +191,19 @@ fn a_mailbox_takes_a_share_from_peers_with_the_token_of_an_owner() {
     let pi = Node::start("pi", &["--mailbox-for", &owner.to_string()]);
     let mut eve = Eve::stranger(&pi);
     let own = eve.0.clone();
+    let count = std::cell::Cell::new(0);
     let mut deposit = |key: &Keypair, mailbox: &str, to| {
         let card = Card::new(key, &mailbox.parse().expect("an address")).expect("a card");
-        eve.ask(&card.deposit(&to, &[0; 20 * 800]).expect("sealed")).expect("a verdict")
+        eve.ask(&card.deposit(&own, &to, &[count.replace(count.get() + 1); 20 * 800]).expect("sealed"))
+            .expect("a verdict")
     };
     assert_eq!(deposit(&own, &pi.addr, owner), Verdict::Refused);
     assert_eq!(deposit(&own, &pi.addr, own.public().to_peer_id()), Verdict::Refused);
     assert_eq!(deposit(&bob, &format!("/p2p/{owner}"), owner), Verdict::Refused, "for another mailbox");
     assert_eq!([(); 4].map(|()| deposit(&bob, &pi.addr, owner)), [Verdict::Taken; 4]);
     assert_eq!(deposit(&bob, &pi.addr, owner), Verdict::Full);
+    count.set(count.get() - 2);
+    assert_eq!(deposit(&bob, &pi.addr, owner), Verdict::Taken, "a repeat takes no room");
 }
 
 #[test]
@@ -278,4 +282,86 @@ fn typing_marks_are_spaced_and_can_be_switched_off() {
     let more =
         std::iter::from_fn(|| bob.next_event()).filter(|event| event.text("event") == "typing").count();
     assert!(more as u64 <= allowed, "{more} more marks");
+}
+
+#[test]
+fn a_letter_is_not_confirmed_before_the_disk_has_it_and_damage_spares_later_ones() {
+    let home = Home::new("bob");
+    let mut bob = home.start(&["--no-stdin"]);
+    let (mut eve, path) = (Eve::stranger(&bob), home.0.path("kept/mail"));
+    let _neighbour = eve.join(&mut bob);
+    fs::create_dir(&path).expect("in the way");
+    let letter = eve.letter(&bob.peer, "one");
+    assert_eq!([(); 2].map(|()| eve.ask(&letter)), [Some(Verdict::Full); 2]);
+    fs::remove_dir(&path).expect("removed");
+    assert_eq!(eve.ask(&letter), Some(Verdict::Taken));
+    assert!(fs::read(&path).expect("a journal").len() > letter.letter.len());
+    assert_eq!(eve.ask(&eve.letter(&bob.peer, "two")), Some(Verdict::Taken));
+    drop(bob);
+
+    let mut bytes = fs::read(&path).expect("a journal");
+    bytes[20] ^= 1;
+    fs::write(&path, &bytes).expect("written");
+    assert_eq!(home.start(&[]).done("inbox", &[]).list("messages")[0].text("text"), "two");
+    assert_eq!(fs::read(path + ".damaged").expect("a copy"), bytes);
+}
+
+#[test]
+fn only_a_new_letter_of_the_user_displaces_a_held_one() {
+    let bobs = Home::new("bob");
+    let pi = Node::start("pi", &["--room", "shed", "--mailbox-for", &bobs.start(&[]).peer]);
+    let mut ada = Node::start("ada", &[]);
+    let bob = bobs.start(&["--bootstrap", &ada.addr, "--mailbox", &pi.addr]);
+    until_named(&mut ada, "bob");
+    drop(bob);
+    let text = |n: usize| format!("{n:x>15000}");
+    for n in 0..4 {
+        write(&mut ada, "bob", &text(n));
+        until_state(&mut ada, &text(n), "held");
+    }
+    for nick in ["cy", "di"] {
+        let mut member = Node::beside(&ada, nick, &[]);
+        (10..13).for_each(|n| write(&mut member, &ada.peer, &text(n)));
+        until_state(&mut member, &text(12), "delivered");
+    }
+    write(&mut ada, "bob", &text(4));
+    until_state(&mut ada, &text(0), "expired");
+}
+
+#[test]
+fn made_up_authors_behind_a_mailbox_have_one_share() {
+    let (home, pi) = (Home::new("bob"), Keypair::generate_ed25519());
+    let key = Keypair::generate_ed25519();
+    let identity = home.0.file("key", key.to_protobuf_encoding().expect("encoded"), 0o600);
+    let mailbox = format!("/ip4/127.0.0.1/tcp/1/p2p/{}", pi.public().to_peer_id());
+    let bob = home.start(&["--no-stdin", "--identity", &identity, "--mailbox", &mailbox]);
+    let mut eve = Eve(pi.clone(), smol::block_on(Silent::dial_as(&pi, &bob.addr)));
+    let is_taken = |n: &usize| {
+        eve.0 = Keypair::generate_ed25519();
+        let letter = eve.letter(&bob.peer, &format!("{n:16000}")).letter;
+        let card = Card::new(&key, &mailbox.parse().expect("an address")).expect("a card");
+        eve.ask(&card.deposit(&pi, &key.public().to_peer_id(), &letter).expect("sealed"))
+            == Some(Verdict::Taken)
+    };
+    assert_eq!((0..10).filter(is_taken).count(), 8);
+}
+
+#[test]
+fn a_service_prints_no_text() {
+    let (mut ada, dir) = (Node::start("ada", &["--nick", "ada"]), Dir::new());
+    let words = [
+        "run",
+        "--listen",
+        LOOPBACK,
+        "--no-discovery",
+        "--no-stdin",
+        "--nick",
+        "cy",
+        "--bootstrap",
+        &ada.addr,
+    ];
+    let mut cy = Program::start("cy", &dir, &words);
+    until_named(&mut ada, "cy");
+    write(&mut ada, "cy", "secret");
+    assert!(!cy.line_with("a direct message from ada").contains("secret"));
 }

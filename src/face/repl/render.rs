@@ -193,6 +193,12 @@ pub(super) fn render(event: &Event, style: Style) -> Option<String> {
 
 fn mail(event: &MailEvent, style: Style) -> Option<String> {
     match event {
+        MailEvent::Direct(message) if style.is_log => message.state.is_received().then(|| {
+            format!(
+                "* a direct message from {}; 'warren ctl inbox' shows it",
+                label(&message.peer, message.nick.as_ref(), style)
+            )
+        }),
         MailEvent::Direct(message) => Some(text::direct(
             message.state.word(),
             &label(&message.peer, message.nick.as_ref(), style),
@@ -231,7 +237,7 @@ mod tests {
     use super::*;
     use crate::rooms::Content;
 
-    const PLAIN: Style = Style { terminal: false, colour: false };
+    const PLAIN: Style = Style { terminal: false, colour: false, is_log: false };
 
     #[test]
     fn a_message_shows_its_author_and_room() {

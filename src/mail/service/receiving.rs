@@ -1,6 +1,9 @@
 //! Requests of peers: which letters this node takes, for itself or as a mailbox.
 
-use std::time::Instant;
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Instant,
+};
 
 use futures::AsyncWriteExt;
 use libp2p::{PeerId, Stream};
@@ -24,6 +27,9 @@ const LETTERS: Rate = Rate { burst: limits::MAIL_BURST, interval: limits::MAIL_I
 
 /// A mark may be late, and the next one in time.
 const MARKS: Rate = Rate { burst: 2, interval: limits::TYPING_INTERVAL };
+
+/// Stands for the networks of authors behind the mailbox, which this node does not see.
+const BEHIND_MAILBOX: Origin = Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
 
 impl Mail {
     pub(super) fn accept(&mut self, caller: Caller, mut stream: Box<Stream>) {
@@ -79,7 +85,7 @@ impl Mail {
         }
         match PeerId::from_bytes(&request.owner) {
             Ok(owner) if owner == self.store.local => {
-                self.on_handed_over(&caller.peer, &request.letter, rooms)
+                self.on_handed_over(&caller.peer, &request.letter, rooms, now)
             }
             Ok(owner) if self.config.owners.contains(&owner) => {
                 self.on_deposit(caller, owner, request, rooms, now)
@@ -118,7 +124,7 @@ impl Mail {
     }
 
     /// A letter from the mailbox. Its sender showed the token there, and need not be a member at this moment.
-    fn on_handed_over(&mut self, mailbox: &PeerId, sealed: &[u8], rooms: &Rooms) -> Verdict {
+    fn on_handed_over(&mut self, mailbox: &PeerId, sealed: &[u8], rooms: &Rooms, now: Instant) -> Verdict {
         if !self.config.is_mailbox(mailbox) {
             return Verdict::Refused;
         }
@@ -126,7 +132,14 @@ impl Mail {
             && let Some(envelope) = wire::verify(&data, &self.store.local)
             && !rooms.is_silenced(&envelope.author)
         {
-            return self.receive(envelope, data, None, rooms);
+            // A holder of the token can make up authors, so all that are not addressed have one bucket and one share.
+            let is_addressed = self.contacts.is_addressed(&envelope.author);
+            let (payer, origin) =
+                if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
+            if !take(&mut self.paces.letters, &LETTERS, payer, now) {
+                return Verdict::Full;
+            }
+            return self.receive(envelope, data, origin, rooms);
         }
         // A refusal would leave it in the mailbox for ever.
         log::info!("dropped a message from the mailbox that is invalid, or of a muted peer");

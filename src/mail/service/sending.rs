@@ -146,7 +146,7 @@ impl Mail {
             let owner = if letter.from == self.store.local { Vec::new() } else { hop.to_bytes() };
             Request { letter: letter.data.clone(), owner, token: Vec::new() }
         } else {
-            card_of(&self.contacts, &letter.to)?.0.deposit(&letter.to, &letter.data)?
+            card_of(&self.contacts, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
         };
         self.couriers[at].offered = Some((letter.id, self.request(hop, request, Outcome::Offered)));
         Some(())

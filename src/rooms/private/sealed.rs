@@ -1,19 +1,20 @@
-//! Bytes that only one peer can read: an ephemeral X25519 public key, then ChaCha20-Poly1305 with a key that HKDF derives from
+//! Bytes that only one peer can read: a one-time X25519 public key, then ChaCha20-Poly1305 with a key that HKDF derives from
 //! the shared secret and both public keys. The recipient's secret follows from its identity, and needs no file.
 
 use libp2p::identity::Keypair;
 use ring::aead::LessSafeKey;
 
-use super::keys::{Derivation, KeyBytes, decrypt, encrypt, public_x25519, random, shared};
+use super::keys::{Derivation, KeyBytes, decrypt, encrypt, public_x25519, shared};
 
 /// The key to which others seal. `None`: the identity cannot be exported.
 pub(crate) fn public_key(identity: &Keypair) -> Option<[u8; 32]> {
     Some(public_x25519(&secret(identity)?))
 }
 
-/// `None`: `recipient` is no valid key, or the system has no random numbers.
-pub(crate) fn seal(recipient: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
-    let secret = random().ok()?;
+/// The one-time secret follows from all three arguments: the same ones give the same result, and no key encrypts two texts.
+/// `None`: `recipient` is no valid key, or the identity cannot be exported.
+pub(crate) fn seal(identity: &Keypair, recipient: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
+    let secret = Derivation::new(b"warren-one-time", &secret(identity)?).secret(recipient, bytes).ok()?;
     let sender = public_x25519(&secret);
     let key = cipher(&shared(&secret, recipient.try_into().ok()?)?, &sender, recipient)?;
     Some([&sender[..], &encrypt(&key, bytes.to_vec()).ok()?].concat())
@@ -41,11 +42,11 @@ mod tests {
     #[test]
     fn only_the_recipient_opens_unchanged_bytes() {
         let [bob, eve] = [(); 2].map(|()| Keypair::generate_ed25519());
-        let mut sealed = seal(&public_key(&bob).expect("a key"), b"hi").expect("sealed");
+        let mut sealed = seal(&eve, &public_key(&bob).expect("a key"), b"hi").expect("sealed");
         assert_eq!(open(&bob, &sealed).as_deref(), Some(&b"hi"[..]));
         assert_eq!(open(&eve, &sealed), None);
         sealed[32] ^= 1;
         assert_eq!(open(&bob, &sealed), None);
-        assert_eq!(seal(&[0; 32], b"hi"), None, "a key of small order");
+        assert_eq!(seal(&eve, &[0; 32], b"hi"), None, "a key of small order");
     }
 }
