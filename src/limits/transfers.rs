@@ -38,6 +38,15 @@ pub const TRANSFERS_OPEN: usize = 24;
 /// The same with one peer. Each may hold a stream.
 pub const TRANSFERS_PER_PEER: usize = 8;
 
+/// Listed transfers from one peer at which its new ones replace its own in a full list, so that it cannot erase those of others.
+pub const TRANSFERS_LISTED_PER_PEER: usize = 2 * TRANSFERS_PER_PEER;
+
+/// New offers that a peer without automatic acceptance may make at once. Each costs two writes to flash, and the user's attention.
+pub const FILE_OFFER_BURST: u32 = 32;
+
+/// After these, the time for each further one.
+pub const FILE_OFFER_INTERVAL: Duration = Duration::from_secs(30);
+
 /// Threads that send, threads that receive, and threads for short jobs on the disk: at most so many of each. The units for
 /// systemd allow 32 in all.
 pub const TRANSFER_THREADS: usize = 4;

@@ -132,7 +132,7 @@ impl Record {
             // What has arrived is not given up for a mistake in the receiver's configuration.
             Verdict::NotAllowed => (
                 if self.has_begun { State::Waiting } else { State::Failed },
-                "the peer has not named this node in --allow-files",
+                "the peer has not named this node in --allow-files, or has muted it",
             ),
             Verdict::TooLarge => (State::Failed, "the peer allows only smaller files"),
             Verdict::Busy => (State::Waiting, "the peer has too many transfers"),

@@ -17,13 +17,17 @@ use super::{
 use crate::{
     api::{self, Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State},
     config::{Config, FileRule},
+    flat::FlatMap,
     limits,
     on_thread::on_thread,
     protocols::{Protocol, StreamEvent, Streams},
+    rate_limit::{self, Bucket, Rate},
     rooms::Rooms,
 };
 
 const NO_STATE: &str = "this node has no state directory for the file; start it with --state-dir";
+
+const OFFERS: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::FILE_OFFER_INTERVAL };
 
 pub(crate) struct Transfers {
     protocol: Protocol<()>,
@@ -36,6 +40,8 @@ pub(crate) struct Transfers {
     slots: Vec<Slot>,
     /// Streams of named peers whose offers are being read.
     callers: Vec<(PeerId, Wait)>,
+    /// For new offers that need acceptance.
+    paces: FlatMap<PeerId, Bucket>,
     reporter: Sender<Box<Report>>,
     reports: Receiver<Box<Report>>,
     /// Changes that faces were told of.
@@ -80,6 +86,7 @@ impl Transfers {
             dirs,
             slots,
             callers: Vec::new(),
+            paces: FlatMap::default(),
             reporter,
             reports,
             changes: 0,
@@ -183,6 +190,9 @@ impl Transfers {
         if let Some(index) = known {
             return Ok(&mut self.slots[index]);
         }
+        if rooms.is_silenced(&peer) {
+            return Err(Verdict::NotAllowed);
+        }
         let rule = rule(&self.rules, &peer, offer.size, rooms).ok_or(Verdict::TooLarge)?;
         let dir = rule.dir.as_ref().or(self.dirs.as_ref().map(|[_, files]| files));
         let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
@@ -191,14 +201,24 @@ impl Transfers {
             (_, true) => (State::Waiting, ""),
             (_, false) => (State::Offered, ""),
         };
-        let slot = self.add(peer, true, offer, path).ok_or(Verdict::Busy)?;
+        let pace = match state {
+            State::Waiting => None,
+            _ => Some(OFFERS.take(self.paces.get(&peer).copied(), Instant::now()).ok_or(Verdict::Busy)?),
+        };
+        let index = self.add(peer, true, offer, path).ok_or(Verdict::Busy)?;
+        if let Some(bucket) = pace {
+            rate_limit::store(&mut self.paces, limits::TRANSFERS, peer, bucket);
+        }
+        let slot = &mut self.slots[index];
         slot.record.set(state, cause);
         slot.is_unsaved = true;
         Ok(slot)
     }
 
-    /// `None`: too many transfers are open.
-    fn add(&mut self, peer: PeerId, is_inbound: bool, offer: Offer, path: String) -> Option<&mut Slot> {
+    /// Returns the index of the slot. `None`: too many transfers are open.
+    fn add(&mut self, peer: PeerId, is_inbound: bool, offer: Offer, path: String) -> Option<usize> {
+        let is_of_peer = |slot: &&Slot| slot.record.transfer.is_inbound && slot.record.transfer.peer == peer;
+        let has_many = self.slots.iter().filter(is_of_peer).count() >= limits::TRANSFERS_LISTED_PER_PEER;
         let (mut open, mut with_peer, mut number, mut free) = (0, 0, 1, None);
         for (index, slot) in self.slots.iter().enumerate() {
             let transfer = &slot.record.transfer;
@@ -207,7 +227,8 @@ impl Transfers {
                 open += 1;
                 with_peer += usize::from(transfer.peer == peer);
             }
-            let age = (slot.changed, transfer.number);
+            let is_spared = has_many && !is_of_peer(&slot);
+            let age = (is_spared, slot.changed, transfer.number);
             if slot.is_free() && free.is_none_or(|(_, oldest)| age < oldest) {
                 free = Some((index, age));
             }
@@ -225,7 +246,7 @@ impl Transfers {
             Some(old) => *old = slot,
             None => self.slots.push(slot),
         }
-        self.slots.get_mut(index)
+        Some(index)
     }
 
     /// The file for the record of a slot. A new slot gets the first one that no other has.
@@ -277,8 +298,9 @@ impl Transfers {
             }
         };
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name };
-        let slot = self.add(rooms.resolve(&peer)?, false, offer, path);
-        let slot = slot.ok_or_else(|| refuse("too many transfers are open; wait for one, or cancel it"))?;
+        let index = self.add(rooms.resolve(&peer)?, false, offer, path);
+        let index = index.ok_or_else(|| refuse("too many transfers are open; wait for one, or cancel it"))?;
+        let slot = &mut self.slots[index];
         slot.job = Some(Job::Prepare(Vec::new()));
         Ok(Some(slot))
     }

@@ -2,7 +2,7 @@
 //! one job at a time, so its files have one writer.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, Read, Write},
     os::unix::fs::{FileExt, MetadataExt},
     path::Path,
@@ -14,6 +14,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::Stream;
+use rustix::io::Errno;
 use smol::future;
 
 use super::{
@@ -54,7 +55,7 @@ pub(super) struct Worker {
 enum Fault {
     /// Another stream resumes the transfer.
     Cut(io::Error),
-    /// The transfer fails.
+    /// The transfer fails, unless it [can wait](Worker::can_wait).
     Disk(io::Error),
 }
 
@@ -89,10 +90,24 @@ impl Worker {
             Ok(()) => {}
             Err(Fault::Cut(e)) => self.record.set(State::Waiting, &format!("interrupted: {e}")),
             Err(Fault::Disk(e)) => {
-                self.record.set(State::Failed, &format!("'{}': {e}", self.record.source()))
+                let state = if self.can_wait(&e) { State::Waiting } else { State::Failed };
+                self.record.set(state, &format!("'{}': {e}", self.record.source()))
             }
         }
         self.report(Some(&self.record), true);
+    }
+
+    /// Whether an error may pass, and a failure would throw away pieces that have arrived.
+    fn can_wait(&self, error: &io::Error) -> bool {
+        const PASSING: [Errno; 7] =
+            [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
+        let record = &self.record;
+        let has_pieces = if record.transfer.is_inbound {
+            fs::metadata(record.beside("part")).is_ok_and(|part| part.len() > 0)
+        } else {
+            record.has_begun && record.transfer.offset > 0
+        };
+        has_pieces && Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
     }
 
     fn prepare(&mut self, bytes: &[u8]) -> io::Result<()> {

@@ -303,3 +303,59 @@ fn a_member_of_a_private_room_sends_more_files_than_the_list_holds() {
     ada.done("send_file", &fields);
     reaches(&mut ada, tries + count + 1, "failed");
 }
+
+#[test]
+#[cfg(feature = "mail")]
+fn a_file_does_not_go_to_a_member_that_took_the_name_of_its_peer() {
+    let dir = Arc::new(Dir::new());
+    let mut ada = node(&dir, "ada", &[]);
+    let (rule, path) = (format!("from {}", ada.peer), dir.file("f", "x", 0o600));
+    let bob = node(&dir, "bob", &["--bootstrap", &ada.addr, "--accept-files", &rule]);
+    ada.wait("bob", |event| event.text("nick") == "bob");
+    ctl(&dir, "ada", &["send-file", "bob", &path]).expect("sent");
+    drop(bob);
+    ada.event("member_left");
+    ctl(&dir, "ada", &["send-file", "--no-wait", "bob", &path]).expect("it waits");
+    let eve = Node::beside(&ada, "eve", &["--nick", "bob", "--accept-files", &rule]);
+    ada.wait("eve", |event| event.text("peerId") == eve.peer && event.text("nick") == "bob");
+    assert!(ctl(&dir, "ada", &["send-file", "bob", &path]).expect_err("ambiguous").contains("several"));
+}
+
+#[test]
+fn a_full_disk_keeps_what_has_arrived() {
+    let dir = Arc::new(Dir::new());
+    let (key, rule) = named(&dir);
+    fs::create_dir(dir.path("in")).expect("made");
+    let piece = noise(PIECE_BYTES);
+    dir.file("in/.warren-1-7.part", &piece, 0o600);
+    dir.file("in/.warren-1-7.hashes", Sha256::digest(&piece), 0o600);
+    let mut bob = node(&dir, "bob", &["--accept-files", &rule]);
+    let mut client = Client::offer(&bob, &key, 7, b"f", limits::FILE_BYTES);
+    assert_eq!(client.reply(), None);
+    assert_eq!(client.again(7, b"f", limits::FILE_BYTES).reply(), None);
+    assert!(bob.done("files", &[]).list("files")[0].text("cause").contains("space"));
+    assert_eq!(entries(&dir.path("in")).len(), 2);
+}
+
+#[test]
+#[cfg(feature = "moderation")]
+fn offers_have_a_rate_and_muting_stops_them() {
+    let dir = Arc::new(Dir::new());
+    let (key, rule) = named(&dir);
+    let mut bob = node(&dir, "bob", &["--allow-files", &rule]);
+    let mut client = Client::offer(&bob, &key, 0, b"f", u64::MAX);
+    assert_eq!(client.reply(), Some((TOO_LARGE, 0)));
+    let is_busy = |token: u64| {
+        client.again(token, b"f", 1);
+        let mut other = smol::block_on(client.0.open("/warren/file/1.0.0"));
+        if token <= limits::FILE_OFFER_BURST.into() {
+            reaches(&mut bob, token as u32, "offered");
+        }
+        let withdrawal = [&[1][..], &token.to_be_bytes(), &1u64.to_be_bytes(), b"\x01f"].concat();
+        smol::block_on(client.0.drive(other.write_all(&withdrawal))).expect("it reads");
+        client.reply() == Some((BUSY, 0))
+    };
+    assert!((1..2 * u64::from(limits::FILE_OFFER_BURST)).any(is_busy));
+    ctl(&dir, "bob", &["mute", &key.public().to_peer_id().to_string()]).expect("muted");
+    assert_eq!(client.again(0, b"f", 1).reply(), Some((NOT_ALLOWED, 0)));
+}
