@@ -348,6 +348,8 @@ pub struct WhoAmI {
     pub listening: Vec<Multiaddr>,
     /// Its external addresses, as peers observe them or the operator gives them.
     pub external: Vec<Multiaddr>,
+    /// Where browsers can dial it, then where they can dial its relays; each ends with `/p2p/PEER`.
+    pub browsers: Vec<Multiaddr>,
     /// Its rooms. A message without a room goes to the first.
     pub rooms: Vec<Room>,
 }

@@ -14,7 +14,7 @@ pub use self::{
         Send as CtlSend, SendFile as CtlSendFile,
     },
     options::{Needs, NotBuilt, Options},
-    pubsub::{Invite, Publish, Subscribe},
+    pubsub::{Invite, Page, Publish, Subscribe},
     relay::Relay,
     tunnels::{Ask, Forward, Serve, Ssh},
 };
@@ -48,6 +48,7 @@ pub enum Subcommand {
     Nat(Nat),
     Ctl(Ctl),
     Invite(Invite),
+    Page(Page),
     Publish(Publish),
     Subscribe(Subscribe),
     Ssh(Ssh),
@@ -98,6 +99,11 @@ pub struct Run {
     /// may be repeated
     #[argh(option, arg_name = "cidr")]
     pub lan: Vec<String> => Reload,
+
+    /// site whose pages may connect by WebSocket, as https://example.org; may be repeated (default: only pages from
+    /// localhost, private addresses and the node's own)
+    #[argh(option, arg_name = "origin")]
+    pub allow_origin: Vec<String> => Start if WEBSOCKET,
 
     /// DHT in which the members of a room find each other: private (only warren nodes, default), public (the DHT of
     /// IPFS) or off
@@ -424,12 +430,13 @@ fn split(args: &[String]) -> Vec<String> {
     split
 }
 
-const SUBCOMMANDS: [&str; 13] = [
+const SUBCOMMANDS: [&str; 14] = [
     "run",
     "relay",
     "pub",
     "sub",
     "invite",
+    "page",
     "ssh",
     "forward",
     "serve",

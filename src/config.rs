@@ -139,6 +139,8 @@ pub struct Config {
     pub metrics: Option<SocketAddr>,
     /// Where to serve the web page, if anywhere.
     pub web: Option<SocketAddr>,
+    /// Sites whose pages may open a WebSocket, as browsers write them in `Origin`.
+    pub web_origins: Vec<String>,
     /// The MQTT server, if there is one.
     pub mqtt: Option<MqttConfig>,
 }
@@ -311,6 +313,7 @@ fn check_run(
         stun_servers: stun_servers(&options.stun_server)?,
         relays: relays(&options.relay)?,
         external: addresses("external", &options.external, external)?,
+        web_origins: transports::web_origins(&options.allow_origin)?,
         lan: lan(&options.lan)?,
         dht: dht(options.dht)?.filter(|_| !options.no_discovery),
         no_discovery: options.no_discovery,

@@ -5,6 +5,7 @@ pub mod access;
 pub mod address_book;
 pub mod admission;
 pub mod bootstrap;
+pub mod browsers;
 pub mod candidates;
 pub mod checks;
 pub mod dial_error;

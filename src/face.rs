@@ -15,6 +15,7 @@ pub mod local_time;
 pub mod metrics;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
+mod peer_page;
 #[cfg(feature = "qr")]
 mod qr;
 #[cfg(not(feature = "qr"))]

@@ -46,7 +46,11 @@ features! {
     STUN: "stun", "STUN";
     TRANSFERS: "transfers", "file transfers";
     WEB: "web", "the web page";
+    WEBSOCKET: "websocket", "WebSocket";
 }
+
+/// Whether browsers can connect to this build.
+pub const HAS_BROWSERS: bool = WEBSOCKET.is_built;
 
 /// Whether a part of this build needs tunnels.
 pub const HAS_TUNNELS: bool = FORWARD.is_built || REQUESTS.is_built || FLEET.is_built;

@@ -4,6 +4,7 @@
 //! each other, a `const` assertion below says how.
 
 mod authors;
+mod browsers;
 mod discovery;
 mod history;
 mod mail;
@@ -20,8 +21,8 @@ mod web;
 use std::time::Duration;
 
 pub use self::{
-    authors::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*, private::*, relay::*,
-    transfers::*, transport::*, tunnels::*, web::*,
+    authors::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*, private::*,
+    relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
 
 // ---- rooms and messages -------------------------------------------------------------------------

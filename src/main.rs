@@ -46,6 +46,7 @@ fn main() -> ExitCode {
         Some(Subcommand::Nat(args)) => program::nat(args),
         Some(Subcommand::Ctl(args)) => program::ctl(args),
         Some(Subcommand::Invite(args)) => program::invite(args),
+        Some(Subcommand::Page(args)) => program::page(args),
         Some(Subcommand::Publish(args)) => program::publish(args),
         Some(Subcommand::Subscribe(args)) => program::subscribe(args),
         Some(Subcommand::Forward(args)) => program::forward(args),
@@ -55,7 +56,7 @@ fn main() -> ExitCode {
         Some(Subcommand::Completions(args)) => program::completions(args),
         None => {
             return usage(
-                "a subcommand is missing: run, relay, pub, sub, invite, ssh, forward, serve, ask, ctl, id, nat or completions; see 'warren --help'",
+                "a subcommand is missing: run, relay, pub, sub, invite, page, ssh, forward, serve, ask, ctl, id, nat or completions; see 'warren --help'",
             );
         }
     };

@@ -455,6 +455,7 @@ impl Node {
             nick: self.rooms.nick().clone(),
             listening: self.swarm.listeners().cloned().collect(),
             external: self.swarm.external_addresses().cloned().collect(),
+            browsers: self.swarm.behaviour().browser_addresses(*self.swarm.local_peer_id()),
             rooms: self.rooms.order().to_vec(),
         }
     }

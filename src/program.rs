@@ -18,7 +18,7 @@ use libp2p::identity::Keypair;
 use rustix::fs::FlockOperation;
 use smol::{Executor, Task, future};
 
-pub use self::clients::{ask, ctl, forward, invite, publish, serve, ssh, subscribe};
+pub use self::clients::{ask, ctl, forward, invite, page, publish, serve, ssh, subscribe};
 use self::named::Named;
 use crate::{
     api::{Command, Handle},

@@ -18,6 +18,11 @@ pub(crate) mod readiness;
 pub mod tcp;
 pub(crate) mod unread;
 mod waiting;
+#[cfg(feature = "websocket")]
+mod websocket;
+#[cfg(not(feature = "websocket"))]
+#[path = "transport/inert/websocket.rs"]
+mod websocket;
 #[cfg(feature = "quic")]
 mod with_quic;
 #[cfg(not(feature = "quic"))]
@@ -157,7 +162,7 @@ fn tcp(transports: TransportSet, handshakes: &Handshakes) -> OptionalTransport<B
     }
     let mut tcp = tcp::Transport::new(tcp::Config::default());
     tcp.set_handshakes(handshakes.clone());
-    OptionalTransport::some(tcp.map(|stream, _| Box::new(stream) as Unsecured).boxed())
+    OptionalTransport::some(websocket::add(tcp, handshakes))
 }
 
 /// Adds Noise XX and yamux.

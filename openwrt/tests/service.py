@@ -34,6 +34,7 @@ RUN = {
     "bootstrap": ([ADDR], [f"bootstrap {ADDR}"]),
     "external": (["/ip4/192.0.2.7/tcp/4001"], ["external /ip4/192.0.2.7/tcp/4001"]),
     "lan": (["10.42.0.0/16"], ["lan 10.42.0.0/16"]),
+    "allow_origin": (["https://example.org"], ["allow-origin https://example.org"]),
     "allow": ([PEER], [f"allow {PEER}"]),
     "deny": ([OTHER], [f"deny {OTHER}"]),
     "author_rate": ("05", ["author-rate 5"]),

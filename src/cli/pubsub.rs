@@ -1,4 +1,4 @@
-//! `warren pub`, `warren sub` and `warren invite`.
+//! `warren pub`, `warren sub`, `warren invite` and `warren page`.
 
 use argh::{ArgsInfo, FromArgs};
 
@@ -124,6 +124,27 @@ pub struct Invite {
     /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more
     #[argh(switch)]
     pub revoke: bool,
+
+    /// socket of the node (default: as for `warren ctl`)
+    #[argh(option, arg_name = "path")]
+    pub control: Option<String>,
+
+    /// name of the room (default: the node's first one)
+    #[argh(positional)]
+    pub room: Option<String>,
+}
+
+/// Print an HTML file with which a browser joins a room of the node that runs on this machine.
+#[derive(ArgsInfo, FromArgs, Clone, Debug)]
+#[argh(subcommand, name = "page", help_triggers("-h", "--help"))]
+pub struct Page {
+    /// to a room that only invited peers read; it is made if there is none of that name
+    #[argh(switch)]
+    pub private: bool,
+
+    /// the holder may invite and remove others, too
+    #[argh(switch)]
+    pub owner: bool,
 
     /// socket of the node (default: as for `warren ctl`)
     #[argh(option, arg_name = "path")]

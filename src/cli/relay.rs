@@ -40,6 +40,11 @@ pub struct Relay {
     #[argh(option, arg_name = "cidr")]
     pub lan: Vec<String> => Reload,
 
+    /// site whose pages may connect by WebSocket, as https://example.org; may be repeated (default: only pages from
+    /// localhost, private addresses and the node's own)
+    #[argh(option, arg_name = "origin")]
+    pub allow_origin: Vec<String> => Start if WEBSOCKET,
+
     /// DHT in which the members of a room find each other: private (only warren nodes, default) or off
     #[argh(option, arg_name = "which")]
     pub dht: Option<String> => Start if KAD,

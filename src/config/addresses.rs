@@ -6,6 +6,7 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{ConfigError, ServerName, at_most};
 use crate::{
+    connections::browsers::is_for_browsers,
     discovery::scope,
     features, limits,
     rooms::Invitation,
@@ -87,6 +88,7 @@ pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(
     }
     let is_ip = host.is_some();
     match (parts.next(), parts.next(), parts.next()) {
+        _ if is_for_browsers(addr) => Err(SAME_PORT),
         (Some(Protocol::Tcp(_)), None, _) if is_ip && transports.has_tcp() => Ok(()),
         (Some(Protocol::Tcp(_)), None, _) if is_ip => Err("--quic-only allows no TCP"),
         (Some(Protocol::Udp(_)), Some(Protocol::QuicV1), None) if is_ip && transports.has_quic() => Ok(()),
@@ -99,6 +101,8 @@ pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(
         _ => Err("it must be an IP address with /tcp/PORT, and nothing more"),
     }
 }
+
+const SAME_PORT: &str = "leave out /ws or /webtransport: each port serves browsers, too";
 
 /// A link-local address alone means another machine on each link.
 const NO_ZONE: &str = "its interface is missing: /ip6zone/eth0/ip6/fe80::1/... names it";
@@ -152,10 +156,15 @@ fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
         Some(Protocol::Udp(port)) if parts.next() == Some(Protocol::QuicV1) => (port, true),
         _ => return Err("/tcp/PORT or /udp/PORT/quic-v1 must follow"),
     };
-    match (parts.next(), parts.next()) {
+    let mut next = parts.next();
+    if features::WEBSOCKET.is_built && !is_quic && matches!(&next, Some(Protocol::Ws(path)) if path == "/") {
+        next = parts.next();
+    }
+    match (next, parts.next()) {
         _ if port == 0 => Err("port 0 cannot be dialled"),
         (None | Some(Protocol::P2p(_)), None) => Ok(()),
         _ if is_quic => Err("after /quic-v1 only /p2p/PEER can follow"),
+        _ if features::WEBSOCKET.is_built => Err("after /tcp/PORT or /ws only /p2p/PEER can follow"),
         _ => Err("after /tcp/PORT only /p2p/PEER can follow"),
     }
 }
@@ -164,6 +173,7 @@ fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
 pub(super) fn external(addr: &Multiaddr) -> Result<(), &'static str> {
     match addr.iter().next() {
         Some(Protocol::Ip6zone(_)) => Err("other machines do not know this interface"),
+        _ if is_for_browsers(addr) => Err(SAME_PORT),
         _ => direct(addr),
     }
 }

@@ -72,7 +72,7 @@ pub(super) fn check_relay(options: cli::Relay) -> Result<Config, ConfigError> {
         options,
         [listen bootstrap room room_file nick external lan dht no_discovery allow deny author_rate identity identity_out secret_key_seed state_dir
          mailbox_for keep keep_bytes history no_stdin json no_ipv6 no_mdns no_portmap control log_format metrics web config check verbose
-         allow_forward operator fleet],
+         allow_forward allow_origin operator fleet],
         except [port ipv6 max_reservations max_circuits max_circuits_per_peer circuit_minutes circuit_mib
                 network_mib]
     );

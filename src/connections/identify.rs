@@ -13,11 +13,13 @@ use libp2p::{
     },
 };
 
-use crate::{discovery::own_addresses::OwnAddresses, limits, protocols::preferred::Preferred};
+use super::browsers::{BrowserAddresses, is_for_browsers};
+use crate::{discovery::own_addresses::OwnAddresses, features, limits, protocols::preferred::Preferred};
 
 pub struct Behaviour {
     inner: identify::Behaviour,
     own: OwnAddresses,
+    pub browsers: BrowserAddresses,
     connections: Preferred,
 }
 
@@ -26,8 +28,13 @@ impl Behaviour {
         Behaviour {
             inner: identify::Behaviour::new(config),
             own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
+            browsers: BrowserAddresses::default(),
             connections: Preferred::default(),
         }
+    }
+
+    fn update_browsers(&mut self) {
+        self.browsers.update(&self.own, &mut |event| self.inner.on_swarm_event(event));
     }
 }
 
@@ -60,6 +67,17 @@ impl NetworkBehaviour for Behaviour {
         self.connections.on_swarm_event(&event);
         let was_complete = self.own.is_complete();
         self.own.on_swarm_event(event, |event| self.inner.on_swarm_event(event));
+        match event {
+            _ if !features::HAS_BROWSERS => {}
+            FromSwarm::ConnectionClosed(closed) if closed.remaining_established == 0 => {
+                self.browsers.forget(&closed.peer_id)
+            }
+            FromSwarm::NewListenAddr(_)
+            | FromSwarm::ExpiredListenAddr(_)
+            | FromSwarm::ExternalAddrConfirmed(_)
+            | FromSwarm::ExternalAddrExpired(_) => self.update_browsers(),
+            _ => {}
+        }
         if was_complete && !self.own.is_complete() {
             log::info!(
                 "this node has many addresses: peers learn the {} best of them",
@@ -84,6 +102,11 @@ impl NetworkBehaviour for Behaviour {
                     self.connections.on_identified(peer_id, *connection_id);
                 }
                 Poll::Ready(ToSwarm::GenerateEvent(event))
+            }
+            // NAT traversal works with the addresses of TCP and QUIC.
+            Poll::Ready(ToSwarm::NewExternalAddrCandidate(addr)) if is_for_browsers(&addr) => {
+                cx.waker().wake_by_ref();
+                Poll::Pending
             }
             polled => polled,
         }

@@ -8,12 +8,14 @@ mod fleet;
 mod forward;
 mod input;
 mod mail;
+mod page;
 mod pubsub;
 mod requests;
 pub(super) mod transfers;
 
 pub use self::{
     forward::{forward, ssh_command},
+    page::page,
     pubsub::{OwnNode, publish, subscribe},
     requests::{Spawn, ask as request, serve},
 };

@@ -13,7 +13,7 @@ mod value;
 
 use std::fmt::Write as _;
 
-use libp2p::PeerId;
+use libp2p::{Multiaddr, PeerId};
 
 use self::{
     fields::{Fields, quote, value},
@@ -364,15 +364,28 @@ fn who_am_i(object: Object, me: &WhoAmI) -> Object {
         .show("peerId", &me.peer)
         .show("nick", &me.nick)
         .array("rooms", me.rooms.iter().map(|room| string(room.as_str())))
-        .array("listening", me.listening.iter().map(|addr| string(&addr.to_string())))
-        .array("external", me.external.iter().map(|addr| string(&addr.to_string())))
+        .array("listening", addresses(&me.listening))
+        .array("external", addresses(&me.external))
+        .array("browsers", addresses(&me.browsers))
+}
+
+fn addresses(addrs: &[Multiaddr]) -> impl Iterator<Item = String> {
+    addrs.iter().map(|addr| string(&addr.to_string()))
+}
+
+/// What the client for browsers starts with.
+pub(super) fn page_config(addrs: &[&str], invitation: Option<&str>) -> String {
+    Object::new()
+        .array("addrs", addrs.iter().map(|addr| string(addr)))
+        .maybe("invitation", invitation.as_ref())
+        .line()
 }
 
 fn peer_info(info: &PeerInfo) -> String {
     Object::new()
         .show("peerId", &info.peer)
         .maybe("nick", info.nick.as_ref())
-        .array("addrs", info.addrs.iter().map(|addr| string(&addr.to_string())))
+        .array("addrs", addresses(&info.addrs))
         .text("direction", direction(info.inbound))
         .text("path", path(info.is_relayed))
         .maybe_number("rttMs", info.rtt.map(|rtt| (rtt.as_secs_f64() * 1e5).round() / 100.0))

@@ -24,8 +24,14 @@ use smol::Executor;
 #[doc(hidden)]
 pub use self::socket::{Frames, Next};
 use self::token::Token;
-use super::http::{HttpServer, Outcome, Request, Response, Upgrade};
-use crate::{api::Handle, base64, limits, task, transport};
+use super::{
+    http::{HttpServer, Outcome, Request, Response, Upgrade},
+    peer_page::PeerPage,
+};
+use crate::{
+    api::{Answer, Command, Handle},
+    base64, features, limits, task, transport,
+};
 
 /// The page's files: path, media type, content.
 const FILES: [(&str, &str, &[u8]); 4] = [
@@ -81,8 +87,16 @@ impl WebServer {
         let site = Arc::new(site);
         let (spawner, node) = (executor.clone(), handle.clone());
         let handler = move |request: Request| {
-            let answer = site.answer(&request, &slots, &handle, &spawner);
-            async move { answer }
+            let answer = match site.wants_peer_page(&request) {
+                true => Err(handle.clone()),
+                false => Ok(site.answer(&request, &slots, &handle, &spawner)),
+            };
+            async move {
+                match answer {
+                    Ok(outcome) => outcome,
+                    Err(node) => peer_page(node.ask(Command::WhoAmI).await.ok()),
+                }
+            }
         };
         smol::future::or(node.ended(), server.run(executor, handler)).await;
         // Nothing is ever sent: the channel closes with the last slot.
@@ -91,6 +105,14 @@ impl WebServer {
 }
 
 impl Site {
+    /// That page needs no token: it has only addresses, as each peer learns them by identify.
+    fn wants_peer_page(&self, request: &Request) -> bool {
+        features::HAS_BROWSERS
+            && request.path() == "/peer"
+            && matches!(request.method(), "GET" | "HEAD")
+            && authority(request, self.port).is_some()
+    }
+
     fn answer(
         &self,
         request: &Request,
@@ -158,6 +180,20 @@ impl Site {
     }
 }
 
+/// The client with which a browser is a peer itself. The file has its own content security policy.
+fn peer_page(me: Option<Answer>) -> Outcome {
+    let Some(Answer::WhoAmI(me)) = me else { return refuse(503, "the node has ended\n") };
+    let addrs: Vec<String> = me.browsers.iter().map(ToString::to_string).collect();
+    let addrs: Vec<&str> = addrs.iter().map(String::as_str).collect();
+    match PeerPage::load() {
+        Ok(page) => {
+            let response = Response::new(200, "text/html; charset=utf-8", page.configured(&addrs, None));
+            Outcome::Response(with_policy(response, "frame-ancestors 'none'".into()))
+        }
+        Err(why) => refuse(404, &(why + "\n")),
+    }
+}
+
 /// The response that completes the handshake (RFC 6455, section 4.2), or the reason for a refusal. The page repeats a
 /// refused request without an upgrade to learn the reason, because browsers do not report it.
 fn accept(request: &Request) -> Result<Response, (u16, &'static str)> {
@@ -216,6 +252,10 @@ fn secured(response: Response, host: &str) -> Response {
          trusted-types 'none'"
     );
     let policy = if host.is_empty() { "default-src 'none'; frame-ancestors 'none'".into() } else { policy };
+    with_policy(response, policy)
+}
+
+fn with_policy(response: Response, policy: String) -> Response {
     response
         .with("content-security-policy", policy)
         .with("x-content-type-options", "nosniff")

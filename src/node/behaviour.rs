@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 #[cfg(any(feature = "kad", feature = "mdns", feature = "relay-server"))]
 use libp2p::swarm::behaviour::toggle::Toggle;
-use libp2p::{PeerId, identify, identity::Keypair, ping, swarm::NetworkBehaviour};
+use libp2p::{Multiaddr, PeerId, identify, identity::Keypair, ping, swarm::NetworkBehaviour};
 
 #[cfg(feature = "kad")]
 use crate::discovery::kad;
@@ -28,7 +28,7 @@ pub(super) struct Behaviour {
     pub(super) mesh: mesh::Behaviour,
     #[cfg(feature = "kad")]
     pub(super) kad: Toggle<kad::Behaviour>,
-    identify: connections::identify::Behaviour,
+    pub(super) identify: connections::identify::Behaviour,
     ping: ping::Behaviour,
     pub(super) relay_client: relay::client::Behaviour,
     /// For the protocols that exchange one stream: see [`crate::protocols`].
@@ -64,6 +64,9 @@ impl Behaviour {
             .with_cache_size(0);
         let ping =
             ping::Config::new().with_interval(limits::PING_INTERVAL).with_timeout(limits::PING_TIMEOUT);
+        if features::WEBSOCKET.is_built {
+            handshakes.set_web_origins(&config.web_origins);
+        }
         let mut admission = Admission::new(handshakes, most_connections(config));
         admission.set_access(AccessLists::new(config));
         Self {
@@ -89,6 +92,12 @@ impl Behaviour {
         if let Some(relay) = self.relay_server_mut() {
             relay.set_networks(networks.clone());
         }
+    }
+
+    /// Where browsers reach this node, and the relays that it uses.
+    pub(super) fn browser_addresses(&self, local: PeerId) -> Vec<Multiaddr> {
+        let is_used = |relay: &PeerId| self.relay_client.reservations().is_used(relay);
+        if features::HAS_BROWSERS { self.identify.browsers.all(local, &is_used) } else { Vec::new() }
     }
 
     /// What a relay carries may wait here until it is read.

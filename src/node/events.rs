@@ -23,7 +23,7 @@ use crate::{
         table::AGENT,
     },
     discovery::scope::{self, Prefix},
-    limits,
+    features, limits,
     metrics::{DialOutcome, Metrics},
     nat::{self, Traversal, View},
     protocols::Caller,
@@ -250,6 +250,9 @@ impl Node {
         dht::on_identified(&mut self.swarm, (peer, id), info, dialled);
         if info.protocols.contains(&relay::HOP) {
             let networks = self.connections.book.networks();
+            if features::HAS_BROWSERS {
+                self.swarm.behaviour_mut().identify.browsers.on_relay(peer, &info.listen_addrs, networks);
+            }
             let addr = dialled.or(info.listen_addrs.iter().find(|addr| networks.may_dial(addr)));
             if let Some(addr) = addr.filter(|addr| !scope::is_circuit(addr)).cloned()
                 && let Ok(addr) = addr.with_p2p(peer)

@@ -40,6 +40,11 @@ pub fn invite(args: cli::Invite) -> Result<(), Failure> {
     client(features::CONTROL, || ctl::invite(args))
 }
 
+/// `warren page`.
+pub fn page(args: cli::Page) -> Result<(), Failure> {
+    client(if features::HAS_BROWSERS { features::CONTROL } else { features::WEBSOCKET }, || ctl::page(args))
+}
+
 /// `warren pub`.
 pub fn publish(args: cli::Publish) -> Result<(), Failure> {
     client(features::CONTROL, || ctl::publish(args, own_node))

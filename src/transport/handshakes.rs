@@ -47,12 +47,22 @@ struct State {
     pace: Pace,
     /// Ends the latest handshake. The swarm tells its behaviours of each before it polls the transport again.
     latest: Option<AbortHandle>,
+    /// The sites that the operator named, whose pages may open a WebSocket.
+    web_origins: Vec<String>,
 }
 
 impl Handshakes {
     /// The networks of this machine: peers in them are exempt.
     pub fn set_networks(&self, networks: Networks) {
         self.lock().networks = networks;
+    }
+
+    pub fn set_web_origins(&self, origins: &[String]) {
+        self.lock().web_origins = origins.to_vec();
+    }
+
+    pub(super) fn web_origins(&self) -> Vec<String> {
+        self.lock().web_origins.clone()
     }
 
     /// Where a peer belongs to, as far as shares depend on it.

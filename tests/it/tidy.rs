@@ -130,6 +130,7 @@ fn every_limit_has_a_reason_and_is_used() {
         &["src/limits.rs"][..],
         &[
             "src/limits/authors.rs",
+            "src/limits/browsers.rs",
             "src/limits/discovery.rs",
             "src/limits/history.rs",
             "src/limits/mail.rs",

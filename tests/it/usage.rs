@@ -106,7 +106,7 @@ fn an_invalid_argument_is_quoted_with_a_remedy() {
         (&["run", "--bootstrap", "[::1]:4001"], &["--bootstrap", "[::1]:4001", "write /ip6/::1/tcp/4001"]),
         (&["run", "--bootstrap", "/ip4/0.0.0.0/tcp/1"], &["/ip4/0.0.0.0/tcp/1", form]),
         (&["run", "--bootstrap", "/ip4/127.0.0.1/tcp/0"], &["/ip4/127.0.0.1/tcp/0", "port 0"]),
-        (&["run", "--bootstrap", "/ip4/127.0.0.1/tcp/1/ws"], &["/ip4/127.0.0.1/tcp/1/ws", form]),
+        (&["run", "--bootstrap", "/ip4/127.0.0.1/tcp/1/tls/ws"], &["/ip4/127.0.0.1/tcp/1/tls/ws", form]),
         (&["run", "--bootstrap", "/ip4/127.0.0.1/tcp/1/p2p/me"], &["/ip4/127.0.0.1/tcp/1/p2p/me", form]),
         (&["run", "--external", "here"], &["--external", "here", form]),
         (&["run", "--room", "two words"], &["two words", "leave it out"]),
@@ -275,7 +275,8 @@ fn help_mentions_every_option() {
     for (subcommand, options) in crate::tidy::options() {
         // What follows 'ctl send' is said.
         let takes_words = subcommand.contains(' ')
-            || ["pub", "sub", "invite", "ssh", "forward", "serve", "ask"].contains(&subcommand.as_str());
+            || ["pub", "sub", "invite", "page", "ssh", "forward", "serve", "ask"]
+                .contains(&subcommand.as_str());
         let helps = if takes_words { 2 } else { 3 };
         for help in &["--help", "-h", "help"][..helps] {
             let ended = finish(&dir, &[&subcommand.split(' ').collect::<Vec<_>>()[..], &[help]].concat());

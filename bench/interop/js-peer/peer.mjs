@@ -13,6 +13,7 @@ import { mdns } from '@libp2p/mdns'
 import { noise } from '@libp2p/noise'
 import { ping } from '@libp2p/ping'
 import { tcp } from '@libp2p/tcp'
+import { webSockets } from '@libp2p/websockets'
 import { yamux } from '@libp2p/yamux'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
@@ -54,7 +55,8 @@ async function privateKey (type, seed) {
 async function transports () {
   const { listen, bootstrap, relay } = options
   const carriers = []
-  if (listen.some((addr) => addr.includes('/tcp/'))) carriers.push(tcp())
+  if (listen.some((addr) => addr.endsWith('/ws'))) carriers.push(webSockets())
+  else if (listen.some((addr) => addr.includes('/tcp/'))) carriers.push(tcp())
   if ([...listen, ...bootstrap, ...relay].some((addr) => addr.includes('/quic-v1'))) {
     const { quic } = await import('@chainsafe/libp2p-quic')
     carriers.push(quic())

@@ -84,6 +84,7 @@ fn status(status: &JsonValue) -> String {
     for name in ["listening", "external"] {
         status.texts(name).iter().for_each(|addr| row(name, text::with_peer(addr, &peer)));
     }
+    status.texts("browsers").iter().for_each(|addr| row("browsers", (*addr).into()));
     row("dialled", verdict(status).sentence().into());
     status.list("named").iter().for_each(|host| row(host.text("kind"), named_host(host)));
     row("rooms", or_none(status.texts("rooms").join(", ")));
@@ -245,6 +246,7 @@ mod tests {
             nick: "ada".parse().expect("valid"),
             listening: vec!["/ip4/127.0.0.1/tcp/4001".parse().expect("valid")],
             external: vec![],
+            browsers: vec![],
             rooms: vec!["den".parse().expect("valid")],
         };
         let stats = Stats {

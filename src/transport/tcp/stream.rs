@@ -36,6 +36,13 @@ impl Stream {
         self.io.get_ref()
     }
 
+    /// The next byte, which stays unread. `None` at the end of the stream.
+    pub(crate) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
+        let mut byte = [0];
+        self.poll_read_with(cx, 1, |socket| socket.peek(&mut byte))
+            .map_ok(|count| (count > 0).then_some(byte[0]))
+    }
+
     #[cfg(test)]
     pub(super) fn is_readable(&self) -> bool {
         self.empty.is_none()

@@ -53,6 +53,7 @@ const PEERS = [
 		{ values: { '': _('private'), 'public': _('public (that of IPFS)'), off: _('off') } } ],
 	[ form.Flag, 'mdns', _('Local network'), _('Find peers on the local network by mDNS, and be found.'), { 'default': '1' } ],
 	[ form.DynamicList, 'lan', _('Own networks'), _('Besides those of the interfaces.'), { datatype: 'cidr' } ],
+	[ form.DynamicList, 'allow_origin', _('Allowed sites'), _('Their pages may connect by WebSocket.'), { placeholder: 'https://example.org' } ],
 	[ form.DynamicList, 'allow', _('Allowed peers'),
 		_('Peer IDs. If there are some, only these connect, and bootstrap peers and relays.'), { validate: isPeer } ],
 	[ form.DynamicList, 'deny', _('Denied peers'), _('No connection with them, and what they write is ignored.'),
