@@ -350,6 +350,8 @@ pub struct WhoAmI {
     pub external: Vec<Multiaddr>,
     /// Where browsers can dial it, then where they can dial its relays; each ends with `/p2p/PEER`.
     pub browsers: Vec<Multiaddr>,
+    /// Why it does not offer WebTransport, although it has that.
+    pub no_webtransport: Option<&'static str>,
     /// Its rooms. A message without a room goes to the first.
     pub rooms: Vec<Room>,
 }

@@ -47,10 +47,11 @@ features! {
     TRANSFERS: "transfers", "file transfers";
     WEB: "web", "the web page";
     WEBSOCKET: "websocket", "WebSocket";
+    WEBTRANSPORT: "webtransport", "WebTransport";
 }
 
 /// Whether browsers can connect to this build.
-pub const HAS_BROWSERS: bool = WEBSOCKET.is_built;
+pub const HAS_BROWSERS: bool = WEBSOCKET.is_built || WEBTRANSPORT.is_built;
 
 /// Whether a part of this build needs tunnels.
 pub const HAS_TUNNELS: bool = FORWARD.is_built || REQUESTS.is_built || FLEET.is_built;

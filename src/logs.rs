@@ -180,7 +180,7 @@ fn utc(now: SystemTime) -> String {
 }
 
 /// The Gregorian date of a day since 1970. Years begin in March here, so that a leap day is the last day of its year.
-fn date(days: u64) -> (u64, u64, u64) {
+pub(crate) fn date(days: u64) -> (u64, u64, u64) {
     const ERA: u64 = 146_097; // days of 400 years
     let days = days + 719_468; // from the first of March of the year 0
     let (era, day) = (days / ERA, days % ERA);

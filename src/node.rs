@@ -4,6 +4,7 @@
 //! commands and events to them, carries out what they want of the swarm, and decides nothing about their subjects.
 
 mod behaviour;
+mod browsers;
 #[cfg(feature = "kad")]
 mod dht;
 #[cfg(not(feature = "kad"))]
@@ -38,6 +39,7 @@ use warren_timer::Delay;
 
 use self::{
     behaviour::{Behaviour, BehaviourEvent},
+    browsers::Browsers,
     dht::Dht,
     listening::Listening,
     reload::Reloads,
@@ -70,6 +72,7 @@ use crate::{
 pub struct Node {
     swarm: Swarm<Behaviour>,
     listening: Listening,
+    browsers: Browsers,
     connections: Connections,
     rooms: Rooms,
     mail: Mail,
@@ -170,6 +173,7 @@ impl Node {
         relay_client.set_named(config.relays.iter().cloned());
         let stream_behaviour = streams::Behaviour::default();
         let streams = Streams::new(stream_behaviour.control(), executor.clone());
+        let browsers = Browsers::new(&handshakes, side.as_ref());
         let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
         behaviour.set_unread(budget);
         let nick = config.nick.clone().unwrap_or_else(|| nick_of(&local));
@@ -179,6 +183,7 @@ impl Node {
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
+            browsers,
             connections: Connections::new(config, local, others(&config.bootstrap, local), &streams, now),
             rooms: Rooms::new(config, &key, nick, &streams, event_bus.clone()),
             mail: Mail::new(config, &key, &streams, &event_bus),
@@ -315,6 +320,7 @@ impl Node {
             self.rooms.on_wake(now);
             self.traversal.port_mapping.on_wake();
         }
+        self.renew_webtransport(self.timer.clocks.1);
         self.mail.poll(&mut self.connections, now);
         self.poll_connections(now);
         self.dht.poll(&self.rooms, &mut self.swarm, now);
@@ -328,6 +334,7 @@ impl Node {
     }
 
     fn on_request(&mut self, Request { mut command, answer, client, is_remote }: Request) {
+        self.renew_webtransport(SystemTime::now());
         let refusal = if is_remote { self.refuse_remote(&command) } else { None };
         if let Some(refusal) = refusal.or_else(|| self.mail.pin_name(&mut command, &self.rooms).err()) {
             return reply(&answer, Err(refusal));
@@ -456,6 +463,7 @@ impl Node {
             listening: self.swarm.listeners().cloned().collect(),
             external: self.swarm.external_addresses().cloned().collect(),
             browsers: self.swarm.behaviour().browser_addresses(*self.swarm.local_peer_id()),
+            no_webtransport: self.browsers.obstacle,
             rooms: self.rooms.order().to_vec(),
         }
     }

@@ -30,7 +30,10 @@ mod with_quic;
 mod with_quic;
 pub mod yamux;
 
-pub use self::{netlink::local_networks, with_quic::Datagrams};
+pub use self::{
+    netlink::local_networks,
+    with_quic::{Datagrams, WebTransport},
+};
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -115,10 +118,11 @@ pub struct Built {
     pub(crate) budget: Arc<Budget>,
 }
 
-/// The datagrams beside QUIC: those of STUN, and those of UDP hole punching.
+/// What else the sockets of QUIC serve: the datagrams of STUN and of UDP hole punching, and WebTransport.
 pub struct Side {
     stun: Datagrams,
     punch: Datagrams,
+    pub webtransport: Option<Arc<WebTransport>>,
 }
 
 impl Side {

@@ -33,6 +33,14 @@ impl Behaviour {
         }
     }
 
+    /// `suffix`: what follows `/quic-v1` in this node's addresses of WebTransport. Peers learn of a change at once.
+    pub fn set_webtransport(&mut self, suffix: Option<Multiaddr>) {
+        if self.browsers.webtransport != suffix {
+            self.browsers.webtransport = suffix;
+            self.update_browsers();
+        }
+    }
+
     fn update_browsers(&mut self) {
         self.browsers.update(&self.own, &mut |event| self.inner.on_swarm_event(event));
     }

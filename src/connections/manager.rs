@@ -443,6 +443,7 @@ impl Connections {
 
     fn on_checked(&mut self, Checked { peer, connection: id, is_alive }: Checked, network: &mut dyn Network) {
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
+        let is_alive = is_alive || entry.may_sleep();
         let Some(connection) = entry.connections.get_mut(&id) else { return };
         // A ping waits behind what fills a slow link. While that moves, the link is not dead.
         if !is_alive && network.is_taking(&peer, id) {
@@ -495,6 +496,7 @@ impl Connections {
             }
             // Then only QUIC detects a peer that hangs. The transport detects a dead link.
             Err(ping::Failure::Unsupported) => log::debug!("{peer} does not answer pings"),
+            Err(_) if self.table.peers.get(&peer).is_some_and(ConnectedPeer::may_sleep) => {}
             Err(e) => {
                 log::info!("{peer} does not answer, closing the connection: {e}");
                 network.close(connection);

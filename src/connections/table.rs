@@ -10,8 +10,11 @@ use std::{
 use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
-use super::pruning::{Link, PeerValue};
-use crate::{api::PeerInfo, discovery::scope, limits, rooms::Nick, transport::address::Host};
+use super::{
+    browsers::is_for_browsers,
+    pruning::{Link, PeerValue},
+};
+use crate::{api::PeerInfo, discovery::scope, features, limits, rooms::Nick, transport::address::Host};
 
 /// The prefix of a warren's agent version.
 pub(crate) const AGENT: &str = "warren/";
@@ -209,6 +212,15 @@ impl ConnectedPeer {
 
     pub(crate) fn is_relayed(&self) -> bool {
         self.addresses().all(scope::is_circuit)
+    }
+
+    /// Whether it need not answer pings: a browser stops the scripts of a hidden page. The transport still detects a dead
+    /// link, and a second connection shows that the page is awake.
+    pub(crate) fn may_sleep(&self) -> bool {
+        features::HAS_BROWSERS
+            && self.inbound
+            && self.connections.len() == 1
+            && self.addresses().all(is_for_browsers)
     }
 
     /// Whether each connection works, as far as that is known.

@@ -367,6 +367,7 @@ fn who_am_i(object: Object, me: &WhoAmI) -> Object {
         .array("listening", addresses(&me.listening))
         .array("external", addresses(&me.external))
         .array("browsers", addresses(&me.browsers))
+        .maybe("noWebTransport", me.no_webtransport.as_ref())
 }
 
 fn addresses(addrs: &[Multiaddr]) -> impl Iterator<Item = String> {

@@ -37,6 +37,22 @@ pub const BROWSER_KEEP_IDLE: Duration = Duration::from_secs(60);
 /// [`TCP_UNACKED`] for a browser: a phone that saves power answers late.
 pub const BROWSER_UNACKED: Duration = Duration::from_secs(75);
 
+/// Bytes of the request that opens a session of WebTransport. A browser sends 150, and no cookies.
+pub const WEBTRANSPORT_REQUEST_BYTES: usize = 4096;
+
+/// Unidirectional streams of a client: the least that HTTP/3 allows (RFC 9114, section 6.2).
+pub const WEBTRANSPORT_UNI_STREAMS: u32 = 3;
+
+/// Bytes of a datagram frame. WebTransport requires that they are accepted; they are discarded at once.
+pub const WEBTRANSPORT_DATAGRAM_BYTES: usize = 1500;
+
+/// [`QUIC_IDLE`] as a listener offers it. The shorter time of both ends counts, so nothing changes between warrens.
+/// Chromium gives up a second early, which would be before [`QUIC_KEEP_ALIVE_ACCEPTED`].
+pub const WEBTRANSPORT_IDLE: Duration = Duration::from_secs(30);
+
+/// Days for which one certificate is used. With a day more at each end, these are the 14 that browsers accept.
+pub const CERTIFICATE_DAYS: u64 = 12;
+
 const _: () = assert!(WEBSOCKET_WRITE_BYTES <= u16::MAX as usize);
 const _: () =
     assert!(IDENTIFY_ADDRESS_BYTES + BROWSER_ADDRESS_BYTES + 25 * 48 + KEY_BYTES + 256 < IDENTIFY_BYTES);

@@ -153,7 +153,7 @@ impl Node {
             ConnectedPoint::Listener { local_addr, .. } if endpoint.is_relayed() => {
                 (local_addr.clone().with_p2p(peer).unwrap_or_else(|addr| addr), true)
             }
-            ConnectedPoint::Listener { send_back_addr, .. } => (send_back_addr.clone(), true),
+            ConnectedPoint::Listener { send_back_addr, .. } => (self.browsers.remote(send_back_addr), true),
         };
         if !is_inbound {
             self.api.stats.dials = self.api.stats.dials.wrapping_add(1);

@@ -49,6 +49,8 @@ struct State {
     latest: Option<AbortHandle>,
     /// The sites that the operator named, whose pages may open a WebSocket.
     web_origins: Vec<String>,
+    /// The addresses of the latest handshakes that turned out to be of browsers, with `/ws` or `/webtransport`.
+    browsers: Vec<Multiaddr>,
 }
 
 impl Handshakes {
@@ -63,6 +65,22 @@ impl Handshakes {
 
     pub(super) fn web_origins(&self) -> Vec<String> {
         self.lock().web_origins.clone()
+    }
+
+    pub(super) fn on_browser(&self, addr: Multiaddr) {
+        let browsers = &mut self.lock().browsers;
+        // Those of failed handshakes are never taken.
+        if browsers.len() > 2 * limits::PENDING_INBOUND as usize {
+            browsers.remove(0);
+        }
+        browsers.push(addr);
+    }
+
+    /// The whole address of a new inbound connection, if it is of a browser. The swarm got `remote` before that was known.
+    pub fn take_browser(&self, remote: &Multiaddr) -> Option<Multiaddr> {
+        let browsers = &mut self.lock().browsers;
+        let at = browsers.iter().position(|addr| addr.as_ref().starts_with(remote.as_ref()))?;
+        Some(browsers.remove(at))
     }
 
     /// Where a peer belongs to, as far as shares depend on it.

@@ -49,6 +49,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 pub mod tls;
+mod webtransport;
 
 use std::{
     io,
@@ -84,6 +85,7 @@ pub use self::{
     side::SideSocket,
     socket::Datagram,
     stream::Stream,
+    webtransport::WebTransport,
 };
 use crate::{
     limits,
@@ -104,6 +106,7 @@ pub struct Transport {
     former: Vec<Weak<Endpoint>>,
     /// The queues for datagrams beside QUIC.
     sockets: Arc<Sockets>,
+    webtransport: Option<Arc<WebTransport>>,
 }
 
 impl Transport {
@@ -126,6 +129,7 @@ impl Transport {
             dialers: [None, None],
             former: Vec::new(),
             sockets: Arc::default(),
+            webtransport: None,
         };
         Ok((transport, Driver::new(receiver)))
     }
@@ -133,6 +137,11 @@ impl Transport {
     /// Counts inbound handshakes together with those of other transports. For the sockets that are opened afterwards.
     pub(super) fn set_handshakes(&mut self, handshakes: Handshakes) {
         self.setup.handshakes = handshakes;
+    }
+
+    /// Accepts WebTransport, too, on the sockets that are opened afterwards.
+    pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
+        Ok(Arc::clone(self.webtransport.insert(self.setup.add_webtransport(key)?)))
     }
 
     /// All datagrams of one kind that the listening sockets receive, and a way to send from these sockets. The latest
@@ -255,9 +264,13 @@ impl libp2p::Transport for Transport {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {
         let Transport { listeners, dialers, .. } = &mut *self;
-        listeners.poll(cx, |listeners, changed| {
+        let mut polled = listeners.poll(cx, |listeners, changed| {
             migrate_connections(listeners.iter().chain(dialers.iter().flatten()), changed);
-        })
+        });
+        if let Poll::Ready(Event::Incoming { upgrade, .. }) = &mut polled {
+            upgrade.webtransport = self.webtransport.clone();
+        }
+        polled
     }
 }
 

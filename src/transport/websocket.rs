@@ -26,7 +26,7 @@ use libp2p::{
 use rustix::net::sockopt;
 
 use self::frames::Framed;
-use super::{Unsecured, handshakes::Handshakes, tcp};
+use super::{Unsecured, address::tcp_multiaddr, handshakes::Handshakes, tcp};
 use crate::{base64, limits};
 
 type Upgrade = BoxFuture<'static, io::Result<Unsecured>>;
@@ -102,6 +102,7 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
     io.get_mut().write_all(response.as_bytes()).await?;
     if answer.map_err(|refusal| io::Error::other(refusal.why))?.is_browser {
         let socket = io.get_ref().get_ref();
+        handshakes.on_browser(tcp_multiaddr(socket.peer_addr()?).with(Protocol::Ws("/".into())));
         sockopt::set_tcp_keepidle(socket, limits::BROWSER_KEEP_IDLE)?;
         sockopt::set_tcp_user_timeout(socket, limits::BROWSER_UNACKED.as_millis() as u32)?;
     }

@@ -9,10 +9,10 @@ use super::{
     Authenticated, BuildError, Side, TransportSet, handshakes::Handshakes, quic,
     quic_preference::QuicPreference, unread::Budget,
 };
-use crate::limits;
+use crate::{features, limits};
 
-pub use quic::Datagrams;
 pub(super) use quic::Error;
+pub use quic::{Datagrams, WebTransport};
 
 /// Adds QUIC to `others`, unless `transports` excludes it. Also returns its driver, which has to run, and the datagrams
 /// beside it.
@@ -30,6 +30,7 @@ pub(super) fn add(
     let side = Side {
         stun: quic.datagrams(quic::DatagramKind::Stun),
         punch: quic.datagrams(quic::DatagramKind::Punch),
+        webtransport: if features::WEBTRANSPORT.is_built { Some(quic.add_webtransport(key)?) } else { None },
     };
     let quic = quic.map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)));
     let all = quic.or_transport(others).map(|output, _| output.into_inner());

@@ -4,6 +4,8 @@
 mod access;
 #[cfg(feature = "autonat")]
 mod autonat;
+#[cfg(feature = "default")]
+mod browsers;
 mod chat;
 #[cfg(feature = "control")]
 mod control;

@@ -10,7 +10,7 @@ use std::{
 use crate::net::{Dir, Json, LOOPBACK, Node};
 
 /// Where Debian and others put libfaketime. `None`: it is not installed, and that is said.
-fn library() -> Option<PathBuf> {
+pub(crate) fn library() -> Option<PathBuf> {
     let multiarch = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
     let dirs = multiarch.chain([PathBuf::from("/usr/lib"), PathBuf::from("/usr/local/lib")]);
     let found = dirs.map(|dir| dir.join("faketime/libfaketimeMT.so.1")).find(|library| library.is_file());
@@ -21,7 +21,7 @@ fn library() -> Option<PathBuf> {
 }
 
 /// A node whose clock shows what the file `clock` in its directory says; that for durations is the machine's.
-fn start(dir: &Arc<Dir>, library: &str, clock: &str, words: &[&str]) -> Node {
+pub(crate) fn start(dir: &Arc<Dir>, library: &str, clock: &str, words: &[&str]) -> Node {
     let file = dir.file("clock-shown", format!("{clock}\n"), 0o600);
     let env = [
         ("LD_PRELOAD", library),

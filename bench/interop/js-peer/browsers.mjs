@@ -40,7 +40,7 @@ class Events {
 
 // In a process group, so that its children end with it.
 function start ([program, ...args], stdio) {
-  const child = spawn(program, args, { stdio, detached: true })
+  const child = spawn(program, args, { stdio, detached: true, env: { RUST_LOG: 'error', ...process.env } })
   cleanups.push(() => child.exitCode === null && child.signalCode === null && process.kill(-child.pid, 'SIGKILL'))
   return child
 }

@@ -85,6 +85,9 @@ fn status(status: &JsonValue) -> String {
         status.texts(name).iter().for_each(|addr| row(name, text::with_peer(addr, &peer)));
     }
     status.texts("browsers").iter().for_each(|addr| row("browsers", (*addr).into()));
+    if status.has("noWebTransport") {
+        row("browsers", status.text("noWebTransport").into());
+    }
     row("dialled", verdict(status).sentence().into());
     status.list("named").iter().for_each(|host| row(host.text("kind"), named_host(host)));
     row("rooms", or_none(status.texts("rooms").join(", ")));
@@ -247,6 +250,7 @@ mod tests {
             listening: vec!["/ip4/127.0.0.1/tcp/4001".parse().expect("valid")],
             external: vec![],
             browsers: vec![],
+            no_webtransport: None,
             rooms: vec!["den".parse().expect("valid")],
         };
         let stats = Stats {

@@ -6,6 +6,7 @@ use crate::{
     cli,
     face::{json::Reading, peer_page::PeerPage},
     rooms::Role,
+    standard_streams::print_error,
 };
 
 /// Prints the client for browsers, with the node's addresses and an invitation.
@@ -22,6 +23,11 @@ pub fn page(args: cli::Page) -> Result<(), CtlError> {
         return Err(CtlError::Failed(
             "the node has no address that a browser can dial; see 'warren ctl status'".into(),
         ));
+    }
+    if !addrs.iter().any(|addr| addr.contains("/webtransport")) {
+        print_error(
+            "the node offers no WebTransport, so this page cannot connect from a saved file; see 'warren ctl status'",
+        );
     }
     let role = if args.owner { Some(Role::Owner) } else { args.private.then_some(Role::Member) };
     let answer = client.ask(&Command::Invite { room, role })?.value;

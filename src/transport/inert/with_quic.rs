@@ -1,13 +1,21 @@
 //! Replaces QUIC in a build without it.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::SystemTime};
 
 use futures::future::{BoxFuture, ready};
-use libp2p::identity::Keypair;
+use libp2p::{Multiaddr, identity::Keypair};
 
 use super::{Authenticated, BuildError, Side, TransportSet, handshakes::Handshakes, unread::Budget};
 
 pub enum Datagrams {}
+
+pub enum WebTransport {}
+
+impl WebTransport {
+    pub fn suffix(&self, _: SystemTime) -> Result<Multiaddr, &'static str> {
+        match *self {}
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {}

@@ -18,7 +18,7 @@ use ring::{
     rand::{SecureRandom, SystemRandom},
 };
 
-use super::{Error, tls};
+use super::{Error, WebTransport, tls, webtransport};
 use crate::{
     limits,
     transport::{handshakes::Handshakes, unread::Budget},
@@ -44,9 +44,18 @@ impl Setup {
     pub(super) fn with_keys(key: &Keypair, keys: Keys) -> Result<Self, Error> {
         let credentials = tls::Credentials::new(key).map_err(Error::tls)?;
         let transport = Arc::new(transport_config(limits::QUIC_KEEP_ALIVE));
-        let server = Arc::new(server_config(&credentials, &keys)?);
+        let server = Arc::new(server_config(credentials.server_config().map_err(Error::tls)?, &keys, false)?);
         let (handshakes, budget) = (Handshakes::default(), Budget::new(limits::UNREAD_BYTES));
         Ok(Setup { keys, credentials, transport, server, handshakes, budget })
+    }
+
+    pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
+        let mut tls = self.credentials.server_config_with(true).map_err(Error::tls)?;
+        let server = Arc::new(WebTransport::new(key, self.handshakes.clone(), tls.cert_resolver));
+        tls.cert_resolver = server.clone();
+        tls.alpn_protocols.push(webtransport::ALPN.to_vec());
+        self.server = Arc::new(server_config(tls, &self.keys, true)?);
+        Ok(server)
     }
 
     pub(super) fn server(&self) -> Arc<ServerConfig> {
@@ -87,13 +96,19 @@ fn transport_config(keep_alive: Duration) -> TransportConfig {
     config
 }
 
-fn server_config(credentials: &tls::Credentials, keys: &Keys) -> Result<ServerConfig, Error> {
-    let tls = credentials.server_config().map_err(Error::tls)?;
+fn server_config(tls: rustls::ServerConfig, keys: &Keys, has_http3: bool) -> Result<ServerConfig, Error> {
     let crypto = Arc::new(QuicServerConfig::try_from(tls).map_err(Error::tls)?);
     let token_key = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&keys.token);
     let mut config = ServerConfig::new(crypto, Arc::new(token_key));
     let mut transport = transport_config(limits::QUIC_KEEP_ALIVE_ACCEPTED);
     transport.receive_window(limits::QUIC_WINDOW_ACCEPTED.into());
+    if has_http3 {
+        // The parameters are chosen before the ALPN is known.
+        transport
+            .max_concurrent_uni_streams(limits::WEBTRANSPORT_UNI_STREAMS.into())
+            .datagram_receive_buffer_size(Some(limits::WEBTRANSPORT_DATAGRAM_BYTES))
+            .max_idle_timeout(Some(VarInt::from_u32(millis(limits::WEBTRANSPORT_IDLE)).into()));
+    }
     let time_source: Arc<TokenClock> = Arc::clone(&keys.token_clock);
     config
         .transport_config(Arc::new(transport))

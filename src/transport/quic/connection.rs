@@ -1,13 +1,14 @@
 //! A connection as libp2p sees it: first a handshake in progress, then a stream multiplexer.
 
 use std::{
-    fmt,
+    fmt, io,
     net::{IpAddr, SocketAddr},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
+use futures::{FutureExt, future::BoxFuture};
 use libp2p::{
     PeerId,
     core::muxing::{StreamMuxer, StreamMuxerEvent},
@@ -19,10 +20,15 @@ use super::{
     core::ConnectionState,
     endpoint::{ConnectionGuard, ConnectionRef},
     tls,
+    webtransport::{self, Session, WebTransport},
 };
-use crate::transport::{
-    address::quic_multiaddr,
-    unread::{Holder, Share},
+use crate::{
+    features, limits,
+    timeout::io_timeout,
+    transport::{
+        address::quic_multiaddr,
+        unread::{Holder, Share},
+    },
 };
 
 /// A handshake in progress. Dropping it aborts the handshake.
@@ -31,11 +37,15 @@ pub struct Connecting {
     remote: SocketAddr,
     /// `None` after the handshake.
     connection: Option<ConnectionGuard>,
+    /// For a client that asks for it.
+    pub(super) webtransport: Option<Arc<WebTransport>>,
+    /// Its handshake, which follows that of TLS.
+    session: Option<BoxFuture<'static, io::Result<(PeerId, Connection)>>>,
 }
 
 impl Connecting {
     pub(super) fn new(remote: SocketAddr, connection: ConnectionGuard) -> Self {
-        Connecting { remote, connection: Some(connection) }
+        Connecting { remote, connection: Some(connection), webtransport: None, session: None }
     }
 }
 
@@ -44,8 +54,20 @@ impl Future for Connecting {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let addr = self.remote;
+        if let Some(session) = &mut self.session {
+            return session.poll_unpin(cx).map_err(Error::Session);
+        }
         let Some(connection) = &self.connection else { return Poll::Ready(Err(Error::Gone)) };
         let connected = connection.with(|state| state.poll_connected(cx).map_ok(|()| state.peer_chain()));
+        if features::WEBTRANSPORT.is_built
+            && matches!(connected, Some(Poll::Ready(Ok(_))))
+            && connection.with(|state| state.alpn()).flatten().as_deref() == Some(webtransport::ALPN)
+            && let (Some(server), Some(connection)) = (self.webtransport.take(), self.connection.take())
+        {
+            let session = webtransport::accept(server, Connection::new(connection, addr.ip()), addr).boxed();
+            self.session = Some(io_timeout(limits::QUIC_HANDSHAKE_TIMEOUT, session).boxed());
+            return self.poll(cx);
+        }
         let result = match connected {
             None => Err(Error::Gone),
             Some(polled) => match ready!(polled) {
@@ -73,6 +95,8 @@ pub struct Connection {
     connection: ConnectionGuard,
     /// For the budget, which refers to it.
     _holder: Arc<UnreadOf>,
+    /// Its streams are those of a session of WebTransport.
+    pub(super) session: Option<Session>,
 }
 
 /// The unread data of a connection.
@@ -102,7 +126,12 @@ impl Connection {
         connection.budget().add(weak);
         let share = Share::new(Arc::clone(connection.budget()));
         connection.with(|state| state.set_share(share));
-        Connection { connection, _holder: holder }
+        Connection { connection, _holder: holder, session: None }
+    }
+
+    /// See [`ConnectionState::open_control`].
+    pub(super) fn open_control(&self, bytes: &[u8]) -> bool {
+        self.connection.with(|state| state.open_control(bytes)).unwrap_or_default()
     }
 
     fn poll_stream(
@@ -110,7 +139,12 @@ impl Connection {
         poll: impl FnOnce(&mut ConnectionState) -> Poll<Result<StreamId, ConnectionError>>,
     ) -> Poll<Result<Stream, Error>> {
         let id = ready!(self.connection.with(poll).ok_or(Error::Gone)?).map_err(Error::Lost)?;
-        Poll::Ready(Ok(Stream::new(self.connection.reference(), id)))
+        let stream = Stream::new(self.connection.reference(), id);
+        Poll::Ready(Ok(if self.session.is_some() {
+            stream.in_session(id.initiator().is_client())
+        } else {
+            stream
+        }))
     }
 }
 
@@ -132,7 +166,13 @@ impl StreamMuxer for Connection {
         self.connection.with(|state| state.poll_close(cx)).unwrap_or(Poll::Ready(())).map(Ok)
     }
 
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<StreamMuxerEvent, Error>> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<StreamMuxerEvent, Error>> {
+        if features::WEBTRANSPORT.is_built
+            && let Some(session) = &mut self.session
+            && session.poll_end(cx).is_ready()
+        {
+            return Poll::Ready(Err(Error::Session(io::Error::other("it has ended"))));
+        }
         let moved = ready!(self.connection.with(|state| state.poll_change(cx)).ok_or(Error::Gone)?);
         let remote = moved.map_err(Error::Lost)?;
         Poll::Ready(Ok(StreamMuxerEvent::AddressChange(quic_multiaddr(remote))))

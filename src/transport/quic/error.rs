@@ -25,6 +25,8 @@ pub enum Error {
     Punch { addr: String, after: Duration },
     /// Another hole punch waits for the same address.
     PunchUnderWay { addr: String },
+    /// A session of WebTransport could not begin, or has ended.
+    Session(io::Error),
     /// The connection is lost.
     Lost(ConnectionError),
     /// The connection is gone, and so is its error.
@@ -61,6 +63,7 @@ impl fmt::Display for Error {
             }
             Error::PunchUnderWay { addr } => write!(f, "a hole for QUIC {addr} is being punched already"),
             Error::Lost(source) => write!(f, "the QUIC connection is lost: {source}"),
+            Error::Session(source) => write!(f, "no session of WebTransport: {source}"),
             Error::Gone => write!(f, "the QUIC connection is gone"),
             Error::Tls(source) => write!(f, "cannot set up TLS for QUIC: {source}"),
             Error::Random => write!(f, "the system has no random numbers for QUIC"),
@@ -72,9 +75,10 @@ impl fmt::Display for Error {
 impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self {
-            Error::Listen { source, .. } | Error::Watch(source) | Error::Socket { source, .. } => {
-                Some(source)
-            }
+            Error::Listen { source, .. }
+            | Error::Watch(source)
+            | Error::Session(source)
+            | Error::Socket { source, .. } => Some(source),
             Error::Dial { source, .. } => Some(source),
             Error::Handshake { source, .. } | Error::Lost(source) => Some(source),
             Error::Peer { source, .. } => Some(source),

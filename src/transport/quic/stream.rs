@@ -1,13 +1,13 @@
 use std::{
     fmt, io,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use futures::io::{AsyncRead, AsyncWrite};
 use quinn_proto::StreamId;
 
-use super::{Error, core::ConnectionState, endpoint::ConnectionRef};
+use super::{Error, core::ConnectionState, endpoint::ConnectionRef, webtransport::STREAM_HEADER};
 
 /// A stream of a QUIC connection.
 ///
@@ -20,11 +20,51 @@ pub struct Stream {
     is_read: bool,
     /// The end of the outbound direction was written.
     is_written: bool,
+    /// What is left to read of the header of a stream of WebTransport, and to write.
+    unread_header: &'static [u8],
+    unwritten_header: &'static [u8],
 }
 
 impl Stream {
     pub(super) fn new(connection: ConnectionRef, id: StreamId) -> Self {
-        Stream { connection, id, is_read: false, is_written: false }
+        Stream {
+            connection,
+            id,
+            is_read: false,
+            is_written: false,
+            unread_header: &[],
+            unwritten_header: &[],
+        }
+    }
+
+    /// Makes it a stream of WebTransport, which its initiator begins with a header.
+    pub(super) fn in_session(mut self, is_inbound: bool) -> Self {
+        *if is_inbound { &mut self.unread_header } else { &mut self.unwritten_header } = STREAM_HEADER;
+        self
+    }
+
+    /// Passes the header, before anything else is read or written.
+    fn poll_header(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.unwritten_header.is_empty() {
+            let count = ready!(self.write_raw(cx, self.unwritten_header))?;
+            self.unwritten_header = &self.unwritten_header[count..];
+        }
+        while let [expected, rest @ ..] = self.unread_header {
+            let mut byte = [0];
+            if ready!(self.read_raw(cx, &mut byte))? == 0 || byte != [*expected] {
+                return Poll::Ready(Err(io::Error::other("the stream is not of the session")));
+            }
+            self.unread_header = rest;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn read_raw(&self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        self.with(|state| state.poll_read(self.id, cx, buf))?
+    }
+
+    fn write_raw(&self, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.with(|state| state.poll_write(self.id, cx, buf))?
     }
 
     fn with<R>(&self, act: impl FnOnce(&mut ConnectionState) -> R) -> io::Result<R> {
@@ -37,18 +77,20 @@ impl AsyncRead for Stream {
         if self.is_read || buf.is_empty() {
             return Poll::Ready(Ok(0));
         }
-        let polled = self.with(|state| state.poll_read(self.id, cx, buf))?;
+        ready!(self.poll_header(cx))?;
+        let polled = self.read_raw(cx, buf);
         self.is_read = matches!(polled, Poll::Ready(Ok(0) | Err(_)));
         polled
     }
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         if self.is_written {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        self.with(|state| state.poll_write(self.id, cx, buf))?
+        ready!(self.poll_header(cx))?;
+        self.write_raw(cx, buf)
     }
 
     /// Nothing to do: the connection has all written data already, and sends it as flow control permits.

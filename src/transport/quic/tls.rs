@@ -36,6 +36,7 @@
 //!
 //! [specification]: https://github.com/libp2p/specs/blob/master/tls/tls.md
 
+pub(super) mod browser;
 mod certificate;
 mod der;
 mod error;
@@ -115,7 +116,7 @@ impl Credentials {
         let mut config = ClientConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier { expected }))
+            .with_custom_certificate_verifier(Arc::new(Verifier { expected, is_optional: false }))
             .with_client_cert_resolver(self.certificate.clone());
         config.alpn_protocols = vec![ALPN.to_vec()];
         config.enable_sni = false;
@@ -125,9 +126,14 @@ impl Credentials {
 
     /// The configuration of a listener.
     pub fn server_config(&self) -> Result<ServerConfig, Error> {
+        self.server_config_with(false)
+    }
+
+    /// `is_optional`: whether the handshake succeeds with a client that has no certificate.
+    pub(super) fn server_config_with(&self, is_optional: bool) -> Result<ServerConfig, Error> {
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(Arc::new(Verifier { expected: None }))
+            .with_client_cert_verifier(Arc::new(Verifier { expected: None, is_optional }))
             .with_cert_resolver(self.certificate.clone());
         config.alpn_protocols = vec![ALPN.to_vec()];
         config.ignore_client_order = !provider::has_aes();

@@ -1,5 +1,7 @@
 //! One connection, and the tasks that wait for it.
 
+mod http3;
+
 use std::{
     io,
     net::SocketAddr,
@@ -15,6 +17,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::unread::Unread;
 use crate::{
+    features,
     flat::{FlatMap, FlatSet},
     limits,
     rate_limit::Bucket,
@@ -463,6 +466,7 @@ impl ConnectionState {
 
     fn on_event(&mut self, event: Event) {
         match event {
+            _ if features::WEBTRANSPORT.is_built && self.discard_http3(&event) => {}
             Event::Connected => {
                 self.handshake_by = None;
                 wake(&mut self.waiters.change);

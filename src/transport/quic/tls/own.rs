@@ -30,17 +30,30 @@ pub(super) fn certificate(host: &Keypair) -> Result<CertifiedKey, Error> {
     // Positive, and without leading zeros.
     serial[0] = serial[0] & 0x3f | 0x40;
 
-    let body = body(&serial, &spki, &extension(host, &spki)?);
-    let signature = der::write(der::BIT_STRING, &[&[0], &key.sign(&body)?]);
-    let certificate = der::write(der::SEQUENCE, &[&body, &algorithm(), &signature]);
-    Ok(CertifiedKey::new(vec![certificate.into()], Arc::new(key)))
+    // Dates before 2050 have to be UTCTime, which omits the century.
+    let from = der::write(der::UTC_TIME, &[&VALID_FROM[2..]]);
+    let until = der::write(der::GENERALIZED_TIME, &[VALID_UNTIL]);
+    let body = body(&serial, [&from, &until], &spki, &extension(host, &spki)?);
+    Ok(signed(&body, &key.sign(&body)?, key))
+}
+
+pub(super) fn signed(body: &[u8], signature: &[u8], key: P256) -> CertifiedKey {
+    let signature = der::write(der::BIT_STRING, &[&[0], signature]);
+    let certificate = der::write(der::SEQUENCE, &[body, &algorithm(), &signature]);
+    CertifiedKey::new(vec![certificate.into()], Arc::new(key))
 }
 
 /// A key on P-256. rustls could load it, but only together with the code for P-384: 37 kB (x86_64).
 #[derive(Clone, Debug)]
-struct P256(Arc<EcdsaKeyPair>);
+pub(super) struct P256(Arc<EcdsaKeyPair>);
 
 impl P256 {
+    pub(super) fn from_parts(secret: &[u8], public: &[u8]) -> Option<Self> {
+        let (algorithm, random) = (&ECDSA_P256_SHA256_ASN1_SIGNING, SystemRandom::new());
+        let key = EcdsaKeyPair::from_private_key_and_public_key(algorithm, secret, public, &random).ok()?;
+        Some(P256(Arc::new(key)))
+    }
+
     fn generate() -> Result<Self, Error> {
         let random = SystemRandom::new();
         let encoded = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &random)
@@ -80,12 +93,9 @@ fn algorithm() -> Vec<u8> {
 }
 
 /// RFC 5280, section 4.1: the `TBSCertificate`, with empty names.
-fn body(serial: &[u8], spki: &[u8], extension: &[u8]) -> Vec<u8> {
+pub(super) fn body(serial: &[u8], dates: [&[u8]; 2], spki: &[u8], extension: &[u8]) -> Vec<u8> {
     let no_name = der::write(der::SEQUENCE, &[]);
     let version_3 = der::write(der::context(0), &[&der::write(der::INTEGER, &[&[2]])]);
-    // Dates before 2050 have to be UTCTime, which omits the century.
-    let from = der::write(der::UTC_TIME, &[&VALID_FROM[2..]]);
-    let until = der::write(der::GENERALIZED_TIME, &[VALID_UNTIL]);
     der::write(
         der::SEQUENCE,
         &[
@@ -93,7 +103,7 @@ fn body(serial: &[u8], spki: &[u8], extension: &[u8]) -> Vec<u8> {
             &der::write(der::INTEGER, &[serial]),
             &algorithm(),
             &no_name,
-            &der::write(der::SEQUENCE, &[&from, &until]),
+            &der::write(der::SEQUENCE, &dates),
             &no_name,
             spki,
             &der::write(der::context(3), &[&der::write(der::SEQUENCE, &[extension])]),

@@ -16,6 +16,8 @@ use super::{CertificateError, certificate::Certificate, provider::SIGNATURES};
 pub(super) struct Verifier {
     /// The peer ID that is required.
     pub(super) expected: Option<PeerId>,
+    /// A client may have no certificate, as a browser. [`super::peer_id`] then fails.
+    pub(super) is_optional: bool,
 }
 
 impl Verifier {
@@ -84,8 +86,11 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// The defaults of this trait make authentication mandatory.
 impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        !self.is_optional
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
