@@ -13,7 +13,6 @@ mod order;
 mod outbox;
 mod packet;
 mod publication;
-mod readiness;
 mod retained;
 mod room;
 mod session;
@@ -24,28 +23,25 @@ mod users;
 
 use std::{
     io::{self, Read as _},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpListener},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use async_io::Async;
-use futures::AsyncWrite as _;
 use warren_timer::Delay;
 
 use self::{
     broker::{Broker, RoomState},
     connection::Connection,
     packet::Reason,
-    readiness::Readiness,
     room::RoomLink,
 };
-use crate::{api::Handle, config::MqttConfig, limits};
+use crate::{api::Handle, config::MqttConfig, limits, transport::readiness::PolledSocket};
 
 /// A socket at which clients can connect.
-pub struct MqttServer(Async<TcpListener>);
+pub struct MqttServer(PolledSocket);
 
 /// Milliseconds since the server started.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,11 +49,10 @@ struct Uptime(u64);
 
 /// The running server. It ends with the node.
 struct Server {
-    listener: Async<TcpListener>,
-    /// That of the listener, from the first turn on.
-    readiness: Option<Arc<Readiness>>,
+    listener: PolledSocket,
     /// After a failure it accepts nothing until then.
     pause: Option<Uptime>,
+    /// Those that are paused are in the order in which their packets began to wait.
     clients: Vec<Client>,
     broker: Broker,
     room: RoomLink,
@@ -68,8 +63,7 @@ struct Server {
 }
 
 struct Client {
-    socket: Async<TcpStream>,
-    readiness: Arc<Readiness>,
+    socket: PolledSocket,
     connection: Connection,
 }
 
@@ -77,14 +71,13 @@ impl MqttServer {
     /// # Errors
     /// The system's.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
-        Async::<TcpListener>::bind(addr).map(MqttServer)
+        PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into())).map(MqttServer)
     }
 
     /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
         Server {
             listener: self.0,
-            readiness: None,
             pause: None,
             clients: Vec::new(),
             broker: Broker::new(config.users, retained_bytes, fastrand::u32(..)),
@@ -124,28 +117,23 @@ impl Server {
     fn accept(&mut self, cx: &mut Context<'_>) {
         let now = self.broker.now;
         self.pause.take_if(|until| *until <= now);
-        let readiness = self.readiness.get_or_insert_with(|| Readiness::new(cx));
-        if self.pause.is_some() || !readiness.is_ready() {
+        if self.pause.is_some() {
             return;
         }
-        self.broker.work += 1;
-        let accepted = self.listener.get_ref().accept().and_then(|(socket, from)| {
-            socket.set_nodelay(true)?;
+        let accepted = self.listener.poll_read(cx, &mut |listener| {
+            let (socket, from) = listener.accept()?;
+            socket.set_tcp_nodelay(true)?;
             // For clients without a keep alive of their own.
-            socket2::SockRef::from(&socket).set_keepalive(true)?;
-            Ok(Client {
-                socket: Async::new(socket)?,
-                readiness: Readiness::new(cx),
-                connection: Connection::new(from.ip(), now),
-            })
+            socket.set_keepalive(true)?;
+            let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
+            self.clients.push(Client { socket: PolledSocket::new(Arc::new(socket))?, connection });
+            Ok(0)
         });
-        match accepted {
-            Ok(client) => self.clients.push(client),
-            Err(e) if e.kind() == io::ErrorKind::WouldBlock => return readiness.wait(&self.listener),
-            Err(e) => {
-                self.broker.report(format_args!("clients are refused for now: {e}"));
-                self.pause = Some(now.after(limits::MQTT_RETRY));
-            }
+        let Poll::Ready(accepted) = accepted else { return };
+        self.broker.work += 1;
+        if let Err(e) = accepted {
+            self.broker.report(format_args!("clients are refused for now: {e}"));
+            self.pause = Some(now.after(limits::MQTT_RETRY));
         }
         // It may have been opened since.
         if self.broker.room == RoomState::Closed {
@@ -159,30 +147,41 @@ impl Server {
         }
     }
 
+    /// Packets that have waited come first, so that a later connection does not overtake them.
     fn read(&mut self, cx: &mut Context<'_>) {
-        let count = self.clients.len();
-        // The first one may use up the turn.
-        let mut at = fastrand::usize(..=count);
         let (mut incomplete, mut largest) = (0, (0, 0));
-        for _ in 0..count {
-            at = at.checked_sub(1).unwrap_or(self.clients.len() - 1);
-            let client = &mut self.clients[at];
-            match client.read(&mut self.broker, &mut self.buffer) {
-                Err(reason) => self.close(at, reason, cx),
-                Ok(()) if client.connection.is_paused => {}
-                Ok(()) => {
-                    incomplete += client.connection.input.len();
-                    largest = largest.max((client.connection.input.len(), at));
+        for was_paused in [true, false] {
+            let mut at = 0;
+            for _ in 0..self.clients.len() {
+                let client = &mut self.clients[at];
+                let before = client.connection.input.len();
+                if client.connection.is_paused == was_paused {
+                    if let Err(reason) = client.read(&mut self.broker, &mut self.buffer, cx) {
+                        self.close(at, reason, cx);
+                        continue;
+                    }
+                    let after = client.connection.input.len();
+                    if client.connection.is_paused && (!was_paused || after < before) {
+                        // Another packet waits now, behind those of all other clients.
+                        let client = self.clients.remove(at);
+                        self.clients.push(client);
+                        continue;
+                    }
+                    if !was_paused {
+                        incomplete += after;
+                        largest = largest.max((after, at));
+                    }
                 }
+                at += 1;
             }
         }
-        if incomplete > limits::MQTT_INPUT_BYTES && self.clients.len() == count {
+        if incomplete > limits::MQTT_INPUT_BYTES {
             self.close(largest.1, Reason::Quota, cx);
         }
     }
 
     fn write(&mut self, cx: &mut Context<'_>) {
-        let mut is_congested = false;
+        let mut congested = None;
         for client in &mut self.clients {
             loop {
                 self.broker.send(&mut client.connection);
@@ -191,10 +190,10 @@ impl Server {
                 }
                 self.broker.work += 1;
             }
-            is_congested |= client.connection.congested.is_some();
+            congested = congested.or(client.connection.congested);
         }
-        self.broker.work += usize::from(self.broker.is_congested != is_congested);
-        self.broker.is_congested = is_congested;
+        self.broker.work += usize::from(self.broker.congested != congested);
+        self.broker.congested = congested;
     }
 
     /// Releases buffers, and sets the timer.
@@ -222,17 +221,12 @@ impl Server {
 
 impl Client {
     /// Reads once, unless a packet waits already: so the end of the stream is seen after all packets.
-    fn read(&mut self, broker: &mut Broker, buffer: &mut [u8]) -> Result<(), Reason> {
-        if !self.connection.is_paused && self.readiness.is_ready() {
-            let count = match self.socket.get_ref().read(buffer) {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => 0,
-                Ok(0) | Err(_) => return Err(Reason::Closed),
-                Ok(count) => count,
-            };
+    fn read(&mut self, broker: &mut Broker, buffer: &mut [u8], cx: &mut Context<'_>) -> Result<(), Reason> {
+        if broker.wants_input(&self.connection)
+            && let Poll::Ready(read) = self.socket.poll_read(cx, &mut |mut socket| socket.read(buffer))
+        {
+            let Ok(count @ 1..) = read else { return Err(Reason::Closed) };
             self.connection.input.extend_from_slice(&buffer[..count]);
-            if count < buffer.len() {
-                self.readiness.wait(&self.socket);
-            }
             broker.work += 1;
         }
         broker.receive(&mut self.connection)
@@ -244,7 +238,9 @@ impl Client {
         if output.is_empty() {
             return false;
         }
-        let Poll::Ready(written) = Pin::new(&mut self.socket).poll_write(cx, output) else { return false };
+        let Poll::Ready(written) = self.socket.poll_write(cx, &mut |socket| socket.send(output)) else {
+            return false;
+        };
         // After an error a read fails, too, but first brings what the client has sent.
         output.drain(..written.unwrap_or(output.len()));
         true

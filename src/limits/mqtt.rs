@@ -18,11 +18,17 @@ pub const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 /// How long a new connection may take to send its CONNECT.
 pub const MQTT_CONNECT: Duration = Duration::from_secs(10);
 
+/// How long a CONNECT waits for the packets of the connection that it takes over: longer than a subscriber can hold them up.
+pub const MQTT_TAKEOVER: Duration = Duration::from_secs(2);
+
 /// Bytes of a client identifier. The specification demands 23.
 pub const MQTT_NAME_BYTES: usize = 256;
 
 /// Bytes of a packet with a message or a will: it fits into an envelope with the headers of a series.
 pub const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;
+
+/// Bytes of a larger PUBLISH of MQTT 3.1.1 that is skipped and logged. A client that is disconnected would send it again for ever.
+pub const MQTT_SKIPPED_BYTES: usize = 16 * 1024 * 1024;
 
 /// Bytes of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
 pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;
@@ -35,6 +41,9 @@ pub const MQTT_INPUT_BYTES: usize = 1024 * 1024;
 
 /// Unacknowledged messages in each direction of a connection: some envelopes full of small ones.
 pub const MQTT_IN_FLIGHT: usize = 512;
+
+/// Messages at QoS 2 that a client of MQTT 3.1.1 has not released: 8 kB of identifiers. It cannot be told [`MQTT_IN_FLIGHT`].
+pub const MQTT_UNRELEASED: usize = 4096;
 
 /// Bytes of the subscriptions of one session: some 3,000, as a large Home Assistant has one for each entity.
 pub const MQTT_SUBSCRIPTION_BYTES: usize = 384 * 1024;
@@ -57,8 +66,11 @@ pub const MQTT_QUEUE_BYTES_ALL: usize = 4 * MQTT_QUEUE_BYTES;
 /// Bytes that wait for a connected client before publishers are slowed down for it ...
 pub const MQTT_CONGESTED_BYTES: usize = 256 * 1024;
 
-/// ... and how long it may take to read them. Publishers do not wait again for a connection that took longer.
+/// ... and how long it may take to read them.
 pub const MQTT_CONGESTED: Duration = Duration::from_millis(500);
+
+/// After publishers have waited in vain, they do not wait for that connection or a new one: it costs a twentieth of their time.
+pub const MQTT_IMPATIENT: Duration = Duration::from_secs(10);
 
 /// Bytes that are queued or compared in one turn, before the node and the writes have theirs.
 pub const MQTT_TURN_BYTES: usize = 512 * 1024;
@@ -72,7 +84,7 @@ pub const MQTT_LINGER: Duration = Duration::from_millis(20);
 /// The pause after the room refused an envelope, after a failed accept, and for an address after a wrong password.
 pub const MQTT_RETRY: Duration = Duration::from_secs(1);
 
-/// Addresses that pause after a wrong password. While there are as many, all do.
+/// Addresses that pause after a wrong password. While there are as many, all do that never gave a right one.
 pub const MQTT_SUSPECTS: usize = 16;
 
 /// Bytes of the password file: 500 users.
@@ -84,10 +96,13 @@ pub const MQTT_ITERATIONS: u32 = 20_000;
 /// Other nodes whose envelopes are put in order. The one that was silent longest makes way.
 pub const MQTT_SERIES: usize = 64;
 
+/// Series of one node among those. Each of its starts begins one.
+pub const MQTT_SERIES_PER_AUTHOR: usize = 4;
+
 /// How long envelopes wait for an earlier one: until histories were compared, also at a second try.
 pub const MQTT_GAP: Duration = Duration::from_secs(20);
 
-/// Bytes of the envelopes that wait so.
+/// Bytes of the envelopes that wait so. Beyond it, the series with the most gives up its gap.
 pub const MQTT_HELD_BYTES: usize = 2 * HISTORY_SYNC_BYTES;
 
 /// Bytes that a retained message costs a private room beside its own: envelope and admission before it is padded, and the frame after.

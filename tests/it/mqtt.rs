@@ -1,8 +1,8 @@
 //! MQTT clients talk through a room, with each other and with other faces.
 
-use std::net::TcpStream;
+use std::{io::Write as _, net::TcpStream};
 
-use warren_lab::mqtt::{Client, QOS_1, RETAIN, publish};
+use warren_lab::mqtt::{Client, QOS_1, RETAIN, packet, publish, text};
 
 use crate::net::{Dir, Node, finish, free_port, until};
 
@@ -74,6 +74,26 @@ fn clients_of_two_nodes_and_other_faces_share_subjects() {
 }
 
 #[test]
+fn a_large_message_is_skipped_and_leaves_no_old_value() {
+    let mut ada = Site::start("ada", &[]);
+    let invitation = ada.invitation();
+    let mut bridge = ada.client();
+    bridge.publish(RETAIN, "devices", b"few").expect("a receipt");
+    let mut bob = Site::start("bob", &["--room", &invitation]);
+    bob.node.wait("the retained value", |event| event.text("subject") == "devices");
+    let mut subscriber = bob.subscriber("#");
+    assert_eq!(subscriber.message(RETAIN).expect("a message"), "devices few");
+    for bytes in [16_339, 300_000] {
+        bridge.publish(RETAIN, "devices", &vec![b'x'; bytes]).expect("a receipt");
+    }
+    bridge.publish(RETAIN, "state", b"online").expect("a receipt");
+    assert_eq!(subscriber.message(0).expect("a message"), "state online");
+    for site in [&ada, &bob] {
+        assert_eq!(site.subscriber("#").message(RETAIN).expect("a message"), "state online");
+    }
+}
+
+#[test]
 fn the_room_is_never_a_public_one_by_accident() {
     let mut ada = Site::start("ada", &[]);
     assert_eq!(ada.login(None).err().as_deref(), Some("refused with code 3"));
@@ -88,6 +108,11 @@ fn only_users_with_their_passwords_connect() {
     let ada = Site::start("ada", &["--mqtt-public", "--mqtt-users", &dir.file("users", ADA, 0o600)]);
     for wrong in [None, Some(["ada", "guess"]), Some(["eve", "secret"])] {
         assert_eq!(ada.login(wrong).err().as_deref(), Some("refused with code 4"));
+    }
+    // Guesses whose connections have ended take no second each.
+    let guess = packet(0x10, &[&text("MQTT"), &[4, 2, 0, 0], &text("")]);
+    for _ in 0..60 {
+        TcpStream::connect(&ada.addr).and_then(|mut socket| socket.write_all(&guess)).expect("a connection");
     }
     assert!(ada.login(Some(["ada", "secret"])).is_ok());
 

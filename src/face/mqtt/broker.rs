@@ -17,7 +17,7 @@ use super::{
     session::Session,
     users::Users,
 };
-use crate::{api::Message, config::MqttUser, limits};
+use crate::{api::Message, config::MqttUser, limits, rooms::series::Value};
 
 pub(super) struct Broker {
     /// Slots, to which connections refer.
@@ -27,8 +27,10 @@ pub(super) struct Broker {
     order: Order,
     pub(super) outbox: Outbox,
     pub(super) room: RoomState,
-    /// Publishers wait for a subscriber.
-    pub(super) is_congested: bool,
+    /// Publishers wait for a subscriber, at most until then.
+    pub(super) congested: Option<Uptime>,
+    /// They have waited in vain. Until then they wait neither for a slow connection nor for a new one, which may be the same client.
+    impatient: Uptime,
     /// Bytes that were queued or compared in this turn. While there are any, another turn may have something to do.
     pub(super) work: usize,
     /// The number of the latest connection.
@@ -50,6 +52,16 @@ pub(super) enum RoomState {
     Closed,
 }
 
+/// How an envelope comes to the broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Arrival {
+    /// With all retained values of the room. Present subscribers do not get it.
+    Loaded,
+    /// The later ones of its author will follow.
+    InOrder,
+    Unordered,
+}
+
 impl Broker {
     /// `retained_bytes`: what the room has for retained values. `series`: a random number.
     pub(super) fn new(users: Vec<MqttUser>, retained_bytes: usize, series: u32) -> Self {
@@ -60,7 +72,8 @@ impl Broker {
             order: Order::default(),
             outbox: Outbox::new(series),
             room: RoomState::Unknown,
-            is_congested: false,
+            congested: None,
+            impatient: Uptime(0),
             work: 0,
             connections: 0,
             now: Uptime(0),
@@ -88,13 +101,21 @@ impl Broker {
 
     /// The server is about to sleep. Returns when [`Self::begin`] has something to do.
     pub(super) fn rest(&mut self) -> Option<Uptime> {
-        let mut due = Uptime::first(self.users.pardon, self.order.due().filter(|_| !self.is_congested));
+        let mut due = Uptime::first(self.users.pardon, self.order.due().filter(|_| self.congested.is_none()));
         for session in &mut self.sessions {
             session.queue.shrink();
             due = Uptime::first(due, session.due());
             due = Uptime::first(due, (session.queue.dropped > 0).then_some(self.quiet));
         }
         due
+    }
+
+    /// Whether to read from a connection. One that waits for its password's turn is read, so that it takes no turn if it has ended.
+    pub(super) fn wants_input(&self, from: &Connection) -> bool {
+        !from.is_paused
+            || from.session.is_none()
+                && !self.users.may_try(from.from)
+                && from.input.len() < limits::MQTT_CHUNK_BYTES
     }
 
     /// Handles the complete packets of a connection, up to one that has to wait. After an error it is for [`Self::close`].
@@ -104,27 +125,41 @@ impl Broker {
         }
         let input = std::mem::take(&mut from.input);
         let mut rest = &input[..];
-        from.is_paused = false;
+        let was_paused = std::mem::take(&mut from.is_paused);
         while let Some(&first) = rest.first() {
             if from.session.is_none() != (first == CONNECT) {
                 return Err(Reason::Protocol);
             }
-            let Some((body, length)) = packet::frame(rest)? else { break };
-            // A client that does not read gets no more answers, and counts as silent.
-            let is_deaf = from.output.len() > 3 * limits::MQTT_CHUNK_BYTES;
-            if !is_deaf {
+            let Some((body, length)) = packet::frame(rest, from.skipped, from.is_v5)? else {
+                if first & 0xf0 == PUBLISH
+                    && let Some(excess) = rest.split_off(limits::MQTT_PACKET_BYTES..)
+                {
+                    from.skipped += excess.len();
+                }
+                break;
+            };
+            from.is_paused = from.is_deaf() || self.must_wait(first, from);
+            match from.session {
+                _ if from.is_paused => {}
+                Some(slot) if first & 0xf0 == PUBLISH => self.on_publish(first, body, length, slot, from)?,
+                Some(slot) => self.on_packet(first, body, slot, from)?,
+                None => self.on_connect(body, from)?,
+            }
+            if from.session.is_some() && !from.is_deaf() {
                 from.heard = self.now;
             }
-            from.is_paused = is_deaf || self.must_wait(first, from);
             if from.is_paused {
                 break;
             }
             self.work += length;
-            match from.session {
-                Some(slot) => self.on_packet(first, body, slot, from)?,
-                None => self.on_connect(body, from)?,
-            }
-            rest = &rest[length..];
+            (rest, from.skipped) = (&rest[length..], 0);
+        }
+        if let Some(slot) = from.session {
+            let was_behind = self.sessions[slot].is_behind;
+            let catches_up = (was_paused || was_behind) && rest.len() < input.len();
+            let is_behind = catches_up || from.is_paused && !from.is_deaf();
+            self.sessions[slot].is_behind = is_behind;
+            self.work += usize::from(is_behind != was_behind);
         }
         from.input = if rest.len() == input.len() { input } else { rest.to_vec() };
         if from.deadline().is_some_and(|deadline| deadline <= self.now) {
@@ -145,12 +180,22 @@ impl Broker {
         }
         let queue = &mut self.sessions[slot].queue;
         queue.send(to, self.now);
-        to.on_backlog(queue.bytes, self.now);
+        let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
+        to.is_slow &= is_long || self.now < self.impatient;
+        if queue.bytes == 0 {
+            to.congested = None;
+        } else if to.congested.take_if(|until| *until <= self.now).is_some() {
+            (to.is_slow, self.impatient) = (true, self.now.after(limits::MQTT_IMPATIENT));
+        } else if is_long && !to.is_slow {
+            // All share one deadline, so that connections cannot take turns in holding the publishers.
+            let until = self.congested.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
+            to.congested = (self.now < until).then_some(until);
+        }
     }
 
     /// Whether it takes more messages of the room in this turn.
     pub(super) fn is_ready(&self) -> bool {
-        !self.is_congested && self.work < limits::MQTT_TURN_BYTES
+        self.congested.is_none() && self.work < limits::MQTT_TURN_BYTES
     }
 
     /// Handles a message of the room. Of history, clients get the retained values only: an old command is not carried out again.
@@ -162,14 +207,14 @@ impl Broker {
         } else if self.order.push(message, is_history, self.now) {
             self.release();
         } else if !is_history || data.is_retained {
-            self.accept(message, true);
+            self.accept(message, Arrival::Unordered);
         }
     }
 
     /// These are all retained values of the room.
     pub(super) fn on_retained(&mut self, messages: &[Message]) {
         self.retained.forget(&|number| self.outbox.is_stored(number));
-        messages.iter().for_each(|message| self.accept(message, false));
+        messages.iter().for_each(|message| self.accept(message, Arrival::Loaded));
     }
 
     /// Logs a warning, or an info if there was a warning a moment ago.
@@ -192,7 +237,7 @@ impl Broker {
             SUBSCRIBE => is_tired,
             _ if first & 0xf0 == PUBLISH => {
                 // The acknowledgements of a congested client may be behind this packet.
-                let is_held = self.is_congested && from.congested.is_none();
+                let is_held = self.congested.is_some() && from.congested.is_none();
                 is_tired || is_held || self.outbox.is_full() || from.receipts.len() >= limits::MQTT_IN_FLIGHT
             }
             _ => false,
@@ -209,17 +254,17 @@ impl Broker {
         while self.is_ready()
             && let Some((message, missing)) = self.order.next(self.now)
         {
-            if missing > 0 {
+            if let Some(missing @ 1..) = missing {
                 self.report(format_args!(
                     "{missing} envelopes of a member are missing; raise its --keep-bytes"
                 ));
             }
-            self.accept(&message, true);
+            self.accept(&message, if missing.is_some() { Arrival::InOrder } else { Arrival::Unordered });
         }
     }
 
-    /// Takes the values of an envelope. `is_news`: present subscribers get them.
-    fn accept(&mut self, envelope: &Message, is_news: bool) {
+    /// Takes the values of an envelope.
+    fn accept(&mut self, envelope: &Message, arrival: Arrival) {
         let Some(data) = envelope.content.data() else { return };
         let age = Duration::from_millis(self.wall_ms.saturating_sub(envelope.time_ms));
         for value in data.values() {
@@ -228,26 +273,50 @@ impl Broker {
                 return self.report(format_args!("a message of a member is not valid in MQTT"));
             }
             let message = Publication::new(&value, data.is_retained, age, self.now);
-            if data.is_retained {
-                self.retained.insert(&message, version(envelope));
+            let version = version(envelope);
+            let later = if data.is_retained { self.retained.insert(&message, version) } else { None };
+            if arrival == Arrival::Loaded {
+                continue;
             }
-            if is_news {
-                self.distribute(&message, None);
+            self.distribute(&message, None);
+            // Subscribers must end on the value that is retained.
+            if let Some(later) = later
+                && !(arrival == Arrival::InOrder && later.version.has_author_of(version))
+            {
+                self.distribute(&later.message, None);
             }
         }
     }
 
     /// Sends a client's message to the subscribers here and to the room. `added`: see [`Retained::admits`].
     fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) {
-        if message.is_retained && !self.retained.admits(&message, added) {
+        while message.is_retained && !self.retained.admits(&message, added) {
+            if let Some(expired) = self.retained.expired(self.now) {
+                self.delete_retained(&expired.topic);
+                continue;
+            }
+            self.delete_retained(&message.topic);
             self.report(format_args!("'{}' is sent, but not retained; raise --keep-bytes", message.topic));
             message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
         }
-        self.outbox.push(&message);
-        if message.is_retained {
-            self.retained.insert(&message, Version::Pending(self.outbox.latest()));
-        }
+        self.store(&message);
         self.distribute(&message, Some(slot));
+    }
+
+    fn store(&mut self, message: &Arc<Publication>) {
+        self.outbox.push(message);
+        if message.is_retained {
+            self.retained.insert(message, Version::Pending(self.outbox.latest()));
+        }
+    }
+
+    /// Deletes a topic's retained value, here and in the room. The deletion expires at once, so no client gets it as a message.
+    fn delete_retained(&mut self, subject: &str) {
+        if self.retained.candidates(subject).iter().any(|entry| !entry.message.payload.is_empty()) {
+            let deletion =
+                Value { subject, properties: &[packet::MESSAGE_EXPIRY, 0, 0, 0, 0], ..Value::default() };
+            self.store(&Publication::new(&deletion, true, Duration::ZERO, self.now));
+        }
     }
 
     fn distribute(&mut self, message: &Arc<Publication>, publisher: Option<usize>) {

@@ -15,6 +15,8 @@ pub(super) struct Connection {
     pub(super) is_v5: bool,
     /// Received, and not handled yet.
     pub(super) input: Vec<u8>,
+    /// Bytes that were cut out of the first packet of `input`, because it is too large.
+    pub(super) skipped: usize,
     /// Not written yet.
     pub(super) output: Vec<u8>,
     /// The first packet of `input` is complete, and has to wait.
@@ -30,7 +32,7 @@ pub(super) struct Connection {
     pub(super) receipts: Vec<Receipt>,
     /// Publishers wait for it until then.
     pub(super) congested: Option<Uptime>,
-    /// Publishers have waited for it in vain.
+    /// Publishers do not wait for it.
     pub(super) is_slow: bool,
     /// What it has added to the retained messages.
     pub(super) retained_bytes: usize,
@@ -45,9 +47,9 @@ pub(super) struct Receipt {
 }
 
 impl Connection {
-    pub(super) fn new(from: IpAddr, now: Uptime) -> Self {
+    pub(super) fn new(from: Option<IpAddr>, now: Uptime) -> Self {
         let patience_ms = limits::MQTT_CONNECT.as_millis() as u32;
-        Connection { from: Some(from), heard: now, patience_ms, ..Connection::default() }
+        Connection { from, heard: now, patience_ms, ..Connection::default() }
     }
 
     /// Writes a packet that is only a packet identifier.
@@ -55,18 +57,13 @@ impl Connection {
         packet::write(&mut self.output, kind, &[&id.to_be_bytes()]);
     }
 
+    /// A client that does not read gets no more answers, and counts as silent.
+    pub(super) fn is_deaf(&self) -> bool {
+        self.output.len() > 3 * limits::MQTT_CHUNK_BYTES
+    }
+
     /// When it has been silent for too long.
     pub(super) fn deadline(&self) -> Option<Uptime> {
         (self.patience_ms > 0).then(|| Uptime(self.heard.0 + u64::from(self.patience_ms)))
-    }
-
-    /// Notes how many bytes wait for it.
-    pub(super) fn on_backlog(&mut self, bytes: usize, now: Uptime) {
-        self.is_slow |= bytes > 0 && self.congested.is_some_and(|until| until <= now);
-        if bytes == 0 || self.is_slow {
-            self.congested = None;
-        } else if bytes > limits::MQTT_CONGESTED_BYTES {
-            self.congested.get_or_insert(now.after(limits::MQTT_CONGESTED));
-        }
     }
 }

@@ -10,8 +10,6 @@ use crate::{api::Message, limits, rooms::Data};
 pub(super) struct Order {
     /// The one that was silent longest is first.
     series: Vec<Series>,
-    /// Of all held envelopes.
-    bytes: usize,
 }
 
 struct Series {
@@ -21,10 +19,10 @@ struct Series {
     next: u32,
     /// An envelope has had its turn: all later ones are news.
     has_begun: bool,
-    /// The latest is first.
-    held: Vec<Message>,
-    /// Until when they wait.
-    give_up: Uptime,
+    /// The latest is first. Each has the time until which it waits.
+    held: Vec<(Message, Uptime)>,
+    /// Of the held envelopes.
+    bytes: usize,
 }
 
 impl Order {
@@ -35,21 +33,23 @@ impl Order {
         let (author, id) = (message.author, position.series);
         let mut series = match self.series.iter().position(|other| other.id == id && other.author == author) {
             Some(at) => self.series.remove(at),
-            None => Series { author, id, next: 0, has_begun: false, held: Vec::new(), give_up: now },
+            None => Series { author, id, next: 0, has_begun: false, held: Vec::new(), bytes: 0 },
         };
-        if self.series.len() >= limits::MQTT_SERIES {
-            let Some(at) = self.series.iter().position(|other| other.held.is_empty()) else { return false };
+        let has_many = self.series.iter().filter(|other| other.author == author).count()
+            >= limits::MQTT_SERIES_PER_AUTHOR;
+        if has_many || self.series.len() >= limits::MQTT_SERIES {
+            let makes_way = |other: &Series| other.held.is_empty() && (!has_many || other.author == author);
+            let Some(at) = self.series.iter().position(makes_way) else { return false };
             self.series.remove(at);
         }
         let ahead = series.ahead(message);
         let is_news = !is_history || series.has_begun && ahead >= 0;
         if is_news {
-            if series.held.is_empty() {
-                series.give_up = now.after(limits::MQTT_GAP);
-            }
-            let at = series.held.partition_point(|other| series.ahead(other) > ahead);
-            series.held.insert(at, message.clone());
-            self.bytes += size(message);
+            let at = series.held.partition_point(|(other, _)| series.ahead(other) > ahead);
+            // The gap before it is known since the first later envelope arrived.
+            let give_up = series.held[..at].last().map_or(now.after(limits::MQTT_GAP), |later| later.1);
+            series.held.insert(at, (message.clone(), give_up));
+            series.bytes += size(message);
         } else if ahead >= 0 {
             series.next = position.number.wrapping_add(1);
         }
@@ -57,21 +57,25 @@ impl Order {
         is_news
     }
 
-    /// The next envelope whose turn it is, and how many before it were given up. One that arrives after that has its turn at once.
-    pub(super) fn next(&mut self, now: Uptime) -> Option<(Message, u32)> {
-        let is_full = self.bytes > limits::MQTT_HELD_BYTES;
+    /// The next envelope whose turn it is, and how many before it were given up. `None` for one that arrives after that: it has its
+    /// turn at once.
+    pub(super) fn next(&mut self, now: Uptime) -> Option<(Message, Option<u32>)> {
+        let sizes = self.series.iter().map(|series| series.bytes);
+        let is_full = sizes.clone().sum::<usize>() > limits::MQTT_HELD_BYTES;
+        let largest = sizes.max()?;
         for series in &mut self.series {
-            let Some(ahead) = series.held.last().map(|first| series.ahead(first)) else { continue };
-            if ahead <= 0 || series.give_up <= now || is_full {
-                let message = series.held.pop()?;
-                self.bytes -= size(&message);
+            let Some((first, give_up)) = series.held.last() else { continue };
+            let ahead = series.ahead(first);
+            if ahead <= 0 || *give_up <= now || is_full && series.bytes == largest {
+                let (message, _) = series.held.pop()?;
+                series.bytes -= size(&message);
                 if series.held.is_empty() {
                     series.held = Vec::new();
                 }
                 let skipped = u32::try_from(ahead).ok();
                 series.next = series.next.wrapping_add(skipped.map_or(0, |skipped| skipped + 1));
                 let had_begun = std::mem::replace(&mut series.has_begun, true);
-                return Some((message, skipped.filter(|_| had_begun).unwrap_or(0)));
+                return Some((message, if had_begun { skipped } else { Some(0) }));
             }
         }
         None
@@ -79,7 +83,7 @@ impl Order {
 
     /// When a gap is given up.
     pub(super) fn due(&self) -> Option<Uptime> {
-        self.series.iter().filter(|series| !series.held.is_empty()).map(|series| series.give_up).min()
+        self.series.iter().filter_map(|series| Some(series.held.last()?.1)).min()
     }
 }
 

@@ -82,7 +82,7 @@ impl Reason {
     pub(super) fn text(self) -> &'static str {
         match self {
             Reason::Closed => "has disconnected",
-            Reason::Malformed | Reason::Protocol | Reason::InFlight | Reason::Alias => {
+            Reason::Malformed | Reason::Protocol | Reason::Alias => {
                 "is disconnected: it violates the protocol"
             }
             Reason::Version => "is refused: use MQTT 3.1.1 or 5",
@@ -93,6 +93,7 @@ impl Reason {
             Reason::TakenOver => "is disconnected: another connection has its identifier",
             Reason::Topic => "is disconnected: its topic is no valid subject",
             Reason::TooLarge => "is disconnected: its packet is larger than 16 kB",
+            Reason::InFlight => "is disconnected: too many messages in flight",
             Reason::Quota => "is disconnected: too many subscriptions, connections or incomplete packets",
         }
     }
@@ -118,7 +119,12 @@ pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 pub(super) struct Properties<'a>(pub(super) &'a [u8]);
 
 /// The body of the first packet, and the length of the whole. `None`: it is incomplete.
-pub(super) fn frame(input: &[u8]) -> Result<Option<(Reader<'_>, usize)>, Reason> {
+/// `skipped`: the bytes that were cut out of it, which do not count.
+pub(super) fn frame(
+    input: &[u8],
+    skipped: usize,
+    is_v5: bool,
+) -> Result<Option<(Reader<'_>, usize)>, Reason> {
     let header = match primitives::parse_fixed_header(input.iter()) {
         Ok(header) => header,
         Err(Error::InsufficientBytes(_)) => return Ok(None),
@@ -126,13 +132,17 @@ pub(super) fn frame(input: &[u8]) -> Result<Option<(Reader<'_>, usize)>, Reason>
     };
     let most = match header.byte1 {
         SUBSCRIBE | UNSUBSCRIBE => limits::MQTT_FILTERS_BYTES,
+        // MQTT 3.1.1 cannot tell a client the limit.
+        first if first & 0xf0 == PUBLISH && !is_v5 => limits::MQTT_SKIPPED_BYTES,
         _ => limits::MQTT_PACKET_BYTES,
     };
     let length = header.frame_length();
     if length > most {
         return Err(Reason::TooLarge);
     }
-    Ok(input.get(length - header.remaining_len..length).map(|body| (Reader(body), length)))
+    Ok(input
+        .get(length - header.remaining_len..length - skipped)
+        .map(|body| (Reader(body), length - skipped)))
 }
 
 impl<'a> Reader<'a> {

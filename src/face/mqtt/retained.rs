@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{packet::has_wildcard, publication::Publication};
+use super::{Uptime, packet::has_wildcard, publication::Publication};
 use crate::limits;
 
 pub(super) struct Retained {
@@ -14,9 +14,10 @@ pub(super) struct Retained {
     bytes: usize,
 }
 
+#[derive(Clone)]
 pub(super) struct Entry {
     pub(super) message: Arc<Publication>,
-    version: Version,
+    pub(super) version: Version,
 }
 
 /// The greater one counts.
@@ -26,6 +27,12 @@ pub(super) enum Version {
     Stored(u64, u32),
     /// It is in the envelope of this number, which gets a later time than all that this node has received.
     Pending(u32),
+}
+
+impl Version {
+    pub(super) fn has_author_of(self, other: Self) -> bool {
+        matches!((self, other), (Version::Stored(_, one), Version::Stored(_, other)) if one == other)
+    }
 }
 
 impl Retained {
@@ -47,8 +54,12 @@ impl Retained {
         let before = self.find(&message.topic).map_or(0, |at| self.cost(&self.entries[at].message));
         let after = self.cost(message);
         let total = (*added + after).saturating_sub(before);
-        let most =
-            if total <= limits::MQTT_RETAINED_MODEST_BYTES { self.budget } else { self.budget / 4 * 3 };
+        let most = match total <= limits::MQTT_RETAINED_MODEST_BYTES {
+            true => self.budget,
+            // Values can still grow when new topics are refused.
+            false if before > 0 => self.budget / 8 * 7,
+            false => self.budget / 4 * 3,
+        };
         let fits = after <= before || self.bytes + after - before <= most;
         if fits {
             *added = total;
@@ -56,12 +67,18 @@ impl Retained {
         fits
     }
 
-    /// Keeps a message unless there is a later one.
-    pub(super) fn insert(&mut self, message: &Arc<Publication>, version: Version) {
+    /// A value that has expired, and still takes up the budget.
+    pub(super) fn expired(&self, now: Uptime) -> Option<Arc<Publication>> {
+        let mut messages = self.entries.iter().map(|entry| &entry.message);
+        messages.find(|message| message.is_expired(now) && !message.payload.is_empty()).cloned()
+    }
+
+    /// Keeps a message, or returns the later one that it has.
+    pub(super) fn insert(&mut self, message: &Arc<Publication>, version: Version) -> Option<Entry> {
         let found @ (Ok(at) | Err(at)) = self.find(&message.topic);
         if found.is_ok() {
             if version < self.entries[at].version {
-                return;
+                return Some(self.entries[at].clone());
             }
             self.remove(at);
         }
@@ -74,6 +91,7 @@ impl Retained {
             let Some(at) = (0..self.entries.len()).min_by_key(worth) else { break };
             self.remove(at);
         }
+        None
     }
 
     /// The room has the envelope of a number.

@@ -20,6 +20,8 @@ pub(super) struct Session {
     pub(super) user: usize,
     /// The number of its latest connection.
     pub(super) connection: u32,
+    /// That connection had to wait, and has not caught up: a takeover would discard its packets.
+    pub(super) is_behind: bool,
     /// Since when it has none.
     pub(super) offline: Option<Uptime>,
     /// Seconds for which it outlasts a connection.

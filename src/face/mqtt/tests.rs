@@ -171,6 +171,80 @@ fn a_bad_packet_ends_its_connection() {
     }
 }
 
+#[test]
+fn subscribers_end_on_the_value_that_is_retained() {
+    let (broker, [older]) = (&mut broker(1), envelopes(RETAIN));
+    let client = &mut connect(broker, &[hello("a"), subscribe("t"), publish(RETAIN, "t", &[9])]);
+    broker.on_message(&older, false);
+    assert_eq!(talk(broker, client, &[]), numbers(&[0, 9]));
+}
+
+#[test]
+fn a_value_that_was_loaded_early_keeps_its_place_in_its_series() {
+    let (broker, envelopes) = (&mut broker(1), envelopes::<3>(RETAIN));
+    let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
+    broker.on_retained(&envelopes[2..]);
+    envelopes.iter().for_each(|envelope| broker.on_message(envelope, false));
+    assert_eq!(talk(broker, client, &[]), numbers(&[0, 1, 2]));
+}
+
+#[test]
+fn a_subscriber_cannot_hold_publishers_longer_by_reconnecting() {
+    let broker = &mut broker(1);
+    let first = &mut connect(broker, &[hello("a"), subscribe("t")]);
+    for _ in 0..20 {
+        talk(broker, first, &publish(QOS_1, "t", &[0; 15_000])).expect("a connection");
+        store(broker, 0);
+    }
+    broker.congested = first.congested;
+    let second = connect(broker, &[hello("a")]);
+    assert!(first.congested.is_some() && second.congested == first.congested);
+    assert_eq!(talk(broker, first, &[]), Err(Reason::TakenOver));
+    broker.congested = None;
+    let third = &mut connect(broker, &[hello("a")]);
+    assert!(third.congested.is_none() && third.is_slow);
+    broker.now = broker.now.after(limits::MQTT_IMPATIENT);
+    for id in 1..=20 {
+        talk(broker, third, &[0x40, 2, 0, id]).expect("a connection");
+    }
+    assert!(!third.is_slow, "it has caught up");
+}
+
+#[test]
+fn a_takeover_waits_for_held_packets() {
+    let broker = &mut broker(1);
+    let subscriber = &mut connect(broker, &[hello("a"), subscribe("t")]);
+    broker.congested = Some(Uptime(500));
+    let [first, second] = &mut [0, 1].map(|n| connect(broker, &[hello("p"), publish(0, "t", &[n])]));
+    broker.congested = None;
+    assert_eq!((talk(broker, first, &[]), talk(broker, second, &[])), (Ok(vec![]), Ok(vec![])));
+    assert_eq!(talk(broker, first, &[0xe0, 0]), Err(Reason::Closed));
+    assert_eq!(talk(broker, second, &[]), Ok(vec![0x20, 2, 1, 0]));
+    assert_eq!(talk(broker, subscriber, &[]), numbers(&[0, 1]));
+}
+
+#[test]
+fn expired_values_make_way_and_a_refused_update_leaves_no_old_value() {
+    let broker = &mut Broker::new(Vec::new(), 1000, 1);
+    broker.room = RoomState::Open;
+    connect(broker, &[hello_with_will(), packet(0x31, &[&text("e"), &[5, 2, 0, 0, 0, 1], b"x"])]);
+    broker.now = Uptime(1000);
+    let small = publish(RETAIN, "t", b"old");
+    let client = &mut connect(broker, &[hello("a"), small.clone()]);
+    assert!(talk(broker, client, &subscribe("#")).is_ok_and(|got| got.ends_with(&small)));
+    assert_eq!(talk(broker, client, &publish(RETAIN, "t", &[0; 2000])), Ok(publish(0, "t", &[0; 2000])));
+    assert_eq!(talk(broker, client, &subscribe("#")), Ok(vec![0x90, 3, 0, 1, 1]));
+}
+
+#[test]
+fn each_gap_has_its_own_deadline() {
+    let (broker, envelopes) = (&mut broker(1), envelopes::<4>(0));
+    broker.on_message(&envelopes[1], false);
+    broker.now = Uptime(19_000);
+    [3, 0].into_iter().for_each(|n| broker.on_message(&envelopes[n], false));
+    assert!(broker.rest() == Some(broker.now.after(limits::MQTT_GAP)));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 

@@ -13,6 +13,8 @@ pub(super) struct Users {
     known: Vec<MqttUser>,
     /// Addresses that gave a wrong password, and may not try again before `pardon`.
     suspects: Vec<Option<IpAddr>>,
+    /// Addresses that gave a right password, the latest last. They do not pause for the guesses of others.
+    proven: Vec<Option<IpAddr>>,
     pub(super) pardon: Option<Uptime>,
 }
 
@@ -29,7 +31,8 @@ impl Users {
 
     /// Whether a password from an address is checked now.
     pub(super) fn may_try(&self, from: Option<IpAddr>) -> bool {
-        self.suspects.len() < limits::MQTT_SUSPECTS && !self.suspects.contains(&from)
+        (self.suspects.len() < limits::MQTT_SUSPECTS || self.proven.contains(&from))
+            && !self.suspects.contains(&from)
     }
 
     /// The index of the user, if the password is right.
@@ -49,6 +52,11 @@ impl Users {
         if user.is_none() {
             self.suspects.push(from);
             self.pardon.get_or_insert(now.after(limits::MQTT_RETRY));
+        } else if !self.proven.contains(&from) {
+            if self.proven.len() >= limits::MQTT_CONNECTIONS {
+                self.proven.remove(0);
+            }
+            self.proven.push(from);
         }
         user
     }

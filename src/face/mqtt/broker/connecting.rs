@@ -77,6 +77,9 @@ impl Broker {
             self.report(format_args!("client {name:?} at {from} {}", reason.text()));
         }
         self.work += 1;
+        if connection.congested.is_some() {
+            self.impatient = self.now.after(limits::MQTT_IMPATIENT);
+        }
         let Some(slot) = self.slot(connection) else { return };
         self.detach(slot);
         if reason == Reason::Quota {
@@ -84,6 +87,7 @@ impl Broker {
         }
     }
 
+    /// Pauses the connection if the packet has to wait.
     pub(super) fn on_connect(&mut self, mut body: Reader<'_>, from: &mut Connection) -> Result<(), Reason> {
         from.is_v5 = match (body.text()?, body.byte()?) {
             ("MQTT", version @ (4 | 5)) => version == 5,
@@ -94,6 +98,11 @@ impl Broker {
             Connect::read(body, from.is_v5)?;
         if self.room != RoomState::Open {
             return Err(Reason::Unavailable);
+        }
+        from.is_paused = self.now < from.heard.after(limits::MQTT_TAKEOVER)
+            && self.sessions.iter().any(|other| other.is_behind && other.name == name);
+        if from.is_paused {
+            return Ok(());
         }
         let user = self.users.check(user, password, from.from, self.now).ok_or(Reason::Password)?;
         let will_delay = Properties(will.properties).number(packet::WILL_DELAY).unwrap_or(0);
@@ -117,6 +126,7 @@ impl Broker {
         (from.session, from.number) = (Some(slot), self.connections);
         from.most_in_flight = most(packet::RECEIVE_MAXIMUM).min(limits::MQTT_IN_FLIGHT);
         from.most_bytes = most(packet::MAXIMUM_PACKET);
+        from.is_slow = self.now < self.impatient;
         // One and a half times the keep alive (3.1.2.10).
         from.patience_ms = 1500 * u32::from(keep_alive);
         // Acknowledgements for what is sent again may follow at once.
@@ -173,7 +183,7 @@ impl Broker {
     /// A session has no connection any more.
     fn detach(&mut self, slot: usize) {
         let session = &mut self.sessions[slot];
-        session.offline = Some(self.now);
+        (session.offline, session.is_behind) = (Some(self.now), false);
         session.queue.rewind();
         if session.expiry == 0 {
             self.end_session(slot);

@@ -7,8 +7,8 @@ use crate::{
     face::mqtt::{
         connection::{Connection, Receipt},
         packet::{
-            self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, Properties,
-            Reader, Reason, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
+            self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader, Reason,
+            SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
         },
         publication::Publication,
         session::Terms,
@@ -51,7 +51,6 @@ impl Broker {
             PINGREQ if body.0.is_empty() => packet::write(&mut from.output, PINGRESP, &[]),
             SUBSCRIBE | UNSUBSCRIBE => self.on_filters(first == SUBSCRIBE, body, slot, from)?,
             DISCONNECT => self.on_disconnect(body, slot, from.is_v5)?,
-            _ if first & 0xf0 == PUBLISH => self.on_publish(first, body, slot, from)?,
             _ => return Err(Reason::Protocol),
         }
         Ok(())
@@ -66,10 +65,12 @@ impl Broker {
         }
     }
 
-    fn on_publish(
+    /// `length`: that of the packet.
+    pub(super) fn on_publish(
         &mut self,
         first: u8,
         mut body: Reader<'_>,
+        length: usize,
         slot: usize,
         from: &mut Connection,
     ) -> Result<(), Reason> {
@@ -80,12 +81,21 @@ impl Broker {
         let unreleased = &mut self.sessions[slot].unreleased;
         if qos < 2 || !unreleased.contains(&id) {
             if qos == 2 {
-                if unreleased.len() >= limits::MQTT_IN_FLIGHT {
+                if unreleased.len()
+                    >= if from.is_v5 { limits::MQTT_IN_FLIGHT } else { limits::MQTT_UNRELEASED }
+                {
                     return Err(Reason::InFlight);
                 }
                 unreleased.push(id);
             }
-            self.publish(message, slot, &mut from.retained_bytes);
+            if length <= limits::MQTT_PACKET_BYTES {
+                self.publish(message, slot, &mut from.retained_bytes);
+            } else {
+                self.report(format_args!("'{subject}' is dropped: its packet is larger than 16 kB"));
+                if message.is_retained {
+                    self.delete_retained(subject);
+                }
+            }
         }
         if qos > 0 {
             let kind = if qos == 1 { PUBACK } else { PUBREC };
