@@ -126,7 +126,7 @@ impl Traversal {
                 autonat.addresses_changed();
             }
             Event::PortMapping(event) => portmap::on_event(event, port_mapping, autonat, actions),
-            Event::AutoNat(event) => autonat.on_event(*event, view, stun),
+            Event::AutoNat(event) => autonat.on_event(*event, view, stun, port_mapping),
             Event::HolePunch(event) => hole_punch.on_event(event, view, metrics, actions),
         }
     }
@@ -161,6 +161,7 @@ impl Traversal {
             if is_inbound {
                 // The peer knows this node's addresses, but still connected through a relay.
                 self.autonat.retest(now);
+                self.port_mapping.on_relayed();
             }
             self.stun.refresh();
         }

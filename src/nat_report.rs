@@ -39,6 +39,22 @@ impl NatReport {
         let (tcp, udp) = (Some(RELAY_PORT), Some(RELAY_PORT));
         Some(format!("to run a relay here, {}", Forwarding { external, tcp, udp, ..found }))
     }
+
+    /// What to expect of a router, beyond the protocols that it supports.
+    fn expectations(&self, router: &RouterReport) -> [Option<&'static str>; 3] {
+        let pinholes = match router.external {
+            Some(_) => "IPv6: the router opens pinholes, so peers can dial this machine",
+            None => "IPv6: the router opens no pinholes; if it has a firewall, peers punch holes",
+        };
+        let mut seen = self.nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip());
+        let mapped = router.external.filter(|_| !router.is_ipv6 && !router.double_nat);
+        let has_two = mapped.is_some_and(|mapped| seen.any(|ip| ip.is_ipv4() && ip != mapped));
+        [
+            (router.is_ipv6 && router.pcp != Support::Untried).then_some(pinholes),
+            router.ends_early.then_some("the router ends mappings early, so a node renews them more often"),
+            has_two.then_some("the router maps ports at one address and sends from another; peers test both"),
+        ]
+    }
 }
 
 impl fmt::Display for NatReport {
@@ -69,6 +85,11 @@ impl fmt::Display for NatReport {
         }
         for nat in &self.nats {
             writeln!(f, "so         {}: {}", nat.family, nat.reach)?;
+        }
+        for report in self.routers.iter().filter(|_| crate::features::PORTMAP.is_built) {
+            for sentence in self.expectations(report).into_iter().flatten() {
+                writeln!(f, "so         {sentence}")?;
+            }
         }
         if self.has_no_servers {
             writeln!(f, "so         no server was asked: name one with --stun-server or --relay")?;

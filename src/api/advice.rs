@@ -285,6 +285,7 @@ mod tests {
             upnp: Support::Refused("no".into()),
             external: ip("198.51.100.1"),
             double_nat: false,
+            ends_early: false,
             not_needed: false,
             permanent: false,
         };

@@ -131,4 +131,6 @@ pub struct RouterReport {
     pub not_needed: bool,
     /// The gateway supports only permanent mappings (UPnP): they remain if this node is killed.
     pub permanent: bool,
+    /// The gateway has granted less than half of the requested lifetime, or has lost a mapping before its time.
+    pub ends_early: bool,
 }

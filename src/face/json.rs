@@ -281,6 +281,7 @@ fn router(report: &RouterReport) -> String {
         .text("upnp", support(&report.upnp))
         .maybe("externalIp", report.external.as_ref())
         .flag("doubleNat", report.double_nat)
+        .flag("endsEarly", report.ends_early)
         .flag("notNeeded", report.not_needed)
         .line()
 }

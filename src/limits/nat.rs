@@ -372,8 +372,13 @@ pub const PORTMAP_RENEWAL_MIN: Duration = Duration::from_secs(2);
 
 /// The longest time until a UPnP mapping is renewed. Unit: time.
 ///
-/// UPnP has no epoch, so this is how long it takes to notice a gateway that lost its mappings in a restart.
+/// UPnP has no epoch, so this is how long it takes to notice a gateway that lost its mappings without a sign.
 pub const PORTMAP_UPNP_RENEWAL: Duration = Duration::from_secs(600);
+
+/// Time until the next renewal after a mapping ended before its time. Each renewal adds an eighth, so a single loss costs
+/// fewer than 40 renewals, and a gateway that sweeps regularly leaves the port closed for about this plus an eighth of its
+/// period at most.
+pub const PORTMAP_SWEPT: Duration = Duration::from_secs(20);
 
 /// Delays before a request is sent again, in the first phase: 1.75 s in all.
 ///
@@ -447,6 +452,9 @@ pub const UPNP_ANSWERS: usize = 1024;
 
 /// Descriptions fetched. The gateway may also be a media server and a telephone, with a description for each.
 pub const UPNP_LOCATIONS: usize = 8;
+
+/// Those of them that responses from other addresses may name. Each wrong one can cost [`UPNP_HTTP`].
+pub const UPNP_OTHER_LOCATIONS: usize = 2;
 
 /// WAN connection services of a description that are read; a gateway has one or two.
 pub const UPNP_SERVICES: usize = 4;

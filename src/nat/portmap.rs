@@ -7,13 +7,14 @@
 //! - An external address that is not public means that the gateway is itself behind a NAT. The mapping is kept,
 //!   since it helps with that one NAT, and [`RouterReport::double_nat`] is set; but there is no [`Event::Mapped`].
 //! - A machine with a public address of its own, or without a gateway, needs no mapping.
-//! - IPv6 has no mappings, but PCP opens the firewall for the address that this node uses.
-//! - Packets go only to the default gateway and to the SSDP group on its interface. Only responses of the gateway
-//!   are accepted, and they cannot redirect requests to another host.
+//! - IPv6 has no mappings, but PCP or IGD 2 opens a pinhole in the firewall for the address that this node uses.
+//! - A grant is not believed: UPnP mappings are read back, and a [`Doubt`] causes an early renewal.
+//! - Packets go only to the default gateway and to the SSDP group on its interface. No response can redirect
+//!   requests to another host.
 //! - While nothing happens, the next renewal is the only timer.
 //!
-//! Not implemented: WANIPv6FirewallControl of IGD 2, PCP's options and its PEER opcode, proxies, gateways other than
-//! that of the default route in the main table, events of UPnP (so a restart is only noticed at the next renewal).
+//! Not implemented: PCP's options and its PEER opcode, proxies, gateways other than that of the default route in the
+//! main table, subscriptions to events of UPnP.
 
 mod core;
 mod driver;
@@ -27,7 +28,7 @@ mod upnp;
 
 use std::{
     fmt,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
 
@@ -89,24 +90,43 @@ pub enum Event {
     Report(RouterReport),
 }
 
-/// The configuration. Only tests need another one than the default.
+/// A sign that the gateway may have lost mappings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    /// A peer came through a relay.
+    Relayed,
+    /// A peer could not dial a port at this address, which peers have reached before.
+    Unreached(IpAddr),
+    /// The UPnP device announces itself differently than before.
+    Restarted,
+}
+
+/// A request to the driver.
+enum Command {
+    Restart,
+    Check(Doubt),
+}
+
+/// The configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub methods: Vec<Method>,
     /// The requested lifetime of a mapping, in whole seconds.
     pub lease: Duration,
+    /// Whether to open the firewall of IPv6, too.
+    pub pinholes: bool,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Self { methods: Method::ALL.to_vec(), lease: limits::PORTMAP_LEASE }
+        Self { methods: Method::ALL.to_vec(), lease: limits::PORTMAP_LEASE, pinholes: true }
     }
 }
 
 /// Maps the requested ports and renews their mappings. See the [module](self).
 pub struct PortMapper {
     wanted: Sender<Vec<RequestedMapping>>,
-    restarts: Sender<()>,
+    commands: Sender<Command>,
     events: Receiver<Event>,
 }
 
@@ -115,9 +135,9 @@ impl PortMapper {
     /// released the mappings as far as the gateway responds within [`limits::PORTMAP_RELEASE`].
     pub fn new(config: Config) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (wanted, receiver) = async_channel::bounded(1);
-        let (restarts, restarted) = async_channel::bounded(1);
+        let (commands, commanded) = async_channel::bounded(limits::PORTMAP_EVENTS);
         let (sender, events) = async_channel::bounded(limits::PORTMAP_EVENTS);
-        (Self { wanted, restarts, events }, Driver::new(config, receiver, restarted, sender).run())
+        (Self { wanted, commands, events }, Driver::new(config, receiver, commanded, sender).run())
     }
 
     /// Sets the ports to map, in place of the earlier ones. Ignores those beyond [`limits::PORTMAP_MAPPINGS`]. Without
@@ -130,8 +150,13 @@ impl PortMapper {
 
     /// Requests all mappings again, as after a change of the gateway.
     pub fn restart(&self) {
-        // One that is not read yet is enough.
-        let _ = self.restarts.try_send(());
+        // In a full queue, this replaces a command that it makes needless.
+        let _ = self.commands.force_send(Command::Restart);
+    }
+
+    fn check(&self, doubt: Doubt) {
+        // A full queue causes a renewal anyway.
+        let _ = self.commands.try_send(Command::Check(doubt));
     }
 
     /// The next event; `None` if the future has ended.
@@ -191,6 +216,7 @@ impl RouterReport {
             double_nat: false,
             not_needed: false,
             permanent: false,
+            ends_early: false,
         }
     }
 

@@ -44,12 +44,14 @@ const FIREWALL: &str = "
 pub(crate) struct Home {
     daemon: Option<Child>,
     files: Scratch,
-    gateway: Host,
-    outside: Host,
-    lab: Lab,
+    /// The port of UPnP at the next start of the daemon.
+    pub(crate) http_port: u16,
+    pub(crate) gateway: Host,
+    pub(crate) outside: Host,
+    pub(crate) lab: Lab,
 }
 
-/// Runs a test in a new home. It must be the only one of its process: threads that it starts for all stay there.
+/// Runs a test in a new home. If it starts threads that all tests share, it must be the only one of its process.
 pub(crate) fn at_home(test: impl FnOnce(&mut Home) + Send) {
     let lab = Lab::new().expect("a lab");
     let [inside, gateway, outside] =
@@ -65,7 +67,14 @@ pub(crate) fn at_home(test: impl FnOnce(&mut Home) + Send) {
     let forward = "echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding";
     lab.shell(&gateway, forward).expect("a router");
     lab.nft(&gateway, FIREWALL).expect("a firewall");
-    let mut home = Home { daemon: None, files: Scratch::new().expect("a directory"), gateway, outside, lab };
+    let mut home = Home {
+        daemon: None,
+        files: Scratch::new().expect("a directory"),
+        http_port: 5000,
+        gateway,
+        outside,
+        lab,
+    };
     inside
         .on(|| {
             test(&mut home);
@@ -86,24 +95,34 @@ fn answers_natpmp() -> bool {
 impl Home {
     /// Starts miniupnpd, with PCP and NAT-PMP or without, and waits until it listens.
     pub(crate) fn start_daemon(&mut self, pcp: bool) {
+        // It serves PCP over IPv6 whatever its configuration says.
+        let rule = if pcp { "" } else { "udp dport 5351 reject;" };
+        let rules = format!(
+            "table ip6 pcp\nflush table ip6 pcp\ntable ip6 pcp {{ chain input {{ type filter hook input priority 0; {rule} }}; }}"
+        );
+        self.lab.nft(&self.gateway, &rules).expect("a firewall");
         let config = self.files.path("miniupnpd.conf");
         let text = format!(
-            "ext_ifname=wan\nlistening_ip=home\nhttp_port=5000\nenable_natpmp={pcp}\nenable_upnp=yes\n\
+            "ext_ifname=wan\nlistening_ip=home\nhttp_port={port}\nenable_natpmp={pcp}\nenable_upnp=yes\n\
              min_lifetime=2\nmax_lifetime=86400\nsecure_mode=yes\nsystem_uptime=no\n\
              lease_file={}\nuuid=00000000-0000-0000-0000-000000000000\n\
              allow 1024-65535 192.168.1.0/24 1024-65535\ndeny 0-65535 0.0.0.0/0 0-65535\n",
             self.files.path("leases").display(),
+            port = self.http_port,
             pcp = if pcp { "yes" } else { "no" },
         );
         fs::write(&config, text).expect("a file");
-        let mut command = self.lab.command(&self.gateway, Path::new("miniupnpd"));
+        let mut command = self.lab.command(&self.gateway, Path::new("unshare"));
+        // Without syslog it logs to the console, too, and a serial one delays each response by seconds.
+        let quiet = "mount --bind /dev/null /dev/console; exec miniupnpd \"$@\"";
+        command.args(["--mount", "sh", "-c", quiet, "sh"]);
         command.args(["-d", "-f"]).arg(&config).arg("-P").arg(self.files.path("pid"));
         let log = File::create(self.files.path("log")).expect("a file");
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a handle")).stderr(log);
         self.daemon = Some(command.spawn().expect("miniupnpd"));
         // Its HTTP port, and that of PCP and NAT-PMP, which it may open later.
         let begun = Instant::now();
-        while TcpStream::connect("192.168.1.1:5000").is_err() || (pcp && !answers_natpmp()) {
+        while TcpStream::connect(("192.168.1.1", self.http_port)).is_err() || (pcp && !answers_natpmp()) {
             assert!(begun.elapsed() < PATIENCE, "miniupnpd does not listen");
             std::thread::sleep(Duration::from_millis(10));
         }

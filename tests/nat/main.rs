@@ -3,6 +3,8 @@
 #[path = "../transport/alone.rs"]
 mod alone;
 #[cfg(feature = "portmap")]
+mod gateways;
+#[cfg(feature = "portmap")]
 mod home;
 #[cfg(feature = "portmap")]
 mod portmap;

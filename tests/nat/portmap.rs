@@ -56,13 +56,14 @@ in_a_home! {
     a_gateway_that_refuses_is_told => child_refused(is_refused_behind_a_carrier);
     a_gateway_that_appears_is_asked => child_appears(follows_the_route);
     a_gateway_is_found_among_many_routes_that_change => child_routes(finds_the_gateway_among_routes);
-    pcp_opens_the_firewall_for_ipv6 => child_ipv6(opens_ipv6);
+    pcp_opens_the_firewall_for_ipv6 => child_ipv6(|home| opens_ipv6(home, Method::Pcp));
+    upnp_opens_the_firewall_for_ipv6 => child_upnp_ipv6(|home| opens_ipv6(home, Method::Upnp));
 }
 
 const LEASE: Duration = Duration::from_secs(4);
 
 fn mapper(methods: &[Method], lease: Duration) -> PortMapper {
-    let (mapper, future) = PortMapper::new(Config { methods: methods.to_vec(), lease });
+    let (mapper, future) = PortMapper::new(Config { methods: methods.to_vec(), lease, pinholes: true });
     smol::spawn(future).detach();
     mapper
 }
@@ -238,8 +239,8 @@ async fn finds_the_gateway_among_routes(home: &mut Home) {
     changes.join().expect("no panic");
 }
 
-async fn opens_ipv6(home: &mut Home) {
-    home.start_daemon(true);
+async fn opens_ipv6(home: &mut Home, method: Method) {
+    home.start_daemon(method == Method::Pcp);
     ip("route del default");
     let own: IpAddr = "2001:db8:1::2".parse().expect("an address");
     let socket = UdpSocket::bind((own, 4001)).expect("a socket");
@@ -247,7 +248,11 @@ async fn opens_ipv6(home: &mut Home) {
     assert!(!home.reaches(external, &socket), "the firewall is closed");
     let mapper = mapper(&Method::ALL, LEASE);
     mapper.want(vec![udp(4001)]);
-    assert_eq!(mapped_at(&mapper, Protocol::Udp, Method::Pcp, own).await.0, external);
+    // Until the first lease has ended. miniupnpd 2.3.1 refuses to delete a pinhole by PCP once it is renewed.
+    let grants = if method == Method::Upnp { 4 } else { 1 };
+    for _ in 0..grants {
+        assert_eq!(mapped_at(&mapper, Protocol::Udp, method, own).await.0, external);
+    }
     assert!(home.reaches(external, &socket));
     mapper.stop().await;
     assert!(!home.reaches(external, &socket), "released");

@@ -30,7 +30,7 @@ use crate::{
     discovery::scope::{self, Networks},
     flat::FlatSet,
     limits,
-    nat::{Action, View, stun::StunService},
+    nat::{Action, View, portmap::PortMapping, stun::StunService},
     protocols::{Caller, Protocol, StreamEvent, Streams},
     timeout::timeout,
     transport::{self, Authenticated, TransportSet},
@@ -184,6 +184,9 @@ impl AutoNat {
 
     /// The router maps an address to this node.
     pub fn on_mapped(&mut self, addr: Multiaddr) {
+        if self.mapped.contains(&addr) {
+            return;
+        }
         // This node requests no more mappings than fit.
         let _ = self.mapped.push(addr);
         self.is_stale = true;
@@ -269,12 +272,19 @@ impl AutoNat {
     }
 
     /// `stun` knows the filtering of the NAT, which the dial of one server cannot reveal.
-    pub fn on_event(&mut self, event: Event, view: &View<'_>, stun: &StunService) {
+    pub fn on_event(&mut self, event: Event, view: &View<'_>, stun: &StunService, ports: &PortMapping) {
         match event {
             Event::Request(StreamEvent::Inbound(caller, stream)) => self.on_request(caller, *stream, view),
             Event::Request(StreamEvent::Done(done)) => match done {
                 RequestResult::Tested { test, nonce, outcome, sent } => {
                     let has_nonce = self.end(nonce);
+                    if matches!(outcome, TestOutcome::Unreached)
+                        && self.mapped.contains(&test.addr)
+                        && self.client.is_reachable(&test.addr) == Some(true)
+                        && let Some(ip) = scope::ip_of(&test.addr)
+                    {
+                        ports.on_unreached(ip);
+                    }
                     let outcome = match outcome {
                         TestOutcome::Reached if !has_nonce => TestOutcome::Unconfirmed,
                         TestOutcome::Reached if stun.is_address_dependent(&test.addr) => {

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, identify, identity::Keypair};
 
-use super::{Action, View, stun::StunService};
+use super::{Action, View, portmap::PortMapping, stun::StunService};
 use crate::{api::Reachability, config::Config, protocols::Streams};
 
 pub struct AutoNat;
@@ -20,7 +20,7 @@ impl AutoNat {
         std::future::pending().await
     }
 
-    pub fn on_event(&mut self, event: Event, _: &View<'_>, _: &StunService) {
+    pub fn on_event(&mut self, event: Event, _: &View<'_>, _: &StunService, _: &PortMapping) {
         match event {}
     }
 

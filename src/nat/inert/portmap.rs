@@ -1,6 +1,6 @@
 //! Replaces port mapping in a build without it.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use libp2p::Multiaddr;
 use smol::Executor;
@@ -28,6 +28,10 @@ impl PortMapping {
     pub fn close(&mut self) -> impl Future<Output = ()> + use<> {
         async {}
     }
+
+    pub fn on_relayed(&self) {}
+
+    pub fn on_unreached(&self, _: IpAddr) {}
 
     pub fn on_wake(&self) {}
 

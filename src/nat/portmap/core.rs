@@ -7,6 +7,7 @@
 //!
 //! Whatever the gateway sends, the number of requests is limited: see [`REQUESTS`] and [`Spacing`].
 
+mod doubts;
 mod epoch;
 mod replies;
 #[cfg(test)]
@@ -66,6 +67,8 @@ pub(super) struct GatewayCore {
     epoch: Epoch,
     /// Renewals after restarts that the epoch reveals.
     restarts: Spacing,
+    /// Renewals after peers came through a relay.
+    relayed: Spacing,
     requests: Option<Bucket>,
     /// The mapping of the job under way.
     job_for: Option<(Protocol, u16)>,
@@ -94,6 +97,8 @@ struct Mapping {
     due: Option<Instant>,
     /// Requests since the last response.
     tries: u32,
+    /// How long the gateway is trusted to keep the mapping, whatever it grants.
+    trust: Duration,
 }
 
 struct Grant {
@@ -128,6 +133,7 @@ impl GatewayCore {
             address: Address::default(),
             epoch: Epoch::default(),
             restarts: Spacing::new(limits::PORTMAP_RESTARTS),
+            relayed: Spacing::new(limits::PORTMAP_RESTARTS),
             requests: None,
             job_for: None,
             failures: 0,
@@ -173,8 +179,9 @@ impl GatewayCore {
         for &requested in wanted {
             if !self.mappings.iter().any(|mapping| is_same(&requested, &mapping.requested)) {
                 let nonce = std::array::from_fn(|_| self.rng.u8(..));
-                let due = Some(now);
-                let mapping = Mapping { requested, nonce, grant: None, is_unwanted: false, due, tries: 0 };
+                let (due, trust) = (Some(now), limits::PORTMAP_LEASE_MAX);
+                let mapping =
+                    Mapping { requested, nonce, grant: None, is_unwanted: false, due, tries: 0, trust };
                 // A full table leaves this mapping out.
                 let _ = self.mappings.push(mapping);
             }
@@ -255,35 +262,16 @@ impl GatewayCore {
         self.handle_timeout(now);
     }
 
-    /// A multicast packet from the gateway, which may announce a restart. Any host can forge it, so it only causes a
-    /// renewal, and not too often.
-    pub(super) fn handle_announcement(&mut self, bytes: &[u8], now: Instant) {
-        let epoch = match (pcp::decode(bytes), natpmp::decode(bytes)) {
-            (Some(pcp::Reply::Announced { epoch }), _) | (_, Some(natpmp::Reply::Address { epoch, .. })) => {
-                epoch
-            }
-            _ => return,
-        };
-        let soon = 2 * limits::PORTMAP_ANNOUNCED;
-        let is_news = self.resume.is_some() || !self.epoch.fits(epoch, now);
-        if self.announced.is_some_and(|at| now < at + soon) || !is_news {
-            return;
-        }
-        self.announced = Some(now);
-        let wait = limits::PORTMAP_ANNOUNCED.mul_f64(self.rng.f64());
-        if self.resume.is_some() {
-            self.resume = Some(now + wait);
-        }
-        self.renew_all(now + wait, None);
-    }
-
     /// A job has ended. With UPnP, this is the only input from the gateway.
     pub(super) fn handle_job(&mut self, result: Result<upnp::Done, upnp::Failure>, now: Instant) {
         let Some((protocol, internal)) = self.job_for.take() else { return };
         let index = self.find(protocol, internal).filter(|_| self.method() == Some(Method::Upnp));
         let Some(index) = index else { return self.handle_timeout(now) };
         match result {
-            Ok(upnp::Done::Mapped { external, lease, permanent }) => {
+            Ok(upnp::Done::Mapped { external, lease, permanent, was_swept }) => {
+                if was_swept {
+                    self.on_swept();
+                }
                 self.report.permanent = permanent;
                 let renewal = Some(limits::PORTMAP_UPNP_RENEWAL);
                 self.grant(index, external, lease, renewal, now);
@@ -457,7 +445,8 @@ impl GatewayCore {
         let lease = Duration::from_secs(seconds.into()).min(limits::PORTMAP_LEASE_MAX);
         // Between 1/2 and 5/8 of the lease (RFC 6887, section 11.2.1).
         let renewal = lease.mul_f64(0.5 + self.rng.f64() / 8.0).max(limits::PORTMAP_RENEWAL_MIN);
-        let renewal = most.map_or(renewal, |most| renewal.min(most));
+        let renewal = most.map_or(renewal, |most| renewal.min(most)).min(self.extend_trust(index));
+        self.report.ends_early |= seconds < self.lease / 2;
         let mapping = &mut self.mappings[index];
         (mapping.tries, mapping.due) = (0, Some(now + renewal));
         if mapping.is_unwanted {

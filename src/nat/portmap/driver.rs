@@ -20,7 +20,7 @@ use warren_timer::Delay;
 
 use self::link::Link;
 use super::{
-    Config, Event, Method, RequestedMapping,
+    Command, Config, Event, Method, RequestedMapping,
     core::GatewayCore,
     route::{Route, routes},
     spacing::Spacing,
@@ -31,7 +31,7 @@ pub(super) struct Driver {
     config: Config,
     /// The lists of ports to map. Its end means that all mappings are to be released.
     receiver: BoxStream<'static, Vec<RequestedMapping>>,
-    restarts: BoxStream<'static, ()>,
+    commands: BoxStream<'static, Command>,
     events: Sender<Event>,
     wanted: Vec<RequestedMapping>,
     /// The next change of routes. `None` while a lookup is due: however many changes there are until then, they cost
@@ -53,7 +53,7 @@ pub(super) struct Driver {
 enum Input {
     SetWanted(Vec<RequestedMapping>),
     Stop,
-    Restart,
+    Command(Command),
     RoutesChanged,
     /// A link has handled a packet or the result of a job.
     LinkReady,
@@ -64,7 +64,7 @@ impl Driver {
     pub(super) fn new(
         config: Config,
         receiver: Receiver<Vec<RequestedMapping>>,
-        restarts: Receiver<()>,
+        commands: Receiver<Command>,
         events: Sender<Event>,
     ) -> Self {
         let now = Instant::now();
@@ -74,7 +74,7 @@ impl Driver {
                 let wanted = receiver.recv().await.ok()?;
                 Some((wanted, receiver))
             })),
-            restarts: restarts.boxed(),
+            commands: commands.boxed(),
             events,
             wanted: Vec::new(),
             changes: None,
@@ -101,7 +101,12 @@ impl Driver {
                     links.for_each(|link| link.core.set_wanted(&self.wanted, Instant::now()));
                 }
                 Input::Stop => break,
-                Input::Restart => {
+                Input::Command(Command::Check(doubt)) => {
+                    for link in self.links.iter_mut().flatten() {
+                        link.core.handle_doubt(doubt, Instant::now());
+                    }
+                }
+                Input::Command(Command::Restart) => {
                     self.routes = [None, None];
                     self.lookup_due = Some(self.lookup_after.max(Instant::now()));
                 }
@@ -146,8 +151,8 @@ impl Driver {
         if let Poll::Ready(wanted) = self.receiver.poll_next_unpin(cx) {
             return Poll::Ready(wanted.map_or(Input::Stop, Input::SetWanted));
         }
-        if let Poll::Ready(Some(())) = self.restarts.poll_next_unpin(cx) {
-            return Poll::Ready(Input::Restart);
+        if let Poll::Ready(Some(command)) = self.commands.poll_next_unpin(cx) {
+            return Poll::Ready(Input::Command(command));
         }
         if self.poll_links(cx).is_ready() {
             return Poll::Ready(Input::LinkReady);
@@ -224,16 +229,16 @@ impl Driver {
 
     fn connect(&self, route: &Route) -> io::Result<Option<Link>> {
         let Some((gateway, own)) = route.needed() else { return Ok(None) };
-        // IPv6 has no NAT-PMP, and UPnP has another service for it.
+        // IPv6 has no NAT-PMP.
         let methods = self.config.methods.iter().copied();
-        let methods: Vec<_> = methods.filter(|method| own.is_ipv4() || *method == Method::Pcp).collect();
-        if methods.is_empty() {
+        let methods: Vec<_> = methods.filter(|method| own.is_ipv4() || *method != Method::NatPmp).collect();
+        if methods.is_empty() || own.is_ipv6() && !self.config.pinholes {
             return Ok(None);
         }
         let lease = u32::try_from(self.config.lease.as_secs()).unwrap_or(u32::MAX);
         let mut core = GatewayCore::new(methods, lease, gateway.ip(), own, rng());
         core.set_wanted(&self.wanted, Instant::now());
-        Link::new(core, gateway, own).map(Some)
+        Link::new(core, gateway, own, route.interface).map(Some)
     }
 
     async fn release(&mut self) {

@@ -23,9 +23,7 @@ pub async fn probe(port: u16, executor: &Executor<'static>, time: Duration) -> V
             if let Event::Report(report) = event {
                 let is_settled = |report: &RouterReport| {
                     let all = [&report.pcp, &report.natpmp, &report.upnp];
-                    report.not_needed
-                        || all.contains(&&Support::Supported)
-                        || all.iter().all(|support| **support != Support::Untried)
+                    report.not_needed || all.contains(&&Support::Supported) || report.upnp != Support::Untried
                 };
                 // The table has a slot for each family.
                 let _ = reports.insert(report.is_ipv6, report);

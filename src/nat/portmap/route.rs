@@ -19,6 +19,8 @@ pub(super) struct Route {
     pub(super) gateway: Option<SocketAddr>,
     /// The local address for the Internet.
     pub(super) own: Option<IpAddr>,
+    /// The index of the interface to the gateway, or 0.
+    pub(super) interface: u32,
 }
 
 /// The current routes of IPv4 and IPv6.
@@ -32,6 +34,7 @@ pub(super) fn routes() -> io::Result<[Route; 2]> {
 
 impl Route {
     fn new(is_ipv6: bool, gateway: Option<Gateway>) -> Self {
+        let interface = gateway.as_ref().map_or(0, |gateway| gateway.interface);
         let gateway = gateway.map(|Gateway { ip, interface }| match ip {
             IpAddr::V4(ip) => (ip, pcp::PORT).into(),
             IpAddr::V6(ip) if ip.is_unicast_link_local() => {
@@ -44,7 +47,7 @@ impl Route {
             false => (Ipv4Addr::new(192, 0, 2, 1), pcp::PORT).into(),
             true => (Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), pcp::PORT).into(),
         });
-        Self { is_ipv6, gateway, own: source(destination).ok() }
+        Self { is_ipv6, gateway, own: source(destination).ok(), interface }
     }
 
     /// The gateway and the local address, if a mapping is needed.
@@ -71,7 +74,7 @@ mod tests {
 
     fn route(gateway: Option<[u8; 4]>, own: [u8; 4]) -> Route {
         let gateway = gateway.map(|ip| (ip, pcp::PORT).into());
-        Route { is_ipv6: false, gateway, own: Some(own.into()) }
+        Route { is_ipv6: false, gateway, own: Some(own.into()), interface: 3 }
     }
 
     #[test]
@@ -89,7 +92,7 @@ mod tests {
     fn a_firewall_is_opened_for_a_public_ipv6_address() {
         let link = SocketAddrV6::new("fe80::1".parse().expect("an address"), pcp::PORT, 0, 3).into();
         let own: IpAddr = "2001:db8::2".parse().expect("an address");
-        let public = Route { is_ipv6: true, gateway: Some(link), own: Some(own) };
+        let public = Route { is_ipv6: true, gateway: Some(link), own: Some(own), interface: 3 };
         assert_eq!(public.needed(), Some((link, own)));
         assert!(!public.report().not_needed);
         let local = Route { own: "fd00::2".parse().ok(), ..public };

@@ -1,10 +1,10 @@
 //! Port mapping for a node: from its listen addresses to external addresses.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use libp2p::{Multiaddr, multiaddr::Protocol as Part};
 
-use super::{Event, PortMapper, Protocol, RequestedMapping};
+use super::{Doubt, Event, PortMapper, Protocol, RequestedMapping};
 use crate::{
     api::RouterReport,
     config::Config,
@@ -25,7 +25,9 @@ pub struct PortMapping {
 impl PortMapping {
     pub fn new(config: &Config, streams: &Streams) -> Self {
         let mapper = config.portmap.then(|| {
-            let (mapper, driver) = PortMapper::new(super::Config::default());
+            let pinholes =
+                config.listen.iter().filter_map(scope::ip_of).any(|ip| ip.is_ipv6() && !ip.is_loopback());
+            let (mapper, driver) = PortMapper::new(super::Config { pinholes, ..Default::default() });
             streams.spawn(driver);
             mapper
         });
@@ -62,6 +64,16 @@ impl PortMapping {
         if let Some(mapper) = &self.mapper {
             mapper.restart();
         }
+    }
+
+    /// A peer came through a relay, perhaps because a mapping is gone.
+    pub fn on_relayed(&self) {
+        self.mapper.iter().for_each(|mapper| mapper.check(Doubt::Relayed));
+    }
+
+    /// A mapped port at this address was reachable, and has now failed a test.
+    pub fn on_unreached(&self, ip: IpAddr) {
+        self.mapper.iter().for_each(|mapper| mapper.check(Doubt::Unreached(ip)));
     }
 
     /// Requests mappings for the ports at which this node listens, except on loopback addresses.

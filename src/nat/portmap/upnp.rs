@@ -3,11 +3,12 @@
 //! Gateways respond in many ways that the standards do not know. Whatever can be understood is accepted, and a request
 //! that is refused is varied.
 //!
-//! No response is trusted. Only datagrams from the gateway are read; no other host is contacted, whatever addresses its
+//! No response is trusted. No other host than the gateway is contacted, whatever addresses the
 //! responses have; redirects are not followed; sizes, counts and times are limited.
 
 mod head;
 mod http;
+mod pinhole;
 mod ssdp;
 #[cfg(test)]
 mod tests;
@@ -15,9 +16,10 @@ mod xml;
 
 use std::{
     cmp::Reverse,
-    net::{Ipv4Addr, SocketAddr, SocketAddrV4},
+    net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6},
 };
 
+pub(super) use self::ssdp::Presence;
 use self::{http::Url, ssdp::Search};
 use super::Protocol;
 use crate::{discovery::scope, limits, timeout::timeout};
@@ -39,11 +41,12 @@ pub(super) enum Job {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Done {
-    /// `permanent`: the gateway does not support leases.
+    /// `permanent`: the gateway does not support leases. `was_swept`: it had lost the mapping since the last job.
     Mapped {
         external: SocketAddr,
         lease: u32,
         permanent: bool,
+        was_swept: bool,
     },
     Unmapped,
 }
@@ -58,46 +61,80 @@ pub(super) enum Failure {
 /// The network in which to search.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Network {
-    pub(super) own: Ipv4Addr,
-    pub(super) gateway: Ipv4Addr,
+    pub(super) own: IpAddr,
+    /// The gateway's SSDP port, with the scope ID if the address needs one.
+    pub(super) gateway: SocketAddr,
     /// The destinations of searches.
-    search: [SocketAddrV4; 2],
+    search: [SocketAddr; 2],
 }
 
 impl Network {
-    pub(super) fn new(own: Ipv4Addr, gateway: Ipv4Addr) -> Self {
-        Self { own, gateway, search: [ssdp::GROUP, SocketAddrV4::new(gateway, ssdp::GROUP.port())] }
+    pub(super) fn new(own: IpAddr, mut gateway: SocketAddr, interface: u32) -> Self {
+        gateway.set_port(ssdp::PORT);
+        let group = match own {
+            IpAddr::V4(_) => (ssdp::GROUP_V4, ssdp::PORT).into(),
+            IpAddr::V6(_) => SocketAddrV6::new(ssdp::GROUP_V6, ssdp::PORT, 0, interface).into(),
+        };
+        Self { own, gateway, search: [group, gateway] }
+    }
+
+    /// The multicast group of SSDP.
+    pub(super) fn group(&self) -> SocketAddr {
+        self.search[0]
     }
 }
 
-/// A service of the gateway that maps ports.
+/// A service of the gateway that maps ports or opens pinholes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Service {
     control: Url,
     /// As the description has it.
     kind: String,
+    /// The mappings that the service has listed, or the pinholes that it has opened: protocol, external port, pinhole ID.
+    entries: Vec<(Protocol, u16, u16)>,
+}
+
+impl Service {
+    fn remember(&mut self, protocol: Protocol, port: u16, id: u16) {
+        if self.entries.len() == 2 * limits::PORTMAP_MAPPINGS {
+            // Each renewal moves its entry to the end, so this one is not in use.
+            self.entries.remove(0);
+        }
+        self.entries.push((protocol, port, id));
+    }
+
+    /// Removes an entry, and returns its ID.
+    fn forget(&mut self, protocol: Protocol, port: u16) -> Option<u16> {
+        let index = self.entries.iter().position(|entry| (entry.0, entry.1) == (protocol, port))?;
+        Some(self.entries.remove(index).2)
+    }
 }
 
 /// Runs a job with the service `known`, or searches for one. Also returns the service if it works.
 pub(super) async fn run(
     network: Network,
-    known: Option<Service>,
+    mut known: Option<Service>,
     job: Job,
 ) -> (Option<Service>, Result<Done, Failure>) {
     let all = async {
-        let (service, ip) = match known {
-            Some(service) => (service, None),
-            None => match find(network).await {
-                Ok((service, ip)) => (service, Some(ip)),
-                Err(failure) => return (None, Err(failure)),
-            },
-        };
-        match execute(&service, network, job, ip).await {
-            Ok(done) => (Some(service), Ok(done)),
-            // The service may have moved to another port.
-            Err(CallError::Http(error)) => (None, Err(Failure::Refused(format!("UPnP service: {error}")))),
-            Err(CallError::Code(code)) => (Some(service), Err(Failure::Refused(describe(code)))),
-            Err(CallError::Unexpected(what)) => (Some(service), Err(Failure::Refused(what.into()))),
+        loop {
+            let (mut service, ip) = match known.take() {
+                Some(service) => (service, None),
+                None => match find(network).await {
+                    Ok((service, ip)) => (service, Some(ip)),
+                    Err(failure) => return (None, Err(failure)),
+                },
+            };
+            return match execute(&mut service, network, job, ip).await {
+                Ok(done) => (Some(service), Ok(done)),
+                // The service may have moved to another port.
+                Err(CallError::Http(_)) if ip.is_none() => continue,
+                Err(CallError::Http(error)) => {
+                    (None, Err(Failure::Refused(format!("UPnP service: {error}"))))
+                }
+                Err(CallError::Code(code)) => (Some(service), Err(Failure::Refused(describe(code)))),
+                Err(CallError::Unexpected(what)) => (Some(service), Err(Failure::Refused(what.into()))),
+            };
         }
     };
     match timeout(limits::UPNP_JOB, all).await {
@@ -133,22 +170,28 @@ fn rank(kind: &str) -> Option<(bool, u8)> {
 }
 
 /// Searches for the service that maps ports: the first one with a public external address, or else one with any
-/// external address. Also returns that address.
-async fn find(network: Network) -> Result<(Service, Ipv4Addr), Failure> {
+/// external address. Also returns that address. For IPv6, it is the first service that controls the firewall.
+async fn find(network: Network) -> Result<(Service, IpAddr), Failure> {
     let failed = |error| Failure::Refused(format!("SSDP: {error}"));
     let mut search = Search::new(network).map_err(failed)?;
     let (mut fallback, mut failure) = (None, Failure::NoResponse);
     while let Some(location) = search.next().await.map_err(failed)? {
         let services = match http::fetch(&location).await {
-            Ok(text) => services_of(&text, &location),
+            Ok(text) => services_of(&text, &location, network.own.is_ipv6()),
             Err(error) => {
                 failure = Failure::Refused(format!("UPnP description: {error}"));
                 continue;
             }
         };
         for service in services {
+            if network.own.is_ipv6() {
+                match call(&service, "GetFirewallStatus", &[]).await {
+                    Err(CallError::Http(_)) => continue,
+                    _ => return Ok((service, network.own)),
+                }
+            }
             match external_ip(&service).await {
-                Ok(ip) if scope::is_public(ip.into()) => return Ok((service, ip)),
+                Ok(ip) if scope::is_public(ip) => return Ok((service, ip)),
                 Ok(ip) if !ip.is_unspecified() => fallback = fallback.or(Some((service, ip))),
                 Ok(_) => failure = Failure::Refused("the gateway has no external address".into()),
                 Err(_) => failure = Failure::Refused("the UPnP service reports no external address".into()),
@@ -159,8 +202,10 @@ async fn find(network: Network) -> Result<(Service, Ipv4Addr), Failure> {
 }
 
 /// The services of a description that map ports, the best first.
-fn services_of(description: &str, location: &Url) -> Vec<Service> {
-    let mut found = xml::services(description, |kind| rank(kind).is_some());
+fn services_of(description: &str, location: &Url, is_ipv6: bool) -> Vec<Service> {
+    let mut found = xml::services(description, |kind| {
+        if is_ipv6 { kind.eq_ignore_ascii_case(pinhole::SERVICE) } else { rank(kind).is_some() }
+    });
     found.services.sort_by_key(|(kind, _)| Reverse(rank(kind)));
     // Where there is a base, it may be wrong, and some gateways expect every address to be relative to the root.
     let base = found.base.and_then(|base| location.join(&base));
@@ -168,7 +213,8 @@ fn services_of(description: &str, location: &Url) -> Vec<Service> {
     let mut services = Vec::new();
     for base in bases.iter().flatten() {
         for (kind, path) in &found.services {
-            let service = base.join(path).map(|control| Service { control, kind: kind.clone() });
+            let service =
+                base.join(path).map(|control| Service { control, kind: kind.clone(), entries: Vec::new() });
             services.extend(service.filter(|service| !services.contains(service)));
         }
     }
@@ -178,24 +224,47 @@ fn services_of(description: &str, location: &Url) -> Vec<Service> {
 
 /// `ip`: the external address, if it is known already.
 async fn execute(
-    service: &Service,
+    service: &mut Service,
     network: Network,
     job: Job,
-    ip: Option<Ipv4Addr>,
+    ip: Option<IpAddr>,
 ) -> Result<Done, CallError> {
-    match job {
+    if network.own.is_ipv6() {
+        return pinhole::execute(service, network.own, job).await;
+    }
+    let mut mapping = match job {
         Job::Map { protocol, internal, external, lease } => {
-            let ip = match ip {
-                Some(ip) => ip,
-                None => external_ip(service).await?,
-            };
-            let wanted = UpnpMapping { protocol, internal, external, lease, own: network.own };
-            let mapping = map(service, wanted).await?;
-            // The response does not include the lifetime: it is the requested one.
-            let external = SocketAddr::new(ip.into(), mapping.external);
-            Ok(Done::Mapped { external, lease, permanent: mapping.lease == 0 })
+            UpnpMapping { protocol, internal, external, lease, own: network.own }
         }
-        Job::Unmap { protocol, external } => unmap(service, protocol, external).await,
+        Job::Unmap { protocol, external } => {
+            service.forget(protocol, external);
+            return unmap(service, protocol, external).await;
+        }
+    };
+    let UpnpMapping { protocol, lease, .. } = mapping;
+    let ip = match ip {
+        Some(ip) => ip,
+        None => external_ip(service).await?,
+    };
+    let was_swept =
+        service.forget(protocol, mapping.external).is_some() && time_left(service, &mapping).await.is_none();
+    let mut is_replaced = false;
+    loop {
+        mapping = map(service, mapping).await?;
+        // The response does not include the lifetime. Some gateways shorten it, and some confirm a renewal but keep the
+        // old end: only a new mapping lasts longer there.
+        let listed = time_left(service, &mapping).await;
+        let short = listed.filter(|left| (1..lease / 2).contains(left));
+        if short.is_some() && !std::mem::replace(&mut is_replaced, true) {
+            // Whether or not this is confirmed, the mapping may be gone and is added again.
+            let _ = unmap(service, protocol, mapping.external).await;
+            continue;
+        }
+        if listed.is_some() {
+            service.remember(protocol, mapping.external, 0);
+        }
+        let (external, lease) = (SocketAddr::new(ip, mapping.external), short.unwrap_or(lease));
+        return Ok(Done::Mapped { external, lease, permanent: mapping.lease == 0, was_swept });
     }
 }
 
@@ -207,15 +276,16 @@ async fn unmap(service: &Service, protocol: Protocol, external: u16) -> Result<D
     }
 }
 
-async fn external_ip(service: &Service) -> Result<Ipv4Addr, CallError> {
+async fn external_ip(service: &Service) -> Result<IpAddr, CallError> {
     let response = call(service, "GetExternalIPAddress", &[]).await?;
     // Some gateways leave the address out instead of 0.0.0.0 while they have none.
     match xml::value(&response, "NewExternalIPAddress") {
         Some(ip) => ip
             .trim()
             .parse()
+            .map(IpAddr::V4)
             .map_err(|_| CallError::Unexpected("the UPnP service reported a malformed address")),
-        None => Ok(Ipv4Addr::UNSPECIFIED),
+        None => Ok(Ipv4Addr::UNSPECIFIED.into()),
     }
 }
 
@@ -225,7 +295,7 @@ struct UpnpMapping {
     internal: u16,
     external: u16,
     lease: u32,
-    own: Ipv4Addr,
+    own: IpAddr,
 }
 
 /// Adds a mapping, if necessary with another external port or without a lease. Returns what the gateway accepted.
@@ -249,7 +319,7 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
         // Some gateways do not even let a host renew its own mapping.
         if matches!(error, CallError::Code(718))
             && !std::mem::replace(&mut is_own_removed, true)
-            && is_own(service, &attempt.mapping).await
+            && time_left(service, &attempt.mapping).await.is_some()
             && unmap(service, wanted.protocol, attempt.mapping.external).await.is_ok()
         {
             continue;
@@ -260,12 +330,15 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
     }
 }
 
-/// Whether the mapping that is in the way leads to this port of this host.
-async fn is_own(service: &Service, mapping: &UpnpMapping) -> bool {
+/// The rest of a mapping's lease in seconds; 0 if it has no known end. `None`: the gateway lists no such mapping to this
+/// port of this host.
+async fn time_left(service: &Service, mapping: &UpnpMapping) -> Option<u32> {
     let key = key(mapping.protocol, mapping.external);
-    let Ok(entry) = call(service, "GetSpecificPortMappingEntry", &key).await else { return false };
+    let entry = call(service, "GetSpecificPortMappingEntry", &key).await.ok()?;
+    let left = xml::value(&entry, "NewLeaseDuration").and_then(|left| left.trim().parse().ok());
     let is = |name, expected: String| xml::value(&entry, name).is_some_and(|value| value.trim() == expected);
-    is("NewInternalClient", mapping.own.to_string()) && is("NewInternalPort", mapping.internal.to_string())
+    (is("NewInternalClient", mapping.own.to_string()) && is("NewInternalPort", mapping.internal.to_string()))
+        .then_some(left.unwrap_or(0))
 }
 
 /// The variations of a mapping, until the gateway accepts one.
@@ -349,14 +422,16 @@ async fn call(service: &Service, action: &str, arguments: &[(&str, String)]) -> 
     }
 }
 
-/// WANIPConnection:1, section 2.4.16.4, and WANIPConnection:2, section 2.5.16.4.
+/// WANIPConnection:1, section 2.4.16.4, and WANIPConnection:2, section 2.5.16.4; 701 to 703 are about pinholes.
 fn describe(code: u16) -> String {
     let why = match code {
         501 => "the action failed",
         606 => "not authorized",
+        702 => "the firewall is off",
+        703 => "pinholes are not allowed",
         718 => "all ports that were tried are in use",
         725 => "permanent mappings only",
-        728 => "no room for more mappings",
+        701 | 728 => "no room for more mappings",
         _ => "refused",
     };
     format!("UPnP error {code}: {why}")

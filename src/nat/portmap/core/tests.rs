@@ -3,7 +3,7 @@ use std::net::Ipv4Addr;
 use fastrand::Rng;
 use proptest::prelude::*;
 
-use super::*;
+use super::{super::Doubt, *};
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
 const OWN: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 2);
@@ -185,7 +185,7 @@ fn a_closed_port_leads_to_upnp_at_once() {
     assert!(harness.sent().is_empty());
     let (protocol, internal, external, lease) = (Protocol::Udp, 4001, 4001, HOUR);
     assert_eq!(harness.jobs, [upnp::Job::Map { protocol, internal, external, lease }]);
-    let done = upnp::Done::Mapped { external: EXTERNAL, lease, permanent: true };
+    let done = upnp::Done::Mapped { external: EXTERNAL, lease, permanent: true, was_swept: false };
     harness.core.handle_job(Ok(done), harness.now);
     assert_eq!(harness.mapped(), Some((EXTERNAL, Method::Upnp)));
     assert!(harness.report().permanent);
@@ -205,6 +205,39 @@ fn a_closed_port_leads_to_upnp_at_once() {
     assert!(!harness.core.is_released());
     harness.core.handle_job(Ok(upnp::Done::Unmapped), harness.now);
     assert!(harness.core.is_released() && harness.lost());
+}
+
+#[test]
+fn a_swept_mapping_is_renewed_often_until_the_gateway_is_trusted_again() {
+    let (mut harness, _) = mapped();
+    let (start, due) = (harness.now, harness.core.timeout());
+    harness.core.handle_doubt(Doubt::Unreached(OWN.into()), start);
+    assert_eq!(harness.core.timeout(), due, "not an address of this gateway");
+    harness.core.handle_doubt(Doubt::Unreached(EXTERNAL.ip()), start);
+    let waits: [Duration; 45] = std::array::from_fn(|_| {
+        let waited = harness.wait();
+        let renewal = harness.sent_one();
+        harness.grants(&renewal, 1000 + (harness.now - start).as_secs() as u32);
+        waited
+    });
+    assert_eq!(waits[..2], [Duration::ZERO, limits::PORTMAP_SWEPT]);
+    assert!(waits[44] >= limits::PORTMAP_LEASE / 2 && harness.report().ends_early);
+}
+
+#[test]
+fn a_relayed_peer_each_second_causes_few_renewals() {
+    let (mut harness, _) = mapped();
+    let mut renewals = 0;
+    for second in 1..HOUR {
+        harness.now += Duration::from_secs(1);
+        harness.core.handle_doubt(Doubt::Relayed, harness.now);
+        harness.core.handle_timeout(harness.now);
+        for renewal in harness.sent() {
+            harness.grants(&renewal, 1000 + second);
+            renewals += 1;
+        }
+    }
+    assert!((5..12).contains(&renewals), "{renewals}");
 }
 
 const NO_RESOURCES: u8 = 8;
@@ -477,7 +510,7 @@ proptest! {
                 2 if request.len() == 60 => harness.receives(&pcp::response(&request, kind >> 4, number, number, EXTERNAL)),
                 3 => harness.core.handle_unreachable(harness.now),
                 4 => harness.core.handle_announcement(&bytes, harness.now),
-                5 => harness.core.handle_job(Ok(upnp::Done::Mapped { external: EXTERNAL, lease: number, permanent: false }), harness.now),
+                5 => harness.core.handle_job(Ok(upnp::Done::Mapped { external: EXTERNAL, lease: number, permanent: false, was_swept: false }), harness.now),
                 6 => harness.core.set_wanted(if number % 2 == 0 { &[] } else { &[UDP] }, harness.now),
                 _ => if harness.core.timeout().is_some() { harness.wait(); },
             }

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -14,7 +14,7 @@ use futures::{FutureExt, future::BoxFuture};
 use socket2::{Domain, Socket, Type};
 
 use super::super::{
-    Event,
+    Doubt, Event,
     core::{GatewayAction, GatewayCore},
     pcp, upnp,
 };
@@ -27,8 +27,11 @@ pub(super) struct Link {
     /// The socket for announcements of a restart. `None`: another program uses the port exclusively.
     announcements: Option<Receiver>,
     gateway: IpAddr,
-    /// The network in which to search for UPnP. `None` for IPv6.
-    network: Option<upnp::Network>,
+    /// The socket for the gateway's SSDP notifications, once UPnP has worked.
+    notifications: Option<Receiver>,
+    presence: upnp::Presence,
+    /// The network in which to search for UPnP.
+    network: upnp::Network,
     service: Option<upnp::Service>,
     job: Option<BoxFuture<'static, JobResult>>,
 }
@@ -36,19 +39,38 @@ pub(super) struct Link {
 type JobResult = (Option<upnp::Service>, Result<upnp::Done, upnp::Failure>);
 
 impl Link {
-    pub(super) fn new(core: GatewayCore, gateway: SocketAddr, own: IpAddr) -> io::Result<Self> {
+    pub(super) fn new(
+        core: GatewayCore,
+        gateway: SocketAddr,
+        own: IpAddr,
+        interface: u32,
+    ) -> io::Result<Self> {
         let socket = UdpSocket::bind((own, 0))?;
         socket.connect(gateway)?;
-        let (announcements, network) = match (own, gateway.ip()) {
-            (IpAddr::V4(own), IpAddr::V4(gateway)) => {
-                let announcements = announcements(own)
-                    .inspect_err(|error| log::debug!("cannot receive the gateway's announcements: {error}"));
-                (announcements.ok(), Some(upnp::Network::new(own, gateway)))
-            }
-            _ => (None, None),
+        let network = upnp::Network::new(own, gateway, interface);
+        let all_hosts = match own {
+            IpAddr::V4(_) => (Ipv4Addr::new(224, 0, 0, 1), pcp::ANNOUNCEMENTS).into(),
+            IpAddr::V6(_) => SocketAddrV6::new(
+                Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1),
+                pcp::ANNOUNCEMENTS,
+                0,
+                interface,
+            )
+            .into(),
         };
+        let announcements = subscribe(all_hosts, &network);
         let socket = Receiver::new(socket)?;
-        Ok(Self { core, socket, announcements, gateway: gateway.ip(), network, service: None, job: None })
+        Ok(Self {
+            core,
+            socket,
+            announcements,
+            gateway: gateway.ip(),
+            notifications: None,
+            presence: upnp::Presence::default(),
+            network,
+            service: None,
+            job: None,
+        })
     }
 
     /// Carries out the actions of the core, and returns its events.
@@ -62,11 +84,9 @@ impl Link {
                         log::debug!("cannot send to the gateway {}: {error}", self.gateway);
                     }
                 }
-                GatewayAction::Job(job) => match self.network {
-                    Some(network) => self.job = Some(upnp::run(network, self.service.take(), job).boxed()),
-                    // IPv6 does not use UPnP: see `Driver::connect`.
-                    None => self.core.handle_job(Err(upnp::Failure::NoResponse), Instant::now()),
-                },
+                GatewayAction::Job(job) => {
+                    self.job = Some(upnp::run(self.network, self.service.take(), job).boxed());
+                }
                 GatewayAction::Event(event) => events.push(event),
             }
         }
@@ -80,6 +100,9 @@ impl Link {
             && let Poll::Ready((service, result)) = job.poll_unpin(cx)
         {
             (self.job, self.service) = (None, service);
+            if result.is_ok() && self.notifications.is_none() {
+                self.notifications = subscribe(self.network.group(), &self.network);
+            }
             self.core.handle_job(result, Instant::now());
             return Poll::Ready(());
         }
@@ -94,18 +117,13 @@ impl Link {
             }
             return Poll::Ready(());
         }
-        if let Some(announcements) = &mut self.announcements
-            && let Poll::Ready(result) = announcements.poll(cx, &mut buffer)
-        {
-            match result {
-                Ok((len, from)) if from.ip() == self.gateway => {
-                    self.core.handle_announcement(&buffer[..len], Instant::now());
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    log::debug!("cannot receive the gateway's announcements: {error}");
-                    self.announcements = None;
-                }
+        if let Some(datagram) = receive(&mut self.announcements, cx, &mut buffer) {
+            self.core.handle_announcement(datagram, Instant::now());
+            return Poll::Ready(());
+        }
+        if let Some(datagram) = receive(&mut self.notifications, cx, &mut buffer) {
+            if self.presence.is_news(datagram) {
+                self.core.handle_doubt(Doubt::Restarted, Instant::now());
             }
             return Poll::Ready(());
         }
@@ -113,16 +131,41 @@ impl Link {
     }
 }
 
-/// A socket for announcements of gateways to all hosts. Several programs on this machine may have one (RFC 6886,
+/// A socket for what the gateway sends to a multicast group. Several programs on this machine may have one (RFC 6886,
 /// section 3.2.1).
-fn announcements(own: Ipv4Addr) -> io::Result<Receiver> {
-    let all_hosts = Ipv4Addr::new(224, 0, 0, 1);
-    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&SocketAddr::from((all_hosts, pcp::ANNOUNCEMENTS)).into())?;
-    // The kernel is a member of this group on all interfaces anyway. The socket joins it on this one.
-    socket.join_multicast_v4(&all_hosts, &own)?;
-    Receiver::new(socket.into())
+fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
+    let open = || {
+        let socket = Socket::new(Domain::for_address(group), Type::DGRAM, None)?;
+        socket.set_reuse_address(true)?;
+        socket.bind(&group.into())?;
+        // Port 0 matches all ports. The kernel drops the datagrams of other hosts, so they do not wake this node.
+        let mut source = network.gateway;
+        source.set_port(0);
+        socket.connect(&source.into())?;
+        match (group, network.own) {
+            (SocketAddr::V4(group), IpAddr::V4(own)) => socket.join_multicast_v4(group.ip(), &own)?,
+            (SocketAddr::V6(group), _) => socket.join_multicast_v6(group.ip(), group.scope_id())?,
+            _ => return Err(io::ErrorKind::InvalidInput.into()),
+        }
+        Receiver::new(socket.into())
+    };
+    open().inspect_err(log_failure).ok()
+}
+
+/// The next datagram of a subscription, which ends with its first error.
+fn receive<'a>(from: &mut Option<Receiver>, cx: &mut Context<'_>, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
+    let Poll::Ready(result) = from.as_mut()?.poll(cx, buffer) else { return None };
+    let (len, _) = result
+        .inspect_err(|error| {
+            log_failure(error);
+            *from = None;
+        })
+        .ok()?;
+    Some(&buffer[..len])
+}
+
+fn log_failure(error: &io::Error) {
+    log::debug!("cannot receive the gateway's announcements: {error}");
 }
 
 struct Receiver {

@@ -5,12 +5,14 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream},
+    net::{IpAddr, SocketAddr, TcpStream},
     time::Instant,
 };
 
 use async_io::Async;
 use futures::{AsyncReadExt, AsyncWriteExt};
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
 
 use super::{head, xml};
 use crate::{limits, timeout::timeout};
@@ -21,34 +23,37 @@ use crate::{limits, timeout::timeout};
 /// host is contacted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Url {
-    host: SocketAddrV4,
+    /// The source of requests: a gateway opens pinholes only for the address that asks.
+    own: IpAddr,
+    host: SocketAddr,
     /// Begins with a slash. Printable ASCII, so that it cannot end its line.
     path: String,
 }
 
 impl Url {
-    /// Parses an absolute address, as one of the gateway `ip`.
-    pub(super) fn on(ip: Ipv4Addr, text: &str) -> Option<Self> {
+    /// Parses an absolute address, as one of the gateway `host`.
+    pub(super) fn on(own: IpAddr, mut host: SocketAddr, text: &str) -> Option<Self> {
         let (scheme, rest) = text.trim().split_at_checked(7)?;
         if !scheme.eq_ignore_ascii_case("http://") {
             return None;
         }
-        let (host, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        let port = match host.rsplit_once(':') {
+        let (name, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let port = match name.rsplit_once(':') {
             Some((_, port)) if !port.ends_with(']') => port.parse().ok().filter(|port| *port != 0)?,
             _ => 80,
         };
-        Self::new(SocketAddrV4::new(ip, port), path)
+        host.set_port(port);
+        Self::new(own, host, path)
     }
 
     /// Parses another address at the gateway: absolute, or relative to this one.
     pub(super) fn join(&self, text: &str) -> Option<Self> {
         let text = text.trim();
         if text.contains("://") {
-            return Self::on(*self.host.ip(), text);
+            return Self::on(self.own, self.host, text);
         }
         if text.starts_with('/') {
-            return Self::new(self.host, text);
+            return Self::new(self.own, self.host, text);
         }
         let before = self.path.split('?').next().unwrap_or_default();
         let mut dir = before.rsplit_once('/').map_or("", |(dir, _)| dir);
@@ -60,17 +65,17 @@ impl Url {
             } else if let Some(after) = rest.strip_prefix("../") {
                 (rest, dir) = (after, dir.rsplit_once('/').map_or("", |(dir, _)| dir));
             } else {
-                return Self::new(self.host, &format!("{dir}/{rest}"));
+                return Self::new(self.own, self.host, &format!("{dir}/{rest}"));
             }
         }
     }
 
     /// The address `/` of the same server.
     pub(super) fn root(&self) -> Self {
-        Self { host: self.host, path: "/".into() }
+        Self { own: self.own, host: self.host, path: "/".into() }
     }
 
-    fn new(host: SocketAddrV4, path: &str) -> Option<Self> {
+    fn new(own: IpAddr, host: SocketAddr, path: &str) -> Option<Self> {
         use std::fmt::Write;
 
         let mut valid = String::from(if path.starts_with('/') { "" } else { "/" });
@@ -82,7 +87,7 @@ impl Url {
                 _ => drop(write!(valid, "%{byte:02X}")),
             }
         }
-        (valid.len() <= limits::UPNP_URL_BYTES).then_some(Self { host, path: valid })
+        (valid.len() <= limits::UPNP_URL_BYTES).then_some(Self { own, host, path: valid })
     }
 }
 
@@ -127,14 +132,25 @@ pub(super) async fn post(url: &Url, action: &str, body: &str) -> Result<Response
 }
 
 fn fields(url: &Url) -> String {
-    format!("Host: {}\r\nConnection: close\r\nUser-Agent: warren UPnP/1.1\r\n", url.host)
+    // Without the scope ID, which only this machine understands.
+    let host = SocketAddr::new(url.host.ip(), url.host.port());
+    format!("Host: {host}\r\nConnection: close\r\nUser-Agent: warren UPnP/1.1\r\n")
+}
+
+/// Begins to connect. The first write waits for the connection, and has its error.
+fn connect(url: &Url) -> io::Result<Async<TcpStream>> {
+    let socket = Socket::new(Domain::for_address(url.host), Type::STREAM.nonblocking(), None)?;
+    socket.bind(&SocketAddr::new(url.own, 0).into())?;
+    match socket.connect(&url.host.into()) {
+        Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
+        _ => Async::new(socket.into()),
+    }
 }
 
 async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
     let end = Instant::now() + limits::UPNP_HTTP;
     let begin = async {
-        let addr = SocketAddr::new(IpAddr::V4(*url.host.ip()), url.host.port());
-        let mut stream = Async::<TcpStream>::connect(addr).await?;
+        let mut stream = connect(url)?;
         stream.write_all(request.as_bytes()).await?;
         Ok::<_, io::Error>(stream)
     };
@@ -219,10 +235,12 @@ mod tests {
 
     use super::*;
 
-    const GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
+    fn on_gateway(text: &str) -> Option<Url> {
+        Url::on([192, 168, 1, 2].into(), ([192, 168, 1, 1], 0).into(), text)
+    }
 
     fn url(text: &str) -> Option<String> {
-        Url::on(GATEWAY, text).map(|url| format!("{}{}", url.host, url.path))
+        on_gateway(text).map(|url| format!("{}{}", url.host, url.path))
     }
 
     #[test]
@@ -254,7 +272,7 @@ mod tests {
 
     #[test]
     fn relative_addresses_stay_on_the_gateway() {
-        let base = Url::on(GATEWAY, "http://192.168.1.1:5000/igd/root.xml?/x").expect("a good address");
+        let base = on_gateway("http://192.168.1.1:5000/igd/root.xml?/x").expect("a good address");
         let join = |text| base.join(text).map(|url| format!("{}{}", url.host, url.path));
         for (text, expected) in [
             ("/ctl", "192.168.1.1:5000/ctl"),
@@ -306,7 +324,7 @@ mod tests {
         fn any_bytes_are_parsed(bytes: Vec<u8>, body in "[0-9a-f;\r\n]{0,40}") {
             let _ = parse(&bytes);
             let _ = read(&format!("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{body}"));
-            let _ = Url::on(GATEWAY, &String::from_utf8_lossy(&bytes));
+            let _ = on_gateway(&String::from_utf8_lossy(&bytes));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     io,
-    net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     time::Instant,
 };
 
@@ -13,7 +13,9 @@ use socket2::SockRef;
 use super::{Network, Url, head};
 use crate::{limits, timeout::timeout};
 
-pub(super) const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 255, 250), 1900);
+pub(super) const PORT: u16 = 1900;
+pub(super) const GROUP_V4: Ipv4Addr = Ipv4Addr::new(239, 255, 255, 250);
+pub(super) const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xc);
 
 /// The types to search for. A gateway should respond to all of them (section 1.3.2), but some respond to one only.
 const TARGETS: [&str; 7] = [
@@ -46,11 +48,14 @@ pub(super) struct Search {
 
 impl Search {
     pub(super) fn new(network: Network) -> io::Result<Self> {
-        let socket = Async::<UdpSocket>::bind(SocketAddr::new(network.own.into(), 0))?;
-        let options = SockRef::from(&socket);
-        options.set_multicast_if_v4(&network.own)?;
-        // Two hops are the default of section 1.3.3; the gateway is one away.
-        options.set_multicast_ttl_v4(1)?;
+        let socket = Async::<UdpSocket>::bind(SocketAddr::new(network.own, 0))?;
+        // The group of IPv6 has its interface as its scope.
+        if let IpAddr::V4(own) = network.own {
+            let options = SockRef::from(&socket);
+            options.set_multicast_if_v4(&own)?;
+            // Two hops are the default of section 1.3.3; the gateway is one away.
+            options.set_multicast_ttl_v4(1)?;
+        }
         let (found, queue) = (Vec::new(), VecDeque::new());
         Ok(Self { network, socket, sent: 0, due: Instant::now(), received: 0, found, queue })
     }
@@ -84,10 +89,11 @@ impl Search {
 
     /// Sends a search. Errors only matter as a missing response.
     async fn send(&self, targets: &[&str]) {
+        let group = SocketAddr::new(self.network.group().ip(), PORT);
         for to in self.network.search {
             for target in targets {
                 let request = format!(
-                    "M-SEARCH * HTTP/1.1\r\nHOST: {GROUP}\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\nST: {target}\r\n\r\n"
+                    "M-SEARCH * HTTP/1.1\r\nHOST: {group}\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\nST: {target}\r\n\r\n"
                 );
                 if let Err(error) = self.socket.send_to(request.as_bytes(), to).await {
                     log::debug!("searching for UPnP at {to}: {error}");
@@ -102,8 +108,7 @@ impl Search {
         while self.received < limits::UPNP_ANSWERS {
             self.received += 1;
             match self.socket.get_ref().recv_from(&mut buffer) {
-                Ok((len, from)) if from.ip() == self.network.gateway => self.handle_response(&buffer[..len]),
-                Ok(_) => {}
+                Ok((len, from)) => self.handle_response(&buffer[..len], from.ip()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.received -= 1;
                     break;
@@ -116,16 +121,46 @@ impl Search {
         Ok(())
     }
 
-    fn handle_response(&mut self, datagram: &[u8]) {
-        let Some(location) = location(datagram) else { return };
-        let Some(url) = Url::on(self.network.gateway, &location) else {
-            return log::debug!("ignored the description of {} at {location:?}", self.network.gateway);
+    /// A gateway with two addresses may respond from the other one. Such a response only names a port and a path to try at
+    /// the gateway, and cannot crowd out those from the gateway's known address.
+    fn handle_response(&mut self, datagram: &[u8], from: IpAddr) {
+        let most = match from == self.network.gateway.ip() {
+            true => limits::UPNP_LOCATIONS,
+            false if is_about_gateway(datagram, "ST") => limits::UPNP_OTHER_LOCATIONS,
+            false => return,
         };
-        if self.found.len() < limits::UPNP_LOCATIONS && !self.found.contains(&url) {
+        let Some(location) = location(datagram) else { return };
+        let Some(url) = Url::on(self.network.own, self.network.gateway, &location) else {
+            return log::debug!("ignored the description of {from} at {location:?}");
+        };
+        if self.found.len() < most && !self.found.contains(&url) {
             self.found.push(url.clone());
             self.queue.push_back(url);
         }
     }
+}
+
+/// The location and the boot ID in the gateway's latest notification (section 1.2). Pure.
+#[derive(Default)]
+pub(in super::super) struct Presence([Option<String>; 2]);
+
+impl Presence {
+    /// Whether a notification suggests a restart: it is the first one, follows a goodbye, or differs from the last one.
+    pub(in super::super) fn is_news(&mut self, datagram: &[u8]) -> bool {
+        if !is_about_gateway(datagram, "NT") {
+            return false;
+        }
+        let latest = [head::field(datagram, "Location"), head::field(datagram, "BOOTID.UPNP.ORG")];
+        // A goodbye has no location.
+        let is_news = latest[0].is_some() && latest != self.0;
+        self.0 = latest;
+        is_news
+    }
+}
+
+/// Whether a field has a type that only gateways have.
+fn is_about_gateway(datagram: &[u8], field: &str) -> bool {
+    head::field(datagram, field).is_some_and(|kind| TARGETS[..SPECIFIC].contains(&&*kind))
 }
 
 /// The `LOCATION` in a response to a search.
@@ -149,6 +184,23 @@ mod tests {
         }
         assert_eq!(location(b"NOTIFY * HTTP/1.1\r\nLOCATION: http://192.168.1.1/\r\n\r\n"), None);
         assert_eq!(location(b"HTTP/1.1 200 OK\r\nLOCATIO\xc3\xbc: x\r\n\r\n"), None);
+    }
+
+    #[test]
+    fn only_a_changed_notification_of_a_gateway_is_news() {
+        let mut presence = Presence::default();
+        for (kind, fields, is_news) in [
+            (TARGETS[0], "LOCATION: a", true),
+            (TARGETS[2], "LOCATION: a", false),
+            ("urn:x:Print:1", "LOCATION: b", false),
+            (TARGETS[0], "LOCATION: b", true),
+            (TARGETS[0], "NTS: ssdp:byebye", false),
+            (TARGETS[0], "LOCATION: b", true),
+            (TARGETS[0], "LOCATION: b\r\nBOOTID.UPNP.ORG: 2", true),
+        ] {
+            let datagram = format!("NOTIFY * HTTP/1.1\r\nNT: {kind}\r\n{fields}\r\n\r\n");
+            assert_eq!(presence.is_news(datagram.as_bytes()), is_news, "{datagram}");
+        }
     }
 
     proptest! {

@@ -34,7 +34,7 @@ impl FakeGateway {
         let http = TcpListener::bind((LOCAL, 0)).expect("a port");
         let port = http.local_addr().expect("a port").port().to_string();
         let ssdp = UdpSocket::bind((LOCAL, 0)).expect("a port");
-        let SocketAddr::V4(search) = ssdp.local_addr().expect("a port") else { panic!("IPv4") };
+        let search = ssdp.local_addr().expect("a port");
         let own_port = port.clone();
         thread::spawn(move || {
             let mut buffer = [0; 1500];
@@ -53,7 +53,7 @@ impl FakeGateway {
                 serve(stream.expect("a connection"), &responses, &port, &received);
             }
         });
-        Self { network: Network { own: LOCAL, gateway: LOCAL, search: [search; 2] }, requests }
+        Self { network: Network { own: LOCAL.into(), gateway: search, search: [search; 2] }, requests }
     }
 
     fn run(&self, job: Job) -> Result<Done, Failure> {
@@ -123,7 +123,7 @@ fn gateway(kind: &str, add: Responses) -> FakeGateway {
 
 fn mapped(port: u16, permanent: bool) -> Result<Done, Failure> {
     let external = SocketAddr::from(([198, 51, 100, 7], port));
-    Ok(Done::Mapped { external, lease: 3600, permanent })
+    Ok(Done::Mapped { external, lease: 3600, permanent, was_swept: false })
 }
 
 #[test]
@@ -329,7 +329,8 @@ fn an_endless_response_times_out() {
     let http = TcpListener::bind((LOCAL, 0)).expect("a port");
     let url = format!("http://{}/", http.local_addr().expect("a port"));
     let start = Instant::now();
-    let fetched = smol::block_on(http::fetch(&Url::on(LOCAL, &url).expect("its address")));
+    let fetched =
+        smol::block_on(http::fetch(&Url::on(LOCAL.into(), (LOCAL, 0).into(), &url).expect("its address")));
     assert!(matches!(fetched, Err(http::Error::Timeout)), "{fetched:?}");
     assert!(start.elapsed() < limits::UPNP_HTTP + Duration::from_secs(5));
 }

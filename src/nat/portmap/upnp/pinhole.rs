@@ -1,0 +1,48 @@
+//! Pinholes in the gateway's firewall for IPv6 (WANIPv6FirewallControl:1 of IGD 2).
+
+use std::net::IpAddr;
+
+use super::{CallError, Done, Job, Service, call, xml};
+
+pub(super) const SERVICE: &str = "urn:schemas-upnp-org:service:WANIPv6FirewallControl:1";
+
+/// Opens, renews or closes the pinhole from all hosts to a port of `own`.
+pub(super) async fn execute(service: &mut Service, own: IpAddr, job: Job) -> Result<Done, CallError> {
+    let (protocol, port, lease) = match job {
+        Job::Map { protocol, internal, lease, .. } => (protocol, internal, lease),
+        Job::Unmap { protocol, external } => {
+            if let Some(id) = service.forget(protocol, external) {
+                call(service, "DeletePinhole", &[("UniqueID", id.to_string())]).await?;
+            }
+            return Ok(Done::Unmapped);
+        }
+    };
+    let arguments = [
+        ("RemoteHost", String::new()),
+        ("RemotePort", "0".into()),
+        ("InternalClient", own.to_string()),
+        ("InternalPort", port.to_string()),
+        ("Protocol", u16::from(protocol.number()).to_string()),
+        ("LeaseTime", lease.to_string()),
+    ];
+    // Adding renews, too. An update is the second choice: after a restart, the ID may be that of another pinhole.
+    match (call(service, "AddPinhole", &arguments).await, service.forget(protocol, port)) {
+        (Ok(response), known) => {
+            let id = xml::value(&response, "UniqueID").and_then(|id| id.trim().parse().ok());
+            if let Some(id) = id.or(known) {
+                service.remember(protocol, port, id);
+            }
+        }
+        (Err(_), Some(id)) => {
+            service.remember(protocol, port, id);
+            call(
+                service,
+                "UpdatePinhole",
+                &[("UniqueID", id.to_string()), ("NewLeaseTime", lease.to_string())],
+            )
+            .await?;
+        }
+        (Err(error), None) => return Err(error),
+    }
+    Ok(Done::Mapped { external: (own, port).into(), lease, permanent: false, was_swept: false })
+}
