@@ -111,7 +111,7 @@ fn opens_a_pinhole(home: &mut Home, pcp: bool) {
             .contains("/ip6/2001:db8:1::2/tcp/4001")
     });
     node.0.stop().expect("an end");
-    assert!(!home.rules().contains("4001"), "released");
+    wait_until("released", || !home.rules().contains("4001"));
     assert_report(&[], "the router opens pinholes");
     home.kill_daemon();
     assert_report(&[], "the router opens no pinholes");

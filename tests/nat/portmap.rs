@@ -248,12 +248,25 @@ async fn opens_ipv6(home: &mut Home, method: Method) {
     assert!(!home.reaches(external, &socket), "the firewall is closed");
     let mapper = mapper(&Method::ALL, LEASE);
     mapper.want(vec![udp(4001)]);
-    // Until the first lease has ended. miniupnpd 2.3.1 refuses to delete a pinhole by PCP once it is renewed.
-    let grants = if method == Method::Upnp { 4 } else { 1 };
-    for _ in 0..grants {
+    // Until the first lease has ended.
+    for _ in 0..4 {
         assert_eq!(mapped_at(&mapper, Protocol::Udp, method, own).await.0, external);
     }
     assert!(home.reaches(external, &socket));
     mapper.stop().await;
-    assert!(!home.reaches(external, &socket), "released");
+
+    // A lease that does not end by itself, renewed by a second request.
+    let socket = UdpSocket::bind((own, 4002)).expect("a socket");
+    let mapper = self::mapper(&[method], Duration::from_secs(3600));
+    mapper.want(vec![udp(4002)]);
+    mapped_at(&mapper, Protocol::Udp, method, own).await;
+    mapper.restart();
+    let (external, _) = mapped_at(&mapper, Protocol::Udp, method, own).await;
+    assert!(home.reaches(external, &socket));
+    mapper.stop().await;
+    let begun = Instant::now();
+    while home.reaches(external, &socket) {
+        assert!(begun.elapsed() < Duration::from_secs(20), "not released");
+        Timer::after(Duration::from_millis(200)).await;
+    }
 }

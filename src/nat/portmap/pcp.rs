@@ -59,6 +59,7 @@ const MAP: u8 = 1;
 const LONGEST: usize = 1100;
 
 const UNSUPP_VERSION: u8 = 1;
+pub(super) const NOT_AUTHORIZED: u8 = 2;
 
 /// The name of a result code (section 7.4).
 pub(super) fn name(code: u8) -> &'static str {

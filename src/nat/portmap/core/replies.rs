@@ -17,6 +17,16 @@ impl GatewayCore {
         };
         let Some(index) = self.mappings.iter().position(is_it) else { return };
         if self.mappings[index].is_unwanted {
+            if response.code == pcp::NOT_AUTHORIZED && self.own.is_ipv6() {
+                // miniupnpd 2.3.1 refuses to delete a pinhole that it has renewed, but shortens its lease.
+                let (Mapping { nonce, requested, .. }, client) = (&self.mappings[index], self.own);
+                let (protocol, internal) = (requested.protocol, requested.internal);
+                let external = (client, internal).into();
+                self.send(
+                    pcp::Map { nonce: *nonce, protocol, internal, external, lifetime: 1, client }.encode(),
+                    now,
+                );
+            }
             // Otherwise this is the response to an earlier request.
             return if response.lifetime == 0 || response.code != 0 {
                 self.remove(index)
