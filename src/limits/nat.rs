@@ -474,6 +474,9 @@ pub const UPNP_HTTP: Duration = Duration::from_secs(10);
 /// How long a response that is as long as announced, but has no end, waits for more. Unit: time.
 pub const UPNP_HTTP_REST: Duration = Duration::from_millis(500);
 
+/// A first mapping that takes longer than this is published at once, and read back only at its renewal. Unit: time.
+pub const UPNP_SLOW: Duration = Duration::from_secs(4);
+
 /// How long one operation may take with all its requests. Unit: time.
 pub const UPNP_JOB: Duration = Duration::from_secs(60);
 

@@ -17,6 +17,7 @@ mod xml;
 use std::{
     cmp::Reverse,
     net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6},
+    time::Instant,
 };
 
 pub(super) use self::ssdp::Presence;
@@ -242,6 +243,7 @@ async fn execute(
         }
     };
     let UpnpMapping { protocol, lease, .. } = mapping;
+    let first_since = ip.map(|_| Instant::now());
     let ip = match ip {
         Some(ip) => ip,
         None => external_ip(service).await?,
@@ -253,7 +255,8 @@ async fn execute(
         mapping = map(service, mapping).await?;
         // The response does not include the lifetime. Some gateways shorten it, and some confirm a renewal but keep the
         // old end: only a new mapping lasts longer there.
-        let listed = time_left(service, &mapping).await;
+        let is_late = !is_replaced && first_since.is_some_and(|since| since.elapsed() > limits::UPNP_SLOW);
+        let listed = if is_late { None } else { time_left(service, &mapping).await };
         let short = listed.filter(|left| (1..lease / 2).contains(left));
         if short.is_some() && !std::mem::replace(&mut is_replaced, true) {
             // Whether or not this is confirmed, the mapping may be gone and is added again.
