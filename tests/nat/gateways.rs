@@ -38,7 +38,7 @@ cells! {
     upnp_opens_the_pinhole_again_after_a_restart => |home| follows_a_restart(home, false, V6);
     upnp_is_found_at_another_port_after_a_restart => |home| follows_a_restart(home, false, V4);
     a_node_without_ipv6_opens_no_pinhole => opens_no_pinhole;
-    an_ignored_renewal_leaves_no_gap => outlasts_ignored_renewals;
+    a_mapping_outlasts_ignored_renewals => outlasts_ignored_renewals;
     pcp_restores_a_swept_mapping => |home| restores(home, true);
     upnp_restores_a_swept_mapping => |home| restores(home, false);
     a_gateway_responds_from_another_address => has_two_addresses_inside;
@@ -152,10 +152,13 @@ fn outlasts_ignored_renewals(home: &mut Home) {
     thread::spawn(move || ignore_renewals(&listener, &sender));
     let node = inside("");
     wait_until("open", || is_open(home, V4));
+    let mut was_open = true;
     for _ in 0..30 {
         thread::sleep(Duration::from_secs(1));
         // One attempt may fall between a deletion and the new mapping.
-        assert!(is_open(home, V4) || is_open(home, V4), "the mapping has ended");
+        let is_open = is_open(home, V4);
+        assert!(is_open || was_open, "the mapping has ended");
+        was_open = is_open;
     }
     assert!(ignored.try_iter().count() >= 3);
     node.0.stop().expect("an end");
