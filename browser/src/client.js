@@ -1,0 +1,149 @@
+// The peer as a whole, without a document: connections, gossip and rooms.
+import { base64url, ensure, equal, fromBase64url } from "./bytes.js";
+import { identity } from "./keys.js";
+import * as limits from "./limits.js";
+import { encode, relayOf } from "./net/address.js";
+import { Gossip } from "./net/gossip.js";
+import { NAMED, Swarm } from "./net/swarm.js";
+import { canDial } from "./net/transports.js";
+import { Access } from "./rooms/access.js";
+import { Clock, isNick, isRoomName } from "./rooms/envelope.js";
+import * as history from "./rooms/history.js";
+import { MEMBER, hasSecret, isInvitation, readInvitation, readSecret, writeInvitation } from "./rooms/invitation.js";
+import * as notices from "./rooms/notices.js";
+import { Room } from "./rooms/room.js";
+import { attempt, debug, timeout } from "./tasks.js";
+
+export class Client {
+  rooms = new Map();
+  clock = new Clock();
+
+  /** `secret`: 32 bytes. `onChange()`: there is something to show and to save. */
+  constructor(secret, onChange) {
+    this.own = identity(secret);
+    this.nick = this.own.peer.slice(-6);
+    this.onChange = onChange;
+    this.swarm = new Swarm(this.own, this);
+    this.gossip = new Gossip(this.swarm.handlers, onChange);
+    for (const [protocol, answer] of [[history.PROTOCOL, history.answer], [notices.PROTOCOL, notices.answer]]) {
+      const serve = (stream, connection) => timeout(limits.HISTORY_TIMEOUT, answer(stream, connection, [...this.rooms.values()]));
+      this.swarm.handlers.set(protocol, serve);
+    }
+  }
+
+  /** What outlasts the page, as JSON can hold it. */
+  save(now) {
+    const rooms = [...this.rooms.values()].map(({ name, access, log }) => ({
+      name,
+      secret: access?.secret.word,
+      notice: access && base64url(access.notice),
+      messages: log.latest(limits.SAVED_BYTES / this.rooms.size, now).map(base64url),
+    }));
+    return { nick: this.nick, rooms, book: [...this.swarm.book.values()].map(({ addrs, reasons }) => ({ addrs, reasons })) };
+  }
+
+  restore({ nick, rooms, book }) {
+    this.rename(nick);
+    for (const { addrs, reasons } of book) for (const reason of reasons) this.swarm.learn(addrs, reason);
+    for (const { name, secret, notice, messages } of rooms) {
+      const room = this.#add(name, secret && readSecret(secret));
+      if (notice) room.onNotice(fromBase64url(notice));
+      room.recover(messages.map(fromBase64url));
+    }
+  }
+
+  /** Joins by a name or an invitation, and returns the room. */
+  join(line) {
+    ensure(isInvitation(line) || !hasSecret(line), "the invitation is damaged; it begins with 'warren:'");
+    const { name, addrs = [], secret } = isInvitation(line) ? readInvitation(line) : { name: line };
+    ensure(isRoomName(name), `'${name}' is no room name: use up to ${limits.ROOM_NAME_BYTES} bytes without spaces`);
+    const room = secret ? this.#accept(name, secret) : (this.rooms.get(name) ?? this.#add(name));
+    this.swarm.learn(addrs, room.name);
+    this.onChange();
+    return room;
+  }
+
+  #accept(name, secret) {
+    ensure(secret.role === MEMBER, "this invitation is for an owner or a keeper, which needs a node; ask for a member's");
+    const isSame = ({ access }) => access && equal(access.secret.room, secret.room) && equal(access.secret.owner, secret.owner);
+    const room = [...this.rooms.values()].find(isSame);
+    if (room && secret.issued < room.access.secret.issued) return room;
+    ensure(room || Date.now() < secret.issued + limits.INVITATION_AGE, `the invitation to '${name}' has expired; ask for a new one`);
+    if (!room) return this.#add(name, secret);
+    const access = new Access(this.own, secret);
+    if (room.access.notice.length) access.update(room.access.notice);
+    room.enter(access);
+    return room;
+  }
+
+  #add(name, secret) {
+    ensure(!this.rooms.has(name), `you are in another room called '${name}'; leave it first`);
+    ensure(this.rooms.size < limits.ROOMS, `you are in ${limits.ROOMS} rooms; leave one first`);
+    const room = new Room(this, name);
+    this.rooms.set(name, room);
+    room.enter(secret && new Access(this.own, secret));
+    return room;
+  }
+
+  leave(room) {
+    room.leave();
+    this.rooms.delete(room.name);
+    this.onChange();
+  }
+
+  rename(nick) {
+    ensure(isNick(nick), `'${nick}' is no name: use 1 to ${limits.NICK_BYTES} bytes of visible characters`);
+    this.nick = nick;
+    this.onAddresses();
+  }
+
+  connect(addr) {
+    const isUsable = attempt(() => encode(addr)) && canDial(relayOf(addr) ?? addr);
+    ensure(isUsable, `this page cannot dial '${addr}'; use an address as /ip4/192.168.1.1/tcp/4001/ws/p2p/PEER`);
+    this.swarm.learn([addr], NAMED);
+  }
+
+  /** An invitation to a public room, by way of a neighbour and of this page's relays. */
+  invite(room) {
+    const direct = room.neighbours.filter(({ isRelayed }) => !isRelayed).slice(0, 2).map(({ addr }) => addr);
+    const addrs = [...direct, ...this.swarm.reservations.addrs().map((addr) => `${addr}/p2p/${this.own.peer}`)];
+    ensure(addrs.length, "others cannot reach you: connect to a relay, or to a node in this room");
+    return writeInvitation(room.name, addrs);
+  }
+
+  /** Public rooms of connected peers that this page is not in. The topic of a private one is a key. */
+  nearby() {
+    return this.gossip.nearby().filter((topic) => isRoomName(topic) && !/^[\w-]{43}$|^warren:/i.test(topic) && !this.rooms.has(topic));
+  }
+
+  wake() {
+    this.swarm.wake();
+    for (const room of this.rooms.values()) room.onWake();
+    this.poll(Date.now());
+    this.onChange();
+  }
+
+  /** Does what is due. */
+  poll(now) {
+    this.swarm.poll(now);
+    this.gossip.poll(now);
+    for (const room of this.rooms.values()) room.poll(now);
+  }
+
+  // ---- for the swarm ----
+
+  onConnected(connection) {
+    this.gossip.add(connection).catch(debug);
+    for (const room of this.rooms.values()) room.ask(connection);
+    this.onChange();
+  }
+
+  onAddresses() {
+    for (const room of this.rooms.values()) room.announceSoon();
+    this.onChange();
+  }
+
+  lacksNeighbours(name) {
+    return this.rooms.get(name)?.neighbours.length < limits.NEIGHBOURS;
+  }
+}

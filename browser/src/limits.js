@@ -1,0 +1,87 @@
+// Every bound, with its reason. Times are milliseconds.
+const SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, KIB = 1024;
+
+// ---- as in a node: src/limits has the reasons under the same names ----
+export const ROOMS = 64;
+export const MEMBERS = 512;
+export const ROOM_NAME_BYTES = 64;
+export const NICK_BYTES = 32;
+export const TEXT_BYTES = 16 * KIB;
+export const ENVELOPE_BYTES = TEXT_BYTES + KIB;
+export const FRAME_SIZES = [512, KIB, 4 * KIB, 16 * KIB, ENVELOPE_BYTES - 160];
+export const STALE_AFTER = 10 * MINUTE;
+export const CLOCK_FOLLOWED = MINUTE;
+export const CLOCK_AHEAD = 24 * HOUR;
+export const PRESENCE_DELAY = 2 * SECOND;
+export const PRESENCE_REPEAT = 10 * MINUTE;
+export const PRESENCE_ADDRESSES = 8;
+export const MEMBER_SILENCE = 32 * MINUTE;
+export const INVITATION_ADDRESSES = 4;
+export const INVITATION_AGE = 7 * 24 * HOUR;
+export const PUBLISH_PATIENCE = 20 * SECOND;
+export const HANDSHAKE_TIMEOUT = 20 * SECOND;
+export const PING_TIMEOUT = 5 * SECOND;
+export const CHECK_TIMEOUT = 2 * SECOND;
+export const REDIAL_FIRST = SECOND;
+export const REDIAL_MOST = MINUTE;
+export const REDIAL_SETTLED = 30 * SECOND;
+export const YAMUX_STREAMS = 32;
+export const YAMUX_WINDOW = 256 * KIB;
+export const YAMUX_FRAME_BYTES = 16 * KIB;
+export const GOSSIP_RPC_BYTES = 64 * KIB;
+export const SEEN_IDS = 8192;
+export const SEEN_TIME = 40 * SECOND;
+export const IDS_PER_REQUEST = 50;
+export const PRUNE_BACKOFF = MINUTE;
+export const BACKOFF_SLACK = SECOND;
+export const RESERVATIONS = 2;
+export const RELAY_RENEW = 25 * MINUTE;
+export const RELAY_RENEW_LEAST = 10 * SECOND;
+export const NOTICE_BYTES = 96 * KIB;
+export const NOTICE_SETTLE = SECOND;
+export const NOTICE_RETRY = 10 * SECOND;
+export const PRIVATE_EPOCHS = 32;
+export const HISTORY_AGE = 72 * HOUR;
+export const HISTORY_ENTRIES = 5000;
+export const HISTORY_RANGE_BYTES = 32 * KIB;
+export const HISTORY_WANTED = 1024;
+export const HISTORY_STEP_BYTES = 192 * KIB;
+export const HISTORY_SYNC_BYTES = 1024 * KIB;
+export const HISTORY_STEPS = 64;
+export const HISTORY_TIMEOUT = 64 * SECOND;
+export const HISTORY_RETRY = 2 * SECOND;
+export const HISTORY_TRIES = 12;
+
+// ---- a page's own ----
+/** A phone is no hub. Half of them may be inbound, so that strangers cannot keep the page from dialling. */
+export const CONNECTIONS = 16;
+/** Chromium delays new sockets while many are pending. Peers that failed last time get half of them. */
+export const DIALS = 6;
+/** The head start of an address before the next one of the same peer. */
+export const DIAL_STAGGER = SECOND;
+/** Neighbours that the page looks for in a room: it may lose two. */
+export const NEIGHBOURS = 3;
+/** Peers in the address book, addresses of each, and characters of one: 250 kB of storage at most. */
+export const BOOK_PEERS = 48, BOOK_ADDRESSES = 16, ADDRESS_CHARS = 320;
+/** A message of identify, multistream or a relay. go-libp2p's identify is the largest. */
+export const CONTROL_BYTES = 8 * KIB;
+/** Unread or unsent bytes of a stream: several steps of a history exchange. Beyond them it is reset. */
+export const STREAM_BYTES = 2048 * KIB;
+/** A step of a history exchange: messages, their lengths, ranges and IDs. */
+export const HISTORY_MESSAGE_BYTES = 288 * KIB;
+/** A visible page pings this often. With PING_TIMEOUT it leaves 7 of 20 s to replace a dead relay. */
+export const PING_INTERVAL = 8 * SECOND;
+/** A hidden page disconnects after this time: TCP's keep-alives alone cost 0.7 kB a minute. */
+export const REST_AFTER = 5 * MINUTE;
+/** How often the page looks for what is due. Browsers allow a hidden one no more. */
+export const TICK = SECOND;
+/** Messages kept for peers that ask: 2 MB at most. */
+export const STORED = 128;
+/** Bytes of a room's messages in memory: twice a node's default, so that all of its history fits. */
+export const LOG_BYTES = 2048 * KIB;
+/** Those of all rooms in the browser's storage, which has 5 MB. They are verified at each start. */
+export const SAVED_BYTES = 128 * KIB;
+/** Signatures checked before the page may draw again. */
+export const VALIDATED_PER_TURN = 16;
+/** Lines of a room on the screen: more make a phone slow. */
+export const LINES = 500;

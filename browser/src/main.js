@@ -1,0 +1,124 @@
+// The life of the page: what the browser keeps, which tab is the peer, and when it rests.
+import { base64url, fromBase64url, hex, random } from "./bytes.js";
+import { Client } from "./client.js";
+import { hash } from "./keys.js";
+import * as limits from "./limits.js";
+import { NAMED } from "./net/swarm.js";
+import { bindControls } from "./page/controls.js";
+import { $, sentence } from "./page/dom.js";
+import { View } from "./page/view.js";
+import { isInvitation, readInvitation } from "./rooms/invitation.js";
+import { attempt } from "./tasks.js";
+
+const KEY = "warren.key", STATE = "warren.state", TAB = "warren.tab";
+const load = (name) => attempt(() => JSON.parse(localStorage.getItem(name)));
+
+const config = JSON.parse($("config")?.textContent ?? "{}");
+const saved = load(STATE);
+const kept = load(KEY), secret = /^[\w-]{43}$/.test(kept) ? fromBase64url(kept) : random(32);
+const client = new Client(secret, onChange);
+const view = new View(client);
+/** Hashes of the invitations of files: a room that the user has left stays left. */
+const accepted = saved?.accepted ?? [];
+let isNew = saved?.isNew ?? true, isUnsaved = false, lookedAt = Date.now(), ticker;
+
+function store(name, value) {
+  try {
+    localStorage.setItem(name, JSON.stringify(value));
+  } catch {
+    view.warn("This browser does not let the page keep anything: your key and your rooms may end with this tab.");
+  }
+}
+
+function onChange() {
+  isUnsaved = true;
+  view.drawSoon();
+}
+
+function save() {
+  if (view.isReplaced) return;
+  isUnsaved = false;
+  store(STATE, { ...client.save(Date.now()), current: view.room?.name, accepted: accepted.slice(-limits.ROOMS), isNew });
+}
+
+function join(line) {
+  try {
+    view.show(client.join(line));
+    return true;
+  } catch (error) {
+    view.warn(sentence(error));
+  }
+}
+
+// An invitation behind the page's address never reaches a server, and is taken off the screen.
+function joinByLink() {
+  const line = location.hash.slice(1);
+  if (!isInvitation(line)) return;
+  history.replaceState(null, "", location.pathname);
+  join(line);
+}
+
+function tick() {
+  const now = Date.now(), rooms = [...client.rooms.values()];
+  if (!document.hidden) {
+    lookedAt = now;
+    client.swarm.check(now);
+  }
+  // A first visit begins in the first room of the node.
+  isNew &&= !rooms.length;
+  if (isNew && client.nearby().length) join(client.nearby()[0]);
+  client.poll(now);
+  if (isUnsaved) save();
+  // A plain room has no history from which the page could catch up.
+  if (now - lookedAt >= limits.REST_AFTER && !rooms.some((room) => room.isPlain)) rest();
+}
+
+function rest() {
+  clearInterval(ticker);
+  client.swarm.stop();
+  save();
+}
+
+function wake() {
+  if (view.isReplaced) return;
+  clearInterval(ticker);
+  ticker = setInterval(tick, limits.TICK);
+  client.wake();
+}
+
+store(KEY, base64url(secret));
+try {
+  if (saved) client.restore(saved);
+} catch (error) {
+  view.warn(`Your rooms could not be read from this browser (${error.message}). Join them again.`);
+}
+view.show(client.rooms.get(saved?.current));
+if (config.invitation) {
+  const mark = hex(hash(config.invitation));
+  if (accepted.includes(mark)) view.show(client.rooms.get(readInvitation(config.invitation).name));
+  else if (join(config.invitation)) accepted.push(mark);
+}
+// The host that served the page is tried first.
+const addrs = config.addrs ?? [], served = addrs.filter((addr) => addr.split("/")[2] === location.hostname);
+client.swarm.learn([...served, ...addrs], NAMED, served.length ? { addr: served[0] } : undefined);
+joinByLink();
+bindControls(client, view, wake);
+
+// One key is one peer: the latest tab takes over.
+store(TAB, hex(random(8)));
+addEventListener("storage", ({ key }) => {
+  if (key !== TAB) return;
+  view.isReplaced = true;
+  rest();
+  view.drawSoon();
+});
+addEventListener("hashchange", joinByLink);
+addEventListener("online", wake);
+addEventListener("pagehide", () => {
+  for (const room of client.rooms.values()) room.sayGoodbye();
+  save();
+});
+document.addEventListener("freeze", rest);
+document.addEventListener("resume", wake);
+document.addEventListener("visibilitychange", () => (document.hidden ? save() : wake()));
+wake();

@@ -1,0 +1,105 @@
+// What the user does: forms, buttons and commands.
+import { ensure } from "../bytes.js";
+import { ACTION, TEXT } from "../rooms/envelope.js";
+import { hasSecret, isInvitation } from "../rooms/invitation.js";
+import { $, sentence, setText } from "./dom.js";
+
+/** Does some work, and shows its error at a field. */
+async function report(field, work) {
+  setText(`${field}-error`, "");
+  try {
+    await work();
+  } catch (error) {
+    setText(`${field}-error`, sentence(error));
+  }
+}
+
+function onSubmit(field, work, giveBack = (text) => ($(field).value = text)) {
+  $(field).form.onsubmit = (event) => {
+    event.preventDefault();
+    const text = $(field).value.trim();
+    $(field).value = "";
+    if (text) report(field, async () => {
+      try {
+        await work(text);
+      } catch (error) {
+        giveBack?.(text);
+        throw error;
+      }
+    });
+  };
+}
+
+function commandsOf(client, view) {
+  const room = () => {
+    ensure(view.room, "join a room first");
+    return view.room;
+  };
+  const say = async (text, kind = TEXT) => {
+    ensure(!hasSecret(text), "not sent: the text has the key of a private room");
+    if (text) await room().say(text, kind);
+    $("log").scrollTop = $("log").scrollHeight;
+  };
+  return {
+    say,
+    me: (text) => say(text, ACTION),
+    join: (line) => view.show(client.join(line)),
+    nick: (nick) => client.rename(nick),
+    connect: (addr) => client.connect(addr),
+    leave() {
+      if (room().access?.topic && !confirm(`Leave '${room().name}'? You need an invitation to come back.`)) return;
+      client.leave(room());
+      view.show();
+    },
+    invite() {
+      ensure(!room().access, "only an owner's node invites to a private room");
+      $("line").value = client.invite(room());
+      $("invitation").hidden = false;
+      $("line").select();
+    },
+  };
+}
+
+export function bindControls(client, view, wake) {
+  const commands = commandsOf(client, view);
+  const enter = async (line) => {
+    const { room } = view;
+    const [, name = isInvitation(line) ? "join" : "say", rest = line] = /^\/(\w+)(?:\s+|$)(.*)$/s.exec(line) ?? [];
+    try {
+      ensure(Object.hasOwn(commands, name), `'/${name}' is none of the commands /${Object.keys(commands).join(", /")}`);
+      if (name === "say") setText("send", "Sending …");
+      await commands[name](rest);
+    } catch (error) {
+      view.returnDraft(room, line);
+      throw error;
+    } finally {
+      setText("send", "Send");
+    }
+  };
+  onSubmit("text", enter, null);
+  onSubmit("room", commands.join);
+  onSubmit("nick", commands.nick);
+  onSubmit("name", commands.nick);
+  onSubmit("addr", commands.connect);
+  $("text").onkeydown = (event) => {
+    if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+    event.preventDefault();
+    $("say").requestSubmit();
+  };
+  $("roomlist").onclick = $("nearlist").onclick = ({ target }) => {
+    const button = target.closest("button");
+    if (button) report("room", () => commands.join(button.value));
+  };
+  for (const button of $("views").children) button.onclick = () => view.turnTo(button.dataset.to);
+  $("invite").onclick = () => report("text", commands.invite);
+  $("leave").onclick = commands.leave;
+  $("close").onclick = () => ($("invitation").hidden = true);
+  $("dismiss").onclick = () => ($("ask").hidden = true);
+  $("now").onclick = () => (view.isReplaced ? location.reload() : wake());
+  // A page from http:// has no `navigator.clipboard`.
+  $("copy").onclick = () => {
+    $("line").select();
+    document.execCommand("copy");
+  };
+  $("switch").hidden = location.pathname !== "/peer";
+}

@@ -1,0 +1,57 @@
+// What was said in one room. It is also the filter against replays.
+import { compare, hex, utf8 } from "../bytes.js";
+import { hash } from "../keys.js";
+import * as limits from "../limits.js";
+import { DATA, msOf } from "./envelope.js";
+
+export class Log {
+  /** By time and ID. Those of plain rooms have no `data`, and are not handed on. */
+  entries = [];
+  /** Of the latest messages, also of those that had to make room. */
+  #known = new Set();
+  /** Bytes by author. Data counts apart, so that sensors do not push out chat. */
+  #shares = new Map();
+  #bytes = 0;
+
+  /** The earliest time that is remembered, in milliseconds. */
+  since(now) {
+    return Math.max(0, now - limits.HISTORY_AGE);
+  }
+
+  has(data) {
+    return this.#known.has(hex(hash(data)));
+  }
+
+  /** Returns whether a verified message is new. A member of a private room can wrap another one's in many frames. */
+  add({ author, nick, time, kind, text, seqno }, data) {
+    const name = `${author} ${seqno ?? time}`, id = hash(data ?? name);
+    if (this.#known.has(name)) return false;
+    this.#known.add(name).add(hex(id));
+    while (this.#known.size > 8 * limits.HISTORY_ENTRIES) this.#known.delete(this.#known.values().next().value);
+    const share = kind === DATA ? `${author} data` : author, size = (data ?? utf8(text)).length;
+    const before = this.entries.findLastIndex((other) => (Number(other.time - time) || compare(other.id, id)) < 0);
+    this.entries.splice(before + 1, 0, { author, nick, time, kind, text, id, share, size, data: data?.slice() });
+    this.#count(share, size);
+    while (this.entries.length > limits.HISTORY_ENTRIES || this.#bytes > limits.LOG_BYTES) this.#evict();
+    return true;
+  }
+
+  /** The data of the latest chat, within so many bytes. */
+  latest(bytes, now) {
+    const chat = this.entries.filter(({ data, kind, time }) => data && kind !== DATA && msOf(time) >= this.since(now));
+    return chat.reverse().filter(({ size }) => (bytes -= size) >= 0).map(({ data }) => data);
+  }
+
+  #count(share, size) {
+    this.#bytes += size;
+    this.#shares.set(share, (this.#shares.get(share) ?? 0) + size);
+  }
+
+  // The author with the most loses its oldest.
+  #evict() {
+    const most = Math.max(...this.#shares.values());
+    const [{ share, size }] = this.entries.splice(this.entries.findIndex((entry) => this.#shares.get(entry.share) === most), 1);
+    this.#count(share, -size);
+    if (!this.#shares.get(share)) this.#shares.delete(share);
+  }
+}
