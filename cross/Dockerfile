@@ -7,6 +7,7 @@ COPY . .
 RUN cargo build --locked --release --bin warren \
     && mkdir -p /root-fs/usr/bin /root-fs/var/lib/warren \
     && cp target/release/warren /root-fs/usr/bin/ \
+    && install -D -m 644 browser/peer.html /root-fs/usr/share/warren/peer.html \
     && chown 65532:65532 /root-fs/var/lib/warren \
     && chmod 700 /root-fs/var/lib/warren
 

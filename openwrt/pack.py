@@ -42,7 +42,8 @@ class Recipe:
     def section(self, name):
         """A `define` of the package. The minimal one shares all that it does not have itself."""
         own, shared = f"Package/{self.package}/{name}", f"Package/{self.dir.name}/{name}"
-        return self.defines.get(own) or self.defines.get(shared, "")
+        text = self.defines.get(own) or self.defines.get(shared, "")
+        return re.sub(r"^\t\$\(call (\S+),\$\(1\)\)\n", lambda call: self.defines[call[1]], text, flags=re.M)
 
     def script(self, name):
         return self.section(name).replace("$$", "$")

@@ -72,7 +72,7 @@ define Build/Compile
 	$(call Build/Compile/Cargo,,$(if $(filter minimal,$(BUILD_VARIANT)),--no-default-features --features minimal))
 endef
 
-define Package/warren/install
+define Package/warren-minimal/install
 	$(INSTALL_DIR) $(1)/usr/bin $(1)/etc/init.d $(1)/etc/config $(1)/etc/hotplug.d/ntp
 	$(INSTALL_BIN) $(PKG_INSTALL_DIR)/bin/warren $(1)/usr/bin/warren
 	$(INSTALL_BIN) ./files/warren.init $(1)/etc/init.d/warren
@@ -80,7 +80,11 @@ define Package/warren/install
 	$(INSTALL_BIN) ./files/warren.ntp $(1)/etc/hotplug.d/ntp/80-warren
 endef
 
-Package/warren-minimal/install = $(Package/warren/install)
+define Package/warren/install
+	$(call Package/warren-minimal/install,$(1))
+	$(INSTALL_DIR) $(1)/usr/share/warren
+	$(INSTALL_DATA) ../../browser/peer.html $(1)/usr/share/warren/peer.html
+endef
 
 $(eval $(call BuildPackage,warren))
 $(eval $(call BuildPackage,warren-minimal))
