@@ -67,13 +67,15 @@ class Driver:
 class Tab:
     """A browser of its own with one page."""
 
-    def __init__(self, driver):
+    def __init__(self, driver, is_confined=False):
+        """`is_confined`: it runs in a network that leads nowhere, and may dial each address there."""
         self.driver = driver
         options = ["--headless=new", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
                    "--disable-background-networking", "--disable-component-update", "--disable-extensions",
                    "--hide-scrollbars", "--no-proxy-server",
                    # Nothing leaves this machine; one name is made to lead here as an attacker would.
-                   "--host-resolver-rules=MAP evil.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+                   "--host-resolver-rules=MAP evil.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+                   + (", EXCLUDE 11.*, EXCLUDE 192.168.*" if is_confined else "")]
         if os.geteuid() == 0:
             options.append("--no-sandbox")
         always = {"browserName": "chrome", "goog:chromeOptions": {"binary": driver.chromium, "args": options},
