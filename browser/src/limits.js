@@ -61,8 +61,8 @@ export const DIALS = 6;
 export const DIAL_STAGGER = SECOND;
 /** Neighbours that the page looks for in a room: it may lose two. */
 export const NEIGHBOURS = 3;
-/** Peers in the address book, addresses of each, and characters of one: 250 kB of storage at most. */
-export const BOOK_PEERS = 48, BOOK_ADDRESSES = 16, ADDRESS_CHARS = 320;
+/** Peers in the address book, addresses of each (a node names 24 for browsers), and characters of one: 620 kB of storage at most. */
+export const BOOK_PEERS = 48, BOOK_ADDRESSES = 40, ADDRESS_CHARS = 320;
 /** A message of identify, multistream or a relay. go-libp2p's identify is the largest. */
 export const CONTROL_BYTES = 8 * KIB;
 /** Unread or unsent bytes of a stream: several steps of a history exchange. Beyond them it is reset. */
@@ -71,7 +71,7 @@ export const STREAM_BYTES = 2048 * KIB;
 export const HISTORY_MESSAGE_BYTES = 288 * KIB;
 /** A visible page pings this often. With PING_TIMEOUT it leaves 7 of 20 s to replace a dead relay. */
 export const PING_INTERVAL = 8 * SECOND;
-/** A hidden page disconnects after this time: TCP's keep-alives alone cost 0.7 kB a minute. */
+/** A hidden page disconnects after this time: a night of pings, announcements and gossip would cost battery and traffic. */
 export const REST_AFTER = 5 * MINUTE;
 /** How often the page looks for what is due. Browsers allow a hidden one no more. */
 export const TICK = SECOND;

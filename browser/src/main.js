@@ -18,7 +18,7 @@ const saved = load(STATE);
 const kept = load(KEY), secret = /^[\w-]{43}$/.test(kept) ? fromBase64url(kept) : random(32);
 const client = new Client(secret, onChange);
 const view = new View(client);
-/** Hashes of the invitations of files: a room that the user has left stays left. */
+/** Hashes of the files whose invitations were accepted: a room that the user has left stays left. */
 const accepted = saved?.accepted ?? [];
 let isNew = saved?.isNew ?? true, isUnsaved = false, lookedAt = Date.now(), ticker;
 
@@ -58,6 +58,12 @@ function joinByLink() {
   join(line);
 }
 
+// The host that served the page is tried first.
+function learnAddresses(addrs) {
+  const served = addrs.filter((addr) => addr.split("/")[2] === location.hostname);
+  client.swarm.learn([...served, ...addrs], NAMED, served[0] && { addr: served[0] });
+}
+
 function tick() {
   const now = Date.now(), rooms = [...client.rooms.values()];
   if (!document.hidden) {
@@ -93,14 +99,11 @@ try {
   view.warn(`Your rooms could not be read from this browser (${error.message}). Join them again.`);
 }
 view.show(client.rooms.get(saved?.current));
-if (config.invitation) {
-  const mark = hex(hash(config.invitation));
-  if (accepted.includes(mark)) view.show(client.rooms.get(readInvitation(config.invitation).name));
-  else if (join(config.invitation)) accepted.push(mark);
-}
-// The host that served the page is tried first.
-const addrs = config.addrs ?? [], served = addrs.filter((addr) => addr.split("/")[2] === location.hostname);
-client.swarm.learn([...served, ...addrs], NAMED, served.length ? { addr: served[0] } : undefined);
+const mark = hex(hash(JSON.stringify(config))), isRevisit = accepted.includes(mark);
+if (isRevisit) view.show(client.rooms.get(readInvitation(config.invitation).name));
+else if (config.invitation && join(config.invitation)) accepted.push(mark);
+// A file that was opened before names older certificates than the address book.
+if (!isRevisit || !client.swarm.book.size) learnAddresses(config.addrs ?? []);
 joinByLink();
 bindControls(client, view, wake);
 
