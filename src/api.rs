@@ -14,6 +14,7 @@ mod snapshot;
 mod snapshot;
 mod transfers;
 mod tunnels;
+mod uplinks;
 mod values;
 
 use std::time::Duration;
@@ -31,6 +32,7 @@ pub use self::{
     snapshot::*,
     transfers::{FileCommand, Transfer, TransferState},
     tunnels::{Call, OpenChannel, TunnelCommand},
+    uplinks::{UplinkInfo, UplinkState},
 };
 use crate::{
     config::Changes,
@@ -361,6 +363,8 @@ pub struct WhoAmI {
 pub struct Diagnosis {
     /// The bootstrap peers, relays and STUN servers that the operator named.
     pub named: Vec<NamedHost>,
+    /// The best first.
+    pub uplinks: Vec<UplinkInfo>,
     pub verdict: Reachability,
     /// Other members of all rooms.
     pub members: usize,

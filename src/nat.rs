@@ -1,6 +1,6 @@
 //! Getting through the NATs of home routers: [`stun`] finds out what kind of NAT there is, [`portmap`] asks the router
 //! for ports, [`autonat`] asks peers whether they can dial this node, and [`hole_punch`] makes direct connections out
-//! of relayed ones. [`Traversal`] is all four.
+//! of relayed ones. [`Traversal`] is all four, and [`uplinks`], which chooses the way out of the home.
 //!
 //! Each acts on the swarm by [`Action`]s and reads the rest of the node through a [`View`]. In a build without one of
 //! them, its twin in `inert/` does nothing.
@@ -21,13 +21,16 @@ pub mod stun;
 #[cfg(not(feature = "stun"))]
 #[path = "nat/inert/stun.rs"]
 pub mod stun;
+pub mod uplinks;
 
-use std::time::Instant;
+use std::{task::Poll, time::Instant};
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair, swarm::dial_opts::DialOpts};
 use smol::future;
 
-use self::{autonat::AutoNat, hole_punch::HolePunch, portmap::PortMapping, stun::StunService};
+use self::{
+    autonat::AutoNat, hole_punch::HolePunch, portmap::PortMapping, stun::StunService, uplinks::Uplinks,
+};
 use crate::{
     api::{NatSummary, Reachability},
     config::Config,
@@ -38,7 +41,7 @@ use crate::{
     },
     metrics::Metrics,
     protocols::Streams,
-    transport::Side,
+    transport::{Side, egress},
 };
 
 /// What NAT traversal reads of the rest of the node.
@@ -63,6 +66,8 @@ pub enum Action {
     RemoveExternalAddress(Multiaddr),
     /// The addresses of this node have changed: its rooms need to know.
     Announce,
+    /// The way of IPv4 to the Internet may be another one.
+    Uplink(uplinks::Change),
     /// More is known of the router.
     Router,
     /// An IP family has this kind of NAT.
@@ -74,20 +79,22 @@ pub enum Action {
     },
 }
 
-/// The four parts.
+/// The parts.
 pub struct Traversal {
     pub stun: StunService,
     pub port_mapping: PortMapping,
     pub autonat: AutoNat,
     pub hole_punch: HolePunch,
+    uplinks: Option<Uplinks>,
 }
 
-/// An event of one of the four parts.
+/// An event of one of the parts.
 pub enum Event {
     Stun(stun::Event),
     PortMapping(portmap::Event),
     AutoNat(Box<autonat::Event>),
     HolePunch(hole_punch::Event),
+    Uplink(uplinks::Change),
 }
 
 impl Traversal {
@@ -99,17 +106,27 @@ impl Traversal {
             port_mapping: PortMapping::new(config, streams),
             autonat: AutoNat::new(config, key, streams),
             hole_punch: HolePunch::new(streams, punch),
+            uplinks: Uplinks::of_node(config),
         }
+    }
+
+    /// `None`: the kernel alone chooses the way.
+    pub fn uplinks(&mut self) -> Option<&mut Uplinks> {
+        self.uplinks.as_mut().filter(|_| egress::IS_BUILT)
     }
 
     /// Waits for the next event.
     pub async fn next(&mut self) -> Event {
-        let Self { stun, port_mapping, autonat, hole_punch } = self;
+        let Self { stun, port_mapping, autonat, hole_punch, uplinks } = self;
+        let uplink = future::poll_fn(|cx| match uplinks {
+            Some(uplinks) if egress::IS_BUILT => uplinks.poll(cx).map(Event::Uplink),
+            _ => Poll::Pending,
+        });
         let stun = async { Event::Stun(stun.next().await) };
         let port = async { Event::PortMapping(port_mapping.next().await) };
         let autonat = async { Event::AutoNat(Box::new(autonat.next().await)) };
         let punch = async { Event::HolePunch(hole_punch.next().await) };
-        future::or(future::or(punch, autonat), future::or(stun, port)).await
+        future::or(future::or(punch, autonat), future::or(stun, future::or(port, uplink))).await
     }
 
     pub fn on_event(
@@ -119,13 +136,14 @@ impl Traversal {
         metrics: &mut Metrics,
         actions: &mut Vec<Action>,
     ) {
-        let Self { stun, port_mapping, autonat, hole_punch } = self;
+        let Self { stun, port_mapping, autonat, hole_punch, .. } = self;
         match event {
             Event::Stun(event) => {
                 stun.on_event(event, hole_punch, view, actions);
                 autonat.addresses_changed();
             }
             Event::PortMapping(event) => portmap::on_event(event, port_mapping, autonat, actions),
+            Event::Uplink(change) => actions.push(Action::Uplink(change)),
             Event::AutoNat(event) => autonat.on_event(*event, view, stun, port_mapping),
             Event::HolePunch(event) => hole_punch.on_event(event, view, metrics, actions),
         }
@@ -169,6 +187,7 @@ impl Traversal {
 
     /// The last connection to a peer is closed.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
+        self.uplinks().into_iter().for_each(Uplinks::suspect);
         self.autonat.on_disconnected(peer);
         self.hole_punch.on_disconnected(peer);
     }
@@ -179,6 +198,13 @@ impl Traversal {
             self.hole_punch.on_observed(addr);
             self.autonat.addresses_changed();
         }
+    }
+
+    /// Another NAT is in front of this node.
+    pub fn on_other_uplink(&mut self, now: Instant) {
+        self.stun.on_listeners_changed();
+        self.autonat.retest(now);
+        self.hole_punch.on_other_uplink();
     }
 
     /// The swarm listens at other addresses than before.

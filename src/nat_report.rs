@@ -10,7 +10,7 @@ use std::{fmt, net::IpAddr};
 
 pub use self::examination::run;
 use crate::{
-    api::{Forwarding, NatSummary, RouterReport, Support, quic_addr},
+    api::{Forwarding, NatSummary, RouterReport, Support, UplinkInfo, quic_addr},
     config::RELAY_PORT,
 };
 
@@ -19,6 +19,10 @@ use crate::{
 pub struct NatReport {
     /// The addresses of this machine, with their prefix lengths.
     pub interfaces: Vec<(IpAddr, u8)>,
+    /// The ways of IPv4 to the Internet, the best first.
+    pub uplinks: Vec<UplinkInfo>,
+    /// This machine has IPv6 only, and no NAT64 was found.
+    pub lacks_nat64: bool,
     /// The NATs, one an IP family.
     pub nats: Vec<NatSummary>,
     /// No STUN server is known, so none was asked.
@@ -30,6 +34,24 @@ pub struct NatReport {
 }
 
 impl NatReport {
+    /// What follows from the ways to the Internet, if they are not the usual ones.
+    fn outlook(&self) -> Option<&'static str> {
+        // RFC 7335.
+        let is_clat =
+            |(ip, _): &(IpAddr, u8)| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [192, 0, 0, 0..8]));
+        Some(match &self.uplinks[..] {
+            [_, _, ..] => "if an uplink fails, the node uses the next one",
+            [one] if one.name == UplinkInfo::NAT64 => "IPv4 peers are reached through the provider's NAT64",
+            _ if self.lacks_nat64 => {
+                "no IPv4 and no NAT64: IPv4 peers are reached only through a relay with IPv6"
+            }
+            _ if self.interfaces.iter().any(is_clat) => {
+                "IPv4 peers are reached through the provider's NAT (464XLAT or DS-Lite)"
+            }
+            _ => return None,
+        })
+    }
+
     /// What a relay on this machine needs, unless the router does it by itself.
     pub fn relay_advice(&self) -> Option<String> {
         let router = self.routers.iter().find(|router| !router.is_ipv6)?;
@@ -70,6 +92,9 @@ impl fmt::Display for NatReport {
             "addresses  {}",
             if interfaces.is_empty() { "none".into() } else { interfaces.join(", ") }
         )?;
+        for uplink in &self.uplinks {
+            writeln!(f, "uplink     {uplink}")?;
+        }
         for nat in &self.nats {
             let external: Vec<String> =
                 nat.external.iter().map(|addr| quic_addr(*addr).to_string()).collect();
@@ -90,6 +115,9 @@ impl fmt::Display for NatReport {
             for sentence in self.expectations(report).into_iter().flatten() {
                 writeln!(f, "so         {sentence}")?;
             }
+        }
+        if let Some(outlook) = self.outlook() {
+            writeln!(f, "so         {outlook}")?;
         }
         if self.has_no_servers {
             writeln!(f, "so         no server was asked: name one with --stun-server or --relay")?;

@@ -6,9 +6,11 @@ pub mod dns;
 #[cfg(not(feature = "dns"))]
 #[path = "transport/inert/dns.rs"]
 pub mod dns;
+pub(crate) mod egress;
 pub(crate) mod handshakes;
 mod interfaces;
 mod listeners;
+pub(crate) mod nat64;
 pub(crate) mod netlink;
 #[cfg(feature = "quic")]
 pub mod quic;

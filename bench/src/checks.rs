@@ -21,3 +21,4 @@ pub(crate) mod siege;
 mod talk;
 mod trials;
 pub(crate) mod tunnels;
+pub(crate) mod uplinks;

@@ -53,6 +53,7 @@ enum Command {
     Study(study::Args),
     Transport(transport::Args),
     Tunnels(tunnels::Args),
+    Uplinks(checks::uplinks::Args),
 }
 
 fn main() -> ExitCode {
@@ -83,6 +84,7 @@ fn main() -> ExitCode {
         Command::Study(args) => study::run(args),
         Command::Transport(args) => transport::run(args),
         Command::Tunnels(args) => tunnels::run(args),
+        Command::Uplinks(args) => checks::uplinks::run(args),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

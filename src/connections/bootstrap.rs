@@ -94,6 +94,16 @@ impl BootstrapPeers {
         }
     }
 
+    /// There is another way to the peers, so earlier failures do not count.
+    pub fn hurry(&mut self, now: Instant) {
+        for target in &mut self.targets {
+            target.delay = limits::REDIAL_FIRST;
+            if let DialState::Waiting(at) = &mut target.state {
+                *at = now;
+            }
+        }
+    }
+
     fn max_delay(&self) -> Duration {
         if self.calm { limits::REDIAL_STEADY } else { limits::REDIAL_MOST }
     }

@@ -28,7 +28,7 @@ pub use self::{
 use crate::{
     api::{
         Answer, Command, Diagnosis, Earlier, Event, Message, NamedHost, NatInfo, NatSummary, PeerInfo,
-        Refusal, RoomInfo, RouterReport, Stats, Support, WhoAmI,
+        Refusal, RoomInfo, RouterReport, Stats, Support, UplinkInfo, WhoAmI,
     },
     base64, features,
     nat_report::NatReport,
@@ -248,7 +248,7 @@ fn named(object: Object, peer: &PeerName) -> Object {
 
 /// Encodes the result of `warren nat`.
 pub fn nat_report(found: &NatReport) -> String {
-    Object::new()
+    uplinks(Object::new(), &found.uplinks)
         .array("interfaces", found.interfaces.iter().map(|(ip, prefix)| string(&format!("{ip}/{prefix}"))))
         .array("nats", found.nats.iter().map(|summary| nat(Object::new(), summary).line()))
         .array("routers", found.routers.iter().map(router))
@@ -441,11 +441,18 @@ fn stats(object: Object, stats: &Stats) -> Object {
 }
 
 fn diagnosis(object: Object, diagnosis: &Diagnosis) -> Object {
-    object
+    uplinks(object, &diagnosis.uplinks)
         .array("named", diagnosis.named.iter().map(named_host))
         .text("verdict", diagnosis.verdict.word())
         .number("members", diagnosis.members)
         .text("advice", &diagnosis.advice)
+}
+
+fn uplinks(object: Object, all: &[UplinkInfo]) -> Object {
+    let line = |one: &UplinkInfo| {
+        Object::new().text("name", &one.name).text("addr", &one.addr).text("state", one.state.word()).line()
+    };
+    if features::STUN.is_built { object.array("uplinks", all.iter().map(line)) } else { object }
 }
 
 fn named_host(host: &NamedHost) -> String {

@@ -488,3 +488,40 @@ const _: () = assert!(2 * PORTMAP_UPNP_RENEWAL.as_secs() < PORTMAP_LEASE.as_secs
 const _: () = assert!(PORTMAP_PAUSE.as_secs() < PORTMAP_RETRY[1].as_secs());
 const _: () = assert!(4 * UPNP_HTTP.as_secs() <= UPNP_JOB.as_secs());
 const _: () = assert!(UPNP_SEARCH_AGAIN.as_millis() + 1000 < UPNP_SEARCH.as_millis());
+
+/// Default routes that count as uplinks. Unit: routes. A dead one delays the change to the next by its probes.
+pub const UPLINKS: usize = 4;
+
+/// With more IPv4 routes, the kernel alone chooses the uplink. Unit: routes of 18 bytes, which are searched for each
+/// packet of a machine with two uplinks. A home has some twenty, and mwan3 copies them for each uplink.
+pub const UPLINK_ROUTES: usize = 256;
+
+/// Delay between the kernel's report and the reading of routes. Unit: time. It reports an interface as down before it
+/// removes the routes.
+pub const UPLINK_SETTLE: Duration = Duration::from_millis(20);
+
+/// An uplink is probed when packets have gone out for this long and none has come in. Unit: time. Several round trips.
+pub const UPLINK_SILENCE: Duration = Duration::from_secs(1);
+
+/// A packet that follows the one before later than this is not its repetition. Unit: time. QUIC's first two come sooner
+/// on any path, and its keep-alive later.
+pub const UPLINK_REPEAT: Duration = Duration::from_secs(3);
+
+/// Addresses of named peers at which an uplink is probed. Unit: sockets. Two relays with QUIC and TCP.
+pub const UPLINK_TARGETS: usize = 4;
+
+/// An uplink is dead after so many probes without an answer. Unit: packets of 1,200 bytes for each address.
+pub const UPLINK_PROBES: usize = 4;
+
+/// Between two probes. Unit: time. All together leave TCP the time to repeat its SYN.
+pub const UPLINK_PROBE_PACE: Duration = Duration::from_millis(400);
+
+/// The least time between two probes of an uplink that works. Unit: time. Dials of dead peers look like a dead uplink.
+pub const UPLINK_PAUSE: Duration = Duration::from_secs(5);
+
+/// Between two probes of an uplink that does not work, and at least between two searches for a NAT64. Unit: time. The
+/// uplink in its place may cost money, and so may the probes: 8 MB a day for each address.
+pub const UPLINK_RETRY: Duration = Duration::from_secs(15);
+
+/// How long `warren nat` waits for the prefix of a NAT64. Unit: time. Routers delay an advertisement by up to 3.5 s.
+pub const NAT64_REPORT: Duration = Duration::from_secs(4);

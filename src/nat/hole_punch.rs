@@ -169,6 +169,11 @@ impl HolePunch {
         }
     }
 
+    /// Packets leave by another uplink. STUN corrects the addresses of QUIC, and nothing would correct those of TCP.
+    pub fn on_other_uplink(&mut self) {
+        self.observed.retain(scope::is_quic);
+    }
+
     /// This node is no longer seen at an address.
     pub fn on_expired(&mut self, addr: &Multiaddr) {
         self.observed.retain(|known| known != addr);

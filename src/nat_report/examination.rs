@@ -1,6 +1,11 @@
 //! The examination behind `warren nat`: STUN requests from a socket of its own, and one port mapping as a test.
 
-use std::{net::SocketAddr, time::Instant};
+use std::{
+    future::poll_fn,
+    net::SocketAddr,
+    task::{Poll, ready},
+    time::Instant,
+};
 
 use heapless::LinearMap;
 use libp2p::{Transport as _, core::transport::ListenerId, identity::Keypair};
@@ -18,6 +23,7 @@ use crate::{
             driver::{self, Event},
             verdict::{Filtering, Verdict},
         },
+        uplinks::Uplinks,
     },
     task,
     timeout::timeout,
@@ -30,7 +36,7 @@ use crate::{
 /// The verdict on the NAT of each IP family.
 type Verdicts = LinearMap<Family, Verdict, { limits::FAMILIES }>;
 
-/// Examines the network for at most [`limits::NAT_REPORT`].
+/// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without IPv4.
 ///
 /// # Errors
 /// There is no socket, or the system has no random numbers. The error is a message for humans.
@@ -41,6 +47,14 @@ pub fn run(config: &NatConfig) -> Result<NatReport, String> {
 
 async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<NatReport, String> {
     let interfaces = transport::local_networks().unwrap_or_default();
+    let mut uplinks = Uplinks::start();
+    let found = poll_fn(|cx| {
+        while uplinks.lacks_nat64() {
+            ready!(uplinks.poll(cx));
+        }
+        Poll::Ready(())
+    });
+    timeout(limits::NAT64_REPORT, found).await;
     let (mut quic, driver) = quic::Transport::new(&Keypair::generate_ed25519()).map_err(|e| e.to_string())?;
     let quic_task = task::spawn(executor, driver);
     for addr in &config.listen {
@@ -69,6 +83,8 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
     drop((quic_task, stun_task));
     Ok(NatReport {
         interfaces,
+        uplinks: uplinks.infos(),
+        lacks_nat64: uplinks.lacks_nat64(),
         nats: Family::ALL.iter().filter_map(|family| verdicts.get(family)).map(NatSummary::of).collect(),
         has_no_servers: config.servers.is_empty(),
         routers,

@@ -39,7 +39,8 @@ impl Node {
             own: own.map(|addr| self.with_peer_id(addr)),
         };
         let advice = picture.advice();
-        Diagnosis { named, verdict, members, advice }
+        let uplinks = self.traversal.uplinks().map(|uplinks| uplinks.infos()).unwrap_or_default();
+        Diagnosis { named, uplinks, verdict, members, advice }
     }
 
     /// A relay that nobody can dial says so, once for each reason.

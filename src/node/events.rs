@@ -25,7 +25,7 @@ use crate::{
     discovery::scope::{self, Prefix},
     features, limits,
     metrics::{DialOutcome, Metrics},
-    nat::{self, Traversal, View},
+    nat::{self, Traversal, View, uplinks::Uplinks},
     protocols::Caller,
     relay, rooms,
     transport::{self, netlink::routes::gateways},
@@ -221,6 +221,7 @@ impl Node {
         stats.dial_failures = stats.dial_failures.wrapping_add(1);
         metrics.dialled(dial_error::outcome(error));
         self.traversal.hole_punch.on_dial_failure(peer, id, metrics);
+        self.traversal.uplinks().into_iter().for_each(Uplinks::suspect);
         if let Some(peer) = &peer {
             let trouble = || dial_error::trouble(error);
             self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &trouble, now);
@@ -371,6 +372,15 @@ impl Node {
             nat::Action::AddExternalAddress(addr) => self.swarm.add_external_address(addr),
             nat::Action::RemoveExternalAddress(addr) => self.swarm.remove_external_address(&addr),
             nat::Action::Announce => self.on_moved(Instant::now()),
+            nat::Action::Uplink(change) if transport::egress::IS_BUILT => {
+                self.ask_peers_for_stun();
+                if change.has_moved {
+                    let now = Instant::now();
+                    self.connections.on_other_uplink(&mut self.swarm, now);
+                    self.traversal.on_other_uplink(now);
+                }
+            }
+            nat::Action::Uplink(_) => {}
             nat::Action::Router => self.warn_of_hidden_relay(),
             nat::Action::Nat(summary) => self.api.event_bus.publish(Event::Nat(summary)),
             nat::Action::Reachability { verdict, addrs } => {
@@ -427,7 +437,10 @@ impl Node {
         let Self { swarm, connections, traversal, .. } = self;
         let reservations = swarm.behaviour().relay_client.reservations();
         let is_helpful = |peer: &PeerId| connections.bootstraps.has(peer) || reservations.is_used(peer);
-        traversal.stun.ask_peers(connections.table.addresses(is_helpful).map(|(_, addr)| addr));
+        let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
+        traversal
+            .stun
+            .ask_peers(connections.table.addresses(is_helpful).map(|(_, addr)| addr).chain(&by_ipv4));
     }
 
     /// A relay publishes its listen addresses: by running it, its operator says that peers can dial it there.

@@ -167,6 +167,9 @@ impl Node {
             self.swarm.behaviour_mut().relay_client.set_named(new.relays.iter().cloned());
         }
         self.traversal.stun.set_named_servers(new);
+        if let Some(uplinks) = self.traversal.uplinks() {
+            uplinks.set_named(new);
+        }
         self.ask_peers_for_stun();
     }
 }

@@ -78,6 +78,12 @@ pub async fn addresses(name: &str, config: Config) -> Result<Vec<IpAddr>, Lookup
     Resolver::new(config).addresses(name, resolver::Family::Any).await
 }
 
+/// The addresses of one IP family, by the settings of this machine. Empty if the lookup fails.
+pub(crate) async fn of_family(name: &str, is_ipv6: bool) -> Vec<IpAddr> {
+    let family = if is_ipv6 { resolver::Family::V6 } else { resolver::Family::V4 };
+    Resolver::new(Config::default()).addresses(name, family).await.unwrap_or_default()
+}
+
 /// Resolves names for the transport `T`. See the [module](self).
 ///
 /// Addresses without a name are passed on unchanged.

@@ -12,6 +12,7 @@ mod links;
 mod message;
 pub(crate) mod routes;
 mod socket;
+pub(crate) mod uplinks;
 mod values;
 pub(crate) mod without;
 

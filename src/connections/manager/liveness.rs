@@ -2,14 +2,39 @@
 
 use std::time::Instant;
 
-use super::{Connections, Network};
-use crate::limits;
+use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
+
+use super::{Connections, Network, dialer::one_circuit_each};
+use crate::{discovery::scope, limits};
 
 impl Connections {
     /// This machine has slept, or the program was stopped. Peers have given its connections up, and its router the mappings.
     pub fn on_wake(&mut self, now: Instant) {
         self.has_slept = true;
         self.schedule_check(now);
+    }
+
+    /// Packets leave by another uplink. QUIC connections to relays and public peers follow with the first ping. The NAT of
+    /// any other peer does not admit the new address, so neighbours are dialled again without waiting for the checks.
+    pub fn on_other_uplink(&mut self, network: &mut dyn Network, now: Instant) {
+        (self.has_slept, self.check_due) = (true, Some(now));
+        self.bootstraps.hurry(now);
+        let mesh = network.mesh();
+        let is_outside = |ip: std::net::IpAddr| ip.is_ipv4() && scope::is_public(ip);
+        for (peer, entry) in &self.table.peers {
+            if !mesh.contains(peer)
+                || !entry.connections.values().any(|one| scope::ip_of(&one.addr).is_some_and(is_outside))
+            {
+                continue;
+            }
+            let mut addrs = self.book.dialable(*peer);
+            one_circuit_each(&mut addrs, &self.table);
+            addrs.truncate(limits::DIAL_ADDRESSES);
+            self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(*peer, addr), now);
+            // Otherwise the peer is dialled as a candidate, after its check has failed.
+            let _ = network
+                .dial(DialOpts::peer_id(*peer).addresses(addrs).condition(PeerCondition::Always).build());
+        }
     }
 
     /// Addresses and routes change one after the other.

@@ -88,6 +88,9 @@ fn status(status: &JsonValue) -> String {
     if status.has("noWebTransport") {
         row("browsers", status.text("noWebTransport").into());
     }
+    for uplink in status.list("uplinks") {
+        row("uplink", format!("{} {} {}", uplink.text("name"), uplink.text("addr"), uplink.text("state")));
+    }
     row("dialled", verdict(status).sentence().into());
     status.list("named").iter().for_each(|host| row(host.text("kind"), named_host(host)));
     row("rooms", or_none(status.texts("rooms").join(", ")));
@@ -267,6 +270,7 @@ mod tests {
         let named = relay.report(HostKind::Relay, "/ip4/192.0.2.1/tcp/1".into(), Some(due), now);
         let diagnosis = Diagnosis {
             named: vec![named],
+            uplinks: Vec::new(),
             verdict: Reachability::Unreachable,
             members: 0,
             advice: "start it".into(),

@@ -13,6 +13,10 @@ pub async fn addresses(name: &str, _: Config) -> Result<Vec<IpAddr>, LookupError
     Err(LookupError(name.into()))
 }
 
+pub(crate) async fn of_family(_: &str, _: bool) -> Vec<IpAddr> {
+    Vec::new()
+}
+
 pub struct Transport;
 
 impl Transport {

@@ -50,7 +50,7 @@ impl Changes {
 pub(super) const RTM_NEWROUTE: u16 = 24;
 pub(super) const RTM_GETROUTE: u16 = 26;
 /// `RTMGRP_IPV4_ROUTE` and `RTMGRP_IPV6_ROUTE`.
-const ROUTE_GROUPS: u32 = 0x040 | 0x400;
+pub(super) const ROUTE_GROUPS: u32 = 0x040 | 0x400;
 pub(super) const RTA_OIF: u16 = 4;
 pub(super) const RTA_GATEWAY: u16 = 5;
 const RTA_PRIORITY: u16 = 6;
@@ -58,11 +58,11 @@ const RTA_MULTIPATH: u16 = 9;
 const RT_TABLE_MAIN: u8 = 254;
 const RTN_UNICAST: u8 = 1;
 const RTM_F_CLONED: u32 = 0x200;
-const AF_INET: u8 = 2;
+pub(super) const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 
 #[derive(Clone, Copy)]
-struct Route {
+pub(super) struct Route {
     metric: u32,
     gateway: Option<Gateway>,
 }
@@ -78,7 +78,7 @@ fn keep_best(best: &mut Option<Route>, family: u8, message: &Message<'_>) {
 }
 
 /// A `struct rtmsg` and its attributes, if it is a default route of this family.
-fn default_route(family: u8, payload: &[u8]) -> Option<Route> {
+pub(super) fn default_route(family: u8, payload: &[u8]) -> Option<Route> {
     let (header, attributes) = payload.split_first_chunk::<12>()?;
     let [of, to_len, from_len, _, table, _, _, kind, ..] = *header;
     let is_default =

@@ -39,7 +39,7 @@ pub(super) fn gateways() -> Option<[Option<Gateway>; 2]> {
 }
 
 /// Addresses for documentation, to which nothing is sent.
-const INTERNET: [IpAddr; 2] =
+pub(crate) const INTERNET: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
 /// The source address that the kernel selects for a destination. Sends nothing.

@@ -13,7 +13,13 @@ use super::{
     Connecting, Connection, Error,
     endpoint::{ConnectionGuard, Endpoint, Lease},
 };
-use crate::{limits, transport::address};
+use crate::{
+    limits,
+    transport::{
+        address,
+        egress::{self, Way},
+    },
+};
 
 /// The socket that a dial comes from.
 pub(super) enum DialSocket {
@@ -74,6 +80,9 @@ pub(super) async fn punch(
 /// and sends nothing.
 fn resolve(target: &address::Endpoint) -> Result<SocketAddr, Error> {
     let route = |remote: SocketAddr| {
+        if egress::way(remote.ip(), None) != Way::Kernel {
+            return Ok(remote);
+        }
         let family = if remote.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let socket = socket_with(family, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
         connect(&socket, &remote)?;

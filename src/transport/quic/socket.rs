@@ -3,20 +3,27 @@
 
 use std::{
     io::{self, IoSliceMut},
-    net::{IpAddr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket},
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::{Context, Poll, ready},
 };
 
 use async_io::{Async, ReadableOwned, WritableOwned};
+use futures::task::AtomicWaker;
 use quinn_proto::{EcnCodepoint, Transmit};
 use quinn_udp::{RecvMeta, UdpSocketState};
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, Type};
 
 use super::core::Meta;
-use crate::{limits, transport::readiness::Readiness};
+use crate::{
+    limits,
+    transport::{
+        egress::{self, Way},
+        readiness::Readiness,
+    },
+};
 
 /// Bytes of a datagram's buffer without GRO: more than an Ethernet frame carries.
 const DATAGRAM_BYTES: usize = 1500;
@@ -48,6 +55,10 @@ pub(super) struct Socket {
     state: UdpSocketState,
     /// Its bound address; the IP may be a wildcard.
     pub(super) local: SocketAddr,
+    /// The IPv6 socket that carries the datagrams of this IPv4 socket through a NAT64, from the first such datagram on.
+    translated: OnceLock<Box<Socket>>,
+    /// The receiver, which has to learn of that socket.
+    receiver: AtomicWaker,
 }
 
 impl Socket {
@@ -71,7 +82,7 @@ impl Socket {
         let state = UdpSocketState::new((&socket).into())?;
         let io = Arc::new(Async::new_nonblocking(socket)?);
         let local = io.get_ref().local_addr()?;
-        Ok(Socket { io, state, local })
+        Ok(Socket { io, state, local, translated: OnceLock::new(), receiver: AtomicWaker::new() })
     }
 
     /// Whether our datagrams are never fragmented, which MTU discovery requires.
@@ -96,7 +107,8 @@ impl Socket {
             segment_size: transmit.segment_size,
             src_ip: transmit.src_ip,
         };
-        match self.state.try_send(self.io.get_ref().into(), &transmit) {
+        egress::on_sent(transmit.destination.ip());
+        match self.try_send(&transmit) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
             // This is how MTU discovery finds the interface's own limit.
             Err(error) if Errno::from_io_error(&error) == Some(Errno::MSGSIZE) => {}
@@ -116,7 +128,37 @@ impl Socket {
             segment_size: None,
             src_ip: source,
         };
-        self.state.try_send(self.io.get_ref().into(), &transmit)
+        self.try_send(&transmit)
+    }
+
+    fn try_send(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
+        let to = transmit.destination;
+        let is_free = self.local.ip().is_unspecified();
+        match (egress::way(to.ip(), transmit.src_ip), to.ip()) {
+            (Way::Uplink(exit), _) if is_free => exit.send(
+                self.io.get_ref(),
+                transmit.contents,
+                transmit.segment_size.unwrap_or(usize::MAX),
+                to,
+            ),
+            (Way::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
+                let destination = (prefix.embed(ip), to.port()).into();
+                let sent = self.translated()?.try_send(&quinn_udp::Transmit { destination, ..*transmit });
+                // Callers would wait for the wrong socket, so a full one loses the datagram.
+                sent.map_err(io::Error::other)
+            }
+            _ => self.state.try_send(self.io.get_ref().into(), transmit),
+        }
+    }
+
+    fn translated(&self) -> io::Result<&Socket> {
+        if let Some(socket) = self.translated.get() {
+            return Ok(socket);
+        }
+        let new = Box::new(Socket::bind((Ipv6Addr::UNSPECIFIED, 0).into())?);
+        let socket = self.translated.get_or_init(|| new);
+        self.receiver.wake();
+        Ok(socket)
     }
 
     /// Responds to the sender of `request` from the address at which the request arrived, if the socket has it.
@@ -137,7 +179,8 @@ pub(super) struct Receiver {
     each: usize,
     metas: [RecvMeta; limits::QUIC_RECEIVE_BUFFERS],
     /// There was nothing to receive: ready when there may be. Saves a system call when the driver was woken otherwise.
-    empty: Option<Readiness<ReadableOwned<UdpSocket>>>,
+    /// The second is that of the socket for a NAT64.
+    empty: [Option<Readiness<ReadableOwned<UdpSocket>>>; 2],
 }
 
 impl Receiver {
@@ -148,21 +191,41 @@ impl Receiver {
             buffers: vec![0; each * limits::QUIC_RECEIVE_BUFFERS].into(),
             each,
             metas: [RecvMeta::default(); limits::QUIC_RECEIVE_BUFFERS],
-            empty: None,
+            empty: [None, None],
         }
     }
 
-    /// Receives with one system call, and passes each datagram to `take`.
+    /// Receives with one system call for a socket, and passes each datagram to `take`.
     pub(super) fn poll(
         &mut self,
         socket: &Socket,
         cx: &mut Context<'_>,
         mut take: impl FnMut(Meta, &[u8]),
     ) -> Poll<io::Result<()>> {
+        if egress::IS_BUILT {
+            socket.receiver.register(cx.waker());
+        }
+        let own = self.receive(socket, false, cx, &mut take)?;
+        match socket.translated.get() {
+            Some(translated) if self.receive(translated, true, cx, &mut take)?.is_ready() => {
+                Poll::Ready(Ok(()))
+            }
+            _ => own.map(Ok),
+        }
+    }
+
+    fn receive(
+        &mut self,
+        socket: &Socket,
+        is_translated: bool,
+        cx: &mut Context<'_>,
+        take: &mut dyn FnMut(Meta, &[u8]),
+    ) -> Poll<io::Result<()>> {
+        let waiting = &mut self.empty[usize::from(is_translated)];
         let count = loop {
-            if let Some(empty) = &mut self.empty {
+            if let Some(empty) = waiting {
                 let polled = ready!(Pin::new(empty).poll(cx));
-                self.empty = None;
+                *waiting = None;
                 polled?;
             }
             let mut slices = self.buffers.chunks_exact_mut(self.each).map(IoSliceMut::new);
@@ -171,14 +234,21 @@ impl Receiver {
             match socket.state.recv(socket.io.get_ref().into(), &mut slices, &mut self.metas) {
                 Ok(count) => break count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.empty = Some(Readiness::new(Arc::clone(&socket.io).readable_owned()));
+                    *waiting = Some(Readiness::new(Arc::clone(&socket.io).readable_owned()));
                 }
                 Err(error) => return Poll::Ready(Err(error)),
             }
         };
         for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
-            let meta_of_each = Meta { from: meta.addr, local_ip: meta.dst_ip, ecn };
+            let (from, local_ip) = match is_translated.then(|| egress::original(meta.addr)) {
+                None => (meta.addr, meta.dst_ip),
+                Some(Some(from)) => (from, None),
+                // Only the NAT64 knows this port.
+                Some(None) => continue,
+            };
+            egress::on_received(from.ip(), local_ip);
+            let meta_of_each = Meta { from, local_ip, ecn };
             // An empty datagram has no stride, and is ignored.
             for datagram in buffer[..meta.len.min(self.each)].chunks(meta.stride.max(1)) {
                 take(meta_of_each, datagram);

@@ -1,6 +1,6 @@
 use std::{
     io,
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -11,6 +11,7 @@ use async_io::{Async, ReadableOwned};
 use futures::{FutureExt, future::Ready};
 use libp2p::Multiaddr;
 use rustix::io::Errno;
+use socket2::SockRef;
 use warren_timer::Delay;
 
 use super::{Error, Stream, socket};
@@ -18,6 +19,7 @@ use crate::{
     limits,
     transport::{
         address::tcp_multiaddr,
+        egress::{self, Exit},
         handshakes::Handshakes,
         listeners::{Incoming, Listen},
         readiness::Readiness,
@@ -36,6 +38,9 @@ pub(super) struct Listener {
     /// How long the next pause is.
     next_pause: Duration,
     handshakes: Handshakes,
+    /// The uplinks of a machine that has several, and a listener that is bound to each, so that answers leave by it.
+    uplinks: Vec<Exit>,
+    at_uplinks: Vec<Listener>,
 }
 
 impl Listener {
@@ -48,7 +53,35 @@ impl Listener {
         let socket = Arc::new(Async::new_nonblocking(socket::listen(addr, backlog, shared)?)?);
         let bound = socket.get_ref().local_addr()?;
         let next_pause = limits::TCP_ACCEPT_PAUSE;
-        Ok(Listener { bound, socket, empty: None, pause: None, next_pause, handshakes })
+        Ok(Listener {
+            bound,
+            socket,
+            empty: None,
+            pause: None,
+            next_pause,
+            handshakes,
+            uplinks: Vec::new(),
+            at_uplinks: Vec::new(),
+        })
+    }
+
+    fn follow_uplinks(&mut self) {
+        let Some(uplinks) = egress::exits_unless(&self.uplinks) else { return };
+        self.at_uplinks.clear();
+        for exit in &uplinks {
+            let addr = (exit.ip, self.bound.port()).into();
+            let bound = Self::bind(addr, limits::TCP_LISTEN_BACKLOG, true, self.handshakes.clone()).and_then(
+                |listener| {
+                    SockRef::from(listener.socket.get_ref()).bind_device_by_index_v4(Some(exit.interface))?;
+                    Ok(listener)
+                },
+            );
+            match bound {
+                Ok(listener) => self.at_uplinks.push(listener),
+                Err(error) => log::debug!("no listener for the uplink of TCP {addr}: {error}"),
+            }
+        }
+        self.uplinks = uplinks;
     }
 
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr, SocketAddr)>> {
@@ -95,6 +128,14 @@ impl Listen for Listener {
 
     /// Accepts one connection, or reports why none can be accepted for now.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Incoming<Self::Upgrade>, Error>> {
+        if egress::IS_BUILT && self.bound.ip() == Ipv4Addr::UNSPECIFIED {
+            self.follow_uplinks();
+            if let Some(ready) =
+                self.at_uplinks.iter_mut().map(|listener| listener.poll(cx)).find(Poll::is_ready)
+            {
+                return ready;
+            }
+        }
         if let Some(pause) = &mut self.pause {
             ready!(pause.poll_unpin(cx));
             self.pause = None;

@@ -8,7 +8,10 @@ use std::{
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
-use crate::limits;
+use crate::{
+    limits,
+    transport::egress::{self, Way},
+};
 
 /// A non-blocking listening socket.
 ///
@@ -31,8 +34,15 @@ pub(super) fn listen(addr: SocketAddr, backlog: i32, shared: bool) -> io::Result
 }
 
 /// A non-blocking socket that connects to `addr`, from the given local port or from one that the kernel chooses.
-pub(super) fn connect(addr: SocketAddr, local_port: Option<u16>) -> io::Result<TcpStream> {
+pub(super) fn connect(mut addr: SocketAddr, local_port: Option<u16>) -> io::Result<TcpStream> {
+    let way = egress::way(addr.ip(), None);
+    if let (Way::Nat64(prefix), SocketAddr::V4(peer)) = (way, addr) {
+        addr.set_ip(prefix.embed(*peer.ip()).into());
+    }
     let socket = new(addr)?;
+    if let Way::Uplink(exit) = way {
+        socket.bind_device_by_index_v4(Some(exit.interface))?;
+    }
     if let Some(port) = local_port {
         socket.set_reuse_address(true)?;
         socket.set_reuse_port(true)?;

@@ -11,7 +11,10 @@ use super::Config;
 use crate::{
     limits,
     nat::stun::{Family, ServerName, client::Target},
-    transport::dns,
+    transport::{
+        dns,
+        egress::{self, Way},
+    },
 };
 
 /// The addresses of a server, or why its name does not resolve.
@@ -61,6 +64,12 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
 pub(super) fn local(bound: SocketAddr, server: SocketAddr) -> Option<SocketAddr> {
     if !bound.ip().is_unspecified() {
         return Some(bound);
+    }
+    match egress::way(server.ip(), None) {
+        Way::Uplink(exit) => return Some((exit.ip, bound.port()).into()),
+        // The socket has no IPv4 address.
+        Way::Nat64(_) => return Some(bound),
+        Way::Kernel => {}
     }
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),

@@ -1,0 +1,292 @@
+//! Chooses the way of IPv4 to the Internet: the best uplink that works, or a NAT64 if there is no uplink.
+//!
+//! The kernel keeps using a route whose cable is pulled, or whose provider is dead. It reports the first. The second shows
+//! when packets stay unanswered; then [`probe`] tries one uplink after the other. Sockets follow by [`egress`].
+
+mod probe;
+
+use std::{
+    fs,
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU32,
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use futures::{FutureExt, future::BoxFuture};
+use libp2p::Multiaddr;
+use warren_timer::Delay;
+
+use self::probe::{Examination, Target};
+use crate::{
+    api::{UplinkInfo, UplinkState, quic_addr},
+    config::Config,
+    discovery::scope,
+    limits,
+    transport::{
+        egress::{self, Exit, Table, Way},
+        nat64,
+        netlink::{
+            uplinks::{Changes, routes},
+            without::{INTERNET, source},
+        },
+    },
+};
+
+pub struct Uplinks {
+    /// `None`: the kernel does not report changes.
+    changes: Option<Changes>,
+    /// The addresses of bootstrap peers and relays, and what they resolve to.
+    named: Vec<Multiaddr>,
+    targets: Vec<Target>,
+    /// The names are new, or their addresses have not answered.
+    needs_lookup: bool,
+    /// The best first.
+    links: Vec<Link>,
+    /// One whose route has gone. Its connections must not send by another uplink: in that NAT they would take the external
+    /// port that the next punch needs.
+    former: Option<Exit>,
+    /// This machine's address, if it has IPv6 only.
+    ipv6_only: Option<IpAddr>,
+    /// The prefix of a NAT64 according to the router, with its expiry; and according to DNS.
+    advertised: Option<(nat64::Prefix, Instant)>,
+    resolved: Option<nat64::Prefix>,
+    /// What is in use. [`Way::Kernel`]: nothing that is known here.
+    way: Way,
+    /// Fires when the routes are to be read.
+    settle: Option<Delay>,
+    examination: Option<BoxFuture<'static, Examination>>,
+    /// Another examination is needed, after the pause behind the last one.
+    is_suspect: bool,
+    pause: Option<Delay>,
+}
+
+struct Link {
+    exit: Exit,
+    name: String,
+    /// Never [`UplinkState::Active`].
+    state: UplinkState,
+}
+
+/// The way has changed, or more is known about it.
+pub struct Change {
+    /// Peers see this node at another address now.
+    pub has_moved: bool,
+}
+
+impl Uplinks {
+    /// `None`: the operator has chosen the addresses of the node, and with them its way.
+    pub fn of_node(config: &Config) -> Option<Self> {
+        let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
+        let mut uplinks = (egress::IS_BUILT && config.listen.iter().any(is_any)).then(Self::start)?;
+        uplinks.set_named(config);
+        Some(uplinks)
+    }
+
+    pub fn start() -> Self {
+        let mut uplinks = Uplinks {
+            // The connection manager logs the same failure.
+            changes: Changes::new().ok(),
+            named: Vec::new(),
+            targets: Vec::new(),
+            needs_lookup: false,
+            links: Vec::new(),
+            former: None,
+            ipv6_only: None,
+            advertised: None,
+            resolved: None,
+            way: Way::Kernel,
+            settle: None,
+            examination: None,
+            is_suspect: false,
+            pause: None,
+        };
+        uplinks.choose();
+        uplinks
+    }
+
+    pub fn set_named(&mut self, config: &Config) {
+        self.named = config.relays.iter().map(|(_, addr)| addr.clone()).collect();
+        self.named.extend_from_slice(&config.bootstrap);
+        self.targets.clear();
+        (self.examination, self.needs_lookup, self.is_suspect) = (None, true, true);
+    }
+
+    /// A dial has failed, or a peer is lost. Over TCP, that is the only sign of a dead uplink.
+    pub fn suspect(&mut self) {
+        self.is_suspect = true;
+    }
+
+    /// Whether IPv4 peers are out of reach until a NAT64 is found.
+    pub fn lacks_nat64(&self) -> bool {
+        self.ipv6_only.is_some() && self.way == Way::Kernel
+    }
+
+    /// The named peers by IPv4: a connection to them by name or by IPv6 does not tell the external IPv4 address.
+    pub fn stun_servers(&self) -> Vec<Multiaddr> {
+        self.targets.iter().filter(|target| target.is_quic).map(|target| quic_addr(target.addr)).collect()
+    }
+
+    pub fn infos(&self) -> Vec<UplinkInfo> {
+        let mut infos = Vec::new();
+        for Link { exit, name, state } in &self.links {
+            let state = if self.way == Way::Uplink(*exit) { UplinkState::Active } else { *state };
+            infos.push(UplinkInfo { name: name.clone(), addr: exit.ip.to_string(), state });
+        }
+        if let Way::Nat64(prefix) = self.way {
+            infos.push(UplinkInfo {
+                name: UplinkInfo::NAT64.into(),
+                addr: prefix.to_string(),
+                state: UplinkState::Active,
+            });
+        }
+        infos
+    }
+
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Change> {
+        self.poll_kernel(cx);
+        if self.settle.take_if(|delay| delay.poll_unpin(cx).is_ready()).is_some() {
+            return Poll::Ready(self.choose());
+        }
+        self.is_suspect |= egress::take_suspicion(cx);
+        if self.is_suspect
+            && self.examination.is_none()
+            && (self.links.len() > 1 || self.ipv6_only.is_some())
+            && self.pause.as_mut().is_none_or(|pause| pause.poll_unpin(cx).is_ready())
+        {
+            self.examine();
+        }
+        match self.examination.as_mut().map(|examination| examination.poll_unpin(cx)) {
+            Some(Poll::Ready(found)) => Poll::Ready(self.on_examined(found)),
+            _ => Poll::Pending,
+        }
+    }
+
+    fn poll_kernel(&mut self, cx: &mut Context<'_>) {
+        let mut on_option = |option: &[u8]| {
+            // A router withdraws a former prefix beside the present one.
+            if let Some((prefix, lifetime)) = nat64::Prefix::of_option(option)
+                && (!lifetime.is_zero() || self.advertised.is_some_and(|(known, _)| known == prefix))
+            {
+                self.advertised = Some((prefix, Instant::now() + lifetime));
+            }
+        };
+        while let Some(Poll::Ready(changed)) =
+            self.changes.as_mut().map(|changes| changes.poll(cx, &mut on_option))
+        {
+            self.settle.get_or_insert_with(|| Delay::new(limits::UPLINK_SETTLE));
+            self.changes.take_if(|_| changed.is_err());
+        }
+    }
+
+    fn examine(&mut self) {
+        let connected = self.links.iter().filter(|link| link.state != UplinkState::Down);
+        let examination = Examination {
+            // A lookup by a dead uplink would delay the change to the next one.
+            named: if self.needs_lookup { self.named.clone() } else { Vec::new() },
+            targets: self.targets.clone(),
+            interfaces: connected.map(|link| link.exit.interface).collect(),
+            needs_nat64: self.ipv6_only.is_some(),
+            ..Examination::default()
+        };
+        self.examination = Some(examination.run().boxed());
+    }
+
+    fn on_examined(&mut self, found: Examination) -> Change {
+        self.examination = None;
+        self.targets = found.targets;
+        self.resolved = found.nat64.or(self.resolved);
+        // If no uplink works, the peers may be at fault, and all stays as it is.
+        if let Some(working) = self.links.iter().position(|link| Some(link.exit.interface) == found.working) {
+            for (place, link) in
+                self.links.iter_mut().enumerate().filter(|(_, link)| link.state != UplinkState::Down)
+            {
+                link.state = if place < working { UplinkState::Silent } else { UplinkState::Standby };
+            }
+        }
+        self.is_suspect = self.links.iter().any(|link| link.state == UplinkState::Silent);
+        let is_well = found.working.is_some() && !self.is_suspect;
+        self.pause = Some(Delay::new(if is_well { limits::UPLINK_PAUSE } else { limits::UPLINK_RETRY }));
+        self.needs_lookup = found.working.is_none();
+        self.choose()
+    }
+
+    /// Reads the routes, and tells the sockets which way to take.
+    fn choose(&mut self) -> Change {
+        let routes = routes();
+        let [kernel, ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
+        let ipv6_only = ipv6.filter(|_| kernel.is_none());
+        let links = self.links_of(&routes.defaults, kernel);
+        let is_same = |(a, b): (&Link, &Link)| a.exit == b.exit && a.state == b.state;
+        if ipv6_only != self.ipv6_only
+            || links.len() != self.links.len()
+            || !links.iter().zip(&self.links).all(is_same)
+        {
+            (self.examination, self.pause, self.is_suspect) = (None, None, true);
+        }
+        if ipv6.is_none() {
+            // The next network has another NAT64.
+            (self.advertised, self.resolved) = (None, None);
+        }
+        let mut exits: Vec<Exit> = links.iter().map(|link| link.exit).collect();
+        let is_gone =
+            |old: &Exit| exits.iter().all(|exit| exit.ip != old.ip && exit.interface != old.interface);
+        self.former = self.links.iter().map(|link| link.exit).chain(self.former).find(is_gone);
+        exits.extend(self.former);
+        (self.links, self.ipv6_only) = (links, ipv6_only);
+        let advertised = self.advertised.filter(|(_, expiry)| Instant::now() < *expiry);
+        let nat64 = advertised.map(|(prefix, _)| prefix).or(self.resolved).filter(|_| ipv6_only.is_some());
+        let first = |state| self.links.iter().find(|link| link.state == state);
+        let exit = first(UplinkState::Standby).or(first(UplinkState::Silent)).map(|link| link.exit);
+        let way = exit.map(Way::Uplink).or(nat64.map(Way::Nat64)).unwrap_or(Way::Kernel);
+        let is_other = |exit: &Exit| kernel != Some(exit.ip.into());
+        egress::set(Table {
+            default: if exit.as_ref().is_none_or(is_other) { way } else { Way::Kernel },
+            active: exit.map(|exit| exit.ip.into()),
+            exits: if exits.len() > 1 { exits } else { Vec::new() },
+            routed: routes.routed,
+        });
+        let before = std::mem::replace(&mut self.way, way);
+        let has_moved = way != before && way != Way::Kernel && (before != Way::Kernel || nat64.is_some());
+        if has_moved {
+            self.infos().iter().for_each(|uplink| log::info!("uplink {uplink}"));
+        }
+        Change { has_moved }
+    }
+
+    /// `kernel`: the source address that the kernel chooses. If it is none of an uplink, the administrator sends all into
+    /// a VPN, and no packet may pass that by.
+    fn links_of(&self, defaults: &[(u32, bool)], kernel: Option<IpAddr>) -> Vec<Link> {
+        let mut links: Vec<Link> = Vec::new();
+        for (interface, has_carrier) in defaults.iter().take(limits::UPLINKS) {
+            let Some((exit, name)) = exit_at(*interface) else { continue };
+            let state = match self.links.iter().find(|link| link.exit == exit).map(|link| link.state) {
+                _ if !has_carrier => UplinkState::Down,
+                Some(UplinkState::Silent) => UplinkState::Silent,
+                _ => UplinkState::Standby,
+            };
+            if links.iter().all(|link| link.exit != exit) {
+                // Rules may prefer another uplink than the metrics do.
+                let place = if kernel == Some(exit.ip.into()) { 0 } else { links.len() };
+                links.insert(place, Link { exit, name, state });
+            }
+        }
+        if links.first().map(|link| link.exit.ip.into()) != kernel {
+            links.clear();
+        }
+        links
+    }
+}
+
+/// The address and name of an interface. `None`: it is one of a VPN, or sockets cannot be bound to it.
+fn exit_at(interface: u32) -> Option<(Exit, String)> {
+    let interface = NonZeroU32::new(interface)?;
+    let socket =
+        probe::connect(interface, Target { addr: SocketAddr::new(INTERNET[0], 1), is_quic: true }).ok()?;
+    let ip = *socket.local_addr().ok()?.as_socket_ipv4()?.ip();
+    let name = rustix::net::netdevice::index_to_name(&socket, interface.get()).ok()?;
+    let read = |file: &str| fs::read_to_string(format!("/sys/class/net/{name}/{file}")).ok();
+    // TUN and TAP; and `ARPHRD_NONE` without hardware, which is WireGuard and not a modem.
+    let is_vpn = read("tun_flags").is_some() || read("type")? == "65534\n" && read("device/uevent").is_none();
+    (!is_vpn).then_some((Exit { interface, ip }, name))
+}

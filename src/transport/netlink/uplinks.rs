@@ -1,0 +1,81 @@
+//! All ways of IPv4 out of this machine, and what may change them: addresses, routes, carriers, router advertisements.
+
+use std::{
+    io,
+    task::{Context, Poll, ready},
+};
+
+use super::{
+    message::{ADDRESS_GROUPS, attribute, messages, to_ip, u32_at},
+    routes::{AF_INET, ROUTE_GROUPS, RTA_OIF, RTM_GETROUTE, RTM_NEWROUTE, default_route},
+    socket::{Subscription, collect},
+};
+use crate::{discovery::scope::Prefix, limits};
+
+// linux/rtnetlink.h.
+/// `RTNLGRP_LINK` and `RTNLGRP_ND_USEROPT`.
+const OTHER_GROUPS: u32 = 1 | 1 << 19;
+const RTM_NEWNDUSEROPT: u16 = 68;
+const RTA_DST: u16 = 1;
+const RTNH_F_LINKDOWN: u32 = 16;
+
+#[derive(Default)]
+pub(crate) struct Routes {
+    /// The interfaces of the main table's default routes, and whether each has a carrier. The kernel lists the best first.
+    pub(crate) defaults: Vec<(u32, bool)>,
+    /// The destinations of the other routes, of all tables.
+    pub(crate) routed: Vec<Prefix>,
+}
+
+/// No routes, if the kernel does not list them or has more than [`limits::UPLINK_ROUTES`].
+pub(crate) fn routes() -> Routes {
+    let dump = collect(RTM_GETROUTE, AF_INET, |dump: &mut Routes, part| {
+        for route in messages(part).filter(|message| message.kind == RTM_NEWROUTE) {
+            dump.add(route.payload);
+        }
+    });
+    match dump {
+        Ok(dump) if dump.routed.len() <= limits::UPLINK_ROUTES => dump,
+        _ => {
+            log::debug!("the kernel chooses the uplink: its routes are unknown, or too many");
+            Routes::default()
+        }
+    }
+}
+
+impl Routes {
+    /// A `struct rtmsg` and its attributes.
+    fn add(&mut self, payload: &[u8]) -> Option<()> {
+        let (header, attributes) = payload.split_first_chunk::<12>()?;
+        if default_route(AF_INET, payload).is_some() {
+            let interface = u32_at(attribute(attributes, RTA_OIF)?, 0)?;
+            self.defaults.push((interface, u32_at(header, 8)? & RTNH_F_LINKDOWN == 0));
+        } else if self.routed.len() <= limits::UPLINK_ROUTES {
+            self.routed.push(Prefix::of(to_ip(attribute(attributes, RTA_DST)?)?, header[1]));
+        }
+        Some(())
+    }
+}
+
+pub(crate) struct Changes(Subscription);
+
+impl Changes {
+    pub(crate) fn new() -> io::Result<Self> {
+        Subscription::new(ADDRESS_GROUPS | ROUTE_GROUPS | OTHER_GROUPS).map(Self)
+    }
+
+    /// Ready after something has changed. `on_option` gets the options of router advertisements that the kernel passes
+    /// on, PREF64 since Linux 5.7. After an error nothing more comes.
+    pub(crate) fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut on_option: impl FnMut(&[u8]),
+    ) -> Poll<io::Result<()>> {
+        let changes = ready!(self.0.poll(cx))?.unwrap_or_default();
+        for message in messages(&changes).filter(|message| message.kind == RTM_NEWNDUSEROPT) {
+            // One option follows `struct nduseroptmsg`.
+            on_option(message.payload.get(16..).unwrap_or_default());
+        }
+        Poll::Ready(Ok(()))
+    }
+}
