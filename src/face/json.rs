@@ -368,7 +368,7 @@ fn who_am_i(object: Object, me: &WhoAmI) -> Object {
         .array("listening", addresses(&me.listening))
         .array("external", addresses(&me.external))
         .array("browsers", addresses(&me.browsers))
-        .maybe("noWebTransport", me.no_webtransport.as_ref())
+        .maybe("noWebTransport", me.no_webtransport.as_ref().filter(|_| features::WEBTRANSPORT.is_built))
 }
 
 fn addresses(addrs: &[Multiaddr]) -> impl Iterator<Item = String> {

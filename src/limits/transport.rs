@@ -249,7 +249,7 @@ pub const QUIC_CRYPTO_BUFFER: usize = 8 * 1024;
 ///
 /// The first packet that we send into the silence starts the time anew (RFC 9000, section 10.1), so a dead link is
 /// noticed within this and the interval of a keep-alive. Packets are repeated at intervals that double, so an outage of
-/// half this time is survived.
+/// half this time is survived. Other programs that dial this node may agree on up to [`WEBTRANSPORT_IDLE`].
 pub const QUIC_IDLE: Duration = Duration::from_secs(15);
 
 /// A QUIC connection that we dialled sends a keep-alive after it was silent for this long. Unit: time.

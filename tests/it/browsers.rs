@@ -4,10 +4,23 @@ use std::{
     io::{Read, Write},
     net::TcpStream,
     sync::Arc,
+    task::{Context, Waker},
 };
 
+use libp2p::{
+    Multiaddr, Transport as _,
+    core::{
+        Endpoint,
+        muxing::StreamMuxerExt,
+        transport::{DialOpts, PortUse},
+    },
+    identity::Keypair,
+};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use warren::limits;
+use warren::{
+    limits,
+    transport::{self, TransportSet},
+};
 use warren_lab::process::{peak_kb, reset_peak, usage};
 
 use crate::{
@@ -156,6 +169,29 @@ fn a_thousand_half_handshakes_end_and_cost_little() {
     println!("grown by {grown} kB");
     assert!(grown < 12 * 1024);
     Node::start("late", &["--bootstrap", &browsers(&mut node)[0]]).meets(&node);
+}
+
+#[test]
+fn connections_by_websocket_count_against_the_limit_of_all() {
+    let mut node = Node::start("node", &[]);
+    let addr: Multiaddr = browsers(&mut node)[0].parse().expect("valid");
+    let idle = usage(node.program.pid()).expect("it runs").rss_kb;
+    let dial = |_| {
+        let mut transport =
+            transport::build(&Keypair::generate_ed25519(), TransportSet::Tcp).expect("built").transport;
+        let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
+        let (_, mut muxer) = smol::block_on(transport.dial(addr.clone(), opts).expect("dialable")).ok()?;
+        // It sends the end of the negotiation.
+        let _ = muxer.poll_unpin(&mut Context::from_waker(Waker::noop()));
+        Some(muxer)
+    };
+    let _held: Vec<_> = (0..1000).map(dial).collect();
+    until("a full node", || {
+        (10..=limits::CONNECTIONS).contains(&(node.stat("connections") as u32)).then_some(())
+    });
+    let grown = peak_kb(node.program.pid()).expect("it runs").saturating_sub(idle);
+    println!("grown by {grown} kB with {} connections", node.stat("connections"));
+    assert!(grown < 12 * 1024);
 }
 
 #[test]

@@ -2,3 +2,5 @@ mod core;
 mod hostile;
 mod pair;
 mod transport;
+#[cfg(feature = "webtransport")]
+mod webtransport;

@@ -3,11 +3,7 @@
 use std::{pin::Pin, sync::Arc};
 
 use futures::{AsyncWriteExt, future::poll_fn};
-use libp2p::{
-    Transport as _,
-    core::transport::ListenerId,
-    identity::Keypair,
-};
+use libp2p::{Transport as _, core::transport::ListenerId, identity::Keypair};
 use quinn_proto::{ClientConfig, crypto::rustls::QuicClientConfig};
 use rustls::{
     DigitallySignedStruct, Error, SignatureScheme,
@@ -22,15 +18,32 @@ use crate::{limits, transport::address::Endpoint};
 struct AnyServer;
 
 impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(&self, _: &CertificateDer<'_>, _: &[CertificateDer<'_>], _: &ServerName<'_>, _: &[u8], _: UnixTime) -> Result<ServerCertVerified, Error> {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         unreachable!("QUIC has TLS 1.3")
     }
 
-    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         Ok(HandshakeSignatureValid::assertion())
     }
 
@@ -41,7 +54,8 @@ impl ServerCertVerifier for AnyServer {
 
 /// Why a listener refuses a client without a certificate, which fills a unidirectional stream and then sends `streams`.
 fn refusal(alpn: &[u8], streams: &[&[u8]]) -> String {
-    let tls = rustls::ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(AnyServer));
+    let tls =
+        rustls::ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(AnyServer));
     let mut tls = tls.with_no_client_auth();
     tls.alpn_protocols = vec![alpn.to_vec()];
     let config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).expect("TLS 1.3")));
@@ -53,13 +67,17 @@ fn refusal(alpn: &[u8], streams: &[&[u8]]) -> String {
     let executor = smol::LocalExecutor::new();
     executor.spawn(driver).detach();
     smol::block_on(executor.run(async {
-        let addr = poll_fn(|cx| Pin::new(&mut transport).poll(cx)).await.into_new_address().expect("its address");
+        let addr =
+            poll_fn(|cx| Pin::new(&mut transport).poll(cx)).await.into_new_address().expect("its address");
         let remote = Endpoint::from_quic(&addr).expect("QUIC").resolve().expect("no zone");
         let socket = transport.open(([127, 0, 0, 1], 0).into(), false).expect("a port");
         let connection = socket.endpoint().connect(config, remote).expect("a dial");
-        let (upgrade, _) = poll_fn(|cx| Pin::new(&mut transport).poll(cx)).await.into_incoming().expect("the dial");
+        let (upgrade, _) =
+            poll_fn(|cx| Pin::new(&mut transport).poll(cx)).await.into_incoming().expect("the dial");
         let client = async {
-            poll_fn(|cx| connection.with(|state| state.poll_connected(cx)).expect("held")).await.expect("TLS");
+            poll_fn(|cx| connection.with(|state| state.poll_connected(cx)).expect("held"))
+                .await
+                .expect("TLS");
             // The whole window: nothing more arrives unless the listener discards it.
             let filling = vec![0; limits::QUIC_WINDOW_ACCEPTED as usize];
             assert_eq!(connection.with(|state| state.open_control(&filling)), Some(true));
