@@ -11,6 +11,7 @@ pub mod checks;
 pub mod dial_error;
 pub mod identify;
 pub mod manager;
+pub mod ping;
 pub mod pruning;
 pub mod same_key;
 pub mod table;

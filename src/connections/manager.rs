@@ -496,7 +496,6 @@ impl Connections {
             }
             // Then only QUIC detects a peer that hangs. The transport detects a dead link.
             Err(ping::Failure::Unsupported) => log::debug!("{peer} does not answer pings"),
-            Err(_) if self.table.peers.get(&peer).is_some_and(ConnectedPeer::may_sleep) => {}
             Err(e) => {
                 log::info!("{peer} does not answer, closing the connection: {e}");
                 network.close(connection);

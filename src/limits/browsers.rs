@@ -37,6 +37,9 @@ pub const BROWSER_KEEP_IDLE: Duration = Duration::from_secs(60);
 /// [`TCP_UNACKED`] for a browser: a phone that saves power answers late.
 pub const BROWSER_UNACKED: Duration = Duration::from_secs(75);
 
+/// [`PING_INTERVAL`] for a browser. A page that misses two pings has slept for a week, and loses its connection.
+pub const BROWSER_PING_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
+
 /// Bytes of the request that opens a session of WebTransport. A browser sends 150, and no cookies.
 pub const WEBTRANSPORT_REQUEST_BYTES: usize = 4096;
 

@@ -29,7 +29,7 @@ pub(super) struct Behaviour {
     #[cfg(feature = "kad")]
     pub(super) kad: Toggle<kad::Behaviour>,
     pub(super) identify: connections::identify::Behaviour,
-    ping: ping::Behaviour,
+    ping: connections::ping::Behaviour,
     pub(super) relay_client: relay::client::Behaviour,
     /// For the protocols that exchange one stream: see [`crate::protocols`].
     pub(super) streams: streams::Behaviour,
@@ -67,7 +67,7 @@ impl Behaviour {
         if features::WEBSOCKET.is_built {
             handshakes.set_web_origins(&config.web_origins);
         }
-        let mut admission = Admission::new(handshakes, most_connections(config));
+        let mut admission = Admission::new(handshakes.clone(), most_connections(config));
         admission.set_access(AccessLists::new(config));
         Self {
             admission,
@@ -75,7 +75,7 @@ impl Behaviour {
             #[cfg(feature = "kad")]
             kad: kad(key, config).into(),
             identify: connections::identify::Behaviour::new(identify),
-            ping: ping::Behaviour::new(ping),
+            ping: connections::ping::Behaviour::new(ping, handshakes),
             relay_client,
             streams,
             #[cfg(feature = "relay-server")]

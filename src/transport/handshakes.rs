@@ -76,10 +76,15 @@ impl Handshakes {
         browsers.push(addr);
     }
 
+    /// Whether [`Self::take_browser`] would return an address.
+    pub fn is_browser(&self, remote: &Multiaddr) -> bool {
+        self.lock().browsers.iter().any(|addr| addr.starts_with(remote))
+    }
+
     /// The whole address of a new inbound connection, if it is of a browser. The swarm got `remote` before that was known.
     pub fn take_browser(&self, remote: &Multiaddr) -> Option<Multiaddr> {
         let browsers = &mut self.lock().browsers;
-        let at = browsers.iter().position(|addr| addr.as_ref().starts_with(remote.as_ref()))?;
+        let at = browsers.iter().position(|addr| addr.starts_with(remote))?;
         Some(browsers.remove(at))
     }
 
