@@ -51,6 +51,7 @@ pub const WEBTRANSPORT_DATAGRAM_BYTES: usize = 1500;
 
 /// [`QUIC_IDLE`] as a listener offers it. The shorter time of both ends counts, so nothing changes between warrens.
 /// Chromium gives up a second early, which would be before [`QUIC_KEEP_ALIVE_ACCEPTED`].
+/// A dead link to a browser, or to another program that offers as much, can take longer than [`DEAD_LINK`] to be noticed.
 pub const WEBTRANSPORT_IDLE: Duration = Duration::from_secs(30);
 
 /// Days for which one certificate is used. With a day more at each end, these are the 14 that browsers accept.
