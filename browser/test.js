@@ -1,21 +1,63 @@
 // What honest nodes never send. bench/web/peers checks the rest.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";
+import { base58, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";
 import { Client } from "./src/client.js";
 import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";
 import * as address from "./src/net/address.js";
+import { NAMED } from "./src/net/book.js";
 import { Stream } from "./src/net/stream.js";
 import { upgrade } from "./src/net/transports.js";
 import { Yamux } from "./src/net/yamux.js";
+import { offerLink } from "./src/page/controls.js";
+import { $, linked } from "./src/page/dom.js";
 import { Access } from "./src/rooms/access.js";
-import { TEXT, open, openPlain, seal, sealPlain } from "./src/rooms/envelope.js";
+import { HERE, TEXT, open, openPlain, seal, sealPlain } from "./src/rooms/envelope.js";
+import { PROTOCOL as HISTORY } from "./src/rooms/history.js";
+import { readInvitation } from "./src/rooms/invitation.js";
 import { Log } from "./src/rooms/log.js";
 import { initiate, order, reconcile } from "./src/rooms/ranges.js";
 
 const [ada, bob, eve] = [1, 2, 3].map((seed) => identity(hash([seed])));
 const said = { topic: "garden", nick: "ada", time: BigInt(Date.now()) << 16n, kind: TEXT, text: "hello" };
 const newClient = () => new Client(bob.secret, () => {});
+const addrOf = (ip, peer) => `/ip4/${ip}/tcp/80/ws/p2p/${peer}`;
+const invented = () => base58(concat([0, 36, 8, 1, 18, 32], random(32)));
+const router = { peer: ada.peer, addr: addrOf("192.168.1.1", ada.peer) };
+
+const elements = {};
+globalThis.document = { getElementById: (id) => (elements[id] ??= {}), createElement: () => ({ append() {} }) };
+globalThis.location = { protocol: "http:" };
+
+function reloaded(client) {
+  const next = newClient();
+  next.restore(JSON.parse(JSON.stringify(client.save(Date.now()))));
+  return next;
+}
+
+function announce(client, addrs, from = router) {
+  const data = seal(eve, { ...said, kind: HERE, time: client.clock.tick(Date.now()), addrs: addrs.map(address.encode) });
+  assert.ok(client.join("garden").validate({ data }, from));
+}
+
+/** A private room that lists ada. A notice has a box for one seed. */
+function privateRoom() {
+  const field = (tag, ...parts) => concat([tag * 8 + 2], delimited(concat(...parts)));
+  const owner = signer(random(32)), room = random(16);
+  const invitation = (seed, seconds = Math.floor(Date.now() / 1000)) => {
+    const bytes = concat([1], bigEndian(seconds, 4), room, seed, hash(owner.key).subarray(0, 14));
+    return "warren:family?p#" + base64url(concat(bytes, hash(bytes).subarray(0, 3)));
+  };
+  const noticeFor = (seed, epoch, by = owner) => {
+    const sender = agreement(random(32)), key = random(32), invited = agreement(derive("warren-party", seed, "seal")).key;
+    const box = derive("warren-box", sender.shared(invited), concat([0], sender.key, invited), 40);
+    const state = cipher(derive("warren-epoch", key, concat("state", sender.key))).encrypt(field(2, field(1, fromBase58(ada.peer))));
+    const boxes = field(6, box.slice(0, 8), cipher(box.slice(8)).encrypt(key));
+    const unsigned = concat(field(1, room), [16, epoch], field(4, by.key), field(5, sender.key), boxes, field(7, state));
+    return concat(unsigned, field(8, by.sign(concat("warren-notice:", unsigned))));
+  };
+  return { owner, invitation, noticeFor };
+}
 
 function pair() {
   const end = (other) => new Stream({ write: (bytes) => ends[other].push(bytes), reset: () => ends[other].end() });
@@ -43,17 +85,8 @@ test("a replay is not new, and a flood pushes out only its author", () => {
 });
 
 test("the key of a private room does not make a member, nor another owner a notice", () => {
-  const field = (tag, ...parts) => concat([tag * 8 + 2], delimited(concat(...parts)));
-  const owner = signer(random(32)), sender = agreement(random(32)), key = random(32);
-  const secret = { room: random(16), seed: random(16), owner: hash(owner.key).subarray(0, 14) };
-  const invited = agreement(derive("warren-party", secret.seed, "seal")).key;
-  const box = derive("warren-box", sender.shared(invited), concat([0], sender.key, invited), 40);
-  const state = cipher(derive("warren-epoch", key, concat("state", sender.key))).encrypt(field(2, field(1, fromBase58(ada.peer))));
-  const notice = (by) => {
-    const boxes = field(6, box.slice(0, 8), cipher(box.slice(8)).encrypt(key));
-    const unsigned = concat(field(1, secret.room), [16, 1], field(4, by.key), field(5, sender.key), boxes, field(7, state));
-    return concat(unsigned, field(8, by.sign(concat("warren-notice:", unsigned))));
-  };
+  const { owner, invitation, noticeFor } = privateRoom(), { secret } = readInvitation(invitation(random(16)));
+  const notice = (by) => noticeFor(secret.seed, 1, by);
   const access = new Access(eve, secret);
   assert.throws(() => access.update(notice(signer(eve.secret))), /another room/);
   assert.throws(() => access.update(notice({ ...owner, sign: eve.sign })), /forged/);
@@ -84,8 +117,94 @@ test("a peer in the internet cannot have the page dial its own networks", () => 
   const { swarm } = newClient(), at = (host) => `/${host}/tcp/80/ws/p2p/${eve.peer}`;
   const addrs = ["ip4/192.168.1.1", "ip4/127.0.0.1", "ip6/::1", "dns/0x7f.1", "dns/nas.lan", "ip6/2001:db8::7"].map(at);
   assert.deepEqual(addrs.map(address.encode).map(address.decode), addrs);
-  swarm.learn(addrs, "garden", { addr: at("ip4/11.0.0.1") });
+  swarm.book.learn(addrs, "garden", { peer: eve.peer, addr: at("ip4/11.0.0.1") });
   assert.deepEqual(swarm.book.get(eve.peer).addrs, addrs.slice(-1));
+});
+
+test("a member is not as near as the node that forwards or relays for it", () => {
+  const addr = addrOf("192.168.1.7", eve.peer), relay = invented(), direct = { peer: eve.peer, addr };
+  for (const from of [router, { ...direct, isRelayed: true }, direct]) {
+    const client = newClient(), { book } = client.swarm;
+    announce(client, [addr, addrOf("192.168.1.8", relay) + "/p2p-circuit"], from);
+    assert.deepEqual([book.get(eve.peer).addrs.includes(addr), book.has(relay)], [from === direct, from === direct]);
+  }
+});
+
+test("hearsay does not displace the address of a node", () => {
+  const client = newClient();
+  client.connect(router.addr);
+  for (let net = 0; net < 6; net++) announce(client, Array.from({ length: 8 }, (_, at) => addrOf(`11.0.${net}.${at}`, ada.peer) + "/p2p-circuit"));
+  const { addrs, hearsay } = reloaded(client).swarm.book.get(ada.peer);
+  assert.deepEqual([addrs, hearsay.length], [[router.addr], 8]);
+});
+
+test("invented relays push out no peer that was named, has answered, or is of another room", () => {
+  const before = newClient(), { book } = before.swarm, peers = Array.from({ length: 4 }, invented), [named, reached, relay, member] = peers;
+  book.learn([addrOf("11.0.0.1", named)], "garden");
+  book.learn([addrOf("11.0.0.2", reached)], "garden", router);
+  book.get(reached).wasReached = true;
+  book.learn([`${addrOf("11.0.0.3", relay)}/p2p-circuit/p2p/${member}`], "family", router);
+  const client = reloaded(before);
+  for (let round = 0; round < 8; round++) announce(client, Array.from({ length: 8 }, () => addrOf("11.0.0.9", invented()) + "/p2p-circuit"));
+  assert.deepEqual([peers.filter((peer) => client.swarm.book.has(peer)), client.swarm.book.size], [peers, 48]);
+});
+
+test("an envelope with fields that nodes punish is refused, and does not suppress the true one", () => {
+  const room = newClient().join("garden"), data = seal(ada, said);
+  for (const field of ["from", "seqno", "signature", "key"]) assert.throws(() => room.validate({ data, [field]: random(1) }, eve), /bare/);
+  assert.ok(room.validate({ data }, eve));
+});
+
+test("a nickname is kept as it was checked", () => {
+  assert.equal(open(seal(ada, { ...said, nick: " ".repeat(9000) + "\n\na" }), "garden").nick, "a");
+});
+
+test("only a named node decides the format of a room", () => {
+  const client = newClient(), room = client.join("garden");
+  const isPlainWith = (peer, ...protocols) => {
+    client.gossip.neighbours = () => [{ peer, protocols }];
+    room.onNeighbour({ peer, protocols });
+    return room.isPlain;
+  };
+  client.swarm.book.learn([router.addr], NAMED);
+  client.swarm.book.learn([addrOf("11.0.0.1", eve.peer)], "shed");
+  announce(client, [addrOf("11.0.0.1", eve.peer)]);
+  assert.deepEqual([isPlainWith(eve.peer), isPlainWith(ada.peer), isPlainWith(eve.peer, HISTORY)], [false, true, true]);
+  assert.ok(reloaded(client).rooms.get("garden").isPlain);
+  assert.ok(!isPlainWith(ada.peer, HISTORY));
+});
+
+test("forged invitations neither close a room nor keep out a later true one", () => {
+  const { invitation, noticeFor } = privateRoom(), [first, second, third] = [16, 16, 16].map((size) => random(size));
+  const before = newClient();
+  before.join(invitation(first)).onNotice(noticeFor(first, 1));
+  assert.throws(() => before.join(invitation(random(16), 2 ** 32 - 1)), /future/);
+  for (let count = 0; count < 5; count++) assert.ok(before.join(invitation(random(16), Math.floor(Date.now() / 1000) + 3600)).topic);
+  before.join(invitation(second));
+  const client = reloaded(before), room = client.rooms.get("family");
+  assert.ok(room.topic);
+  room.onNotice(noticeFor(second, 2));
+  assert.ok(room.topic, "an invitation that came before its notice");
+  room.onNotice(noticeFor(third, 3));
+  assert.ok(!room.topic && client.join(invitation(third)).topic, "one that came after it");
+});
+
+test("a link joins only after a click", () => {
+  Object.assign(globalThis, { top: globalThis, self: globalThis, history: { replaceState() {} } });
+  location.hash = "#warren:shed";
+  for (const [button, expected] of [["decline", []], ["accept", ["warren:shed"]]]) {
+    const joined = [];
+    offerLink({ turnTo() {} }, (line) => joined.push(line));
+    $(button).onclick();
+    assert.deepEqual(joined, expected);
+  }
+});
+
+test("links have no user name, and are found in linear time", () => {
+  const isLink = (text) => linked(text)[1].href === text;
+  assert.deepEqual(["http://a.example/@b", "http://a@b.example", "http://\\/a@b.example"].map(isLink), [true, false, false]);
+  // A quadratic search would take hours.
+  assert.ok(isLink("http://" + "\\".repeat(3_000_000) + "a"));
 });
 
 test("ranges find each difference, also beyond one message", () => {

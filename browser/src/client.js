@@ -3,8 +3,9 @@ import { base64url, ensure, equal, fromBase64url } from "./bytes.js";
 import { identity } from "./keys.js";
 import * as limits from "./limits.js";
 import { encode, relayOf } from "./net/address.js";
+import { NAMED } from "./net/book.js";
 import { Gossip } from "./net/gossip.js";
-import { NAMED, Swarm } from "./net/swarm.js";
+import { Swarm } from "./net/swarm.js";
 import { canDial } from "./net/transports.js";
 import { Access } from "./rooms/access.js";
 import { Clock, isNick, isRoomName } from "./rooms/envelope.js";
@@ -33,20 +34,23 @@ export class Client {
 
   /** What outlasts the page, as JSON can hold it. */
   save(now) {
-    const rooms = [...this.rooms.values()].map(({ name, access, log }) => ({
+    const rooms = [...this.rooms.values()].map(({ name, isPlain, access, log }) => ({
       name,
-      secret: access?.secret.word,
+      isPlain,
+      secrets: access?.secrets.map(({ word }) => word) ?? [],
       notice: access && base64url(access.notice),
       messages: log.latest(limits.SAVED_BYTES / this.rooms.size, now).map(base64url),
     }));
-    return { nick: this.nick, rooms, book: [...this.swarm.book.values()].map(({ addrs, reasons }) => ({ addrs, reasons })) };
+    return { nick: this.nick, rooms, book: this.swarm.book.save() };
   }
 
   restore({ nick, rooms, book }) {
     this.rename(nick);
-    for (const { addrs, reasons } of book) for (const reason of reasons) this.swarm.learn(addrs, reason);
-    for (const { name, secret, notice, messages } of rooms) {
-      const room = this.#add(name, secret && readSecret(secret));
+    this.swarm.book.restore(book);
+    for (const { name, isPlain, secrets, notice, messages } of rooms) {
+      const [secret, ...others] = secrets.map(readSecret), room = this.#add(name, secret);
+      room.isPlain = isPlain;
+      for (const other of others) room.access.offer(other);
       if (notice) room.onNotice(fromBase64url(notice));
       room.recover(messages.map(fromBase64url));
     }
@@ -58,7 +62,7 @@ export class Client {
     const { name, addrs = [], secret } = isInvitation(line) ? readInvitation(line) : { name: line };
     ensure(isRoomName(name), `'${name}' is no room name: use up to ${limits.ROOM_NAME_BYTES} bytes without spaces`);
     const room = secret ? this.#accept(name, secret) : (this.rooms.get(name) ?? this.#add(name));
-    this.swarm.learn(addrs, room.name);
+    this.swarm.book.learn(addrs, room.name);
     this.onChange();
     return room;
   }
@@ -67,12 +71,11 @@ export class Client {
     ensure(secret.role === MEMBER, "this invitation is for an owner or a keeper, which needs a node; ask for a member's");
     const isSame = ({ access }) => access && equal(access.secret.room, secret.room) && equal(access.secret.owner, secret.owner);
     const room = [...this.rooms.values()].find(isSame);
-    if (room && secret.issued < room.access.secret.issued) return room;
+    ensure(secret.issued <= Date.now() + limits.CLOCK_AHEAD, `the invitation to '${name}' is from the future; check this device's clock`);
     ensure(room || Date.now() < secret.issued + limits.INVITATION_AGE, `the invitation to '${name}' has expired; ask for a new one`);
     if (!room) return this.#add(name, secret);
-    const access = new Access(this.own, secret);
-    if (room.access.notice.length) access.update(room.access.notice);
-    room.enter(access);
+    room.access.offer(secret);
+    room.enter(room.access);
     return room;
   }
 
@@ -100,7 +103,7 @@ export class Client {
   connect(addr) {
     const isUsable = attempt(() => encode(addr)) && canDial(relayOf(addr) ?? addr);
     ensure(isUsable, `this page cannot dial '${addr}'; use an address as /ip4/192.168.1.1/tcp/4001/ws/p2p/PEER`);
-    this.swarm.learn([addr], NAMED);
+    this.swarm.book.learn([addr], NAMED);
   }
 
   /** An invitation to a public room, by way of a neighbour and of this page's relays. */

@@ -61,8 +61,14 @@ export const DIALS = 6;
 export const DIAL_STAGGER = SECOND;
 /** Neighbours that the page looks for in a room: it may lose two. */
 export const NEIGHBOURS = 3;
-/** Peers in the address book, addresses of each (a node names 24 for browsers), and characters of one: 620 kB of storage at most. */
+/** Peers in the address book, addresses of each (a node names 24 for browsers), and characters of one: 740 kB of storage at most. */
 export const BOOK_PEERS = 48, BOOK_ADDRESSES = 40, ADDRESS_CHARS = 320;
+/** Addresses of a relay that only other peers have named: those of one announcement. They are tried last. */
+export const BOOK_HEARSAY = PRESENCE_ADDRESSES;
+/** Peers from the user and from invitations that a full book keeps. The rest is for members, which old invitations must not shut out. */
+export const BOOK_NAMED = 36;
+/** Invitations kept for one private room: a later notice may show which is true. Each costs a key agreement for each notice. */
+export const SECRETS = 4;
 /** A message of identify, multistream or a relay. go-libp2p's identify is the largest. */
 export const CONTROL_BYTES = 8 * KIB;
 /** Unread or unsent bytes of a stream: several steps of a history exchange. Beyond them it is reset. */

@@ -3,11 +3,12 @@ import { base64url, fromBase64url, hex, random } from "./bytes.js";
 import { Client } from "./client.js";
 import { hash } from "./keys.js";
 import * as limits from "./limits.js";
-import { NAMED } from "./net/swarm.js";
-import { bindControls } from "./page/controls.js";
+import { nearness } from "./net/address.js";
+import { NAMED } from "./net/book.js";
+import { bindControls, offerLink } from "./page/controls.js";
 import { $, sentence } from "./page/dom.js";
 import { View } from "./page/view.js";
-import { isInvitation, readInvitation } from "./rooms/invitation.js";
+import { readInvitation } from "./rooms/invitation.js";
 import { attempt } from "./tasks.js";
 
 const KEY = "warren.key", STATE = "warren.state", TAB = "warren.tab";
@@ -50,18 +51,11 @@ function join(line) {
   }
 }
 
-// An invitation behind the page's address never reaches a server, and is taken off the screen.
-function joinByLink() {
-  const line = location.hash.slice(1);
-  if (!isInvitation(line)) return;
-  history.replaceState(null, "", location.pathname);
-  join(line);
-}
-
-// The host that served the page is tried first.
+// The host that served the page is tried first. If it is not this machine, its loopback addresses are of no use.
 function learnAddresses(addrs) {
   const served = addrs.filter((addr) => addr.split("/")[2] === location.hostname);
-  client.swarm.learn([...served, ...addrs], NAMED, served[0] && { addr: served[0] });
+  const reachable = addrs.filter((addr) => !served.length || nearness(addr) <= nearness(served[0]));
+  client.swarm.book.learn([...served, ...reachable], NAMED);
 }
 
 function tick() {
@@ -104,7 +98,7 @@ if (isRevisit) view.show(client.rooms.get(readInvitation(config.invitation).name
 else if (config.invitation && join(config.invitation)) accepted.push(mark);
 // A file that was opened before names older certificates than the address book.
 if (!isRevisit || !client.swarm.book.size) learnAddresses(config.addrs ?? []);
-joinByLink();
+offerLink(view, join);
 bindControls(client, view, wake);
 
 // One key is one peer: the latest tab takes over.
@@ -115,7 +109,7 @@ addEventListener("storage", ({ key }) => {
   rest();
   view.drawSoon();
 });
-addEventListener("hashchange", joinByLink);
+addEventListener("hashchange", () => offerLink(view, join));
 addEventListener("online", wake);
 addEventListener("pagehide", () => {
   for (const room of client.rooms.values()) room.sayGoodbye();

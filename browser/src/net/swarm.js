@@ -2,17 +2,13 @@
 import { ensure } from "../bytes.js";
 import * as limits from "../limits.js";
 import { debug, pause, timeout } from "../tasks.js";
-import { endpoint, nearness, peerOf, relayOf } from "./address.js";
+import { endpoint, peerOf, relayOf } from "./address.js";
+import { Book, NAMED, RELAY } from "./book.js";
 import * as circuits from "./circuits.js";
 import { Connection, basicProtocols } from "./connection.js";
 import { canDial, dial, upgrade } from "./transports.js";
 
-/** Reasons to dial a peer, beside the name of a room, which has no space. */
-export const NAMED = "by name", RELAY = "a relay";
-
 export class Swarm {
-  /** By peer: `{ addrs, reasons, failures, due, error }`. */
-  book = new Map();
   isRunning = false;
   #all = new Set();
   #dials = new Map();
@@ -24,6 +20,7 @@ export class Swarm {
   constructor(own, events) {
     this.#own = own;
     this.#events = events;
+    this.book = new Book(own.peer);
     this.reservations = new circuits.Reservations(() => events.onAddresses());
     this.handlers = basicProtocols(own, () => this.reservations.addrs());
     this.handlers.set(circuits.STOP, (stream, relay) => this.#onCircuit(stream, relay));
@@ -31,31 +28,6 @@ export class Swarm {
 
   get connections() {
     return [...this.#all].filter((connection) => connection.isOpen);
-  }
-
-  /** Notes addresses, the best first. A peer (`from`) cannot point this page nearer to its machine than it is itself. */
-  learn(addrs, reason, from) {
-    const isUsable = (addr) => addr.length <= limits.ADDRESS_CHARS && (!from || nearness(addr) <= nearness(from.addr));
-    for (const addr of addrs.filter(isUsable).reverse()) {
-      const relay = relayOf(addr);
-      // The addresses of a known relay are not for a third peer to displace.
-      const isFull = from && this.book.get(peerOf(relay))?.addrs.length >= limits.BOOK_ADDRESSES;
-      if (relay && endpoint(relay) && !isFull) this.#note(relay, RELAY);
-      if (relay || endpoint(addr)) this.#note(addr, reason);
-    }
-  }
-
-  #note(addr, reason) {
-    const peer = peerOf(addr);
-    if (peer === this.#own.peer) return;
-    const entry = this.book.get(peer) ?? { addrs: [], reasons: [], failures: 0, due: 0 };
-    if (!entry.addrs.includes(addr) || reason === NAMED) entry.due = 0;
-    entry.addrs = [...new Set([addr, ...entry.addrs])].slice(0, limits.BOOK_ADDRESSES);
-    if (reason && !entry.reasons.includes(reason)) entry.reasons.push(reason);
-    this.book.set(peer, entry);
-    if (this.book.size <= limits.BOOK_PEERS) return;
-    const peers = [...this.book.keys()];
-    this.book.delete(peers.find((other) => !this.book.get(other).reasons.includes(NAMED)) ?? peers[0]);
   }
 
   /** Starts, or makes sure of all connections after the device may have slept. */
@@ -99,11 +71,12 @@ export class Swarm {
 
   async #connect(peer) {
     const entry = this.book.get(peer);
-    const dialling = this.#race(entry.addrs);
+    const dialling = this.#race(entry);
     this.#dials.set(peer, dialling);
     try {
       await dialling;
       entry.error = undefined;
+      entry.wasReached = true;
     } catch (error) {
       entry.error = error.errors[0]?.message ?? "this browser can use none of its addresses";
     }
@@ -113,14 +86,14 @@ export class Swarm {
   }
 
   // Tries one address after the other, without waiting for slow ones.
-  async #race(addrs) {
+  async #race({ addrs, hearsay }) {
     const hasRelay = (addr) => relayOf(addr) && this.#to(peerOf(relayOf(addr))).length > 0;
     const rank = (addr) => (relayOf(addr) ? (hasRelay(addr) ? 2 : 3) : endpoint(addr).hashes ? 0 : 1);
     const usable = addrs.filter((addr) => (relayOf(addr) ? this.book.has(peerOf(relayOf(addr))) : canDial(addr)));
     const way = (addr) => (relayOf(addr) ? peerOf(relayOf(addr)) : addr.replace("/ws/", "/"));
     const attempts = new Map();
     let winner;
-    for (const addr of usable.sort((a, b) => rank(a) - rank(b))) {
+    for (const addr of [...usable.sort((a, b) => rank(a) - rank(b)), ...hearsay.filter(canDial)]) {
       if (winner || !this.isRunning || attempts.has(way(addr))) continue;
       const attempt = this.#dial(addr).then((session) => (winner ? session.close() : (winner = this.#add(session, addr))));
       attempts.set(way(addr), attempt);
@@ -162,7 +135,7 @@ export class Swarm {
     connection.identified.then(() => {
       if (!connection.isOpen) return;
       // Certificates change: the next visit needs today's addresses.
-      if (!connection.isRelayed) this.learn([addr, ...connection.addrs], circuits.isRelay(connection) && RELAY, connection);
+      if (!connection.isRelayed) this.book.learn([addr, ...connection.addrs], circuits.isRelay(connection) && RELAY, connection);
       this.#events.onConnected(connection);
     });
     connection.closed.then(() => {

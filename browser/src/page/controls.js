@@ -1,7 +1,8 @@
 // What the user does: forms, buttons and commands.
 import { ensure } from "../bytes.js";
-import { ACTION, TEXT } from "../rooms/envelope.js";
-import { hasSecret, isInvitation } from "../rooms/invitation.js";
+import { ACTION, TEXT, isRoomName } from "../rooms/envelope.js";
+import { hasSecret, isInvitation, readInvitation } from "../rooms/invitation.js";
+import { attempt } from "../tasks.js";
 import { $, sentence, setText } from "./dom.js";
 
 /** Does some work, and shows its error at a field. */
@@ -58,6 +59,24 @@ function commandsOf(client, view) {
       $("line").select();
     },
   };
+}
+
+/** Takes an invitation from behind the page's address. Any site can put one there, so `join(line)` waits for a click. */
+export function offerLink(view, join) {
+  const line = location.hash.slice(1);
+  // A site that frames the page could steer the click.
+  if (!isInvitation(line) || top !== self) return;
+  history.replaceState(null, "", location.pathname);
+  const name = attempt(() => readInvitation(line).name) ?? "";
+  if (!isRoomName(name)) return view.warn("The invitation in this link is damaged; copy the whole line again.");
+  setText("offered", name);
+  $("offer").hidden = false;
+  $("decline").onclick = () => ($("offer").hidden = true);
+  $("accept").onclick = () => {
+    $("offer").hidden = true;
+    join(line);
+  };
+  view.turnTo("talk");
 }
 
 export function bindControls(client, view, wake) {

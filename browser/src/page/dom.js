@@ -31,6 +31,6 @@ export function named(peer, nick) {
 /** Text with its web addresses as links, but for those with a user name, which can look like another site. */
 export function linked(text) {
   const parts = text.replace(/[\u202a-\u202e\u2066-\u2069]/g, "\ufffd").split(/\b(https?:\/\/[^\s<>"\p{C}]*[\p{L}\p{N}/=_-])/u);
-  const isLink = (part, at) => at % 2 && !/^https?:[/\\]+[^/]*@/.test(part);
+  const isLink = (part, at) => at % 2 && !part.replace(/^https?:[/\\]+/, "").split("/", 1)[0].includes("@");
   return parts.map((part, at) => (isLink(part, at) ? el("a", { href: part, rel: "noopener noreferrer", target: "_blank" }, part) : part));
 }

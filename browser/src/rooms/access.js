@@ -58,13 +58,23 @@ export class Access {
   #state;
   #own;
   #member;
-  #invited;
 
   constructor(own, secret) {
-    this.secret = secret;
+    /** Of the invitations: the one in use, then the others as they came. */
+    this.secrets = [secret];
     this.#own = own;
     this.#member = party(concat("member:", secret.room, own.secret));
-    this.#invited = party(secret.seed);
+  }
+
+  get secret() {
+    return this.secrets[0];
+  }
+
+  /** Takes another invitation. A former member can forge one, so it is used only when a notice has a box for it. */
+  offer(secret) {
+    if (this.secrets.some(({ word }) => word === secret.word)) return;
+    if (this.secrets.push(secret) > limits.SECRETS) this.secrets.splice(1, 1);
+    if (this.notice.length) this.#unlock(Notice.decode(this.notice));
   }
 
   /** Undefined while the room is closed. */
@@ -73,7 +83,7 @@ export class Access {
   }
 
   get isRefused() {
-    return !this.#epoch && envelope.msOf(this.revision.time) >= this.secret.issued;
+    return !this.#epoch && this.secrets.every(({ issued }) => envelope.msOf(this.revision.time) >= issued);
   }
 
   /** Takes a notice, and returns whether it is newer. Throws if no owner made it. */
@@ -83,14 +93,20 @@ export class Access {
     const signed = concat("warren-notice:", Notice.encode({ ...notice, signature: EMPTY }));
     ensure(isSigned(notice.owner, signed, notice.signature), "a notice is forged");
     if (compareRevisions(notice, this.revision) <= 0) return false;
-    const secret = openBox(notice, this.#member) ?? openBox(notice, this.#invited);
-    const epoch = secret && epochOf(secret);
-    this.#state = epoch && State.decode(epoch.cipher("state", notice.sender).decrypt(notice.sealed));
-    this.#past = this.#state?.past.slice(0, limits.PRIVATE_EPOCHS).map(epochOf);
-    this.#epoch = epoch;
+    this.#unlock(notice);
     this.notice = data;
     this.revision = { epoch: notice.epoch, time: notice.time, sender: notice.sender };
     return true;
+  }
+
+  #unlock(notice) {
+    const boxFor = ({ seed }) => openBox(notice, party(seed));
+    const invited = [...this.secrets].sort((a, b) => a.issued - b.issued).findLast(boxFor);
+    const key = openBox(notice, this.#member) ?? (invited && boxFor(invited)), epoch = key && epochOf(key);
+    this.#state = epoch && State.decode(epoch.cipher("state", notice.sender).decrypt(notice.sealed));
+    this.#past = this.#state?.past.slice(0, limits.PRIVATE_EPOCHS).map(epochOf);
+    this.#epoch = epoch;
+    if (invited) this.secrets = [...new Set([invited, ...this.secrets])];
   }
 
   /** Encrypts an envelope. `keep`: keepers keep it. */
@@ -149,7 +165,7 @@ export class Access {
   // It goes with each message until an owner has listed this page.
   #admission() {
     if (this.#listed(this.#own.peer)?.isRemoved === false) return;
-    const { key, sign } = this.#invited.signer, seal = this.#member.seal.key;
+    const { key, sign } = party(this.secret.seed).signer, seal = this.#member.seal.key;
     return { invitation: numberOf(key), seal, signature: sign(this.#signedAdmission(seal, this.#own.peer)) };
   }
 

@@ -57,7 +57,7 @@ export function open(data, topic) {
   const sealed = canonical(Sealed, data, limits.ENVELOPE_BYTES), content = Content.decode(sealed.content);
   ensure(content.version === 1 && content.topic === topic, "a message is of another version or room");
   ensure(isNick(content.nick) && utf8(content.text).length <= limits.TEXT_BYTES, "a message is malformed");
-  return { ...content, author: verify(content.key, concat(DOMAIN, sealed.content), sealed.signature) };
+  return { ...content, nick: content.nick.trim(), author: verify(content.key, concat(DOMAIN, sealed.content), sealed.signature) };
 }
 
 /** A gossipsub message under the policy StrictSign. Its number is a time in nanoseconds. */

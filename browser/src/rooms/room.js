@@ -17,6 +17,8 @@ export class Room {
   topic;
   /** Undefined for a public room. */
   access;
+  /** Whether it has bare text in place of envelopes. */
+  isPlain = false;
   /** The nickname of a neighbour whose messages are dropped because of their time. */
   outOfTime;
   #client;
@@ -65,10 +67,10 @@ export class Room {
     return this.#client.gossip.neighbours(this.topic).filter((connection) => !this.access || this.#proven.has(connection));
   }
 
-  /** Every node that knows envelopes offers history; one with `--plain` and other programs do not. */
-  get isPlain() {
-    const nodes = this.neighbours.filter(({ isPage }) => !isPage);
-    return !this.access && nodes.length > 0 && !nodes.some(({ protocols }) => protocols.includes(history.PROTOCOL));
+  // Every node that knows envelopes offers history; one with `--plain` and other programs do not. Strangers have no say.
+  #chooseFormat() {
+    const nodes = this.neighbours.filter(({ isPage, peer }) => !isPage && this.#client.swarm.book.isNamed(peer, this.name));
+    if (!this.access && nodes.length) this.isPlain = !nodes.some(({ protocols }) => protocols.includes(history.PROTOCOL));
   }
 
   /** Whether a message may go out. Peers that have not answered yet may know a later key. */
@@ -118,6 +120,7 @@ export class Room {
   }
 
   poll(now) {
+    this.#chooseFormat();
     const isStranded = !this.neighbours.length && !this.access?.isRefused;
     if (now - this.#asked >= (isStranded ? limits.NOTICE_RETRY : limits.PRESENCE_REPEAT)) this.askAll();
     const interval = this.#isAnnouncementDue ? limits.PRESENCE_DELAY : limits.PRESENCE_REPEAT;
@@ -130,6 +133,7 @@ export class Room {
 
   onNeighbour(connection) {
     if (this.access && !this.#proven.has(connection)) return this.ask(connection);
+    this.#chooseFormat();
     this.announceSoon();
     this.#compare(connection);
   }
@@ -137,6 +141,8 @@ export class Room {
   /** Takes a message of gossipsub. Returns whether it is new; throws if it is invalid. */
   validate(raw, from) {
     const { own, clock, swarm } = this.#client, now = Date.now(), { isPlain } = this;
+    // Nodes would hold these fields against the page that forwards them.
+    ensure(isPlain || ![raw.from, raw.seqno, raw.signature, raw.key].some((field) => field?.length), "an envelope is not bare");
     if (!isPlain && this.log.has(raw.data)) return false;
     const message = isPlain ? { ...openPlain(raw), time: clock.tick(now) } : this.#open(raw.data, now);
     const { author, nick, time, kind } = message, known = this.#members.get(author);
@@ -150,7 +156,7 @@ export class Room {
     if (isFresh) remember(this.#members, limits.MEMBERS, author, { nick, time, heard: now, isGone: kind === GONE });
     if (kind === HERE) {
       if (!known || known.isGone) this.announceSoon();
-      swarm.learn(addressesOf(author, message.addrs.slice(0, limits.PRESENCE_ADDRESSES)), this.name, from);
+      swarm.book.learn(addressesOf(author, message.addrs.slice(0, limits.PRESENCE_ADDRESSES)), this.name, from);
     }
     return true;
   }
