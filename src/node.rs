@@ -23,12 +23,13 @@ mod snapshot;
 mod snapshot;
 
 use std::{
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
+    task::Poll,
     time::{Instant, SystemTime},
 };
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use libp2p::{
     Multiaddr, PeerId, Stream, Swarm,
     identity::Keypair,
@@ -259,42 +260,34 @@ impl Node {
     /// Waits for the next thing to handle. `None`: end, because that was asked for or no handle is left.
     async fn next(&mut self) -> Option<Task> {
         let due = self.next_timeout();
-        let Self {
-            swarm, connections, rooms, mail, traversal, attestor, tunnels, reloads, api, timer, ..
-        } = self;
+        let Self { swarm, api, timer, .. } = self;
         if due != timer.due {
             timer.due = due;
             timer.delay.set(due);
         }
         timer.expected = due.map(|due| due.max(timer.clocks.0));
-        let is_blocked = rooms.is_blocked();
+        let is_blocked = self.rooms.is_blocked();
         let inbox = &mut api.inbox;
         let swarm = async { Some(Task::Swarm(Box::new(swarm.select_next_some().await))) };
         let request = async { inbox.requests.next(is_blocked).await.map(Task::Request) };
-        let timeout = async {
-            (&mut timer.delay).await;
-            Some(Task::Timer)
-        };
-        let connection = async { Some(Task::Connection(connections.next().await)) };
-        let connection = future::or(connection, async { Some(Task::Reread(reloads.read().await)) });
-        let exchange = async { Some(Task::Traversal(traversal.next().await)) };
-        let exchange = future::or(exchange, async { Some(Task::Transfers(self.transfers.next().await)) });
-        let exchange = future::or(exchange, async { Some(Task::Rooms(rooms.next().await)) });
-        let exchange = future::or(exchange, async { Some(Task::Mail(mail.next().await)) });
-        let exchange = future::or(exchange, async {
-            let (asker, stream) = attestor.next().await;
-            Some(Task::Attestation(asker, stream))
-        });
-        let exchange = future::or(exchange, async {
-            Some(Task::Snapshot(api::next_snapshot_request(&inbox.snapshots).await))
-        });
-        let exchange = future::or(exchange, async {
-            let (caller, stream) = tunnels.next().await;
-            Some(Task::Tunnel(caller, stream))
+        let mut others: [Pin<&mut dyn Future<Output = Task>>; _] = [
+            pin!((&mut timer.delay).map(|()| Task::Timer)),
+            pin!(self.connections.next().map(Task::Connection)),
+            pin!(self.reloads.read().map(Task::Reread)),
+            pin!(self.traversal.next().map(Task::Traversal)),
+            pin!(self.transfers.next().map(Task::Transfers)),
+            pin!(self.rooms.next().map(Task::Rooms)),
+            pin!(self.mail.next().map(Task::Mail)),
+            pin!(self.attestor.next().map(|(asker, stream)| Task::Attestation(asker, stream))),
+            pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot)),
+            pin!(self.tunnels.next().map(|(caller, stream)| Task::Tunnel(caller, stream))),
+        ];
+        let rest = future::poll_fn(|cx| {
+            let first = others.iter_mut().map(|other| other.as_mut().poll(cx)).find(Poll::is_ready);
+            first.unwrap_or(Poll::Pending).map(Some)
         });
         let stop = async { inbox.stop.recv().await.ok().and(None) };
         // The race is decided at random when several are ready: neither faces nor network starve.
-        let rest = future::or(timeout, future::or(connection, exchange));
         future::or(stop, future::race(swarm, future::race(request, rest))).await
     }
 
