@@ -67,11 +67,12 @@ pub(super) fn port(world: &mut World<'_>, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Each request starts a `cat`.
+/// Each request starts a `cat`, without a locale: to load one takes longer than the request.
 pub(super) fn requests(world: &mut World<'_>, _: &Args) -> Result<()> {
     let (laptop, server) = pair(world, Kind::Public)?;
-    let mut serve =
-        Running::start(&mut server.client(world, &["serve", "echo", "--from", &laptop.peer, "--", "cat"]))?;
+    let mut serve = Running::start(
+        server.client(world, &["serve", "echo", "--from", &laptop.peer, "--", "cat"]).env("LC_ALL", "C"),
+    )?;
     serve.line()?;
     let (control, open) = (
         &laptop.control,
@@ -87,7 +88,7 @@ pub(super) fn requests(world: &mut World<'_>, _: &Args) -> Result<()> {
         ensure!(io::read_to_string(socket)? == request, "the response differs");
         Ok(())
     };
-    let (alone, served) = (rate(&|| output(&mut Command::new("cat")).map(drop))?, rate(&ask)?);
+    let (alone, served) = (rate(&|| output(Command::new("cat").env("LC_ALL", "C")).map(drop))?, rate(&ask)?);
     println!(
         "  {CLIENTS} clients: {served:.0} requests a second, {:.2} of the {alone:.0} times that `cat` alone starts",
         served / alone
