@@ -1,5 +1,6 @@
 //! The command line: raw options, and one table of subcommands. [`crate::config`] checks their values.
 
+mod client;
 mod completions;
 mod ctl;
 mod options;
@@ -8,6 +9,7 @@ mod relay;
 mod tunnels;
 
 pub use self::{
+    client::Client,
     completions::{Completions, NoCompletions},
     ctl::{
         Ctl, CtlCommand, Files as CtlFiles, Inbox as CtlInbox, Listen as CtlListen, Msg as CtlMsg,
@@ -41,20 +43,22 @@ pub struct Warren {
 /// The subcommands.
 #[derive(ArgsInfo, FromArgs, Debug)]
 #[argh(subcommand)]
+// argh uses these types in expressions, where they need the `::` that rustfmt removes.
+#[rustfmt::skip]
 pub enum Subcommand {
     Run(Run),
     Relay(Relay),
     Id(Id),
     Nat(Nat),
-    Ctl(Ctl),
-    Invite(Invite),
-    Page(Page),
-    Publish(Publish),
-    Subscribe(Subscribe),
-    Ssh(Ssh),
-    Forward(Forward),
-    Serve(Serve),
-    Ask(Ask),
+    Ctl(Client::<Ctl>),
+    Invite(Client::<Invite>),
+    Page(Client::<Page>),
+    Publish(Client::<Publish>),
+    Subscribe(Client::<Subscribe>),
+    Ssh(Client::<Ssh>),
+    Forward(Client::<Forward>),
+    Serve(Client::<Serve>),
+    Ask(Client::<Ask>),
     Completions(Completions),
 }
 

@@ -10,7 +10,7 @@ mod time_zone;
 use std::process::ExitCode;
 
 use warren::{
-    cli::{self, Exit, Subcommand},
+    cli::{self, Client, Exit, Subcommand},
     face::local_time,
     features,
     program::{self, Failure},
@@ -44,15 +44,17 @@ fn main() -> ExitCode {
         Some(Subcommand::Relay(args)) => program::relay(args),
         Some(Subcommand::Id(args)) => program::id(args),
         Some(Subcommand::Nat(args)) => program::nat(args),
-        Some(Subcommand::Ctl(args)) => program::ctl(args),
-        Some(Subcommand::Invite(args)) => program::invite(args),
-        Some(Subcommand::Page(args)) => program::page(args),
-        Some(Subcommand::Publish(args)) => program::publish(args),
-        Some(Subcommand::Subscribe(args)) => program::subscribe(args),
-        Some(Subcommand::Forward(args)) => program::forward(args),
-        Some(Subcommand::Ssh(args)) => program::ssh(args, |args| processes::execute(b"ssh", args, None)),
-        Some(Subcommand::Serve(args)) => program::serve(args, processes::spawn),
-        Some(Subcommand::Ask(args)) => program::ask(args),
+        Some(Subcommand::Ctl(Client(args))) => program::ctl(args),
+        Some(Subcommand::Invite(Client(args))) => program::invite(args),
+        Some(Subcommand::Page(Client(args))) => program::page(args),
+        Some(Subcommand::Publish(Client(args))) => program::publish(args),
+        Some(Subcommand::Subscribe(Client(args))) => program::subscribe(args),
+        Some(Subcommand::Forward(Client(args))) => program::forward(args),
+        Some(Subcommand::Ssh(Client(args))) => {
+            program::ssh(args, |args| processes::execute(b"ssh", args, None))
+        }
+        Some(Subcommand::Serve(Client(args))) => program::serve(args, processes::spawn),
+        Some(Subcommand::Ask(Client(args))) => program::ask(args),
         Some(Subcommand::Completions(args)) => program::completions(args),
         None => {
             return usage(

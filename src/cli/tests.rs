@@ -33,7 +33,7 @@ fn options_of_the_forerunners_and_their_places_work() {
         other => panic!("{other:?}"),
     }
     match parse(&args("ctl status --json")).map(|warren| warren.command) {
-        Ok(Some(Subcommand::Ctl(ctl))) => assert!(ctl.json),
+        Ok(Some(Subcommand::Ctl(ctl))) => assert!(ctl.0.json),
         other => panic!("{other:?}"),
     }
 }
