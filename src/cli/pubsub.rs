@@ -142,10 +142,6 @@ pub struct Page {
     #[argh(switch)]
     pub private: bool,
 
-    /// the holder may invite and remove others, too
-    #[argh(switch)]
-    pub owner: bool,
-
     /// socket of the node (default: as for `warren ctl`)
     #[argh(option, arg_name = "path")]
     pub control: Option<String>,

@@ -91,7 +91,7 @@ _warren() {
         'ctl reload') COMPREPLY=($(compgen -W '--help' -- "$current")) ;;
         'ctl quit') COMPREPLY=($(compgen -W '--help' -- "$current")) ;;
         'invite') COMPREPLY=($(compgen -W '--help --private --owner --keeper --revoke --control' -- "$current")) ;;
-        'page') COMPREPLY=($(compgen -W '--help --private --owner --control' -- "$current")) ;;
+        'page') COMPREPLY=($(compgen -W '--help --private --control' -- "$current")) ;;
         'pub') COMPREPLY=($(compgen -W '--help --room --retain --file --wait --keep-going --json --bootstrap --identity --control' -- "$current")) ;;
         'sub') COMPREPLY=($(compgen -W '--help --room --count --timeout --since --last --names --raw --json --bootstrap --identity --control' -- "$current")) ;;
         'ssh') COMPREPLY=($(compgen -W '--help --bootstrap --control' -- "$current")) ;;

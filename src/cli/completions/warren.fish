@@ -196,7 +196,6 @@ complete -c warren -n '__fish_seen_subcommand_from invite; and not __fish_seen_s
 complete -c warren -n '__fish_seen_subcommand_from invite; and not __fish_seen_subcommand_from ctl' -l control -r -F -d 'socket of the node'
 complete -c warren -n '__fish_seen_subcommand_from page; and not __fish_seen_subcommand_from ctl' -l help -s h -d 'display usage information'
 complete -c warren -n '__fish_seen_subcommand_from page; and not __fish_seen_subcommand_from ctl' -l private -d 'to a room that only invited peers read'
-complete -c warren -n '__fish_seen_subcommand_from page; and not __fish_seen_subcommand_from ctl' -l owner -d 'the holder may invite and remove others, too'
 complete -c warren -n '__fish_seen_subcommand_from page; and not __fish_seen_subcommand_from ctl' -l control -r -F -d 'socket of the node'
 complete -c warren -n '__fish_seen_subcommand_from pub; and not __fish_seen_subcommand_from ctl' -l help -s h -d 'display usage information'
 complete -c warren -n '__fish_seen_subcommand_from pub; and not __fish_seen_subcommand_from ctl' -l room -x -d 'room to send to, if its name has a slash'

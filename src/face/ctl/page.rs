@@ -29,7 +29,7 @@ pub fn page(args: cli::Page) -> Result<(), CtlError> {
             "the node offers no WebTransport, so this page cannot connect from a saved file; see 'warren ctl status'",
         );
     }
-    let role = if args.owner { Some(Role::Owner) } else { args.private.then_some(Role::Member) };
+    let role = args.private.then_some(Role::Member);
     let answer = client.ask(&Command::Invite { room, role })?.value;
     print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())
 }
