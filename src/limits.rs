@@ -4,6 +4,7 @@
 //! each other, a `const` assertion below says how.
 
 mod authors;
+mod blocks;
 mod browsers;
 mod discovery;
 mod history;
@@ -21,8 +22,8 @@ mod web;
 use std::time::Duration;
 
 pub use self::{
-    authors::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*, private::*,
-    relay::*, transfers::*, transport::*, tunnels::*, web::*,
+    authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
+    private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
 
 // ---- rooms and messages -------------------------------------------------------------------------

@@ -67,7 +67,7 @@ pub struct NatSummary {
     pub family: String,
     pub mapping: &'static str,
     pub filtering: &'static str,
-    /// How the NAT assigns ports: `single`, `sequential` or `random`.
+    /// How the NAT assigns ports: `single`, `sequential`, `random`, or `block` (random within a few thousand).
     pub ports: &'static str,
     /// The external addresses of this node.
     pub external: Vec<SocketAddr>,

@@ -184,6 +184,15 @@ impl HolePunch {
         self.observed.iter()
     }
 
+    /// STUN has a verdict: the first UDP punches, if they were postponed, need not wait any longer.
+    pub fn resume(&mut self, now: Instant) {
+        for (_, attempts) in self.relayed.iter_mut() {
+            if attempts.count == 1 && attempts.postponed > 0 {
+                attempts.due = Some(now);
+            }
+        }
+    }
+
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         let due = self.relayed.values().filter_map(|attempts| attempts.due).min();

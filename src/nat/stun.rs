@@ -6,10 +6,12 @@
 //! - [`verdict`] derives the NAT's behaviour from the responses, and [`schedule`] decides when to check again;
 //! - [`server`] responds to other clients, at a limited rate, so that it cannot be used to flood third parties;
 //! - none of these has a clock or a socket; [`driver`] runs them on the QUIC socket, so that the address found is the
-//!   one at which QUIC is reachable.
+//!   one at which QUIC is reachable;
+//! - [`survey`] has sockets of its own, and finds the [`block`] from which a NAT takes random ports.
 //!
 //! Not implemented: authentication (binding requests need none), TCP and TLS, ALTERNATE-SERVER, RESPONSE-PORT, PADDING.
 
+pub mod block;
 pub mod client;
 pub mod driver;
 mod message;
@@ -18,6 +20,7 @@ pub mod schedule;
 pub mod server;
 pub mod service;
 mod summary;
+pub mod survey;
 #[cfg(test)]
 mod tests;
 pub mod verdict;

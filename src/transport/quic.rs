@@ -189,12 +189,19 @@ impl Transport {
         self.listeners.matching(remote).map(Lease::endpoint)
     }
 
+    /// The socket that has punched a path to `target`, if there is one.
+    fn punched(&self, target: &address::Endpoint, listening: bool) -> io::Result<Option<Lease>> {
+        let Some(socket) = self.sockets.take_punched(SocketAddr::new(target.ip, target.port)) else {
+            return Ok(None);
+        };
+        self.drive(Endpoint::new(&self.setup, Socket::from_udp(socket)?, listening, &self.sockets)).map(Some)
+    }
+
     /// The socket for a dial of `target`.
     fn source(&mut self, target: &address::Endpoint, port_use: PortUse) -> io::Result<DialSocket> {
         let remote = target.ip;
-        if let Some(punched) = self.sockets.take_punched(SocketAddr::new(remote, target.port)) {
-            let endpoint = Endpoint::new(&self.setup, Socket::from_udp(punched)?, false, &self.sockets);
-            return Ok(DialSocket::Own(self.drive(endpoint)?));
+        if let Some(punched) = self.punched(target, false)? {
+            return Ok(DialSocket::Own(punched));
         }
         let (any, family) = match remote {
             IpAddr::V4(_) => (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), 0),
@@ -245,7 +252,11 @@ impl libp2p::Transport for Transport {
         let Some(target) = address::Endpoint::from_quic(&addr).filter(address::Endpoint::is_dialable) else {
             return Err(TransportError::MultiaddrNotSupported(addr));
         };
+        let no_socket = |source| TransportError::Other(Error::Socket { addr: target.to_string(), source });
         if let Role::Listener = opts.role {
+            if let Some(punched) = self.punched(&target, true).map_err(no_socket)? {
+                return Ok(dial::accept(punched, target).boxed());
+            }
             let Some(endpoint) = self.listener_for(target.ip) else {
                 return Err(TransportError::Other(Error::NoListener { addr: target.to_string() }));
             };
@@ -256,9 +267,7 @@ impl libp2p::Transport for Transport {
             _ => None,
         });
         let config = self.setup.client(expected).map_err(TransportError::Other)?;
-        let source = self
-            .source(&target, opts.port_use)
-            .map_err(|source| TransportError::Other(Error::Socket { addr: target.to_string(), source }))?;
+        let source = self.source(&target, opts.port_use).map_err(no_socket)?;
         Ok(dial::dial(source, target, config).boxed())
     }
 

@@ -12,10 +12,11 @@
 //! A probe that arrives at the external port of one of these sockets is admitted, since that socket has sent to the
 //! probe's source. The peer acknowledges it, and dials with QUIC from that socket. If both NATs assign sequential
 //! ports, each peer sends to the ports that the other NAT assigns next. RFC 5128, section 3.5, describes prediction;
-//! guessing random ports uses the birthday paradox.
+//! guessing random ports uses the birthday paradox. If both NATs take random ports from blocks, both peers `search`.
 
 mod coordinator;
 pub mod plan;
+mod search;
 mod wire;
 
 use std::{
@@ -62,6 +63,8 @@ pub enum Error {
     Timeout,
     #[error("there is no plan for these two NATs")]
     NoPlan,
+    #[error("both NATs have a port for each destination, and there are too many pairs of ports to guess")]
+    TooManyPorts,
     #[error("no probe arrived")]
     Missed,
     #[error("no relay that the operator named attests the peer's IP address")]
@@ -82,6 +85,8 @@ pub enum PunchedPath {
     Inbound(SocketAddr),
     /// This node dials this address from this socket.
     Outbound(SocketAddr, UdpSocket),
+    /// The peer dials this socket from this address.
+    Accepting(SocketAddr, UdpSocket),
 }
 
 /// The part of the peer that begins. Returns at the moment to carry out the plan. `attest` finds out whether the peer's
@@ -134,24 +139,42 @@ fn agreement(own: Nat, other: Nat, token: PunchToken, is_attested: bool) -> Resu
         return Err(Error::NotAttested);
     }
     let seed = u64::from_le_bytes(std::array::from_fn(|i| token[i]));
-    let plan = plan::plan(own, other, seed).ok_or(Error::NoPlan)?;
+    let needs_none = own.ip() == other.ip() || matches!(own, Nat::EndpointIndependent { .. });
+    let plan =
+        plan::plan(own, other, seed).ok_or(if needs_none { Error::NoPlan } else { Error::TooManyPorts })?;
     Ok(Agreement { plan, token })
 }
 
-/// Carries out this node's part of the plan. `datagrams`: those of the listening sockets.
+/// Carries out this node's part of the plan. `datagrams`: those of the listening sockets. `spare`: the mappings that
+/// a NAT with random ports can spare; those of the punch are subtracted.
 ///
 /// # Errors
-/// [`Error::Missed`] after [`limits::PUNCH_PATIENCE`], or errors of the kernel.
-pub async fn execute(agreement: Agreement, datagrams: &Datagrams) -> Result<PunchedPath, Error> {
+/// [`Error::Missed`] after [`limits::PUNCH_PATIENCE`] or a whole search, or errors of the kernel.
+pub async fn execute(
+    agreement: Agreement,
+    datagrams: &Datagrams,
+    spare: &mut usize,
+) -> Result<PunchedPath, Error> {
     let Agreement { plan, token } = agreement;
     let late = async {
+        // A search ends by itself.
+        if plan.kind == PlanKind::Search {
+            std::future::pending::<()>().await;
+        }
         Delay::new(limits::PUNCH_PATIENCE).await;
         Err(Error::Missed)
     };
     let part = async {
         match plan.part {
             Part::Probe { ip, ports } => probe(ip, &ports, token, datagrams).await,
-            Part::Open { sockets, to } => open(sockets, to, token).await,
+            Part::Open { sockets, to } => {
+                let sockets = sockets.min(*spare).max(1);
+                *spare = spare.saturating_sub(sockets);
+                open(sockets, to, token).await
+            }
+            Part::Search { ip, ports, is_dialer } => {
+                search::search(ip, &ports, is_dialer, token, spare).await
+            }
             Part::Sweep { ip, ports } => sweep(ip, &ports, token).await,
         }
     };
@@ -301,7 +324,10 @@ mod tests {
     }
 
     fn independent(port: u16) -> Nat {
-        Nat::EndpointIndependent { addr: SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 1), port) }
+        Nat::EndpointIndependent {
+            addr: SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 1), port),
+            knows_blocks: true,
+        }
     }
 
     fn random() -> Nat {
@@ -326,9 +352,9 @@ mod tests {
         let (a, b) = duplex();
         let (initiator, responder) = smol::block_on(future::join(
             initiate(b, random(), [3; 16], attest),
-            respond(a, random(), attest),
+            respond(a, Nat::Random { ip: Ipv4Addr::new(203, 0, 113, 3) }, attest),
         ));
-        assert!(matches!((initiator, responder), (Err(Error::NoPlan), Err(Error::NoPlan))));
+        assert!(matches!((initiator, responder), (Err(Error::TooManyPorts), Err(Error::TooManyPorts))));
     }
 
     #[test]

@@ -277,7 +277,7 @@ impl StunDriver {
     }
 
     async fn next(&mut self) -> Input {
-        let StunDriver { datagrams, alternates, commands, resolving, client, schedule, .. } = self;
+        let StunDriver { datagrams, alternates, commands, resolving, client, schedule, findings, .. } = self;
         let due = client.poll_timeout().into_iter().chain(schedule.due()).min();
         let received = async { Input::Datagram(datagrams.recv().await) };
         let command = async { Input::Command(commands.recv().await.ok()) };
@@ -295,7 +295,8 @@ impl StunDriver {
             }
             Input::Due
         };
-        or(command, or(race(received, others), timer)).await
+        let surveyed = poll_fn(|cx| findings[Family::V4 as usize].poll_survey(cx).map(|()| Input::Due));
+        or(command, or(surveyed, or(race(received, others), timer))).await
     }
 
     fn on_command(&mut self, command: DriverCommand, now: Instant) {

@@ -4,7 +4,7 @@
 //! addresses that responses go to, both at once and over time.
 //!
 //! Forged addresses can be of any network. So that they cannot use up what all networks share, hosts from which a peer is
-//! connected have a bucket of their own beside that.
+//! connected have a bucket of their own beside that. They also get the many responses of a [survey](super::survey).
 
 use std::{
     net::IpAddr,
@@ -23,6 +23,8 @@ use crate::{
 
 const OWNER: Rate = per_second(limits::STUN_OWNER_RATE, limits::STUN_OWNER_BURST);
 const ALL: Rate = per_second(limits::STUN_RATE, limits::STUN_BURST);
+const SURVEY: Rate = per_second(1, limits::SURVEY_ANSWERS);
+const SURVEYS: Rate = per_second(limits::SURVEY_HOSTS, limits::SURVEY_HOSTS * limits::SURVEY_ANSWERS);
 
 const fn per_second(responses: u32, burst: u32) -> Rate {
     Rate { burst, interval: Duration::from_micros(1_000_000 / responses as u64) }
@@ -57,20 +59,30 @@ pub(super) struct RateLimiter {
     all: Bucket,
     /// What only connected hosts may use, once `all` is used up.
     reserved: Bucket,
+    /// What each connected host may use beyond the limit of its owner, and all of them together.
+    surveys: FlatMap<Prefix, Bucket>,
+    all_surveys: Bucket,
     pub(super) connected: ConnectedHosts,
 }
 
 impl RateLimiter {
     pub(super) fn new(now: Instant) -> Self {
         let connected = ConnectedHosts::default();
-        RateLimiter { owners: FlatMap::default(), all: now, reserved: now, connected }
+        RateLimiter {
+            owners: FlatMap::default(),
+            all: now,
+            reserved: now,
+            surveys: FlatMap::default(),
+            all_surveys: now,
+            connected,
+        }
     }
 
     /// Whether the server may respond to `ip` now. If so, the response is counted.
     pub(super) fn take(&mut self, ip: IpAddr, now: Instant) -> bool {
         let owner = Prefix::of_owner(ip);
         let of_owner = self.owners.get(&owner).copied();
-        let Some(owner_used) = OWNER.take(of_owner, now) else { return false };
+        let Some(owner_used) = OWNER.take(of_owner, now) else { return self.take_for_survey(ip, now) };
         if let Some(all) = ALL.take(Some(self.all), now)
             && rate_limit::has_share((&OWNER, of_owner), (&ALL, Some(self.all)), now)
         {
@@ -84,6 +96,19 @@ impl RateLimiter {
         }
         rate_limit::store(&mut self.owners, limits::STUN_OWNERS, owner, owner_used);
         true
+    }
+
+    fn take_for_survey(&mut self, ip: IpAddr, now: Instant) -> bool {
+        let host = Prefix::of_host(ip);
+        if let Some(of_host) = SURVEY.take(self.surveys.get(&host).copied(), now)
+            && let Some(all) = SURVEYS.take(Some(self.all_surveys), now)
+            && self.connected.has(ip)
+        {
+            self.all_surveys = all;
+            rate_limit::store(&mut self.surveys, limits::STUN_OWNERS, host, of_host);
+            return true;
+        }
+        false
     }
 }
 
@@ -121,6 +146,15 @@ mod tests {
         // 20 s.
         let most = (limits::STUN_BURST + 20 * limits::STUN_RATE) as usize;
         assert!((most - 2..=most).contains(&allowed), "{allowed} of {most}");
+    }
+
+    #[test]
+    fn only_a_connected_host_gets_the_responses_of_a_survey() {
+        let now = Instant::now();
+        let mut limiter = RateLimiter::new(now);
+        limiter.connected.add(ConnectionId::new_unchecked(0), ip(1));
+        let taken = [ip(1), ip(2)].map(|ip| (0..1000).filter(|_| limiter.take(ip, now)).count() as u32);
+        assert_eq!(taken, [limits::STUN_OWNER_BURST + limits::SURVEY_ANSWERS, limits::STUN_OWNER_BURST]);
     }
 
     #[test]

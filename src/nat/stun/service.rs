@@ -76,6 +76,7 @@ impl StunService {
                 actions.push(Action::Nat(NatSummary::of(&verdict)));
                 if verdict.family == Family::V4 {
                     hole_punch.udp.on_nat(&verdict, view);
+                    hole_punch.resume(view.now);
                 }
                 // There is room for each family.
                 let _ = self.verdicts.insert(verdict.family, *verdict);

@@ -24,6 +24,7 @@ impl NatSummary {
             Allocation::Single => "single",
             Allocation::Sequential { .. } => "sequential",
             Allocation::Random { .. } => "random",
+            Allocation::Block(_) => "block",
         };
         let (family, external) = (verdict.family.to_string(), verdict.external.clone());
         NatSummary { family, mapping, filtering, ports, external, reach: reach(verdict) }
@@ -39,6 +40,9 @@ impl Verdict {
                 Allocation::Single => {}
                 Allocation::Sequential { step, spread } => write!(f, " (step {step}, spread {spread})")?,
                 Allocation::Random { spread } => write!(f, " (spread {spread})")?,
+                Allocation::Block(block) => {
+                    write!(f, " ({} ports, {} mappings to spare)", block.size, block.spare())?
+                }
             }
             f.write_str(match self.mapping {
                 Mapping::Unknown(UnknownReason::NoResponse) => "; no server responds",
@@ -68,12 +72,16 @@ fn reach(verdict: &Verdict) -> &'static str {
              and may fail"
         }
         (_, _, Allocation::Sequential { .. }) => {
-            "direct to peers whose NAT keeps one port, by prediction of this NAT's next one; a relay for NATs like this \
-             one"
+            "direct to peers whose NAT keeps one port or has sequential ones, by prediction; a relay for NATs with \
+             random ports"
+        }
+        (_, _, Allocation::Block(_)) => {
+            "direct to peers whose NAT keeps one port; to those with a block of ports by guessing, which takes seconds \
+             and may fail; a relay for all others"
         }
         _ => {
             "direct to peers whose NAT keeps one port, by guessing, which takes seconds and may fail; a relay for NATs \
-             like this one"
+             like this one, since there are too many pairs of ports to guess"
         }
     }
 }

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{ChangeRequest, Family};
+use super::{ChangeRequest, Family, block::Block};
 use crate::limits;
 
 /// A server reported the external address of this node.
@@ -86,6 +86,8 @@ pub enum Allocation {
     Random {
         spread: u16,
     },
+    /// Random ports of a block. Only a [survey](super::survey) finds this.
+    Block(Block),
 }
 
 /// What is known of the NAT in one IP family.

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     limits,
+    timeout::timeout,
     transport::{
         address,
         egress::{self, Way},
@@ -73,6 +74,14 @@ pub(super) async fn punch(
     let arrived = async { Ok(expected.arrived().await) };
     let connection = future::or(arrived, future::or(late, expected.send_noise())).await?;
     Connecting::new(remote, connection).await
+}
+
+/// Waits for the one inbound connection of a socket that has punched a path to `target`. The swarm checks its peer ID.
+pub(super) async fn accept(socket: Lease, target: address::Endpoint) -> Result<(PeerId, Connection), Error> {
+    let after = limits::PUNCH_TIMEOUT;
+    let arrived = timeout(after, poll_fn(|cx| socket.endpoint().poll_incoming(cx))).await;
+    let (connection, arrival) = arrived.ok_or_else(|| Error::Punch { addr: target.to_string(), after })?;
+    Connecting::new(arrival.remote, connection).await
 }
 
 /// The target's address, if there is a route to it. Our sockets have many peers, so they are not connected and get no

@@ -33,6 +33,8 @@ pub struct UdpPunch {
     waiting: Option<(PeerId, Stream, Instant)>,
     /// Peers that are backed off after a punch, and until when.
     backed_off: FlatMap<PeerId, Instant>,
+    /// The mappings that punches hold in a block, and when the last of them expires.
+    held: Option<(usize, Instant)>,
 }
 
 /// How a punch ended.
@@ -41,6 +43,8 @@ pub struct Punched {
     /// The agreed plan, if there was one.
     kind: Option<PlanKind>,
     path: Result<PunchedPath, Error>,
+    /// The mappings that it made in a NAT with random ports.
+    mappings: usize,
     datagrams: Datagrams,
 }
 
@@ -53,6 +57,7 @@ impl UdpPunch {
             nat: None,
             waiting: None,
             backed_off: FlatMap::default(),
+            held: None,
         }
     }
 
@@ -95,27 +100,36 @@ impl UdpPunch {
     /// A punch has ended. Returns the peer and when to try it again, if the punch could not even begin.
     pub fn on_punched(
         &mut self,
-        Punched { peer, kind, path, datagrams }: Punched,
+        Punched { peer, kind, path, mappings, datagrams }: Punched,
         view: &View<'_>,
         metrics: &mut Metrics,
         actions: &mut Vec<Action>,
     ) -> Option<(PeerId, Instant)> {
         metrics.punched(method(kind), outcome(&path));
+        if let (Some(Nat::Block { block, .. }), 1..) = (self.nat, mappings) {
+            let life = if block.reuses_ports { limits::BLOCK_ENTRY_LIFE } else { limits::BLOCK_PORT_LIFE };
+            self.held = Some((self.held() + mappings, view.now + life));
+        }
+        let is_accepting = matches!(path, Ok(PunchedPath::Accepting(..)));
         let mut retry = None;
         match path {
             Ok(PunchedPath::Inbound(from)) => log::debug!("{peer} has a path to this node, from {from}"),
-            Ok(PunchedPath::Outbound(to, socket)) => {
+            Ok(PunchedPath::Outbound(to, socket) | PunchedPath::Accepting(to, socket)) => {
                 log::debug!("there is a path to {peer}, at {to}");
                 datagrams.adopt(to, socket);
                 let addr = Multiaddr::from(to.ip()).with(Part::Udp(to.port())).with(Part::QuicV1);
                 let opts = DialOpts::peer_id(peer).addresses(vec![addr]);
+                let opts = if is_accepting { opts.override_role() } else { opts };
                 actions.push(Action::Dial(opts.condition(PeerCondition::Always).build()));
             }
+            Err(e @ Error::TooManyPorts) => log::info!("{peer} stays relayed: {e}"),
             Err(e) => {
                 log::debug!("no path to {peer} was found: {e}");
-                // No packet was sent: the relayed connection closed, or both peers proposed at once and neither
-                // answered. One of them has to wait for the other.
-                if let Error::Io(_) = e {
+                if kind == Some(PlanKind::Search) && mappings > 0 {
+                    self.backed_off.insert(peer, view.now + limits::PUNCH_SEARCH_BACKOFF);
+                } else if let Error::Io(_) = e {
+                    // No packet was sent: the relayed connection closed, or both peers proposed at once and neither
+                    // answered. One of them has to wait for the other.
                     self.backed_off.remove(&peer);
                     let delay = limits::DCUTR_POSTPONE * if view.local < peer { 1 } else { 4 };
                     retry = Some((peer, view.now + delay));
@@ -135,10 +149,24 @@ impl UdpPunch {
         }
     }
 
-    /// Takes the datagrams for a punch to this peer, unless the peer is backed off.
+    fn held(&self) -> usize {
+        self.held.map_or(0, |(mappings, _)| mappings)
+    }
+
+    /// The mappings that the next punch may make.
+    fn spare(&self) -> usize {
+        match self.nat {
+            Some(Nat::Block { block, .. }) => block.spare().saturating_sub(self.held()),
+            _ => usize::MAX,
+        }
+    }
+
+    /// Takes the datagrams for a punch to this peer, unless the peer is backed off, or earlier punches hold most of the
+    /// mappings that the NAT can spare.
     fn take_datagrams(&mut self, peer: PeerId, now: Instant) -> Option<Datagrams> {
         self.backed_off.retain(|_, until| *until > now);
-        if self.backed_off.contains_key(&peer) {
+        self.held.take_if(|(_, until)| *until <= now);
+        if self.backed_off.contains_key(&peer) || self.spare() < self.held() {
             return None;
         }
         let datagrams = self.datagrams.take()?;
@@ -181,16 +209,17 @@ impl UdpPunch {
         datagrams: Datagrams,
         agree: impl Future<Output = Result<Agreement, Error>> + Send + 'static,
     ) {
+        let spare = self.spare();
         self.protocol.spawn(async move {
-            let mut kind = None;
+            let (mut kind, mut left) = (None, spare);
             let path = async {
                 let agreement = agree.await?;
                 kind = Some(agreement.plan.kind);
-                log::debug!("punching a path to {peer}, {:.0} % likely", agreement.plan.chance * 100.0);
-                execute(agreement, &datagrams).await
+                log::debug!("punching a path to {peer}");
+                execute(agreement, &datagrams, &mut left).await
             };
             let path = path.await;
-            Punched { peer, kind, path, datagrams }
+            Punched { peer, kind, path, mappings: spare - left, datagrams }
         });
     }
 }
@@ -198,7 +227,7 @@ impl UdpPunch {
 fn method(kind: Option<PlanKind>) -> PunchMethod {
     match kind {
         Some(PlanKind::Prediction) => PunchMethod::Prediction,
-        Some(PlanKind::Birthday) => PunchMethod::Guessing,
+        Some(PlanKind::Birthday | PlanKind::Search) => PunchMethod::Guessing,
         Some(PlanKind::Sweep) => PunchMethod::Walk,
         None => PunchMethod::Unplanned,
     }

@@ -4,27 +4,31 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use crate::{
     limits,
-    nat::stun::verdict::{Allocation, Verdict},
+    nat::stun::{
+        block::Block,
+        verdict::{Allocation, Verdict},
+    },
 };
 
 /// The properties of a NAT that a plan depends on. IPv4 only: IPv6 has firewalls, which do not change ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nat {
-    /// One external address for all destinations, or no NAT at all.
-    EndpointIndependent { addr: SocketAddrV4 },
+    /// One external address for all destinations, or no NAT at all. A node that does not know blocks (0.1) probes
+    /// the whole range.
+    EndpointIndependent { addr: SocketAddrV4, knows_blocks: bool },
     /// Another port for each destination, in sequence: the latest one, and the usual difference.
     Sequential { last: SocketAddrV4, step: i16 },
     /// Another, random port for each destination.
     Random { ip: Ipv4Addr },
+    /// The same, from a block.
+    Block { ip: Ipv4Addr, block: Block },
 }
 
-/// This node's part of a plan, and the chance of success.
+/// This node's part of a plan.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     pub kind: PlanKind,
     pub part: Part,
-    /// The probability that a probe arrives.
-    pub chance: f64,
 }
 
 /// The method of a plan.
@@ -36,6 +40,8 @@ pub enum PlanKind {
     Birthday,
     /// The next ports of both NATs are predicted: a sequential sweep.
     Sweep,
+    /// The ports of both NATs are random, and guessed within their blocks.
+    Search,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +52,8 @@ pub enum Part {
     Open { sockets: usize, to: SocketAddr },
     /// Send from one new socket to these ports, in this order.
     Sweep { ip: Ipv4Addr, ports: Vec<u16> },
+    /// Send to these ports from one new socket after the other. One of the two peers dials.
+    Search { ip: Ipv4Addr, ports: Vec<u16>, is_dialer: bool },
 }
 
 impl Nat {
@@ -60,11 +68,12 @@ impl Nat {
         match (&seen[..], verdict.allocation) {
             // Also if only one server has responded: most NATs have this mapping.
             ([addr], _) if !verdict.mapping.depends_on_destination() => {
-                Some(Nat::EndpointIndependent { addr: *addr })
+                Some(Nat::EndpointIndependent { addr: *addr, knows_blocks: true })
             }
             ([.., _], Allocation::Sequential { step, .. }) => {
                 Some(Nat::Sequential { last: last?, step: i16::try_from(step).ok()? })
             }
+            ([addr, ..], Allocation::Block(block)) => Some(Nat::Block { ip: *addr.ip(), block }),
             ([.., addr], _) => Some(Nat::Random { ip: *addr.ip() }),
             ([], _) => None,
         }
@@ -73,50 +82,66 @@ impl Nat {
     /// The external IP address.
     pub fn ip(self) -> Ipv4Addr {
         match self {
-            Nat::EndpointIndependent { addr: at } | Nat::Sequential { last: at, .. } => *at.ip(),
-            Nat::Random { ip } => ip,
+            Nat::EndpointIndependent { addr: at, .. } | Nat::Sequential { last: at, .. } => *at.ip(),
+            Nat::Random { ip } | Nat::Block { ip, .. } => ip,
         }
     }
 }
 
 /// The plan for this node. `None` where none helps: two endpoint-independent NATs need none, and random ports can only
-/// be punched from a NAT whose port does not change. `seed` selects the ports to guess.
+/// be punched from a NAT whose port does not change, or from one block to another. `seed` selects the ports to guess.
 pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
     if own.ip() == other.ip() {
         // Both peers are behind the same NAT. A punch does not help there: the NAT has to support hairpinning.
         return None;
     }
-    let (part, symmetric) = match (own, other) {
-        (Nat::EndpointIndependent { .. }, Nat::Random { ip }) => {
-            (Part::Probe { ip, ports: guesses(seed) }, other)
-        }
+    let part = match (own, other) {
+        (Nat::EndpointIndependent { .. }, Nat::Random { ip }) => Part::Probe { ip, ports: guesses(seed) },
         (Nat::EndpointIndependent { .. }, Nat::Sequential { last, step }) => {
-            (Part::Probe { ip: *last.ip(), ports: predictions(last.port(), step) }, other)
+            Part::Probe { ip: *last.ip(), ports: predictions(last.port(), step) }
         }
-        (Nat::Random { .. }, Nat::EndpointIndependent { addr }) => {
-            (Part::Open { sockets: limits::PUNCH_SOCKETS, to: addr.into() }, own)
+        (Nat::Random { .. }, Nat::EndpointIndependent { addr, .. }) => {
+            Part::Open { sockets: limits::PUNCH_SOCKETS, to: addr.into() }
         }
-        (Nat::Sequential { .. }, Nat::EndpointIndependent { addr }) => {
-            (Part::Open { sockets: limits::PUNCH_PREDICTED_SOCKETS, to: addr.into() }, own)
+        (Nat::Sequential { .. }, Nat::EndpointIndependent { addr, .. }) => {
+            Part::Open { sockets: limits::PUNCH_PREDICTED_SOCKETS, to: addr.into() }
         }
         (Nat::Sequential { last: own_last, .. }, Nat::Sequential { last, step }) => {
             let (ip, is_probe) = (*last.ip(), own_last < last);
             let ports = sweep(last.port(), step, is_probe);
-            (if is_probe { Part::Probe { ip, ports } } else { Part::Sweep { ip, ports } }, other)
+            if is_probe { Part::Probe { ip, ports } } else { Part::Sweep { ip, ports } }
         }
-        _ => return None,
+        _ => return with_block(own, other),
     };
     let kind = match (own, other) {
         (Nat::Sequential { .. }, Nat::Sequential { .. }) => PlanKind::Sweep,
         (Nat::Random { .. }, _) | (_, Nat::Random { .. }) => PlanKind::Birthday,
         _ => PlanKind::Prediction,
     };
-    let chance = match symmetric {
-        Nat::Random { .. } => birthday(limits::PUNCH_SOCKETS, limits::PUNCH_PROBES),
-        // Other hosts behind the same NAT may take some of the ports. Measured in the lab.
-        _ => 0.95,
+    Some(Plan { kind, part })
+}
+
+/// The plan if a NAT has a block. Its ports are random, so the order of the probes does not matter.
+fn with_block(own: Nat, other: Nat) -> Option<Plan> {
+    let (kind, part) = match (own, other) {
+        (Nat::EndpointIndependent { .. }, Nat::Block { ip, block }) => {
+            let mut ports = block.ports();
+            ports.truncate(limits::PUNCH_PROBES);
+            (PlanKind::Birthday, Part::Probe { ip, ports })
+        }
+        (Nat::Block { block, .. }, Nat::EndpointIndependent { addr, knows_blocks }) => {
+            let sockets = match knows_blocks {
+                true => limits::PUNCH_BLOCK_SOCKETS * usize::from(block.size).div_ceil(limits::PUNCH_PROBES),
+                false => limits::PUNCH_SOCKETS,
+            };
+            (PlanKind::Birthday, Part::Open { sockets, to: addr.into() })
+        }
+        (Nat::Block { .. }, Nat::Block { ip, block }) => {
+            (PlanKind::Search, Part::Search { ip, ports: block.ports(), is_dialer: own.ip() < ip })
+        }
+        _ => return None,
     };
-    Some(Plan { kind, part, chance })
+    Some(Plan { kind, part })
 }
 
 /// Distinct random ports, except those that NATs do not assign.
@@ -178,14 +203,6 @@ fn sweep(last: u16, step: i16, is_probe: bool) -> Vec<u16> {
     [&round[..], &round[..]].concat()
 }
 
-/// The probability that at least one of `probes` distinct ports is one of `sockets`, out of all ports that a NAT
-/// assigns.
-pub fn birthday(sockets: usize, probes: usize) -> f64 {
-    let all = f64::from(u16::MAX) - f64::from(limits::PUNCH_LEAST_PORT) + 1.0;
-    let miss = |n: usize| (all - sockets as f64 - n as f64) / (all - n as f64);
-    1.0 - (0..probes).map(miss).product::<f64>()
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -198,23 +215,33 @@ mod tests {
         SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, last), port)
     }
 
+    /// The probability that at least one of `probes` distinct ports is one of `sockets`, out of all ports that a NAT
+    /// assigns.
+    fn birthday(sockets: usize, probes: usize) -> f64 {
+        let all = f64::from(u16::MAX) - f64::from(limits::PUNCH_LEAST_PORT) + 1.0;
+        let miss = |n: usize| (all - sockets as f64 - n as f64) / (all - n as f64);
+        1.0 - (0..probes).map(miss).product::<f64>()
+    }
+
     /// The figures of the design: 256 sockets against 174, 256 and 1,024 probes.
     #[test]
     fn the_birthday_paradox() {
-        let chances = [174, 256, 1024].map(|probes| (birthday(256, probes) * 1000.0).round() / 1000.0);
+        let chances = [174, 256, limits::PUNCH_PROBES]
+            .map(|probes| (birthday(limits::PUNCH_SOCKETS, probes) * 1000.0).round() / 1000.0);
         assert_eq!(chances, [0.5, 0.639, 0.983]);
     }
 
     #[test]
     fn a_plan_has_two_matching_parts_or_none() {
-        let (independent, random) =
-            (Nat::EndpointIndependent { addr: addr(1, 7) }, Nat::Random { ip: *addr(2, 1).ip() });
+        let (independent, random) = (
+            Nat::EndpointIndependent { addr: addr(1, 7), knows_blocks: true },
+            Nat::Random { ip: *addr(2, 1).ip() },
+        );
         let sequential = Nat::Sequential { last: addr(3, 5000), step: 1 };
         for symmetric in [random, sequential] {
             let probe = plan(independent, symmetric, 1).expect("a plan");
             let open = plan(symmetric, independent, 1).expect("a plan");
-            assert_eq!(probe.chance, open.chance);
-            assert!(probe.chance > 0.9);
+            assert_eq!(probe.kind, open.kind);
             assert!(matches!(probe.part, Part::Probe { ip, .. } if ip == symmetric.ip()));
             assert!(matches!(open.part, Part::Open { to, .. } if to == addr(1, 7).into()));
         }
@@ -259,9 +286,27 @@ mod tests {
     }
 
     #[test]
+    fn a_block_is_probed_within_its_bounds() {
+        let block = Block::around(&[5000, 5239]).expect("a block");
+        let [a, b] = [1, 2].map(|n| Nat::Block { ip: *addr(n, 1).ip(), block });
+        let [old, new] =
+            [false, true].map(|knows_blocks| Nat::EndpointIndependent { addr: addr(3, 7), knows_blocks });
+        let part = |own, other| plan(own, other, 1).map(|plan| plan.part);
+        let (ports, to) = (|| (5000..5240).collect(), addr(3, 7).into());
+        assert_eq!(part(a, b), Some(Part::Search { ip: b.ip(), ports: ports(), is_dialer: true }));
+        assert_eq!(part(b, a), Some(Part::Search { ip: a.ip(), ports: ports(), is_dialer: false }));
+        assert_eq!(part(new, a), Some(Part::Probe { ip: a.ip(), ports: ports() }));
+        assert_eq!(part(a, new), Some(Part::Open { sockets: 8, to }));
+        assert_eq!(part(a, old), Some(Part::Open { sockets: 256, to }));
+        assert_eq!(part(a, Nat::Random { ip: b.ip() }), None);
+    }
+
+    #[test]
     fn two_peers_behind_one_nat_have_no_plan() {
-        let (own, other) =
-            (Nat::EndpointIndependent { addr: addr(1, 7) }, Nat::Random { ip: *addr(1, 1).ip() });
+        let (own, other) = (
+            Nat::EndpointIndependent { addr: addr(1, 7), knows_blocks: true },
+            Nat::Random { ip: *addr(1, 1).ip() },
+        );
         assert_eq!(plan(own, other, 1), None);
     }
 

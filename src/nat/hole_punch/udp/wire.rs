@@ -5,12 +5,16 @@
 //!        step (2, big-endian, signed), token (16)
 //! go:    empty
 //! ```
+//! Blocks use fields that 0.1 sends as 0 and ignores, so it takes a block for the whole range:
+//! - kind 1: step is 1 if the node probes within blocks;
+//! - kind 3: step, unless it is 0, is the [`Block`]'s offset (4 bits) and its size less one (12 bits); port is its first.
 
 use std::net::Ipv4Addr;
 
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::{Error, Nat, PunchToken};
+use crate::nat::stun::block::Block;
 
 /// One side's NAT, and the token of the punch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,9 +27,12 @@ const HELLO_BYTES: usize = 1 + 4 + 2 + 2 + 16;
 
 pub(super) async fn write(stream: &mut (impl AsyncWrite + Unpin), hello: &Hello) -> Result<(), Error> {
     let (kind, ip, port, step) = match hello.nat {
-        Nat::EndpointIndependent { addr } => (1, *addr.ip(), addr.port(), 0),
+        Nat::EndpointIndependent { addr, knows_blocks } => (1, *addr.ip(), addr.port(), knows_blocks.into()),
         Nat::Sequential { last, step } => (2, *last.ip(), last.port(), step),
         Nat::Random { ip } => (3, ip, 0, 0),
+        Nat::Block { ip, block } => {
+            (3, ip, block.first, (u16::from(block.offset) << 12 | (block.size - 1)).cast_signed())
+        }
     };
     let mut bytes = vec![HELLO_BYTES as u8, kind];
     bytes.extend(ip.octets());
@@ -43,10 +50,15 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hello,
     let ip = Ipv4Addr::new(a, b, c, d);
     let (port, step) = (u16::from_be_bytes([p0, p1]), i16::from_be_bytes([s0, s1]));
     let nat = match (usize::from(length), kind) {
-        (HELLO_BYTES, 1) if port != 0 => {
-            Nat::EndpointIndependent { addr: std::net::SocketAddrV4::new(ip, port) }
-        }
+        (HELLO_BYTES, 1) if port != 0 => Nat::EndpointIndependent {
+            addr: std::net::SocketAddrV4::new(ip, port),
+            knows_blocks: step & 1 == 1,
+        },
         (HELLO_BYTES, 2) => Nat::Sequential { last: std::net::SocketAddrV4::new(ip, port), step },
+        (HELLO_BYTES, 3) if step & 0xfff != 0 => {
+            let size = (step.cast_unsigned() & 0xfff) + 1;
+            Nat::Block { ip, block: Block { offset: s0 >> 4, first: port, size, reuses_ports: false } }
+        }
         (HELLO_BYTES, 3) => Nat::Random { ip },
         _ => return Err(Error::Malformed),
     };
@@ -71,15 +83,27 @@ mod tests {
     #[test]
     fn a_message_survives_encoding_and_decoding() {
         let (ip, addr) = (Ipv4Addr::new(203, 0, 113, 9), "203.0.113.9:4001".parse().expect("valid"));
-        for nat in
-            [Nat::EndpointIndependent { addr }, Nat::Sequential { last: addr, step: -3 }, Nat::Random { ip }]
-        {
+        for nat in [
+            Nat::EndpointIndependent { addr, knows_blocks: true },
+            Nat::Sequential { last: addr, step: -3 },
+            Nat::Random { ip },
+        ] {
             let hello = Hello { nat, token: [7; 16] };
             let mut wire = Vec::new();
             smol::block_on(write(&mut wire, &hello)).expect("writes");
             assert_eq!(wire.len(), 1 + HELLO_BYTES);
             assert_eq!(smol::block_on(read(&mut &wire[..])).expect("reads"), hello);
         }
+    }
+
+    #[test]
+    fn a_block_has_the_kind_of_random_ports() {
+        let block = Block { offset: 4, first: 0xab01, size: 4096, reuses_ports: false };
+        let hello = Hello { nat: Nat::Block { ip: Ipv4Addr::new(192, 0, 2, 1), block }, token: [5; 16] };
+        let mut wire = Vec::new();
+        smol::block_on(write(&mut wire, &hello)).expect("writes");
+        assert_eq!(wire[..10], [25, 3, 192, 0, 2, 1, 0xab, 1, 0x4f, 0xff]);
+        assert_eq!(smol::block_on(read(&mut &wire[..])).expect("reads"), hello);
     }
 
     #[test]

@@ -1,13 +1,22 @@
 //! The findings in one IP family, and which of them are reported.
 
-use std::{net::SocketAddr, time::Instant};
+use std::{
+    net::SocketAddr,
+    task::{Context, Poll},
+    time::Instant,
+};
 
 use async_channel::{Sender, TrySendError};
+use futures::{FutureExt, future::BoxFuture};
 
 use super::Event;
-use crate::nat::stun::{
-    Family,
-    verdict::{Evidence, FilterTest, Filtering, Observation, Verdict},
+use crate::{
+    limits,
+    nat::stun::{
+        Family,
+        survey::{self, Survey},
+        verdict::{Allocation, Evidence, FilterTest, Filtering, Observation, Verdict},
+    },
 };
 
 pub(super) struct Findings {
@@ -24,6 +33,10 @@ pub(super) struct Findings {
     /// The current external address, and the one that was reported.
     external: Option<SocketAddr>,
     reported: Option<SocketAddr>,
+    /// The latest survey of this NAT.
+    survey: Option<Survey>,
+    /// The survey under way. The verdict waits for it.
+    surveying: Option<BoxFuture<'static, Option<Survey>>>,
 }
 
 /// What a check has found beside the verdict.
@@ -31,7 +44,7 @@ pub(super) struct Conclusion {
     pub(super) is_another_nat: bool,
     /// The filtering is known, or was unknown before as well.
     pub(super) is_complete: bool,
-    /// The mapping differs from the one before.
+    /// The mapping, or the block of ports, differs from the one before.
     pub(super) has_other_mapping: bool,
 }
 
@@ -46,6 +59,8 @@ impl Findings {
             is_unreported: false,
             external: None,
             reported: None,
+            survey: None,
+            surveying: None,
         }
     }
 
@@ -68,7 +83,8 @@ impl Findings {
     /// The check has enough for a verdict, or has ended.
     pub(super) fn conclude(&mut self, is_done: bool, is_requested: bool, now: Instant) -> Conclusion {
         self.is_done |= is_done;
-        let verdict = self.evidence.verdict(now);
+        let mut verdict = self.evidence.verdict(now);
+        let has_moved = self.apply_survey(&mut verdict, now);
         self.set_external(&verdict);
         // There is no verdict on a family that this machine does not have, unless it had that family before.
         let has_changed = match &self.latest {
@@ -79,7 +95,8 @@ impl Findings {
         let conclusion = Conclusion {
             is_another_nat: self.evidence.is_another_nat(),
             is_complete: !had_filtering || verdict.filtering != Filtering::Unknown,
-            has_other_mapping: self.latest.as_ref().is_some_and(|latest| latest.mapping != verdict.mapping),
+            has_other_mapping: has_moved
+                || self.latest.as_ref().is_some_and(|latest| latest.mapping != verdict.mapping),
         };
         if has_changed {
             log::info!("the NAT: {}", verdict.display(now));
@@ -89,6 +106,44 @@ impl Findings {
             self.latest = Some(verdict);
         }
         conclusion
+    }
+
+    /// Adds the known block to a verdict, and begins a survey if one is due. Returns whether the NAT has left its block.
+    fn apply_survey(&mut self, verdict: &mut Verdict, now: Instant) -> bool {
+        let outdated = self.survey.take_if(|survey| {
+            verdict.external.first().is_some_and(|addr| {
+                addr.ip() != survey.last.mapped.ip()
+                    || survey.block.is_some_and(|block| !block.is_near(addr.port()))
+            })
+        });
+        if let Some(Survey { block: Some(block), .. }) = self.survey
+            && verdict.mapping.depends_on_destination()
+        {
+            verdict.allocation = Allocation::Block(block);
+        }
+        if self.surveying.is_none()
+            && self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now)
+        {
+            self.surveying = survey::servers(verdict).map(|servers| survey::run(servers).boxed());
+        }
+        outdated.is_some_and(|survey| survey.block.is_some())
+    }
+
+    /// Runs the survey. Ready when it has ended, and the latest verdict has its result.
+    pub(super) fn poll_survey(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(surveying) = &mut self.surveying else { return Poll::Pending };
+        let found = std::task::ready!(surveying.poll_unpin(cx));
+        self.surveying = None;
+        if let (Some(survey), Some(verdict)) = (found, &mut self.latest) {
+            (self.survey, self.is_unreported) = (found, true);
+            if let Some(block) = survey.block {
+                verdict.allocation = Allocation::Block(block);
+                log::info!("the NAT: {}", verdict.display(survey.last.at));
+            } else {
+                verdict.observations.push(survey.last);
+            }
+        }
+        Poll::Ready(())
     }
 
     /// Reports the latest verdict again if it is still fresh.
@@ -123,6 +178,7 @@ impl Findings {
             self.reported = Some(addr);
         }
         if self.is_unreported
+            && self.surveying.is_none()
             && let Some(verdict) = &self.latest
         {
             events.try_send(Event::Verdict(Box::new(verdict.clone())))?;
