@@ -117,6 +117,18 @@ impl Home {
         self.gateways.iter().try_for_each(|gateway| lab.nft(gateway, "delete table ip shut"))
     }
 
+    /// The UDP mappings in the table of its outermost gateway, and the packets of all mappings that went to `peer`.
+    pub fn mappings(&self, lab: &Lab, peer: IpAddr) -> Result<(u64, u64)> {
+        let Some(gateway) = self.gateways.last() else { return Ok((0, 0)) };
+        let table = lab.on(gateway, || Ok(std::fs::read_to_string("/proc/thread-self/net/nf_conntrack")?))?;
+        let to_peer = format!(" dst={peer} ");
+        let packets = |line: &str| -> Option<u64> {
+            line.split_once(&to_peer)?.1.split_once("packets=")?.1.split(' ').next()?.parse().ok()
+        };
+        let entries = table.lines().filter(|line| line.contains(" udp ")).count();
+        Ok((entries as u64, table.lines().filter_map(packets).sum()))
+    }
+
     pub fn remove(self, lab: &Lab) -> Result<()> {
         lab.remove(&self.host)?;
         self.gateways.iter().try_for_each(|gateway| lab.remove(gateway))
@@ -132,6 +144,7 @@ pub fn networks(number: u16) -> (Ipv4Addr, Ipv6Addr) {
 /// A gateway is a router, whose mappings live as long as RFC 4787, REQ-5 has it at least.
 const FORWARD: &str = "echo 1 >/proc/sys/net/ipv4/ip_forward
     echo 1 >/proc/sys/net/ipv6/conf/all/forwarding
+    echo 1 >/proc/sys/net/netfilter/nf_conntrack_acct
     echo 30 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout
     echo 300 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout_stream";
 
@@ -233,6 +246,7 @@ table ip6 home {
 /// What makes a gateway one of its kind.
 fn rules(kind: Kind) -> String {
     let (parts, rest): (&[&str], &str) = match kind {
+        Kind::Block(block) => return format!("table ip home {{{}{RESTRICTED}}}", block.rules()),
         Kind::Public => (&[], ""),
         Kind::FullCone => (&[FULL_CONE, FULL_FILTER], ""),
         Kind::AddressRestricted => (&[FULL_CONE, ADDRESS_FILTER], ""),

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::block;
+
 /// What a node lives behind. Mapping and filtering as in RFC 4787.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -25,11 +27,13 @@ pub enum Kind {
     /// Public IPv6 addresses behind a stateful firewall. IPv4 is behind random symmetric NAT, as with DS-Lite, so
     /// that what becomes direct with a second one of these does so over IPv6.
     Ipv6Firewall,
+    /// Random symmetric NAT within a block of ports.
+    Block(block::Block),
 }
 
 use Kind::*;
 
-/// All, in the order of the table.
+/// The kinds of which each two meet, in the order of the table.
 pub const KINDS: [Kind; 9] = [
     Public,
     FullCone,
@@ -42,9 +46,30 @@ pub const KINDS: [Kind; 9] = [
     Ipv6Firewall,
 ];
 
+/// The kinds with a block, which meet chosen others only.
+pub const BLOCKS: [Kind; 8] = {
+    use block::Block::*;
+    [
+        Block(Range(240)),
+        Block(Range(256)),
+        Block(Range(1000)),
+        Block(Range(2048)),
+        Block(MapE),
+        Block(Exclusive(240)),
+        Block(Exclusive(1000)),
+        Block(SmallTable),
+    ]
+};
+
+/// All kinds that have a name.
+pub fn all() -> impl Iterator<Item = Kind> {
+    KINDS.into_iter().chain(BLOCKS)
+}
+
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
+            Block(block) => return f.pad(&block.name()),
             Public => "public",
             FullCone => "full-cone",
             AddressRestricted => "address-restricted",
@@ -62,9 +87,9 @@ impl FromStr for Kind {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Self, String> {
-        let found = KINDS.into_iter().find(|kind| kind.to_string() == word);
+        let found = all().find(|kind| kind.to_string() == word);
         found.ok_or_else(|| {
-            let all = KINDS.map(|kind| kind.to_string()).join(", ");
+            let all = all().map(|kind| kind.to_string()).collect::<Vec<_>>().join(", ");
             format!("`{word}` is no kind of home: use one of {all}")
         })
     }
@@ -76,7 +101,7 @@ mod tests {
 
     #[test]
     fn names_are_read_as_they_are_written() {
-        assert!(KINDS.iter().all(|kind| kind.to_string().parse() == Ok(*kind)));
+        assert!(all().all(|kind| kind.to_string().parse() == Ok(kind)));
         assert!("nat".parse::<Kind>().is_err());
     }
 }

@@ -1,6 +1,7 @@
 //! A laboratory on one machine for programs that talk with each other: networks made of namespaces, the NATs and faults
 //! in them, and nodes that are spoken to in JSON lines. It knows nothing of warren, and warren's tests use it, too.
 
+pub mod block;
 pub mod confinement;
 mod conntrack;
 mod event_log;

@@ -40,6 +40,8 @@ enum Mapping {
     Sequential,
     /// Likewise, without an order.
     Random,
+    /// Likewise, within the block that the kind names.
+    Block,
     /// Nothing gets out.
     Blocked,
 }
@@ -110,6 +112,7 @@ fn compare(lab: &Lab, home: &Home, reflector: &Host, addrs: [[IpAddr; 2]; 2]) ->
 
 fn wanted(kind: Kind) -> Found {
     let (mapping, filtering) = match kind {
+        Kind::Block(_) => (Mapping::Block, Filtering::AddressAndPortDependent),
         Kind::Public => (Mapping::None, Filtering::EndpointIndependent),
         Kind::FullCone => (Mapping::EndpointIndependent, Filtering::EndpointIndependent),
         Kind::AddressRestricted => (Mapping::EndpointIndependent, Filtering::AddressDependent),
@@ -177,12 +180,14 @@ impl Reflector {
         }
         ensure!(seen.iter().all(|from| home.public.contains(&from.ip())), "{}: seen as {seen:?}", home.kind);
         let is_public = home.kind == Kind::Public;
+        let is_in_block = matches!(home.kind, Kind::Block(block) if seen.iter().all(|from| block.ports().contains(&from.port())));
         let steps: Vec<i32> =
             seen.windows(2).map(|pair| i32::from(pair[1].port()) - i32::from(pair[0].port())).collect();
         Ok(match &steps[..] {
             [0, 0, 0] if is_public => Mapping::None,
             [0, 0, 0] => Mapping::EndpointIndependent,
             [1, 1, 1] => Mapping::Sequential,
+            _ if is_in_block => Mapping::Block,
             _ if steps.contains(&0) || steps.iter().all(|step| step.abs() < 16) => {
                 anyhow::bail!("{}: ports of {seen:?} have no order that is known", home.kind)
             }

@@ -16,6 +16,7 @@
 //! IPv6. Only homes of the kinds `public` and `ipv6-firewall` have IPv6. Before any experiment a plain UDP reflector,
 //! which has two addresses, checks that each NAT does what its name says.
 
+mod household;
 mod kinds;
 mod reach;
 mod report;
@@ -28,7 +29,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use argh::FromArgs;
-use warren_lab::kind::{KINDS, Kind};
+use warren_lab::kind::{self, KINDS, Kind};
 use warren_lab::{Lab, Scratch, home, reflector};
 
 use self::kinds::{Expected, QUICK, expected};
@@ -52,6 +53,13 @@ pub(crate) struct Args {
     /// a few pairs only
     #[argh(switch)]
     quick: bool,
+    /// the homes with a block of ports: block-240, block-256, block-1000, block-2048, map-e, exclusive-240,
+    /// exclusive-1000, small-table
+    #[argh(switch)]
+    blocks: bool,
+    /// another warren, such as an older one, for one home of each pair, by turns
+    #[argh(option)]
+    other: Option<PathBuf>,
     /// only pairs that must become direct every time
     #[argh(switch)]
     plain: bool,
@@ -78,6 +86,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: Args) -> Result<()> {
     let mut pairs = match args.kinds[..] {
         [] if args.quick => QUICK.to_vec(),
+        [] if args.blocks => kinds::with_blocks(),
         [] => KINDS.iter().flat_map(|a| KINDS.iter().filter(move |b| a <= b).map(|b| (*a, *b))).collect(),
         [a, b] => vec![(a.min(b), a.max(b))],
         _ => anyhow::bail!("give two kinds of homes, or none for all pairs"),
@@ -102,10 +111,19 @@ pub(crate) fn run(args: Args) -> Result<()> {
         Err(e) => format!("without delay, as it cannot be made: {e:#}"),
     };
     println!("nat: {} pairs, {} meetings of each, {} at once; {delay}", pairs.len(), args.trials, args.jobs);
-    let used = KINDS.into_iter().filter(|kind| pairs.iter().any(|(a, b)| a == kind || b == kind));
+    let used = kind::all().filter(|kind| pairs.iter().any(|(a, b)| a == kind || b == kind));
     reflector::verify(&lab, &used.collect::<Vec<_>>(), false)?;
     let settle = Duration::from_secs(args.settle);
-    let world = World { lab: &lab, warren: &warren, scratch: &scratch, logs: args.logs.as_deref(), settle };
+    let other =
+        args.other.map(|path| program::warren(Some(path), Data::Envelope, Profile::Measured)).transpose()?;
+    let world = World {
+        lab: &lab,
+        warren: &warren,
+        other: other.as_ref(),
+        scratch: &scratch,
+        logs: args.logs.as_deref(),
+        settle,
+    };
     if args.reachability {
         return world.reachability();
     }

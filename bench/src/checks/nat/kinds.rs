@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use warren_lab::block::Block::{Exclusive, Range, SmallTable};
+use warren_lab::kind::BLOCKS;
 use warren_lab::kind::Kind::{self, *};
 
 /// A few pairs that each need something else.
@@ -14,6 +16,13 @@ pub(crate) const QUICK: [(Kind, Kind); 7] = [
     (SymmetricSequential, SymmetricRandom),
     (Ipv6Firewall, Ipv6Firewall),
 ];
+
+/// Each kind with a block against itself and against the usual home, and a few mixed pairs.
+pub(crate) fn with_blocks() -> Vec<(Kind, Kind)> {
+    let small = Block(Range(240));
+    let mixed = [(SymmetricSequential, small), (SymmetricRandom, small), (small, Block(Range(2048)))];
+    BLOCKS.into_iter().flat_map(|kind| [(kind, kind), (PortRestricted, kind)]).chain(mixed).collect()
+}
 
 /// What it takes to get from one to the other directly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,12 +51,22 @@ pub(crate) enum Expected {
     Direct,
     /// In at least this share of the trials.
     Likely(f64),
+    /// Either way: a gateway has too little room for all probes.
+    Either,
     /// Every time: a direct one would be a wonder, or a mistake of the lab.
     Relayed,
 }
 
 /// By the table in which RFC 4787's kinds meet; the order does not matter.
 pub(crate) fn expected(a: Kind, b: Kind) -> Expected {
+    match (a, b) {
+        (Block(Exclusive(_) | SmallTable), Block(_)) | (Block(_), Block(Exclusive(_) | SmallTable)) => {
+            return Expected::Either;
+        }
+        (Block(_), Block(_)) => return Expected::Likely(LIKELY),
+        (Block(_), other) | (other, Block(_)) => return expected(other, SymmetricRandom),
+        _ => {}
+    }
     match technique(a.min(b), a.max(b)) {
         None => Expected::Relayed,
         Some(Technique::Prediction | Technique::MutualPrediction | Technique::Guessing) => {
@@ -83,6 +102,7 @@ impl fmt::Display for Expected {
         match self {
             Expected::Direct => f.write_str("direct"),
             Expected::Likely(share) => write!(f, "direct in {:.0} %", 100.0 * share),
+            Expected::Either => f.write_str("either"),
             Expected::Relayed => f.write_str("relayed"),
         }
     }

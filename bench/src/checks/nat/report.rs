@@ -5,7 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use serde_json::json;
-use warren_lab::kind::{KINDS, Kind};
+use warren_lab::block::Block;
+use warren_lab::kind::{self, Kind};
 use warren_lab::table::{Limit, Table, aim, median};
 
 use super::kinds::{Expected, LIKELY, expected};
@@ -14,6 +15,9 @@ use super::trial::{Outcome, Trial};
 /// Aims for pairs that need no more than a punch. Unit: seconds from the first connection to the direct one.
 const MEDIAN: f64 = 1.0;
 const P99: f64 = 3.0;
+
+/// The most that a home may send to the other one until they are connected. Unit: packets.
+const PROBES: u64 = 4000;
 
 /// One meeting in a line.
 pub(super) fn line(trial: &Trial) -> String {
@@ -53,6 +57,8 @@ pub(super) fn record(file: &Path, trials: &[Trial]) -> Result<()> {
             "toDirectS": trial.to_direct,
             "addrs": trial.addrs,
             "packets": trial.packets,
+            "probes": trial.probes,
+            "entries": trial.entries,
             "said": trial.said,
             "lost": trial.lost,
             "repeated": trial.repeated,
@@ -69,13 +75,13 @@ pub(super) fn print(pairs: &[(Kind, Kind)], trials: &[Trial]) -> Vec<String> {
         trials.iter().filter(|trial| (trial.a, trial.b) == (a.min(b), a.max(b))).collect()
     };
     let used: Vec<Kind> =
-        KINDS.into_iter().filter(|kind| pairs.iter().any(|(a, b)| a == kind || b == kind)).collect();
+        kind::all().filter(|kind| pairs.iter().any(|(a, b)| a == kind || b == kind)).collect();
     if pairs.len() > 1 {
         matrix(&used, |a, b| summary(&of(a, b)));
     }
     let mut cells = Table::new(&[
-        "pair", "expected", "direct", "relayed", "failed", "heard s", "direct s", "worst", "packets", "lost",
-        "twice",
+        "pair", "expected", "direct", "relayed", "failed", "heard s", "direct s", "worst", "packets",
+        "probes", "entries", "lost", "twice",
     ]);
     let mut failures = Vec::new();
     for (a, b) in pairs {
@@ -135,6 +141,10 @@ fn row(a: Kind, b: Kind, trials: &[&Trial]) -> Vec<String> {
     let worst = direct.iter().copied().reduce(f64::max);
     let packets: Vec<f64> =
         trials.iter().flat_map(|trial| trial.packets).map(|packets| packets as f64).collect();
+    let spread = |of: fn(&Trial) -> [u64; 2]| {
+        let all: Vec<f64> = trials.iter().map(|trial| of(trial)[0].max(of(trial)[1]) as f64).collect();
+        format!("{:.0}, {:.0}", median(&all), all.iter().copied().fold(0.0, f64::max))
+    };
     vec![
         format!("{a} x {b}"),
         expected(a, b).to_string(),
@@ -145,6 +155,8 @@ fn row(a: Kind, b: Kind, trials: &[&Trial]) -> Vec<String> {
         figure(median(&direct)),
         figure(worst.unwrap_or(f64::NAN)),
         format!("{:.0}", median(&packets)),
+        spread(|trial| trial.probes),
+        spread(|trial| trial.entries),
         sum(|trial| trial.lost),
         sum(|trial| trial.repeated),
     ]
@@ -152,11 +164,18 @@ fn row(a: Kind, b: Kind, trials: &[&Trial]) -> Vec<String> {
 
 /// What no meeting may end with.
 fn flaw(trial: &Trial) -> Option<String> {
+    let is_crowded = |kind, entries: u64| matches!(kind, Kind::Block(Block::Exclusive(size)) if entries > u64::from(size) * 3 / 4);
     let flaw = match trial {
         Trial { trouble: Some(trouble), .. } => trouble.clone(),
         Trial { outcome: Outcome::Failed, .. } => "they did not hear each other".to_owned(),
         Trial { lost, .. } if *lost > 0 => format!("{lost} lines were lost"),
         Trial { repeated, .. } if *repeated > 0 => format!("{repeated} lines were shown twice"),
+        Trial { probes, .. } if probes[0].max(probes[1]) > PROBES => {
+            format!("the homes sent {probes:?} probes")
+        }
+        Trial { a, b, entries, .. } if is_crowded(*a, entries[0]) || is_crowded(*b, entries[1]) => {
+            format!("{entries:?} mappings take more than three quarters of a block")
+        }
         _ => return None,
     };
     Some(format!("{} x {}, meeting {}: {flaw}", trial.a, trial.b, trial.number))
@@ -186,6 +205,7 @@ fn shortfall(a: Kind, b: Kind, trials: &[&Trial]) -> Option<String> {
     let is_met = match expected {
         Expected::Direct => direct == trials.len(),
         Expected::Likely(least) => trials.len() - direct <= misses(trials.len(), least, 1),
+        Expected::Either => true,
         Expected::Relayed => direct == 0,
     };
     (!is_met).then(|| format!("{a} x {b}: expected {expected}, direct were {direct} of {}", trials.len()))

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -11,6 +12,7 @@ use warren_lab::kind::Kind;
 use warren_lab::node::{Node, PROMPTLY};
 use warren_lab::{EventLog, Host, Lab, Scratch};
 
+use super::household::Household;
 use super::kinds::{Expected, expected};
 use crate::program::{self, Program};
 
@@ -44,6 +46,8 @@ const LOOK: Duration = Duration::from_millis(5);
 pub(super) struct World<'a> {
     pub(super) lab: &'a Lab,
     pub(super) warren: &'a Program,
+    /// The program of one of the two homes, if that is another one.
+    pub(super) other: Option<&'a Program>,
     pub(super) scratch: &'a Scratch,
     pub(super) logs: Option<&'a Path>,
     /// Once all is as it shall be they stay for so long, and talk in the first and the last second of that.
@@ -65,6 +69,9 @@ pub(super) struct Trial {
     pub(super) addrs: [String; 2],
     /// Packets that each node sent until it was direct, or was not waited for any more.
     pub(super) packets: [u64; 2],
+    /// Those that its gateway sent on to the other home by IPv4, and the UDP mappings there. Only for pairs with a block.
+    pub(super) probes: [u64; 2],
+    pub(super) entries: [u64; 2],
     pub(super) said: usize,
     pub(super) lost: usize,
     pub(super) repeated: usize,
@@ -102,6 +109,8 @@ impl World<'_> {
             to_direct: None,
             addrs: Default::default(),
             packets: [0; 2],
+            probes: [0; 2],
+            entries: [0; 2],
             said: 0,
             lost: 0,
             repeated: 0,
@@ -118,11 +127,12 @@ impl World<'_> {
         let networks = [1, 2, 3].map(|n| (4 * number + n) as u16);
         let relay_host = self.lab.host(&format!("{number}r"))?;
         let (v4, v6) = home::networks(networks[0]);
-        self.lab.uplink(&relay_host, INTERFACE, v4, v6)?;
+        let (_, [relay_ip, _]) = self.lab.uplink(&relay_host, INTERFACE, v4, v6)?;
         let mut homes = [("a", trial.a, networks[1]), ("b", trial.b, networks[2])]
             .into_iter()
             .map(|(name, kind, net)| Home::new(self.lab, kind, &format!("{number}{name}"), net))
             .collect::<Result<Vec<_>>>()?;
+        let household = Household::new(self.lab, &homes[1], &relay_host, relay_ip)?;
         let (relay, bootstrap) = self.start_relay(&relay_host, number)?;
         // Who is there first is left to chance.
         let is_swapped = fastrand::bool();
@@ -140,7 +150,7 @@ impl World<'_> {
             sides.reverse();
         }
         let mut sides: [Side; 2] = sides.try_into().ok().context("two homes")?;
-        let done = self.watch(&mut sides, trial);
+        let done = beside(household, || self.watch(&mut sides, trial));
         for side in sides {
             let Side { home, node, .. } = side;
             let name = node.name().to_owned();
@@ -166,7 +176,8 @@ impl World<'_> {
     }
 
     fn start(&self, home: Home, number: usize, seed: u64, bootstrap: &[String]) -> Result<Side> {
-        let mut command = self.lab.command(&home.host, &self.warren.path);
+        let program = self.other.filter(|_| seed % 2 == number as u64 % 2).unwrap_or(self.warren);
+        let mut command = self.lab.command(&home.host, &program.path);
         let name = format!("{number}-{}-{seed}", home.kind);
         let verbose = self.logs.is_some();
         self.warren.member(&mut command, "nat", seed, &self.scratch.state_dir(&name)?, verbose);
@@ -184,7 +195,7 @@ impl World<'_> {
         let later = sides[0].started.max(sides[1].started);
         let peers = self.peers(sides)?;
         let wait = match expected(trial.a, trial.b) {
-            Expected::Relayed => TO_STAY_RELAYED,
+            Expected::Relayed | Expected::Either => TO_STAY_RELAYED,
             Expected::Direct | Expected::Likely(_) => TO_DIRECT,
         };
         let (mut due, mut end) = (Instant::now(), None);
@@ -210,7 +221,7 @@ impl World<'_> {
             if end.is_none() && (heard.is_some() && direct.is_some() || now >= limit) {
                 trial.to_message = heard.map(|at| at.saturating_duration_since(later).as_secs_f64());
                 trial.to_direct = met.zip(direct).map(|(met, at)| (at - met).as_secs_f64());
-                trial.packets = [self.sent(&sides[0])?, self.sent(&sides[1])?];
+                self.count(sides, trial)?;
                 if heard.is_none() {
                     return Ok(());
                 }
@@ -260,8 +271,14 @@ impl World<'_> {
         }
     }
 
-    fn sent(&self, side: &Side) -> Result<u64> {
-        self.lab.sent(&side.home.host, INTERFACE)
+    fn count(&self, sides: &[Side; 2], trial: &mut Trial) -> Result<()> {
+        for (n, Side { home, .. }) in sides.iter().enumerate() {
+            trial.packets[n] = self.lab.sent(&home.host, INTERFACE)?;
+            if sides.iter().any(|side| matches!(side.home.kind, Kind::Block(_))) {
+                (trial.entries[n], trial.probes[n]) = home.mappings(self.lab, sides[1 - n].home.public[0])?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn log(&self, name: &str) -> Result<Option<File>> {
@@ -269,6 +286,18 @@ impl World<'_> {
         path.map(|path| File::create(&path).with_context(|| format!("cannot write {}", path.display())))
             .transpose()
     }
+}
+
+/// Runs a meeting beside the other traffic of a home.
+fn beside(household: Option<Household>, meeting: impl FnOnce() -> Result<()>) -> Result<()> {
+    let Some(household) = household else { return meeting() };
+    let has_ended = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let traffic = scope.spawn(|| household.run(&has_ended));
+        let met = meeting();
+        has_ended.store(true, Ordering::Relaxed);
+        met.and(traffic.join().ok().context("the other traffic panicked")?)
+    })
 }
 
 /// One more line of each that knows the other one to be in the room.
