@@ -250,8 +250,14 @@ impl HolePunch {
                 self.udp.on_proposal(caller.peer, *stream, view);
             }
             Event::Udp(StreamEvent::Done(punched)) => {
-                if let Some((peer, due)) = self.udp.on_punched(punched, view, metrics, actions) {
-                    self.postpone(peer, due);
+                match self.udp.on_punched(punched, view, metrics, actions) {
+                    Some((peer, Some(due))) => self.postpone(peer, due),
+                    Some((peer, None)) => {
+                        if let Some(attempts) = self.relayed.get_mut(&peer) {
+                            attempts.due = None;
+                        }
+                    }
+                    None => {}
                 }
             }
         }

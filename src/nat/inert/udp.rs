@@ -38,7 +38,7 @@ impl UdpPunch {
         _: &View<'_>,
         _: &mut Metrics,
         _: &mut Vec<Action>,
-    ) -> Option<(PeerId, Instant)> {
+    ) -> Option<(PeerId, Option<Instant>)> {
         match punched {}
     }
 }

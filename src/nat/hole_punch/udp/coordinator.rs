@@ -97,14 +97,15 @@ impl UdpPunch {
         }
     }
 
-    /// A punch has ended. Returns the peer and when to try it again, if the punch could not even begin.
+    /// A punch has ended. Returns the peer and when to try it again, if the punch could not even begin; and the
+    /// peer without a time if it has had all the packets that one peer gets.
     pub fn on_punched(
         &mut self,
         Punched { peer, kind, path, mappings, datagrams }: Punched,
         view: &View<'_>,
         metrics: &mut Metrics,
         actions: &mut Vec<Action>,
-    ) -> Option<(PeerId, Instant)> {
+    ) -> Option<(PeerId, Option<Instant>)> {
         metrics.punched(method(kind), outcome(&path));
         if let (Some(Nat::Block { block, .. }), 1..) = (self.nat, mappings) {
             let life = if block.reuses_ports { limits::BLOCK_ENTRY_LIFE } else { limits::BLOCK_PORT_LIFE };
@@ -127,12 +128,13 @@ impl UdpPunch {
                 log::debug!("no path to {peer} was found: {e}");
                 if kind == Some(PlanKind::Search) && mappings > 0 {
                     self.backed_off.insert(peer, view.now + limits::PUNCH_SEARCH_BACKOFF);
+                    retry = (mappings == limits::PUNCH_SEARCH).then_some((peer, None));
                 } else if let Error::Io(_) = e {
                     // No packet was sent: the relayed connection closed, or both peers proposed at once and neither
                     // answered. One of them has to wait for the other.
                     self.backed_off.remove(&peer);
                     let delay = limits::DCUTR_POSTPONE * if view.local < peer { 1 } else { 4 };
-                    retry = Some((peer, view.now + delay));
+                    retry = Some((peer, Some(view.now + delay)));
                 }
             }
         }
