@@ -248,17 +248,21 @@ async fn execute(
         Some(ip) => ip,
         None => external_ip(service).await?,
     };
-    let was_swept =
-        service.forget(protocol, mapping.external).is_some() && time_left(service, &mapping).await.is_none();
+    let before = match service.forget(protocol, mapping.external) {
+        Some(_) => time_left(service, &mapping).await,
+        None => Listed::Unknown,
+    };
+    let was_swept = matches!(before, Listed::Absent);
     let mut is_replaced = false;
     loop {
         mapping = map(service, mapping).await?;
         // The response does not include the lifetime. Some gateways shorten it, and some confirm a renewal but keep the
         // old end: only a new mapping lasts longer there.
         let is_late = !is_replaced && first_since.is_some_and(|since| since.elapsed() > limits::UPNP_SLOW);
-        let listed = if is_late { None } else { time_left(service, &mapping).await };
+        let listed = if is_late { None } else { time_left(service, &mapping).await.left() };
         let short = listed.filter(|left| (1..lease / 2).contains(left));
-        if short.is_some() && !std::mem::replace(&mut is_replaced, true) {
+        let is_ignored = short.zip(before.left()).is_some_and(|(after, before)| after <= before);
+        if is_ignored && !std::mem::replace(&mut is_replaced, true) {
             // Whether or not this is confirmed, the mapping may be gone and is added again.
             let _ = unmap(service, protocol, mapping.external).await;
             continue;
@@ -322,7 +326,7 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
         // Some gateways do not even let a host renew its own mapping.
         if matches!(error, CallError::Code(718))
             && !std::mem::replace(&mut is_own_removed, true)
-            && time_left(service, &attempt.mapping).await.is_some()
+            && time_left(service, &attempt.mapping).await.left().is_some()
             && unmap(service, wanted.protocol, attempt.mapping.external).await.is_ok()
         {
             continue;
@@ -333,15 +337,33 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
     }
 }
 
-/// The rest of a mapping's lease in seconds; 0 if it has no known end. `None`: the gateway lists no such mapping to this
-/// port of this host.
-async fn time_left(service: &Service, mapping: &UpnpMapping) -> Option<u32> {
+/// What the gateway says about a mapping to this port of this host.
+#[derive(Clone, Copy)]
+enum Listed {
+    /// The rest of its lease in seconds; 0 if it has no known end.
+    Left(u32),
+    Absent,
+    Unknown,
+}
+
+impl Listed {
+    fn left(self) -> Option<u32> {
+        if let Listed::Left(left) = self { Some(left) } else { None }
+    }
+}
+
+async fn time_left(service: &Service, mapping: &UpnpMapping) -> Listed {
     let key = key(mapping.protocol, mapping.external);
-    let entry = call(service, "GetSpecificPortMappingEntry", &key).await.ok()?;
+    let entry = match call(service, "GetSpecificPortMappingEntry", &key).await {
+        Ok(entry) => entry,
+        Err(CallError::Code(714)) => return Listed::Absent,
+        Err(_) => return Listed::Unknown,
+    };
     let left = xml::value(&entry, "NewLeaseDuration").and_then(|left| left.trim().parse().ok());
     let is = |name, expected: String| xml::value(&entry, name).is_some_and(|value| value.trim() == expected);
-    (is("NewInternalClient", mapping.own.to_string()) && is("NewInternalPort", mapping.internal.to_string()))
-        .then_some(left.unwrap_or(0))
+    let is_own = is("NewInternalClient", mapping.own.to_string())
+        && is("NewInternalPort", mapping.internal.to_string());
+    if is_own { Listed::Left(left.unwrap_or(0)) } else { Listed::Absent }
 }
 
 /// The variations of a mapping, until the gateway accepts one.

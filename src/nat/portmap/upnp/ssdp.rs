@@ -122,14 +122,16 @@ impl Search {
     }
 
     /// A gateway with two addresses may respond from the other one. Such a response only names a port and a path to try at
-    /// the gateway, and cannot crowd out those from the gateway's known address.
+    /// the gateway, without a query, and cannot crowd out those from the gateway's known address.
     fn handle_response(&mut self, datagram: &[u8], from: IpAddr) {
+        let Some(location) = location(datagram) else { return };
         let most = match from == self.network.gateway.ip() {
             true => limits::UPNP_LOCATIONS,
-            false if is_about_gateway(datagram, "ST") => limits::UPNP_OTHER_LOCATIONS,
+            false if gateway_type(datagram, "ST").is_some() && !location.contains('?') => {
+                limits::UPNP_OTHER_LOCATIONS
+            }
             false => return,
         };
-        let Some(location) = location(datagram) else { return };
         let Some(url) = Url::on(self.network.own, self.network.gateway, &location) else {
             return log::debug!("ignored the description of {from} at {location:?}");
         };
@@ -140,27 +142,31 @@ impl Search {
     }
 }
 
-/// The location and the boot ID in the gateway's latest notification (section 1.2). Pure.
+/// The location and the boot ID in the gateway's latest notification of each type (section 1.2). Pure.
 #[derive(Default)]
-pub(in super::super) struct Presence([Option<String>; 2]);
+pub(in super::super) struct Presence([[Option<String>; 2]; SPECIFIC]);
 
 impl Presence {
-    /// Whether a notification suggests a restart: it is the first one, follows a goodbye, or differs from the last one.
+    /// Whether a notification suggests a restart: it is the first one, follows a goodbye, or differs from the known ones.
+    /// A gateway may have a description for each version.
     pub(in super::super) fn is_news(&mut self, datagram: &[u8]) -> bool {
-        if !is_about_gateway(datagram, "NT") {
-            return false;
-        }
+        let Some(kind) = gateway_type(datagram, "NT") else { return false };
         let latest = [head::field(datagram, "Location"), head::field(datagram, "BOOTID.UPNP.ORG")];
         // A goodbye has no location.
-        let is_news = latest[0].is_some() && latest != self.0;
-        self.0 = latest;
+        if latest[0].is_none() {
+            *self = Self::default();
+            return false;
+        }
+        let is_news = !self.0.contains(&latest);
+        self.0[kind] = latest;
         is_news
     }
 }
 
-/// Whether a field has a type that only gateways have.
-fn is_about_gateway(datagram: &[u8], field: &str) -> bool {
-    head::field(datagram, field).is_some_and(|kind| TARGETS[..SPECIFIC].contains(&&*kind))
+/// The place in [`TARGETS`] of a field's type, if only gateways have it.
+fn gateway_type(datagram: &[u8], field: &str) -> Option<usize> {
+    let kind = head::field(datagram, field)?;
+    TARGETS[..SPECIFIC].iter().position(|target| *target == kind)
 }
 
 /// The `LOCATION` in a response to a search.
@@ -197,6 +203,9 @@ mod tests {
             (TARGETS[0], "NTS: ssdp:byebye", false),
             (TARGETS[0], "LOCATION: b", true),
             (TARGETS[0], "LOCATION: b\r\nBOOTID.UPNP.ORG: 2", true),
+            (TARGETS[1], "LOCATION: c", true),
+            (TARGETS[0], "LOCATION: b\r\nBOOTID.UPNP.ORG: 2", false),
+            (TARGETS[1], "LOCATION: c", false),
         ] {
             let datagram = format!("NOTIFY * HTTP/1.1\r\nNT: {kind}\r\n{fields}\r\n\r\n");
             assert_eq!(presence.is_news(datagram.as_bytes()), is_news, "{datagram}");

@@ -177,6 +177,20 @@ fn a_refused_mapping_is_varied() {
 }
 
 #[test]
+fn a_short_lease_is_replaced_only_after_a_renewal_without_effect() {
+    let entry = "<e><NewInternalPort>4001</NewInternalPort><NewInternalClient>127.0.0.1</NewInternalClient>\
+                 <NewLeaseDuration>600</NewLeaseDuration></e>";
+    let capping = gateway(V1, vec![("#GetSpecific", ok(entry)), ("PortMapping", ok("<r/>"))]);
+    let mut service = None;
+    for deletions in [0, 1] {
+        let (known, done) = smol::block_on(run(capping.network, service, MAP));
+        assert!(matches!(done, Ok(Done::Mapped { lease: 600, was_swept: false, .. })), "{done:?}");
+        assert_eq!(capping.requests("#DeletePortMapping"), deletions);
+        service = known;
+    }
+}
+
+#[test]
 fn a_mapping_of_this_host_that_is_in_the_way_is_replaced() {
     for (client, port) in [("127.0.0.1", 4001), ("127.0.0.2", 4001), ("127.0.0.1", 4009)] {
         let entry = format!(
