@@ -500,6 +500,9 @@ pub const UPLINK_ROUTES: usize = 256;
 /// removes the routes.
 pub const UPLINK_SETTLE: Duration = Duration::from_millis(20);
 
+/// The same with more than [`UPLINK_ROUTES`]. Unit: time. Reading thousands of routes blocks the node for milliseconds.
+pub const UPLINK_SETTLE_LONG: Duration = Duration::from_secs(5);
+
 /// An uplink is probed when packets have gone out for this long and none has come in. Unit: time. Several round trips.
 pub const UPLINK_SILENCE: Duration = Duration::from_secs(1);
 
@@ -522,6 +525,13 @@ pub const UPLINK_PAUSE: Duration = Duration::from_secs(5);
 /// Between two probes of an uplink that does not work, and at least between two searches for a NAT64. Unit: time. The
 /// uplink in its place may cost money, and so may the probes: 8 MB a day for each address.
 pub const UPLINK_RETRY: Duration = Duration::from_secs(15);
+
+/// How often that pause doubles while no uplink works. Unit: doublings. At two minutes, a relay that is down costs a
+/// spare uplink 3.5 MB a day for each address, and an uplink that recovers waits no longer.
+pub const UPLINK_DOUBLINGS: u8 = 3;
+
+/// Router solicitations in one network while no NAT64 is known. Unit: packets. RFC 4861, section 10.
+pub const NAT64_SOLICITATIONS: u8 = 3;
 
 /// How long `warren nat` waits for the prefix of a NAT64. Unit: time. Routers delay an advertisement by up to 3.5 s.
 pub const NAT64_REPORT: Duration = Duration::from_secs(4);

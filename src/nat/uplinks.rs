@@ -39,8 +39,8 @@ pub struct Uplinks {
     /// The addresses of bootstrap peers and relays, and what they resolve to.
     named: Vec<Multiaddr>,
     targets: Vec<Target>,
-    /// The names are new, or their addresses have not answered.
-    needs_lookup: bool,
+    /// Examinations in a row that found no working uplink.
+    failures: u8,
     /// The best first.
     links: Vec<Link>,
     /// One whose route has gone. Its connections must not send by another uplink: in that NAT they would take the external
@@ -55,6 +55,8 @@ pub struct Uplinks {
     way: Way,
     /// Fires when the routes are to be read.
     settle: Option<Delay>,
+    /// The routes were too many, or could not be read.
+    lacks_routes: bool,
     examination: Option<BoxFuture<'static, Examination>>,
     /// Another examination is needed, after the pause behind the last one.
     is_suspect: bool,
@@ -89,7 +91,7 @@ impl Uplinks {
             changes: Changes::new().ok(),
             named: Vec::new(),
             targets: Vec::new(),
-            needs_lookup: false,
+            failures: 0,
             links: Vec::new(),
             former: None,
             ipv6_only: None,
@@ -97,6 +99,7 @@ impl Uplinks {
             resolved: None,
             way: Way::Kernel,
             settle: None,
+            lacks_routes: false,
             examination: None,
             is_suspect: false,
             pause: None,
@@ -106,10 +109,17 @@ impl Uplinks {
     }
 
     pub fn set_named(&mut self, config: &Config) {
-        self.named = config.relays.iter().map(|(_, addr)| addr.clone()).collect();
-        self.named.extend_from_slice(&config.bootstrap);
-        self.targets.clear();
-        (self.examination, self.needs_lookup, self.is_suspect) = (None, true, true);
+        let mut named: Vec<_> = config.relays.iter().map(|(_, addr)| addr.clone()).collect();
+        named.extend_from_slice(&config.bootstrap);
+        if named != self.named {
+            self.named = named;
+            self.targets.clear();
+        }
+        self.start_over();
+    }
+
+    fn start_over(&mut self) {
+        (self.examination, self.pause, self.failures, self.is_suspect) = (None, None, 0, true);
     }
 
     /// A dial has failed, or a peer is lost. Over TCP, that is the only sign of a dead uplink.
@@ -169,23 +179,29 @@ impl Uplinks {
                 && (!lifetime.is_zero() || self.advertised.is_some_and(|(known, _)| known == prefix))
             {
                 self.advertised = Some((prefix, Instant::now() + lifetime));
+                return self.ipv6_only.is_some() && (lifetime.is_zero() || self.way != Way::Nat64(prefix));
             }
+            false
         };
+        let is_uplink = |interface| self.links.iter().any(|link| link.exit.interface.get() == interface);
+        let settle = if self.lacks_routes { limits::UPLINK_SETTLE_LONG } else { limits::UPLINK_SETTLE };
         while let Some(Poll::Ready(changed)) =
-            self.changes.as_mut().map(|changes| changes.poll(cx, &mut on_option))
+            self.changes.as_mut().map(|changes| changes.poll(cx, &is_uplink, &mut on_option))
         {
-            self.settle.get_or_insert_with(|| Delay::new(limits::UPLINK_SETTLE));
+            self.settle.get_or_insert_with(|| Delay::new(settle));
             self.changes.take_if(|_| changed.is_err());
         }
     }
 
     fn examine(&mut self) {
         let connected = self.links.iter().filter(|link| link.state != UplinkState::Down);
+        let solicitations = if self.lacks_nat64() { limits::NAT64_SOLICITATIONS } else { 1 };
         let examination = Examination {
-            // A lookup by a dead uplink would delay the change to the next one.
-            named: if self.needs_lookup { self.named.clone() } else { Vec::new() },
+            named: self.named.clone(),
             targets: self.targets.clone(),
             interfaces: connected.map(|link| link.exit.interface).collect(),
+            active: if let Way::Uplink(exit) = self.way { Some(exit.interface) } else { None },
+            needs_advertisement: self.ipv6_only.is_some() && self.failures < solicitations,
             needs_nat64: self.ipv6_only.is_some(),
             ..Examination::default()
         };
@@ -205,15 +221,18 @@ impl Uplinks {
             }
         }
         self.is_suspect = self.links.iter().any(|link| link.state == UplinkState::Silent);
-        let is_well = found.working.is_some() && !self.is_suspect;
-        self.pause = Some(Delay::new(if is_well { limits::UPLINK_PAUSE } else { limits::UPLINK_RETRY }));
-        self.needs_lookup = found.working.is_none();
+        self.failures = if found.working.is_some() { 0 } else { self.failures.saturating_add(1) };
+        let retry =
+            limits::UPLINK_RETRY * (1 << self.failures.saturating_sub(1).min(limits::UPLINK_DOUBLINGS));
+        let is_well = found.has_answer && !self.is_suspect;
+        self.pause = Some(Delay::new(if is_well { limits::UPLINK_PAUSE } else { retry }));
         self.choose()
     }
 
     /// Reads the routes, and tells the sockets which way to take.
     fn choose(&mut self) -> Change {
         let routes = routes();
+        self.lacks_routes = routes.routed.is_empty();
         let [kernel, ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
         let ipv6_only = ipv6.filter(|_| kernel.is_none());
         let links = self.links_of(&routes.defaults, kernel);
@@ -222,7 +241,7 @@ impl Uplinks {
             || links.len() != self.links.len()
             || !links.iter().zip(&self.links).all(is_same)
         {
-            (self.examination, self.pause, self.is_suspect) = (None, None, true);
+            self.start_over();
         }
         if ipv6.is_none() {
             // The next network has another NAT64.

@@ -86,6 +86,7 @@ struct Shared {
     table: Table,
     silence: Silence,
     is_suspect: bool,
+    has_received: bool,
     waker: Option<Waker>,
 }
 
@@ -96,6 +97,7 @@ static SHARED: Mutex<Shared> = Mutex::new(Shared {
     table: Table { default: Way::Kernel, active: None, exits: Vec::new(), routed: Vec::new() },
     silence: Silence { sent: None },
     is_suspect: false,
+    has_received: false,
     waker: None,
 });
 
@@ -147,8 +149,13 @@ pub(super) fn on_received(from: IpAddr, at: Option<IpAddr>) {
         && shared.table.is_outside(from)
         && at == shared.table.active
     {
-        shared.silence.sent = None;
+        (shared.silence.sent, shared.has_received) = (None, true);
     }
+}
+
+/// Whether a datagram from the Internet has arrived by the active uplink since the last call.
+pub(crate) fn take_received() -> bool {
+    std::mem::take(&mut lock().has_received)
 }
 
 /// Whether the default way has been silent since the last call. The task is woken when it is.

@@ -59,6 +59,8 @@ enum Fault {
     Interface,
     Route,
     Cable,
+    /// The same, and the NAT of the spare has random ports.
+    CableToSymmetric,
     Provider,
     /// The same while no member talks.
     Idle,
@@ -85,6 +87,7 @@ const CELLS: &[(&str, Cell, Kind)] = &[
     ("route goes", Cell::Failover(Fault::Route), Kind::PortRestricted),
     ("carrier goes", Cell::Failover(Fault::Cable), Kind::PortRestricted),
     ("carrier goes", Cell::Failover(Fault::Cable), Kind::Public),
+    ("carrier goes, symmetric spare", Cell::Failover(Fault::CableToSymmetric), Kind::PortRestricted),
     ("provider dies", Cell::Failover(Fault::Provider), Kind::PortRestricted),
     ("provider dies", Cell::Failover(Fault::Provider), Kind::UdpBlocked),
     ("provider dies in silence", Cell::Failover(Fault::Idle), Kind::PortRestricted),
@@ -152,7 +155,10 @@ impl World<'_> {
     }
 
     fn failover(&self, fault: Fault, kind: Kind) -> Result<String> {
-        let dsl = sites::two_uplinks(self.lab, &self.ada)?;
+        let [dsl, lte] = sites::two_uplinks(self.lab, &self.ada)?;
+        if fault == Fault::CableToSymmetric {
+            self.lab.shell(&lte, "nft insert rule ip home out oifname wan masquerade fully-random")?;
+        }
         let (_relay, mut pair, _) = self.meet(BY_IP)?;
         std::thread::sleep(SETTLE);
         if fault == Fault::Idle {
@@ -168,7 +174,9 @@ impl World<'_> {
         let (host, command, limit, shown) = match fault {
             Fault::Interface => (&self.ada, "ip link set dsl down", 2.0, "lte active"),
             Fault::Route => (&self.ada, "ip route del default dev dsl", 2.0, "lte active"),
-            Fault::Cable => (&dsl, "ip link set lan down", 3.0, "dsl down, lte active"),
+            Fault::Cable | Fault::CableToSymmetric => {
+                (&dsl, "ip link set lan down", 3.0, "dsl down, lte active")
+            }
             Fault::Provider | Fault::Idle => {
                 (&dsl, "nft add rule ip home provider drop", 20.0, "dsl silent, lte active")
             }

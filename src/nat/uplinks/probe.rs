@@ -13,7 +13,7 @@ use warren_timer::Delay;
 use crate::{
     discovery::scope,
     limits,
-    transport::{dns, nat64, netlink::routes::gateways},
+    transport::{dns, egress, nat64, netlink::routes::gateways},
 };
 
 /// A public IPv4 address of a named peer.
@@ -26,50 +26,84 @@ pub(super) struct Target {
 /// What an examination needs, and what it finds.
 #[derive(Default)]
 pub(super) struct Examination {
-    /// The addresses to look up.
+    /// The addresses to look up if no target answers.
     pub(super) named: Vec<Multiaddr>,
     /// Those of earlier lookups stay, since the name server may be behind the uplink that has died.
     pub(super) targets: Vec<Target>,
     /// The interfaces to try, the best first.
     pub(super) interfaces: Vec<NonZeroU32>,
+    /// The one in use.
+    pub(super) active: Option<NonZeroU32>,
     /// The first of them that works.
     pub(super) working: Option<NonZeroU32>,
+    /// A target has answered.
+    pub(super) has_answer: bool,
+    pub(super) needs_advertisement: bool,
     pub(super) needs_nat64: bool,
     pub(super) nat64: Option<nat64::Prefix>,
 }
 
 impl Examination {
     pub(super) async fn run(mut self) -> Self {
-        if self.needs_nat64 {
+        if self.needs_advertisement {
             // Without the privilege, the router's next advertisement comes within minutes.
             let _ = solicit_router();
+        }
+        if self.needs_nat64 {
             self.nat64 = dns::of_family(nat64::WELL_KNOWN_NAME, true).await.iter().find_map(|ip| match ip {
                 IpAddr::V6(ip) => nat64::Prefix::of_well_known(*ip),
                 IpAddr::V4(_) => None,
             });
         }
-        while let Some(addr) = self.named.pop() {
-            let ips = match addr.iter().next() {
-                Some(Protocol::Dns(name) | Protocol::Dns4(name)) => dns::of_family(&name, false).await,
-                _ => Vec::from_iter(scope::ip_of(&addr)),
-            };
-            self.add_target(&addr, &ips);
+        // The known targets come first: a lookup by a dead uplink would delay the change to the next one.
+        loop {
+            self.probe().await;
+            let known = self.targets.clone();
+            while !self.has_answer
+                && let Some(addr) = self.named.pop()
+            {
+                let ips = match addr.iter().next() {
+                    Some(Protocol::Dns(name) | Protocol::Dns4(name)) => dns::of_family(&name, false).await,
+                    _ => Vec::from_iter(scope::ip_of(&addr)),
+                };
+                self.add_target(&addr, &ips);
+            }
+            if self.targets.iter().all(|target| known.contains(target)) {
+                return self;
+            }
         }
-        // A later uplink may cost money, and gets no packet while an earlier one works.
+    }
+
+    /// A later uplink may cost money, and gets no packet while an earlier one works. The earlier ones are probed along
+    /// with it, so a target that was only away for a moment causes no change.
+    async fn probe(&mut self) {
+        if self.targets.is_empty() {
+            return;
+        }
+        let mut sockets = Vec::new();
+        egress::take_received();
         for interface in &self.interfaces {
-            let mut sockets = Vec::new();
             for target in &self.targets {
-                sockets.extend(connect(*interface, *target).ok().map(|socket| (socket, target.is_quic)));
+                sockets.extend(
+                    connect(*interface, *target).ok().map(|socket| (socket, target.is_quic, *interface)),
+                );
             }
-            for _ in 0..=limits::UPLINK_PROBES {
-                if sockets.iter().any(|(socket, is_quic)| has_answered(socket, *is_quic)) {
-                    self.working = Some(*interface);
-                    return self;
-                }
+            for _ in 0..limits::UPLINK_PROBES {
+                sockets.iter().filter(|(_, is_quic, _)| *is_quic).for_each(|(socket, ..)| ask(socket));
                 Delay::new(limits::UPLINK_PROBE_PACE).await;
+                if let Some((.., first)) =
+                    sockets.iter().find(|(socket, is_quic, _)| has_answered(socket, *is_quic))
+                {
+                    (self.working, self.has_answer) = (Some(*first), true);
+                    return;
+                }
+            }
+            // Other peers get through, so the targets are at fault.
+            if self.active == Some(*interface) && egress::take_received() {
+                self.working = self.active;
+                return;
             }
         }
-        self
     }
 
     fn add_target(&mut self, addr: &Multiaddr, ips: &[IpAddr]) {
@@ -94,20 +128,16 @@ pub(super) fn connect(interface: NonZeroU32, target: Target) -> io::Result<Socke
     Ok(socket)
 }
 
-/// Asks again if it has not. Each QUIC server answers a reserved version with its own, and keeps no state (RFC 9000,
-/// sections 6.1 and 15).
+/// Each QUIC server answers a reserved version with its own, and keeps no state (RFC 9000, sections 6.1 and 15).
+fn ask(socket: &Socket) {
+    let mut packet = [0; 1200];
+    packet[..6].copy_from_slice(&[0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8]);
+    // As if it were lost.
+    let _ = socket.send(&packet);
+}
+
 fn has_answered(socket: &Socket, is_quic: bool) -> bool {
-    if !is_quic {
-        return socket.peer_addr().is_ok();
-    }
-    let has_answered = socket.recv(&mut []).is_ok();
-    if !has_answered {
-        let mut packet = [0; 1200];
-        packet[..6].copy_from_slice(&[0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8]);
-        // As if it were lost.
-        let _ = socket.send(&packet);
-    }
-    has_answered
+    if is_quic { socket.recv(&mut []).is_ok() } else { socket.peer_addr().is_ok() }
 }
 
 /// Asks for a router advertisement (RFC 4861, section 4.1): the kernel does not keep PREF64 of earlier ones.

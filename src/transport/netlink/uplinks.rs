@@ -15,6 +15,8 @@ use crate::{discovery::scope::Prefix, limits};
 // linux/rtnetlink.h.
 /// `RTNLGRP_LINK` and `RTNLGRP_ND_USEROPT`.
 const OTHER_GROUPS: u32 = 1 | 1 << 19;
+const RTM_NEWLINK: u16 = 16;
+const IFLA_WIRELESS: u16 = 11;
 const RTM_NEWNDUSEROPT: u16 = 68;
 const RTA_DST: u16 = 1;
 const RTNH_F_LINKDOWN: u32 = 16;
@@ -65,17 +67,56 @@ impl Changes {
     }
 
     /// Ready after something has changed. `on_option` gets the options of router advertisements that the kernel passes
-    /// on, PREF64 since Linux 5.7. After an error nothing more comes.
+    /// on, PREF64 since Linux 5.7, and returns whether one is a change. After an error nothing more comes.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
-        mut on_option: impl FnMut(&[u8]),
+        is_uplink: &dyn Fn(u32) -> bool,
+        on_option: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Poll<io::Result<()>> {
-        let changes = ready!(self.0.poll(cx))?.unwrap_or_default();
-        for message in messages(&changes).filter(|message| message.kind == RTM_NEWNDUSEROPT) {
-            // One option follows `struct nduseroptmsg`.
-            on_option(message.payload.get(16..).unwrap_or_default());
-        }
+        // Reports that were lost may have been changes.
+        while ready!(self.0.poll(cx))?.is_some_and(|reports| !has_change(&reports, is_uplink, on_option)) {}
         Poll::Ready(Ok(()))
+    }
+}
+
+fn has_change(
+    reports: &[u8],
+    is_uplink: &dyn Fn(u32) -> bool,
+    on_option: &mut dyn FnMut(&[u8]) -> bool,
+) -> bool {
+    let mut has_change = false;
+    for message in messages(reports) {
+        // One option follows `struct nduseroptmsg`, and attributes follow `struct ifinfomsg`.
+        let rest = message.payload.get(16..).unwrap_or_default();
+        has_change |= match message.kind {
+            RTM_NEWNDUSEROPT => on_option(rest),
+            // Any interface that is set down (`ifi_change`) loses its routes without a report of that.
+            RTM_NEWLINK if u32_at(message.payload, 12) == Some(0) => {
+                u32_at(message.payload, 4).is_some_and(is_uplink) && attribute(rest, IFLA_WIRELESS).is_none()
+            }
+            _ => true,
+        };
+    }
+    has_change
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::message::message, *};
+
+    #[test]
+    fn only_reports_that_may_concern_an_uplink_are_changes() {
+        for (kind, interface, changed_flags, expected) in [
+            (RTM_NEWLINK, 2, 0, true),
+            (RTM_NEWLINK, 3, 0, false),
+            (RTM_NEWLINK, 3, 1, true),
+            (RTM_NEWNDUSEROPT, 2, 0, false),
+            (RTM_NEWROUTE, 0, 0, true),
+        ] {
+            let header = [0, interface, 0, changed_flags].map(u32::to_ne_bytes);
+            let report = message(kind, 0, header.as_flattened());
+            assert_eq!(has_change(&report, &|index| index == 2, &mut |_| false), expected, "{report:?}");
+        }
     }
 }

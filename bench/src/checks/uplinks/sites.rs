@@ -47,8 +47,8 @@ fn router(lab: &Lab, name: &str, number: u8) -> Result<Host> {
     Ok(router)
 }
 
-/// Gives a host the uplinks `dsl` and, with a worse metric, `lte`. Returns the router of the first.
-pub(super) fn two_uplinks(lab: &Lab, host: &Host) -> Result<Host> {
+/// Gives a host the uplinks `dsl` and, with a worse metric, `lte`. Returns their routers.
+pub(super) fn two_uplinks(lab: &Lab, host: &Host) -> Result<[Host; 2]> {
     lab.shell(host, "echo 2 >/proc/sys/net/ipv4/conf/all/rp_filter")?;
     let connect = |name, number| {
         let router = router(lab, name, number)?;
@@ -57,8 +57,8 @@ pub(super) fn two_uplinks(lab: &Lab, host: &Host) -> Result<Host> {
         lab.ip(host, &[&format!("route add default via 10.0.{number}.1 metric {number}")])?;
         anyhow::Ok(router)
     };
-    connect("lte", 22)?;
-    connect("dsl", 21)
+    let lte = connect("lte", 22)?;
+    Ok([connect("dsl", 21)?, lte])
 }
 
 /// Gives a host IPv6 only, behind a NAT64 made of tayga and a NAT. The daemons end with the lab.
