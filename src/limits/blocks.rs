@@ -29,6 +29,9 @@ pub const SURVEY_PATIENCE: Duration = Duration::from_secs(1);
 /// How long it waits for the others once it has most of them. Unit: time. The requests left together.
 pub const SURVEY_STRAGGLERS: Duration = Duration::from_millis(100);
 
+/// The pause after a survey that failed. Unit: time. It ends before the second UDP punch to a peer.
+pub const SURVEY_RETRY: Duration = Duration::from_secs(30);
+
 /// Interval at which a round reads its sockets. Unit: time. Short beside a round trip.
 pub const SURVEY_POLL: Duration = Duration::from_millis(5);
 
@@ -49,12 +52,16 @@ pub const PUNCH_SEARCH_SOCKETS: usize = 64;
 /// How long a search waits for a slower peer after its last probe. Unit: pauses of [`super::PUNCH_PACE`].
 pub const PUNCH_SEARCH_LINGER: usize = 75;
 
-/// How long a peer is backed off after a search that missed. Unit: time. Longer than all attempts for a connection.
+/// How long a peer, and searches at its IP address, are backed off after a search that missed. Unit: time. Longer
+/// than all attempts for a connection.
 pub const PUNCH_SEARCH_BACKOFF: Duration = Duration::from_secs(15 * 60);
 
 /// Sockets that a peer behind a block opens for each [`super::PUNCH_PROBES`] ports of it, if the other peer probes
 /// that block only: the probes miss all of them less than once in 1,000 times. Unit: sockets.
 pub const PUNCH_BLOCK_SOCKETS: usize = 8;
+
+/// What a search leaves for punches to easier peers if each mapping may hold a port. Unit: mappings. Three punches.
+pub const PUNCH_SEARCH_RESERVE: usize = 3 * PUNCH_BLOCK_SOCKETS;
 
 const _: () = assert!(2 * (SURVEY_COLLISIONS * BLOCK_PORTS).isqrt() as u32 <= SURVEY_ANSWERS);
 // A hello has 12 bits for the size.

@@ -188,7 +188,7 @@ impl HolePunch {
     pub fn resume(&mut self, now: Instant) {
         for (_, attempts) in self.relayed.iter_mut() {
             if attempts.count == 1 && attempts.postponed > 0 {
-                attempts.due = Some(now);
+                attempts.due = Some(self.udp.exhausted_until(now).unwrap_or(now));
             }
         }
     }
@@ -217,7 +217,10 @@ impl HolePunch {
             // DCUtR fails again where it failed before, unless something else is tried in between.
             if udp::IS_BUILT && count.is_multiple_of(2) {
                 if !self.udp.propose(peer, view) {
-                    self.postpone(peer, now + limits::DCUTR_POSTPONE);
+                    self.postpone(
+                        peer,
+                        self.udp.exhausted_until(now).unwrap_or(now + limits::DCUTR_POSTPONE),
+                    );
                 }
                 continue;
             }

@@ -14,6 +14,7 @@
 //! ports, each peer sends to the ports that the other NAT assigns next. RFC 5128, section 3.5, describes prediction;
 //! guessing random ports uses the birthday paradox. If both NATs take random ports from blocks, both peers `search`.
 
+mod budget;
 mod coordinator;
 pub mod plan;
 mod search;
@@ -40,6 +41,7 @@ pub use self::{
 };
 use crate::{
     limits,
+    nat::stun::survey,
     timeout::timeout,
     transport::quic::{Datagrams, PUNCH_MAGIC},
 };
@@ -69,6 +71,8 @@ pub enum Error {
     Missed,
     #[error("no relay that the operator named attests the peer's IP address")]
     NotAttested,
+    #[error("earlier punches leave no room for a search of two blocks")]
+    Busy,
 }
 
 /// What the two peers agreed on.
@@ -90,7 +94,8 @@ pub enum PunchedPath {
 }
 
 /// The part of the peer that begins. Returns at the moment to carry out the plan. `attest` finds out whether the peer's
-/// IP address is its own: otherwise a peer could have this node send a thousand packets to a victim.
+/// IP address is its own: otherwise a peer could have this node send a thousand packets to a victim. Unless this node
+/// `admits` the peer's NAT, the stream ends before either peer sends a probe.
 ///
 /// # Errors
 /// See [`Error`]. The stream is used up.
@@ -98,6 +103,7 @@ pub async fn initiate<S: Future<Output = bool>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: Nat,
     token: PunchToken,
+    admits: impl FnOnce(Nat) -> bool,
     attest: impl FnOnce(Ipv4Addr) -> S,
 ) -> Result<Agreement, Error> {
     let exchange = async {
@@ -106,6 +112,7 @@ pub async fn initiate<S: Future<Output = bool>>(
         let sent = Instant::now();
         let other = wire::read(&mut stream).await?;
         let round_trip = sent.elapsed();
+        admits(other.nat).then_some(()).ok_or(Error::Busy)?;
         wire::write_go(&mut stream).await?;
         // The start message takes about as long to arrive at the peer.
         let ((), is_attested) = future::join(Delay::new(round_trip / 2), attest(other.nat.ip())).await;
@@ -121,11 +128,13 @@ pub async fn initiate<S: Future<Output = bool>>(
 pub async fn respond<S: Future<Output = bool>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: Nat,
+    admits: impl FnOnce(Nat) -> bool,
     attest: impl FnOnce(Ipv4Addr) -> S,
 ) -> Result<Agreement, Error> {
     let exchange = async {
         let mut stream = stream;
         let Hello { nat: other, token } = wire::read(&mut stream).await?;
+        admits(other).then_some(()).ok_or(Error::Busy)?;
         wire::write(&mut stream, &Hello { nat: own, token }).await?;
         let (go, is_attested) = future::join(wire::read_go(&mut stream), attest(other.ip())).await;
         go?;
@@ -218,7 +227,7 @@ async fn send_paced<T>(ip: Ipv4Addr, ports: &[u16], send: impl Fn(SocketAddr)) -
 
 /// Two sequential NATs: sends probes from one new socket to port after port, until one arrives from the peer.
 async fn sweep(ip: Ipv4Addr, ports: &[u16], token: PunchToken) -> Result<PunchedPath, Error> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(Async::new)?;
+    let socket = survey::socket(ip.into()).and_then(Async::new)?;
     let send = send_paced(ip, ports, |to| {
         let _ = socket.get_ref().send_to(&packet(PacketType::Probe, token), to);
     });
@@ -238,7 +247,7 @@ fn acknowledge(socket: &Async<UdpSocket>, to: SocketAddr, token: PunchToken) {
 async fn open(count: usize, to: SocketAddr, token: PunchToken) -> Result<PunchedPath, Error> {
     let mut sockets = Vec::with_capacity(count);
     for n in 0..count {
-        match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(Async::new) {
+        match survey::socket(to.ip()).and_then(Async::new) {
             Ok(socket) => sockets.push(socket),
             // If the machine has no more sockets, fewer are enough; but one is needed.
             Err(e) if n == 0 => return Err(e.into()),
@@ -338,8 +347,8 @@ mod tests {
     fn both_peers_derive_matching_plans() {
         let (a, b) = duplex();
         let (initiator, responder) = smol::block_on(future::join(
-            initiate(b, independent(7), [3; 16], attest),
-            respond(a, random(), attest),
+            initiate(b, independent(7), [3; 16], |_| true, attest),
+            respond(a, random(), |_| true, attest),
         ));
         let (initiator, responder) = (initiator.expect("agreed"), responder.expect("agreed"));
         assert_eq!((initiator.token, responder.token), ([3; 16], [3; 16]));
@@ -351,8 +360,8 @@ mod tests {
     fn two_random_nats_have_no_plan() {
         let (a, b) = duplex();
         let (initiator, responder) = smol::block_on(future::join(
-            initiate(b, random(), [3; 16], attest),
-            respond(a, Nat::Random { ip: Ipv4Addr::new(203, 0, 113, 3) }, attest),
+            initiate(b, random(), [3; 16], |_| true, attest),
+            respond(a, Nat::Random { ip: Ipv4Addr::new(203, 0, 113, 3) }, |_| true, attest),
         ));
         assert!(matches!((initiator, responder), (Err(Error::TooManyPorts), Err(Error::TooManyPorts))));
     }
@@ -361,11 +370,26 @@ mod tests {
     fn a_peer_without_an_attestation_receives_no_probes() {
         let (a, b) = duplex();
         let not_attested = async |ip: Ipv4Addr| ip != Ipv4Addr::new(203, 0, 113, 2);
-        let both =
-            future::join(initiate(b, independent(7), [3; 16], not_attested), respond(a, random(), attest));
+        let both = future::join(
+            initiate(b, independent(7), [3; 16], |_| true, not_attested),
+            respond(a, random(), |_| true, attest),
+        );
         let (initiator, responder) = smol::block_on(both);
         assert!(matches!(initiator, Err(Error::NotAttested)), "{initiator:?}");
         assert!(matches!(responder.expect("agreed").plan.part, Part::Open { .. }));
+    }
+
+    #[test]
+    fn neither_peer_has_a_plan_if_one_declines() {
+        for first_admits in [false, true] {
+            let (a, b) = duplex();
+            let both = smol::block_on(future::join(
+                initiate(b, independent(7), [3; 16], |_| first_admits, attest),
+                respond(a, random(), |_| !first_admits, attest),
+            ));
+            let (declined, other) = if first_admits { (both.1, both.0) } else { both };
+            assert!(matches!((declined, other), (Err(Error::Busy), Err(Error::Io(_)))));
+        }
     }
 
     #[test]

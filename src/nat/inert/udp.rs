@@ -30,6 +30,10 @@ impl UdpPunch {
         false
     }
 
+    pub fn exhausted_until(&self, _: Instant) -> Option<Instant> {
+        None
+    }
+
     pub fn on_proposal(&mut self, _: PeerId, _: Stream, _: &View<'_>) {}
 
     pub fn on_punched(

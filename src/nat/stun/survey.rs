@@ -4,7 +4,7 @@
 //! it shows a block. The others go on until two sockets have the same external port, or until that is unlikely.
 
 use std::{
-    net::{Ipv4Addr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, UdpSocket},
     time::Instant,
 };
 
@@ -16,7 +16,10 @@ use super::{
     message::{self, TransactionId},
     verdict::{Observation, Verdict},
 };
-use crate::limits;
+use crate::{
+    limits,
+    transport::egress::{self, Way},
+};
 
 /// What a survey has found.
 #[derive(Clone, Copy)]
@@ -47,7 +50,7 @@ pub(super) async fn run(servers: [Observation; 2]) -> Option<Survey> {
         let before = samples.external.len();
         samples.sent += round.mapped.len();
         for (n, port) in round.mapped.iter().enumerate().filter(|(_, port)| **port != 0) {
-            samples.add(round.sockets[n / 2].local_addr().ok()?.port(), *port);
+            samples.add(round.sockets[n / 2].local_addr().ok()?.port(), n % 2 == 0, *port);
         }
         // A server limits its responses, or the block is used up.
         if samples.external.len() - before <= count {
@@ -60,12 +63,15 @@ pub(super) async fn run(servers: [Observation; 2]) -> Option<Survey> {
     Some(Survey { block: samples.block(), last })
 }
 
-/// A new non-blocking socket, for which the NAT has no mapping.
+/// A new non-blocking socket, for which the NAT has no mapping. It uses the uplink that leads to `to`.
 ///
 /// # Errors
 /// Those of the kernel.
-pub fn socket() -> std::io::Result<UdpSocket> {
+pub fn socket(to: IpAddr) -> std::io::Result<UdpSocket> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    if let Way::Uplink(exit) = egress::way(to, None) {
+        socket2::SockRef::from(&socket).bind_device_by_index_v4(Some(exit.interface))?;
+    }
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
@@ -73,7 +79,8 @@ pub fn socket() -> std::io::Result<UdpSocket> {
 /// The mappings so far, in the order of their requests. Pure.
 #[derive(Default)]
 struct Samples {
-    local: Vec<u16>,
+    /// The local port, and whether the request went to the first server.
+    local: Vec<(u16, bool)>,
     external: Vec<u16>,
     /// Requests, with or without a response.
     sent: usize,
@@ -81,10 +88,12 @@ struct Samples {
 }
 
 impl Samples {
-    fn add(&mut self, local: u16, external: u16) {
+    /// No NAT gives two sockets one port towards the same server, so such a claim does not count.
+    fn add(&mut self, local: u16, is_first: bool, external: u16) {
         let mut earlier = self.local.iter().zip(&self.external);
-        self.reuses_ports |= earlier.any(|(other, port)| *port == external && *other != local);
-        self.local.push(local);
+        self.reuses_ports |=
+            earlier.any(|(other, port)| *port == external && other.0 != local && other.1 != is_first);
+        self.local.push((local, is_first));
         self.external.push(external);
     }
 
@@ -125,7 +134,7 @@ impl Round {
         SystemRandom::new().fill(&mut id).ok()?;
         for n in 0..2 * count {
             if n % 2 == 0 {
-                sockets.push(socket().ok()?);
+                sockets.push(socket(servers[0].server.ip()).ok()?);
             }
             id[0] = n as u8;
             // A request that cannot be sent counts as lost.
@@ -162,7 +171,8 @@ mod tests {
     fn survey(mut port: impl FnMut(usize) -> u16) -> Samples {
         let mut samples = Samples::default();
         while let count @ 1.. = samples.next_round() {
-            (samples.sent..samples.sent + 2 * count).for_each(|n| samples.add(n as u16 / 2, port(n)));
+            (samples.sent..samples.sent + 2 * count)
+                .for_each(|n| samples.add(n as u16 / 2, n % 2 == 0, port(n)));
             samples.sent += 2 * count;
         }
         samples
@@ -175,6 +185,12 @@ mod tests {
         for samples in [survey(up), survey(down), survey(|_| random.u16(1024..))] {
             assert_eq!((samples.block(), samples.sent), (None, 2 * limits::SURVEY_FIRST_SOCKETS));
         }
+    }
+
+    #[test]
+    fn a_server_that_repeats_a_port_shows_no_reuse() {
+        let samples = survey(|n| if n % 2 == 0 { 9000 } else { 9240 - n as u16 });
+        assert!(!samples.block().expect("a block").reuses_ports);
     }
 
     #[test]

@@ -10,7 +10,11 @@ use libp2p::{
 };
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::{Agreement, Error, Nat, PROTOCOL, PlanKind, PunchToken, PunchedPath, execute, initiate, respond};
+use super::{
+    Agreement, Error, Nat, PROTOCOL, PlanKind, PunchToken, PunchedPath,
+    budget::{Allowance, Budget},
+    execute, initiate, respond,
+};
 use crate::{
     discovery::scope,
     flat::FlatMap,
@@ -33,8 +37,7 @@ pub struct UdpPunch {
     waiting: Option<(PeerId, Stream, Instant)>,
     /// Peers that are backed off after a punch, and until when.
     backed_off: FlatMap<PeerId, Instant>,
-    /// The mappings that punches hold in a block, and when the last of them expires.
-    held: Option<(usize, Instant)>,
+    budget: Budget,
 }
 
 /// How a punch ended.
@@ -45,6 +48,8 @@ pub struct Punched {
     path: Result<PunchedPath, Error>,
     /// The mappings that it made in a NAT with random ports.
     mappings: usize,
+    /// The peer's address, if the plan was a search.
+    searched: Option<Ipv4Addr>,
     datagrams: Datagrams,
 }
 
@@ -57,7 +62,7 @@ impl UdpPunch {
             nat: None,
             waiting: None,
             backed_off: FlatMap::default(),
-            held: None,
+            budget: Budget::default(),
         }
     }
 
@@ -78,7 +83,10 @@ impl UdpPunch {
         let (Some(nat), Some(token)) = (self.nat, token()) else { return false };
         let Some(datagrams) = self.take_datagrams(peer, view.now) else { return false };
         let (stream, attested) = (self.protocol.open(peer), self.attestation_of(peer, view));
-        self.punch(peer, datagrams, async move { initiate(stream.await?, nat, token, attested).await });
+        let allowance = self.budget.allowance(self.nat, view.now);
+        self.punch(peer, datagrams, view.now, async move {
+            initiate(stream.await?, nat, token, |other| allowance.admits(other), attested).await
+        });
         true
     }
 
@@ -93,7 +101,10 @@ impl UdpPunch {
         };
         if let Some(datagrams) = self.take_datagrams(peer, view.now) {
             let attested = self.attestation_of(peer, view);
-            self.punch(peer, datagrams, async move { respond(stream, nat, attested).await });
+            let allowance = self.budget.allowance(self.nat, view.now);
+            self.punch(peer, datagrams, view.now, async move {
+                respond(stream, nat, |other| allowance.admits(other), attested).await
+            });
         }
     }
 
@@ -101,15 +112,14 @@ impl UdpPunch {
     /// peer without a time if it has had all the packets that one peer gets.
     pub fn on_punched(
         &mut self,
-        Punched { peer, kind, path, mappings, datagrams }: Punched,
+        Punched { peer, kind, path, mappings, searched, datagrams }: Punched,
         view: &View<'_>,
         metrics: &mut Metrics,
         actions: &mut Vec<Action>,
     ) -> Option<(PeerId, Option<Instant>)> {
         metrics.punched(method(kind), outcome(&path));
         if let (Some(Nat::Block { block, .. }), 1..) = (self.nat, mappings) {
-            let life = if block.reuses_ports { limits::BLOCK_ENTRY_LIFE } else { limits::BLOCK_PORT_LIFE };
-            self.held = Some((self.held() + mappings, view.now + life));
+            self.budget.spend(block, mappings, searched.filter(|_| path.is_err()), view.now);
         }
         let is_accepting = matches!(path, Ok(PunchedPath::Accepting(..)));
         let mut retry = None;
@@ -129,9 +139,9 @@ impl UdpPunch {
                 if kind == Some(PlanKind::Search) && mappings > 0 {
                     self.backed_off.insert(peer, view.now + limits::PUNCH_SEARCH_BACKOFF);
                     retry = (mappings == limits::PUNCH_SEARCH).then_some((peer, None));
-                } else if let Error::Io(_) = e {
-                    // No packet was sent: the relayed connection closed, or both peers proposed at once and neither
-                    // answered. One of them has to wait for the other.
+                } else if let Error::Io(_) | Error::Busy = e {
+                    // No packet was sent: the relayed connection closed, a peer declined, or both proposed at once
+                    // and neither answered. One of them has to wait for the other.
                     self.backed_off.remove(&peer);
                     let delay = limits::DCUTR_POSTPONE * if view.local < peer { 1 } else { 4 };
                     retry = Some((peer, Some(view.now + delay)));
@@ -151,24 +161,16 @@ impl UdpPunch {
         }
     }
 
-    fn held(&self) -> usize {
-        self.held.map_or(0, |(mappings, _)| mappings)
+    /// When to propose again, if earlier punches hold all the mappings that the NAT can spare.
+    pub fn exhausted_until(&self, now: Instant) -> Option<Instant> {
+        self.budget.exhausted_until(self.nat, now)
     }
 
-    /// The mappings that the next punch may make.
-    fn spare(&self) -> usize {
-        match self.nat {
-            Some(Nat::Block { block, .. }) => block.spare().saturating_sub(self.held()),
-            _ => usize::MAX,
-        }
-    }
-
-    /// Takes the datagrams for a punch to this peer, unless the peer is backed off, or earlier punches hold most of the
+    /// Takes the datagrams for a punch to this peer, unless the peer is backed off, or earlier punches hold all the
     /// mappings that the NAT can spare.
     fn take_datagrams(&mut self, peer: PeerId, now: Instant) -> Option<Datagrams> {
         self.backed_off.retain(|_, until| *until > now);
-        self.held.take_if(|(_, until)| *until <= now);
-        if self.backed_off.contains_key(&peer) || self.spare() < self.held() {
+        if self.backed_off.contains_key(&peer) || self.exhausted_until(now).is_some() {
             return None;
         }
         let datagrams = self.datagrams.take()?;
@@ -209,19 +211,23 @@ impl UdpPunch {
         &mut self,
         peer: PeerId,
         datagrams: Datagrams,
+        now: Instant,
         agree: impl Future<Output = Result<Agreement, Error>> + Send + 'static,
     ) {
-        let spare = self.spare();
+        let Allowance { search, other: mut spare, .. } = self.budget.allowance(self.nat, now);
         self.protocol.spawn(async move {
-            let (mut kind, mut left) = (None, spare);
+            let (mut kind, mut searched, mut left) = (None, None, spare);
             let path = async {
                 let agreement = agree.await?;
                 kind = Some(agreement.plan.kind);
+                if let super::Part::Search { ip, .. } = agreement.plan.part {
+                    (searched, spare, left) = (Some(ip), search, search);
+                }
                 log::debug!("punching a path to {peer}");
                 execute(agreement, &datagrams, &mut left).await
             };
             let path = path.await;
-            Punched { peer, kind, path, mappings: spare - left, datagrams }
+            Punched { peer, kind, path, mappings: spare - left, searched, datagrams }
         });
     }
 }

@@ -29,7 +29,7 @@ pub(super) async fn search(
         for _ in 0..limits::PUNCH_BURST.min(most - sent) {
             let (socket, port) = (sent / ports.len(), ports[sent % ports.len()]);
             if socket == sockets.len() {
-                sockets.push(survey::socket()?);
+                sockets.push(survey::socket(ip.into())?);
             }
             // A probe that cannot be sent does not matter: most of them are lost anyway.
             let _ = sockets[socket].send_to(&probe, SocketAddr::from((ip, port)));

@@ -35,6 +35,8 @@ pub(super) struct Findings {
     reported: Option<SocketAddr>,
     /// The latest survey of this NAT.
     survey: Option<Survey>,
+    /// When the latest survey began, unless it has succeeded.
+    attempted: Option<Instant>,
     /// The survey under way. The verdict waits for it.
     surveying: Option<BoxFuture<'static, Option<Survey>>>,
 }
@@ -60,6 +62,7 @@ impl Findings {
             external: None,
             reported: None,
             survey: None,
+            attempted: None,
             surveying: None,
         }
     }
@@ -122,9 +125,11 @@ impl Findings {
             verdict.allocation = Allocation::Block(block);
         }
         if self.surveying.is_none()
+            && self.attempted.is_none_or(|at| at + limits::SURVEY_RETRY < now)
             && self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now)
         {
             self.surveying = survey::servers(verdict).map(|servers| survey::run(servers).boxed());
+            self.attempted = self.surveying.is_some().then_some(now);
         }
         outdated.is_some_and(|survey| survey.block.is_some())
     }
@@ -135,7 +140,7 @@ impl Findings {
         let found = std::task::ready!(surveying.poll_unpin(cx));
         self.surveying = None;
         if let (Some(survey), Some(verdict)) = (found, &mut self.latest) {
-            (self.survey, self.is_unreported) = (found, true);
+            (self.survey, self.attempted, self.is_unreported) = (found, None, true);
             if let Some(block) = survey.block {
                 verdict.allocation = Allocation::Block(block);
                 log::info!("the NAT: {}", verdict.display(survey.last.at));
