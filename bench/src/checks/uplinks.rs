@@ -59,8 +59,6 @@ enum Fault {
     Interface,
     Route,
     Cable,
-    /// The same, and the NAT of the spare has random ports.
-    CableToSymmetric,
     Provider,
     /// The same while no member talks.
     Idle,
@@ -75,6 +73,8 @@ enum Cell {
     Nat64(Translation, &'static str),
     /// ada's default route leads into a VPN that is dead.
     Vpn,
+    /// ada's first uplink has no carrier from the start, and the NAT of the second has random ports.
+    SymmetricSpare,
 }
 
 const BY_IP: &str = "/ip4/11.0.1.1";
@@ -87,7 +87,7 @@ const CELLS: &[(&str, Cell, Kind)] = &[
     ("route goes", Cell::Failover(Fault::Route), Kind::PortRestricted),
     ("carrier goes", Cell::Failover(Fault::Cable), Kind::PortRestricted),
     ("carrier goes", Cell::Failover(Fault::Cable), Kind::Public),
-    ("carrier goes, symmetric spare", Cell::Failover(Fault::CableToSymmetric), Kind::PortRestricted),
+    ("starts by a symmetric spare", Cell::SymmetricSpare, Kind::PortRestricted),
     ("provider dies", Cell::Failover(Fault::Provider), Kind::PortRestricted),
     ("provider dies", Cell::Failover(Fault::Provider), Kind::UdpBlocked),
     ("provider dies in silence", Cell::Failover(Fault::Idle), Kind::PortRestricted),
@@ -124,6 +124,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
                 Cell::Failover(fault) => world.failover(fault, *kind),
                 Cell::Nat64(how, relay) => world.nat64(how, relay),
                 Cell::Vpn => world.vpn(),
+                Cell::SymmetricSpare => world.symmetric_spare(),
             }
         },
     );
@@ -155,10 +156,7 @@ impl World<'_> {
     }
 
     fn failover(&self, fault: Fault, kind: Kind) -> Result<String> {
-        let [dsl, lte] = sites::two_uplinks(self.lab, &self.ada)?;
-        if fault == Fault::CableToSymmetric {
-            self.lab.shell(&lte, "nft insert rule ip home out oifname wan masquerade fully-random")?;
-        }
+        let [dsl, _] = sites::two_uplinks(self.lab, &self.ada)?;
         let (_relay, mut pair, _) = self.meet(BY_IP)?;
         std::thread::sleep(SETTLE);
         if fault == Fault::Idle {
@@ -174,9 +172,7 @@ impl World<'_> {
         let (host, command, limit, shown) = match fault {
             Fault::Interface => (&self.ada, "ip link set dsl down", 2.0, "lte active"),
             Fault::Route => (&self.ada, "ip route del default dev dsl", 2.0, "lte active"),
-            Fault::Cable | Fault::CableToSymmetric => {
-                (&dsl, "ip link set lan down", 3.0, "dsl down, lte active")
-            }
+            Fault::Cable => (&dsl, "ip link set lan down", 3.0, "dsl down, lte active"),
             Fault::Provider | Fault::Idle => {
                 (&dsl, "nft add rule ip home provider drop", 20.0, "dsl silent, lte active")
             }
@@ -208,6 +204,15 @@ impl World<'_> {
             talk(&mut pair, "back")?;
         }
         Ok(report)
+    }
+
+    fn symmetric_spare(&self) -> Result<String> {
+        let [dsl, lte] = sites::two_uplinks(self.lab, &self.ada)?;
+        self.lab.shell(&lte, "nft insert rule ip home out oifname wan masquerade fully-random")?;
+        self.lab.shell(&dsl, "ip link set lan down")?;
+        let (_relay, mut pair, direct) = self.meet(BY_IP)?;
+        talk(&mut pair, "direct")?;
+        Ok(format!("direct {:.2} s after the first connection", direct.as_secs_f64()))
     }
 
     fn vpn(&self) -> Result<String> {
