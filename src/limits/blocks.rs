@@ -44,7 +44,7 @@ pub const SURVEY_HOSTS: u32 = 16;
 
 /// Probes of a peer in a search of two blocks. Unit: datagrams, each an entry in its NAT's table. Two blocks of 2,048
 /// ports meet in 97 % of all searches, and with those of DCUtR fewer than 4,000 packets go to the peer.
-pub const PUNCH_SEARCH: usize = 3840;
+pub const PUNCH_SEARCH: usize = 3800;
 
 /// Sockets of a search, each of which sends once to each port: all probes for a block of 60 ports. Unit: sockets.
 pub const PUNCH_SEARCH_SOCKETS: usize = 64;
