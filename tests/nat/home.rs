@@ -10,14 +10,14 @@
 //! gets in but what that lets in.
 
 use std::{
-    fs::{self, File},
+    fs,
     net::{IpAddr, SocketAddr, TcpStream, UdpSocket},
     path::Path,
-    process::{Child, Stdio},
+    process::Child,
     time::{Duration, Instant},
 };
 
-use warren_lab::{Host, Lab, Scratch};
+use warren_lab::{Host, Lab, Scratch, miniupnpd};
 
 pub(crate) const WAN: [u8; 4] = [11, 0, 0, 1];
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -101,25 +101,11 @@ impl Home {
             "table ip6 pcp\nflush table ip6 pcp\ntable ip6 pcp {{ chain input {{ type filter hook input priority 0; {rule} }}; }}"
         );
         self.lab.nft(&self.gateway, &rules).expect("a firewall");
-        let config = self.files.path("miniupnpd.conf");
-        let text = format!(
-            "ext_ifname=wan\nlistening_ip=home\nhttp_port={port}\nenable_natpmp={pcp}\nenable_upnp=yes\n\
-             min_lifetime=2\nmax_lifetime=86400\nsecure_mode=yes\nsystem_uptime=no\n\
-             lease_file={}\nuuid=00000000-0000-0000-0000-000000000000\n\
-             allow 1024-65535 192.168.1.0/24 1024-65535\ndeny 0-65535 0.0.0.0/0 0-65535\n",
-            self.files.path("leases").display(),
-            port = self.http_port,
-            pcp = if pcp { "yes" } else { "no" },
+        let natpmp = if pcp { "yes" } else { "no" };
+        let settings = format!("http_port={}\nenable_natpmp={natpmp}\nenable_upnp=yes", self.http_port);
+        self.daemon = Some(
+            miniupnpd::start(&self.lab, &self.gateway, "home", &self.files, &settings).expect("miniupnpd"),
         );
-        fs::write(&config, text).expect("a file");
-        let mut command = self.lab.command(&self.gateway, Path::new("unshare"));
-        // Without syslog it logs to the console, too, and a serial one delays each response by seconds.
-        let quiet = "mount --bind /dev/null /dev/console; exec miniupnpd \"$@\"";
-        command.args(["--mount", "sh", "-c", quiet, "sh"]);
-        command.args(["-d", "-f"]).arg(&config).arg("-P").arg(self.files.path("pid"));
-        let log = File::create(self.files.path("log")).expect("a file");
-        command.stdin(Stdio::null()).stdout(log.try_clone().expect("a handle")).stderr(log);
-        self.daemon = Some(command.spawn().expect("miniupnpd"));
         // Its HTTP port, and that of PCP and NAT-PMP, which it may open later.
         let begun = Instant::now();
         while TcpStream::connect(("192.168.1.1", self.http_port)).is_err() || (pcp && !answers_natpmp()) {

@@ -1,15 +1,19 @@
 //! A home: a node's host, and the gateways between it and the Internet.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Result, ensure};
 
 use crate::kind::Kind;
-use crate::{Cable, Host, Lab};
+use crate::sites::{self, Router, Translation};
+use crate::{Cable, Host, Lab, Scratch, miniupnpd};
 
 /// The node's interface in every home.
 pub const INTERFACE: &str = "eth0";
+
+/// A second uplink has the networks of its home's number plus this, modulo 65,536.
+const SPARE: u16 = 20_000;
 
 /// Where a node lives. Take it down with [`Home::remove`] when its programs have ended.
 pub struct Home {
@@ -21,6 +25,17 @@ pub struct Home {
     pub uplink: Cable,
     /// Where the node is seen from the outside.
     pub public: [IpAddr; 2],
+    extras: Extras,
+}
+
+/// What only some kinds have.
+#[derive(Default)]
+struct Extras {
+    /// The router of a second uplink.
+    spare: Option<Host>,
+    /// The files of the gateway's daemons.
+    files: Option<Scratch>,
+    miniupnpd: Option<Child>,
 }
 
 /// Why there can be no homes on this machine.
@@ -39,7 +54,14 @@ impl Home {
         let (v4, v6) = networks(number);
         if kind == Kind::Public {
             let (uplink, public) = lab.uplink(&host, INTERFACE, v4, v6)?;
-            return Ok(Home { kind, host, gateways: Vec::new(), uplink, public });
+            return Ok(Home { kind, host, gateways: Vec::new(), uplink, public, extras: Extras::default() });
+        }
+        if kind == Kind::Nat64 {
+            let files = Scratch::new()?;
+            let Router { host: gateway, uplink, public } =
+                sites::ipv6_only(lab, &files, &host, &format!("{name}-gw"), number, Translation::Dns64)?;
+            let extras = Extras { files: Some(files), ..Extras::default() };
+            return Ok(Home { kind, host, gateways: vec![gateway], uplink, public, extras });
         }
         let gateway = lab.host(&format!("{name}-gw"))?;
         let outside = match kind {
@@ -56,7 +78,7 @@ impl Home {
             gateways.push(outside);
         }
         let mut ends = [1, 2].map(|n| vec![(IpAddr::from([192, 168, 1, n]), 24)]);
-        if kind == Kind::Ipv6Firewall {
+        if matches!(kind, Kind::Ipv6Firewall | Kind::Ipv6Pinhole) {
             let inside = |n: u16| Ipv6Addr::from([0x2001, 0xdb8, number, 1, 0, 0, 0, n]);
             lab.route(&format!("{}/64", inside(0)), &uplink, public[1])?;
             (1..).zip(&mut ends).for_each(|(n, end)| end.push((inside(n).into(), 64)));
@@ -70,7 +92,24 @@ impl Home {
             lab.shell(gateway, FORWARD)?;
             lab.nft(gateway, &rules(kind))?;
         }
-        Ok(Home { kind, host, gateways, uplink, public })
+        let mut extras = Extras::default();
+        if kind == Kind::TwoUplinks {
+            let spare =
+                sites::add_uplink(lab, &host, "lte", &format!("{name}-lte"), number.wrapping_add(SPARE), 22)?;
+            extras.spare = Some(spare.host);
+        } else if kind == Kind::Ipv6Pinhole {
+            let files = extras.files.insert(Scratch::new()?);
+            extras.miniupnpd =
+                Some(miniupnpd::start(lab, &gateways[0], "lan", files, "enable_natpmp=yes\nenable_upnp=no")?);
+            lab.shell(&gateways[0], AWAIT_PCP)?;
+        }
+        Ok(Home { kind, host, gateways, uplink, public, extras })
+    }
+
+    /// Whether its firewall has a pinhole now.
+    pub fn has_pinhole(&self, lab: &Lab) -> bool {
+        let look = "nft list chain inet filter miniupnpd | grep -q accept";
+        self.gateways.iter().any(|gateway| lab.shell(gateway, look).is_ok())
     }
 
     /// Its NATs have been started again: all mappings are gone, and the next ones have other ports, where the kind
@@ -131,7 +170,13 @@ impl Home {
 
     pub fn remove(self, lab: &Lab) -> Result<()> {
         lab.remove(&self.host)?;
-        self.gateways.iter().try_for_each(|gateway| lab.remove(gateway))
+        if self.extras.files.is_some() {
+            self.gateways.iter().try_for_each(|gateway| lab.end_programs(gateway))?;
+        }
+        if let Some(mut daemon) = self.extras.miniupnpd {
+            daemon.wait()?;
+        }
+        self.gateways.iter().chain(&self.extras.spare).try_for_each(|gateway| lab.remove(gateway))
     }
 }
 
@@ -243,6 +288,27 @@ table ip6 home {
 }
 "#;
 
+/// The same with a chain for pinholes. The NAT of IPv4 is the carrier's, and maps no ports.
+const PINHOLES: &str = r#"
+table inet filter {
+    chain miniupnpd { }
+    chain prerouting_miniupnpd { }
+    chain postrouting_miniupnpd { }
+    chain forward { type filter hook forward priority 0
+        ct state established,related accept
+        jump miniupnpd
+        iifname "wan" drop
+    }
+    chain input { type filter hook input priority 0
+        meta nfproto ipv4 udp dport 5351 reject
+    }
+}
+"#;
+
+/// Waits until a socket of IPv6 has the port 5351.
+const AWAIT_PCP: &str = "for _ in $(seq 200); do grep -q ':14E7 ' /proc/net/udp6 && exit; sleep 0.05; done
+    echo 'miniupnpd does not listen: is it installed?' >&2; exit 1";
+
 /// What makes a gateway one of its kind.
 fn rules(kind: Kind) -> String {
     let (parts, rest): (&[&str], &str) = match kind {
@@ -250,11 +316,12 @@ fn rules(kind: Kind) -> String {
         Kind::Public => (&[], ""),
         Kind::FullCone => (&[FULL_CONE, FULL_FILTER], ""),
         Kind::AddressRestricted => (&[FULL_CONE, ADDRESS_FILTER], ""),
-        Kind::PortRestricted | Kind::Cgnat => (&[CONE, RESTRICTED], ""),
+        Kind::PortRestricted | Kind::Cgnat | Kind::TwoUplinks | Kind::Nat64 => (&[CONE, RESTRICTED], ""),
         Kind::SymmetricSequential => (&[SEQUENTIAL, RESTRICTED], ""),
         Kind::SymmetricRandom => (&[RANDOM, RESTRICTED], ""),
         Kind::UdpBlocked => (&[CONE, RESTRICTED, NO_UDP], ""),
         Kind::Ipv6Firewall => (&[RANDOM, RESTRICTED], IPV6),
+        Kind::Ipv6Pinhole => (&[RANDOM, RESTRICTED], PINHOLES),
     };
     let ports: Vec<String> = (0..4096).map(|number| format!("{number}:{}", 20_000 + number)).collect();
     format!("table ip home {{{}}}\n{rest}", parts.concat()).replace("PORTS", &ports.join(","))

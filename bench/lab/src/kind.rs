@@ -29,6 +29,12 @@ pub enum Kind {
     Ipv6Firewall,
     /// Random symmetric NAT within a block of ports.
     Block(block::Block),
+    /// Two default routes, each through a port-restricted NAT of its own.
+    TwoUplinks,
+    /// IPv6 only, with DNS64 and a port-restricted NAT64. Needs tayga and unbound.
+    Nat64,
+    /// As [`Kind::Ipv6Firewall`], and the firewall opens pinholes by PCP. Needs miniupnpd.
+    Ipv6Pinhole,
 }
 
 use Kind::*;
@@ -63,7 +69,7 @@ pub const BLOCKS: [Kind; 8] = {
 
 /// All kinds that have a name.
 pub fn all() -> impl Iterator<Item = Kind> {
-    KINDS.into_iter().chain(BLOCKS)
+    KINDS.into_iter().chain(BLOCKS).chain([TwoUplinks, Nat64, Ipv6Pinhole])
 }
 
 impl fmt::Display for Kind {
@@ -79,6 +85,9 @@ impl fmt::Display for Kind {
             Cgnat => "cgnat",
             UdpBlocked => "udp-blocked",
             Ipv6Firewall => "ipv6-firewall",
+            TwoUplinks => "two-uplinks",
+            Nat64 => "nat64",
+            Ipv6Pinhole => "ipv6-pinhole",
         })
     }
 }

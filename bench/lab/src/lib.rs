@@ -10,12 +10,14 @@ pub mod http;
 pub mod impairment;
 pub mod kind;
 pub mod memory_limit;
+pub mod miniupnpd;
 pub mod mqtt;
 mod network;
 pub mod node;
 pub mod process;
 pub mod reflector;
 mod scratch;
+pub mod sites;
 pub mod table;
 mod tun;
 

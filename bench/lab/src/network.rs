@@ -300,8 +300,15 @@ impl Lab {
         host.on(make)
     }
 
+    /// Ends the daemons that were started on a host.
+    pub(crate) fn end_programs(&self, host: &Host) -> Result<()> {
+        self.shell(&self.hub(), &format!("ip netns pids {} | xargs -r kill -9", host.space))
+    }
+
     /// Takes down a host whose programs have ended, with its cables.
     pub fn remove(&self, host: &Host) -> Result<()> {
+        // Few hosts have files of their own.
+        let _ = std::fs::remove_dir_all(Path::new("/etc/netns").join(&host.space));
         ip(&[&format!("netns del {}", host.space)])
     }
 

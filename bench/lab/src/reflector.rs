@@ -99,10 +99,16 @@ pub fn verify(lab: &Lab, kinds: &[Kind], reboots: bool) -> Result<()> {
 /// Compares a home with its name.
 fn compare(lab: &Lab, home: &Home, reflector: &Host, addrs: [[IpAddr; 2]; 2]) -> Result<()> {
     let [v4, v6] = addrs;
+    if home.kind == Kind::Nat64 {
+        // The reflector does not translate addresses, so it cannot examine this NAT.
+        let sent = lab.on(&home.host, || Ok(bind(IpAddr::from([0, 0, 0, 0]))?.connect((v4[0], 1))))?;
+        ensure!(sent.is_err(), "{} has a route for IPv4", home.kind);
+        return Ok(());
+    }
     let found = Reflector::new(lab, reflector, v4)?.look(lab, home)?;
     let wanted = wanted(home.kind);
     ensure!(found == wanted, "{}: wanted {wanted:?}, found {found:?}", home.kind);
-    if home.kind == Kind::Ipv6Firewall {
+    if matches!(home.kind, Kind::Ipv6Firewall | Kind::Ipv6Pinhole) {
         let found = Reflector::new(lab, reflector, v6)?.look(lab, home)?;
         let wanted = Found { mapping: Mapping::None, filtering: Filtering::AddressAndPortDependent };
         ensure!(found == wanted, "{} over IPv6: wanted {wanted:?}, found {found:?}", home.kind);
@@ -116,11 +122,13 @@ fn wanted(kind: Kind) -> Found {
         Kind::Public => (Mapping::None, Filtering::EndpointIndependent),
         Kind::FullCone => (Mapping::EndpointIndependent, Filtering::EndpointIndependent),
         Kind::AddressRestricted => (Mapping::EndpointIndependent, Filtering::AddressDependent),
-        Kind::PortRestricted | Kind::Cgnat => {
+        Kind::PortRestricted | Kind::Cgnat | Kind::TwoUplinks | Kind::Nat64 => {
             (Mapping::EndpointIndependent, Filtering::AddressAndPortDependent)
         }
         Kind::SymmetricSequential => (Mapping::Sequential, Filtering::AddressAndPortDependent),
-        Kind::SymmetricRandom | Kind::Ipv6Firewall => (Mapping::Random, Filtering::AddressAndPortDependent),
+        Kind::SymmetricRandom | Kind::Ipv6Firewall | Kind::Ipv6Pinhole => {
+            (Mapping::Random, Filtering::AddressAndPortDependent)
+        }
         Kind::UdpBlocked => (Mapping::Blocked, Filtering::Blocked),
     };
     Found { mapping, filtering }

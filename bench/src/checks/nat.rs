@@ -13,7 +13,7 @@
 //!   public:  node ── the Internet
 //! ```
 //! Everything is a network namespace (`bench/lab/src/network.rs`), and each uplink has networks of its own, IPv4 and
-//! IPv6. Only homes of the kinds `public` and `ipv6-firewall` have IPv6. Before any experiment a plain UDP reflector,
+//! IPv6. Only `public`, `nat64` and the `ipv6-` kinds have IPv6. Before any experiment a plain UDP reflector,
 //! which has two addresses, checks that each NAT does what its name says.
 
 mod household;
@@ -41,7 +41,8 @@ use crate::program::{self, Data, Profile};
 #[argh(subcommand, name = "nat")]
 pub(crate) struct Args {
     /// kinds of two homes: public, full-cone, address-restricted, port-restricted, symmetric-sequential,
-    /// symmetric-random, cgnat, udp-blocked, ipv6-firewall (default: each two)
+    /// symmetric-random, cgnat, udp-blocked, ipv6-firewall (default: each two of these), two-uplinks, nat64,
+    /// ipv6-pinhole
     #[argh(positional)]
     kinds: Vec<Kind>,
     /// how often each pair meets (default 1)

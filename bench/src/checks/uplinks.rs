@@ -6,8 +6,6 @@
 //!   or ada ─── NAT64 ──┘                                └─ relay
 //! ```
 
-mod sites;
-
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -18,17 +16,23 @@ use serde_json::json;
 use warren_lab::home::{self, Home};
 use warren_lab::kind::Kind;
 use warren_lab::node::{Event, Node, PROMPTLY};
+use warren_lab::sites::{self, FORWARDED, Translation};
 use warren_lab::{Host, Lab, Scratch};
 
-use self::sites::{FORWARDED, PUBLIC, Translation};
 use super::trials;
 use crate::program::{self, Data, Profile, Program};
+
+/// The public addresses of the two uplinks.
+const PUBLIC: [&str; 2] = ["11.0.21.1", "11.0.22.1"];
 
 /// What takes longer does not happen.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Until the relayed connection beside a direct one is closed.
 const SETTLE: Duration = Duration::from_secs(9);
+
+/// Until a pair that has guessed ports may do so again.
+const BACKOFF: Duration = Duration::from_secs(60);
 
 /// Between two lines of a member.
 const PACE: Duration = Duration::from_millis(100);
@@ -58,6 +62,8 @@ pub(crate) struct Args {
 enum Fault {
     Interface,
     Route,
+    /// The same, and the NAT of the spare has random ports.
+    ToSymmetric,
     Cable,
     Provider,
     /// The same while no member talks.
@@ -77,6 +83,8 @@ enum Cell {
     SymmetricSpare,
 }
 
+const RANDOM_PORTS: &str = "nft insert rule ip home out oifname wan masquerade fully-random";
+
 const BY_IP: &str = "/ip4/11.0.1.1";
 
 /// Each with the kind of bob's home.
@@ -87,6 +95,8 @@ const CELLS: &[(&str, Cell, Kind)] = &[
     ("route goes", Cell::Failover(Fault::Route), Kind::PortRestricted),
     ("carrier goes", Cell::Failover(Fault::Cable), Kind::PortRestricted),
     ("carrier goes", Cell::Failover(Fault::Cable), Kind::Public),
+    ("guesses ports after a change", Cell::Failover(Fault::Route), Kind::SymmetricRandom),
+    ("guesses ports by a symmetric spare", Cell::Failover(Fault::ToSymmetric), Kind::PortRestricted),
     ("starts by a symmetric spare", Cell::SymmetricSpare, Kind::PortRestricted),
     ("provider dies", Cell::Failover(Fault::Provider), Kind::PortRestricted),
     ("provider dies", Cell::Failover(Fault::Provider), Kind::UdpBlocked),
@@ -144,7 +154,7 @@ struct World<'a> {
 
 impl World<'_> {
     fn answers(&self, carrier: &str, rest: &str) -> Result<String> {
-        sites::two_uplinks(self.lab, &self.ada)?;
+        self.two_uplinks()?;
         let mut ada =
             self.start("ada", &[], &["--listen", &format!("/ip4/0.0.0.0/{carrier}/{FORWARDED}{rest}")])?;
         ada.listening()?;
@@ -156,9 +166,12 @@ impl World<'_> {
     }
 
     fn failover(&self, fault: Fault, kind: Kind) -> Result<String> {
-        let [dsl, _] = sites::two_uplinks(self.lab, &self.ada)?;
+        let [dsl, lte] = self.two_uplinks()?;
+        if fault == Fault::ToSymmetric {
+            self.lab.shell(&lte, RANDOM_PORTS)?;
+        }
         let (_relay, mut pair, _) = self.meet(BY_IP)?;
-        std::thread::sleep(SETTLE);
+        std::thread::sleep(if kind == Kind::SymmetricRandom { BACKOFF } else { SETTLE });
         if fault == Fault::Idle {
             // A bad moment: each keep-alive is a whole interval away.
             std::thread::sleep(PATIENCE);
@@ -171,7 +184,9 @@ impl World<'_> {
         // to report a lost carrier.
         let (host, command, limit, shown) = match fault {
             Fault::Interface => (&self.ada, "ip link set dsl down", 2.0, "lte active"),
-            Fault::Route => (&self.ada, "ip route del default dev dsl", 2.0, "lte active"),
+            Fault::Route | Fault::ToSymmetric => {
+                (&self.ada, "ip route del default dev dsl", 2.0, "lte active")
+            }
             Fault::Cable => (&dsl, "ip link set lan down", 3.0, "dsl down, lte active"),
             Fault::Provider | Fault::Idle => {
                 (&dsl, "nft add rule ip home provider drop", 20.0, "dsl silent, lte active")
@@ -194,6 +209,11 @@ impl World<'_> {
             let is_direct =
                 |event: &Event| event.str("path") == "direct" && event.str("addr").contains(PUBLIC[1]);
             let direct = pair[1].wait("a direct path", PATIENCE, is_direct)?;
+            let is_lost = pair[1].said(|event| event.is("peer_disconnected")).is_some();
+            ensure!(
+                !is_lost || matches!(fault, Fault::Provider | Fault::Idle),
+                "the members lost each other"
+            );
             report += &format!(", direct after {:.1} s", (direct.at - begun).as_secs_f64());
         }
         if fault == Fault::Provider {
@@ -207,8 +227,8 @@ impl World<'_> {
     }
 
     fn symmetric_spare(&self) -> Result<String> {
-        let [dsl, lte] = sites::two_uplinks(self.lab, &self.ada)?;
-        self.lab.shell(&lte, "nft insert rule ip home out oifname wan masquerade fully-random")?;
+        let [dsl, lte] = self.two_uplinks()?;
+        self.lab.shell(&lte, RANDOM_PORTS)?;
         self.lab.shell(&dsl, "ip link set lan down")?;
         let (_relay, mut pair, direct) = self.meet(BY_IP)?;
         talk(&mut pair, "direct")?;
@@ -216,7 +236,7 @@ impl World<'_> {
     }
 
     fn vpn(&self) -> Result<String> {
-        sites::two_uplinks(self.lab, &self.ada)?;
+        self.two_uplinks()?;
         let vpn = [
             "tuntap add vpn mode tun",
             "addr add 10.8.0.2/24 dev vpn",
@@ -236,7 +256,7 @@ impl World<'_> {
     }
 
     fn nat64(&self, how: Translation, relay: &str) -> Result<String> {
-        sites::ipv6_only(self.lab, self.scratch, &self.ada, how)?;
+        sites::ipv6_only(self.lab, self.scratch, &self.ada, "nat64", 21, how)?;
         let (_relay, mut pair, direct) = self.meet(relay)?;
         talk(&mut pair, "direct")?;
         if how != Translation::Xlat {
@@ -244,6 +264,12 @@ impl World<'_> {
         }
         self.report_has(&[if how == Translation::Xlat { "464XLAT" } else { how.prefix() }, PUBLIC[0]])?;
         Ok(format!("direct {:.2} s after the first connection", direct.as_secs_f64()))
+    }
+
+    /// Gives ada the uplinks `dsl` and, with a worse metric, `lte`. Returns their routers.
+    fn two_uplinks(&self) -> Result<[Host; 2]> {
+        let lte = sites::add_uplink(self.lab, &self.ada, "lte", "lte", 22, 22)?;
+        Ok([sites::add_uplink(self.lab, &self.ada, "dsl", "dsl", 21, 21)?.host, lte.host])
     }
 
     fn relay(&self) -> Result<(Node, [String; 2])> {

@@ -233,6 +233,8 @@ impl World<'_> {
             std::thread::sleep(LOOK);
         }
         self.judge(sides, &peers, trial);
+        let is_shut = |side: &Side| side.home.kind == Kind::Ipv6Pinhole && !side.home.has_pinhole(self.lab);
+        anyhow::ensure!(!sides.iter().any(is_shut), "a node has opened no pinhole");
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! The homes of `uplinks`: one with two uplinks, and those without IPv4.
+//! The parts of homes with several uplinks, and of those without IPv4.
 
 use std::fs;
 use std::net::IpAddr;
@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use anyhow::Result;
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketType, ipproto, sockopt};
-use warren_lab::{Host, Lab, Scratch, home};
 
-/// The public addresses of the two uplinks, whose routers forward [`FORWARDED`].
-pub(super) const PUBLIC: [&str; 2] = ["11.0.21.1", "11.0.22.1"];
-pub(super) const FORWARDED: &str = "4100";
+use crate::{Cable, Host, Lab, Scratch, home};
+
+/// The port that the router of each uplink forwards.
+pub const FORWARDED: &str = "4100";
 
 /// How a host without native IPv4 learns the way to it.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Translation {
+pub enum Translation {
     Dns64,
     Pref64,
     /// The host has a CLAT.
@@ -22,50 +22,73 @@ pub(super) enum Translation {
 }
 
 impl Translation {
-    pub(super) fn prefix(self) -> &'static str {
+    pub fn prefix(self) -> &'static str {
         if self == Self::Dns64 { "64:ff9b::/96" } else { "2001:db8:64::/64" }
     }
 }
 
-/// A port-restricted NAT at 11.0.NUMBER.1.
-fn router(lab: &Lab, name: &str, number: u8) -> Result<Host> {
+/// A port-restricted NAT.
+pub struct Router {
+    pub host: Host,
+    pub uplink: Cable,
+    pub public: [IpAddr; 2],
+}
+
+/// One in the networks of `number`. It forwards to 10.0.LAN.2.
+fn router(lab: &Lab, name: &str, number: u16, lan: u8) -> Result<Router> {
     let router = lab.host(name)?;
-    let (v4, v6) = home::networks(number.into());
-    lab.uplink(&router, "wan", v4, v6)?;
+    let (v4, v6) = home::networks(number);
+    let (uplink, public) = lab.uplink(&router, "wan", v4, v6)?;
     lab.shell(&router, "cd /proc/sys/net; echo 1 >ipv4/ip_forward; echo 1 >ipv6/conf/all/forwarding")?;
     let rules = format!(
         r#"table ip home {{
             chain out {{ type nat hook postrouting priority srcnat; oifname "wan" masquerade; }}
             chain in {{ type nat hook prerouting priority dstnat
-                iifname "wan" meta l4proto {{ tcp, udp }} th dport {FORWARDED} dnat to 10.0.{number}.2
+                iifname "wan" meta l4proto {{ tcp, udp }} th dport {FORWARDED} dnat to 10.0.{lan}.2
             }}
             chain incoming {{ type filter hook input priority 0; iifname "wan" ct state new drop; }}
             chain provider {{ type filter hook forward priority 0; }}
         }}"#
     );
     lab.nft(&router, &rules)?;
+    Ok(Router { host: router, uplink, public })
+}
+
+/// Gives a host one more uplink, by a router `name` in the networks of `number`. The host is 10.0.METRIC.2 there.
+pub fn add_uplink(
+    lab: &Lab,
+    host: &Host,
+    interface: &str,
+    name: &str,
+    number: u16,
+    metric: u8,
+) -> Result<Router> {
+    lab.shell(host, "echo 2 >/proc/sys/net/ipv4/conf/all/rp_filter")?;
+    let router = router(lab, name, number, metric)?;
+    let ends = [1, 2].map(|last| [(IpAddr::from([10, 0, metric, last]), 24)]);
+    lab.wire([(&router.host, "lan", &ends[0]), (host, interface, &ends[1])])?;
+    lab.ip(host, &[&format!("route add default via 10.0.{metric}.1 metric {metric}")])?;
     Ok(router)
 }
 
-/// Gives a host the uplinks `dsl` and, with a worse metric, `lte`. Returns their routers.
-pub(super) fn two_uplinks(lab: &Lab, host: &Host) -> Result<[Host; 2]> {
-    lab.shell(host, "echo 2 >/proc/sys/net/ipv4/conf/all/rp_filter")?;
-    let connect = |name, number| {
-        let router = router(lab, name, number)?;
-        let ends = [1, 2].map(|last| [(IpAddr::from([10, 0, number, last]), 24)]);
-        lab.wire([(&router, "lan", &ends[0]), (host, name, &ends[1])])?;
-        lab.ip(host, &[&format!("route add default via 10.0.{number}.1 metric {number}")])?;
-        anyhow::Ok(router)
-    };
-    let lte = connect("lte", 22)?;
-    Ok([connect("dsl", 21)?, lte])
+/// Gives a host IPv6 only, behind a NAT64 made of tayga and a NAT. The daemons end with the lab.
+pub fn ipv6_only(
+    lab: &Lab,
+    scratch: &Scratch,
+    host: &Host,
+    name: &str,
+    number: u16,
+    how: Translation,
+) -> Result<Router> {
+    let router = router(lab, name, number, 0)?;
+    translate(lab, scratch, host, &router.host, how)?;
+    Ok(router)
 }
 
-/// Gives a host IPv6 only, behind a NAT64 made of tayga and a NAT. The daemons end with the lab.
-pub(super) fn ipv6_only(lab: &Lab, scratch: &Scratch, host: &Host, how: Translation) -> Result<()> {
-    let (router, prefix) = (router(lab, "nat64", 21)?, how.prefix());
+fn translate(lab: &Lab, scratch: &Scratch, host: &Host, router: &Host, how: Translation) -> Result<()> {
+    let prefix = how.prefix();
     let ends = [1, 2].map(|last| [(IpAddr::from([0x2001, 0xdb8, 0x99, 0, 0, 0, 0, last]), 64)]);
-    lab.wire([(&router, "lan", &ends[0]), (host, "eth0", &ends[1])])?;
+    lab.wire([(router, "lan", &ends[0]), (host, "eth0", &ends[1])])?;
     lab.shell(
         host,
         "ip route add default via 2001:db8:99::1
@@ -80,12 +103,12 @@ pub(super) fn ipv6_only(lab: &Lab, scratch: &Scratch, host: &Host, how: Translat
         lab.ip(host, routes)
     };
     let settings = "ipv4-addr 10.64.0.1\nipv6-addr 2001:db8:97::1\ndynamic-pool 10.64.0.0/24";
-    tayga(&router, settings, &["route add 10.64.0.0/24 dev xlat", &format!("route add {prefix} dev xlat")])?;
+    tayga(router, settings, &["route add 10.64.0.0/24 dev xlat", &format!("route add {prefix} dev xlat")])?;
     match how {
-        Translation::Dns64 => dns64(lab, scratch, &router),
-        Translation::Pref64 => advertise(&router),
+        Translation::Dns64 => dns64(lab, scratch, router),
+        Translation::Pref64 => advertise(router),
         Translation::Xlat => {
-            lab.ip(&router, &["route add 2001:db8:98::1 via 2001:db8:99::2"])?;
+            lab.ip(router, &["route add 2001:db8:98::1 via 2001:db8:99::2"])?;
             lab.shell(host, "echo 1 >/proc/sys/net/ipv6/conf/all/forwarding")?;
             let routes = [
                 "addr add 192.0.0.1 dev xlat",
