@@ -37,6 +37,7 @@ use crate::{
     protocols::{Leases, Streams},
     relay,
     rooms::{Room, RoomEvent, Rooms, history},
+    transport::egress,
 };
 
 /// The manager's access to the swarm.
@@ -90,6 +91,8 @@ pub struct Connections {
     checked: Option<Instant>,
     /// When bootstrap peers and relays may be checked again.
     named_due: Option<Instant>,
+    /// At most one for each connected relay.
+    replacements: Vec<liveness::Replacement>,
     talk: Talk,
     same_key: SameKey,
     leases: Leases,
@@ -223,6 +226,7 @@ impl Connections {
             has_slept: false,
             checked: None,
             named_due: None,
+            replacements: Vec::new(),
             talk: Talk::default(),
             same_key: SameKey::new(streams),
             leases: streams.leases.clone(),
@@ -267,6 +271,9 @@ impl Connections {
     pub fn poll(&mut self, rooms: &Rooms, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         self.dial_bootstraps(network, now);
         self.poll_leases(network, now);
+        if egress::IS_BUILT {
+            self.poll_replacements(network, now);
+        }
         self.check_all(now);
         self.check_mesh(messages.0, network, now);
         self.checks.poll();

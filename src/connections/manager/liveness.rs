@@ -2,10 +2,36 @@
 
 use std::time::Instant;
 
-use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
+use libp2p::{
+    Multiaddr, PeerId,
+    swarm::{
+        ConnectionId,
+        dial_opts::{DialOpts, PeerCondition},
+    },
+};
 
 use super::{Connections, Network, dialer::one_circuit_each};
 use crate::{discovery::scope, limits};
+
+/// A connection to a relay has moved to another uplink. A relay attests only the address at which a connection began, which
+/// the handshake has validated, so a new connection replaces it.
+pub(super) struct Replacement {
+    relay: PeerId,
+    old: ConnectionId,
+    /// `None`: it is established, and the old one is closing.
+    new: Option<ConnectionId>,
+}
+
+fn is_outside(ip: std::net::IpAddr) -> bool {
+    ip.is_ipv4() && scope::is_public(ip)
+}
+
+/// Dials a peer even if it is connected or being dialled.
+fn dial_again(peer: PeerId, addrs: Vec<Multiaddr>, network: &mut dyn Network) -> Option<ConnectionId> {
+    let opts = DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always).build();
+    let id = opts.connection_id();
+    network.dial(opts).ok().map(|()| id)
+}
 
 impl Connections {
     /// This machine has slept, or the program was stopped. Peers have given its connections up, and its router the mappings.
@@ -19,8 +45,52 @@ impl Connections {
     pub fn on_other_uplink(&mut self, network: &mut dyn Network, now: Instant) {
         (self.has_slept, self.check_due) = (true, Some(now));
         self.bootstraps.hurry(now);
+        self.replacements.clear();
+        // Their circuits survive the move, and would not survive a replacement.
+        let busy = self.table.relays();
+        for (relay, entry) in &self.table.peers {
+            if entry.is_relay
+                && (self.bootstraps.has(relay) || network.is_relay_in_use(relay))
+                && !busy.contains(relay)
+                && let Some(old) = entry.best()
+                && let Some(addr) = entry.connections.get(&old).map(|connection| &connection.addr)
+                && scope::is_quic(addr)
+                && scope::next_hop(addr).is_none_or(is_outside)
+                && let Some(new) = dial_again(*relay, vec![addr.clone()], network)
+            {
+                self.replacements.push(Replacement { relay: *relay, old, new: Some(new) });
+            }
+        }
+        self.dial_neighbours(None, network, now);
+    }
+
+    /// Closes a moved connection as soon as the new one is there. Left to the pruner, it would take the circuits along that
+    /// carry messages and punches by then.
+    pub(super) fn poll_replacements(&mut self, network: &mut dyn Network, now: Instant) {
+        for mut one in std::mem::take(&mut self.replacements) {
+            let Some(entry) = self.table.peers.get(&one.relay) else { continue };
+            if entry.connections.contains_key(&one.old) {
+                if one.new.take_if(|new| entry.connections.contains_key(new)).is_some() {
+                    network.close(one.old);
+                }
+                self.replacements.push(one);
+            } else if one.new.is_none() {
+                self.dial_neighbours(Some(one.relay), network, now);
+                // These dials have lost their circuits, and would wait until their other addresses time out.
+                for dial in self.dialing.values().filter(|dial| !self.table.has(&dial.peer)) {
+                    if let Some(addr) =
+                        dial.addrs.iter().find(|addr| scope::relay_of(addr) == Some(one.relay))
+                    {
+                        dial_again(dial.peer, vec![addr.clone()], network);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Dials the neighbours whose connections the change of uplink concerns; only through `relay`, if there is one.
+    fn dial_neighbours(&mut self, relay: Option<PeerId>, network: &mut dyn Network, now: Instant) {
         let mesh = network.mesh();
-        let is_outside = |ip: std::net::IpAddr| ip.is_ipv4() && scope::is_public(ip);
         for (peer, entry) in &self.table.peers {
             if !mesh.contains(peer)
                 || !entry.connections.values().any(|one| scope::ip_of(&one.addr).is_some_and(is_outside))
@@ -28,12 +98,14 @@ impl Connections {
                 continue;
             }
             let mut addrs = self.book.dialable(*peer);
+            addrs.retain(|addr| relay.is_none() || scope::relay_of(addr) == relay);
             one_circuit_each(&mut addrs, &self.table);
             addrs.truncate(limits::DIAL_ADDRESSES);
             self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(*peer, addr), now);
             // Otherwise the peer is dialled as a candidate, after its check has failed.
-            let _ = network
-                .dial(DialOpts::peer_id(*peer).addresses(addrs).condition(PeerCondition::Always).build());
+            if !addrs.is_empty() {
+                dial_again(*peer, addrs, network);
+            }
         }
     }
 
