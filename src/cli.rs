@@ -104,7 +104,7 @@ pub struct Run {
     #[argh(option, arg_name = "cidr")]
     pub lan: Vec<String> => Reload,
 
-    /// site whose pages may connect by WebSocket, as https://example.org; may be repeated (default: only pages from
+    /// site whose pages may connect by WebSocket, as `https://example.org`; may be repeated (default: only pages from
     /// localhost, private addresses and the node's own)
     #[argh(option, arg_name = "origin")]
     pub allow_origin: Vec<String> => Start if WEBSOCKET,
@@ -176,7 +176,7 @@ pub struct Run {
     #[argh(option, arg_name = "dir")]
     pub state_dir: Option<String>,
 
-    /// peer that may offer files, which wait for acceptance, as '[SIZE] from PEER [to DIR]'; PEER is a peer ID or 'room NAME';
+    /// peer that may offer files, which wait for acceptance, as `[SIZE] from PEER [to DIR]`; PEER is a peer ID or 'room NAME';
     /// may be repeated (default: none; of any size; to `files` in the state directory)
     #[argh(option, arg_name = "rule")]
     pub allow_files: Vec<String> => Reload if TRANSFERS,

@@ -6,7 +6,7 @@
 //! mailbox, which offers it in the same way.
 //!
 //! `store` has the letters within their bounds, `contacts` the peers that may be away, and `route` decides when to try again;
-//! all are pure. `journal` is the file, and [`Mail`] acts for a node.
+//! all are pure. `journal` is the file, and `Mail` acts for a node.
 
 mod contacts;
 mod journal;

@@ -40,7 +40,7 @@ pub struct Relay {
     #[argh(option, arg_name = "cidr")]
     pub lan: Vec<String> => Reload,
 
-    /// site whose pages may connect by WebSocket, as https://example.org; may be repeated (default: only pages from
+    /// site whose pages may connect by WebSocket, as `https://example.org`; may be repeated (default: only pages from
     /// localhost, private addresses and the node's own)
     #[argh(option, arg_name = "origin")]
     pub allow_origin: Vec<String> => Start if WEBSOCKET,

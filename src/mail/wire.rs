@@ -8,7 +8,7 @@
 //! | | a peer ID | asks whether this is that peer's mailbox |
 //! | | | is a typing mark |
 //!
-//! The [envelope](crate::rooms::envelope) has kind 6, and the recipient's peer ID in place of a room.
+//! The [envelope] has kind 6, and the recipient's peer ID in place of a room.
 
 use libp2p::{
     Multiaddr, PeerId, StreamProtocol,

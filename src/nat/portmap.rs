@@ -8,7 +8,7 @@
 //!   since it helps with that one NAT, and [`RouterReport::double_nat`] is set; but there is no [`Event::Mapped`].
 //! - A machine with a public address of its own, or without a gateway, needs no mapping.
 //! - IPv6 has no mappings, but PCP or IGD 2 opens a pinhole in the firewall for the address that this node uses.
-//! - A grant is not believed: UPnP mappings are read back, and a [`Doubt`] causes an early renewal.
+//! - A grant is not believed: UPnP mappings are read back, and a `Doubt` causes an early renewal.
 //! - Packets go only to the default gateway and to the SSDP group on its interface. No response can redirect
 //!   requests to another host.
 //! - While nothing happens, the next renewal is the only timer.

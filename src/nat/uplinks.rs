@@ -1,7 +1,7 @@
 //! Chooses the way of IPv4 to the Internet: the best uplink that works, or a NAT64 if there is no uplink.
 //!
 //! The kernel keeps using a route whose cable is pulled, or whose provider is dead. It reports the first. The second shows
-//! when packets stay unanswered; then [`probe`] tries one uplink after the other. Sockets follow by [`egress`].
+//! when packets stay unanswered; then `probe` tries one uplink after the other. Sockets follow by `egress`.
 
 mod probe;
 
