@@ -407,6 +407,8 @@ pub struct Stats {
     pub known: u32,
     /// Peers in the routing table of the DHT now.
     pub routes: u32,
+    /// Bytes of memory that the history of all rooms takes now.
+    pub history_bytes: u32,
     /// Reservations that this relay holds now.
     pub reservations: u32,
     /// Circuits through this relay now.

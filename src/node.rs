@@ -469,6 +469,7 @@ impl Node {
             connections: self.swarm.network_info().connection_counters().num_established(),
             known: self.connections.book.len() as u32,
             routes: dht::routes(&self.swarm) as u32,
+            history_bytes: self.rooms.history_bytes().try_into().unwrap_or(u32::MAX),
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()
         }

@@ -435,6 +435,7 @@ fn stats(object: Object, stats: &Stats) -> Object {
         .number("connections", stats.connections)
         .number("knownPeers", stats.known)
         .number("dhtRoutes", stats.routes)
+        .number("historyBytes", stats.history_bytes)
         .number("reservations", stats.reservations)
         .number("circuits", stats.circuits)
         .number("uptimeMs", stats.uptime.as_millis())

@@ -122,6 +122,12 @@ impl History {
         History { keep, logs: FlatMap::default(), retained: FlatMap::default() }
     }
 
+    /// Bytes of memory that the messages and retained values of all rooms take, with their entries.
+    pub fn bytes(&self) -> usize {
+        let logs = self.logs.values().chain(self.retained.values());
+        logs.map(|log| log.bytes + size_of_val(&log.entries[..])).sum()
+    }
+
     /// Whether anything is remembered.
     pub fn is_on(&self) -> bool {
         self.keep.bytes > 0 && !self.keep.age.is_zero()

@@ -154,6 +154,11 @@ impl Memory {
 }
 
 impl Rooms {
+    /// Bytes of memory that the history of all rooms takes.
+    pub fn history_bytes(&self) -> usize {
+        self.memory.history.bytes()
+    }
+
     /// Handles an event of an exchange with a neighbour.
     pub(super) fn on_exchange(
         &mut self,
