@@ -3,7 +3,7 @@ import ctypes
 import os
 import subprocess
 
-from browser import Driver
+from browser import Driver, find
 
 CLONE_NEWNET = 0x40000000
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -11,6 +11,20 @@ NAT = """table ip home {
     chain out { type nat hook postrouting priority 100; oifname "up0" ip saddr 192.168.0.0/16 masquerade; }
     chain through { type filter hook forward priority 0; iifname "up0" ct state new drop; }
 }"""
+# What each kind of router adds to that NAT. These take no connections themselves.
+CLOSED = 'chain in { type filter hook input priority 0; iifname "up0" ct state new drop; }\n'
+KINDS = {
+    "port-restricted": CLOSED,
+    "symmetric-random": CLOSED + 'chain out { type nat hook postrouting priority 99; oifname "up0" masquerade fully-random; }\n',
+    "udp-blocked": CLOSED + 'chain through { type filter hook forward priority 0; oifname "up0" meta l4proto udp drop; }\n',
+}
+
+
+def find_browser():
+    """The paths of chromedriver and Chromium, if they are installed and this user can make homes."""
+    programs = find("chromedriver"), find("chromium", "chromium-browser")
+    is_possible = subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode == 0
+    return programs if all([is_possible, *programs, find("ip"), find("nft")]) else None
 
 
 def must(result):
@@ -59,11 +73,14 @@ class Host:
 class Home:
     """A router with a public address, and a device behind its NAT."""
 
-    def __init__(self, internet, number):
+    def __init__(self, internet, number, kind=None):
+        """`kind`: one of KINDS. Without it, programs on the router can be dialled."""
         self.router = Host(internet, f"11.{number}.0")
         self.device = Host(self.router, f"192.168.{number}")
         self.gateway = f"192.168.{number}.1"
         self.router.run(f"echo '{NAT}' | nft -f -")
+        if kind:
+            self.router.run(f"echo 'table ip kind {{ {KINDS[kind]} }}' | nft -f -")
 
 
 class DriverOn(Driver):
