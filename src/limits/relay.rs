@@ -106,7 +106,8 @@ pub const RELAY_SLOW_BURST: u32 = 18;
 /// ... and one more after each of these. Unit: time. 4 KiB/s: a dozen chat messages.
 pub const RELAY_SLOW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Requests that one peer may send at once; one more is allowed each time [`RELAY_INTERVAL_PER_PEER`] has passed.
+/// Requests for circuits that one peer may send at once, and as many for reservations; one more is allowed each time
+/// [`RELAY_INTERVAL_PER_PEER`] has passed.
 pub const RELAY_BURST_PER_PEER: u32 = 30;
 
 /// See [`RELAY_BURST_PER_PEER`]. Unit: time.

@@ -40,7 +40,7 @@ use self::{
     budget::SharedBudgets,
     handler::{Handler, HandlerCommand, HandlerEvent, Offer},
     message::HopRequest,
-    quota::{CircuitId, Quota, Refusal},
+    quota::{CircuitId, PeerBuckets, Quota, Refusal},
 };
 use crate::{
     config::RelayLimits as Limits,
@@ -81,8 +81,7 @@ pub struct Behaviour {
 #[derive(Default)]
 struct PeerState {
     connections: HashMap<ConnectionId, Option<IpAddr>>,
-    /// See [`Quota::allows_request`].
-    bucket: Option<Instant>,
+    buckets: PeerBuckets,
     standing: Standing,
 }
 
@@ -169,10 +168,7 @@ impl Behaviour {
         let Some(known) = self.peers.get_mut(&peer) else { return };
         let ip = known.connections.get(&connection).copied().flatten();
         let origin = ip.filter(|ip| !self.networks.is_neighbour(*ip));
-        let allowed = match self.quota.allows_request(&mut known.bucket, origin, now) {
-            true => Ok(()),
-            false => Err(Refusal::RateLimited),
-        };
+        let allowed = self.quota.admit(&request, &mut known.buckets, origin, now);
         let response = match request {
             HopRequest::Reserve => {
                 allowed.and_then(|()| self.quota.reserve((peer, connection), origin, now)).map(|()| {

@@ -8,6 +8,7 @@ use std::{collections::HashMap, time::Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
+use super::message::HopRequest;
 use crate::{
     config::RelayLimits as Limits,
     discovery::scope::Prefix,
@@ -37,6 +38,13 @@ pub(super) enum Refusal {
     Itself,
     /// The peer or its network sent too many requests lately.
     RateLimited,
+}
+
+/// The token buckets of a peer. It has two, so that a peer that dials much can still be dialled.
+#[derive(Default)]
+pub(super) struct PeerBuckets {
+    reserve: Option<Bucket>,
+    connect: Option<Bucket>,
 }
 
 #[derive(Debug)]
@@ -101,13 +109,25 @@ impl Quota {
         ends.into_iter().any(|ends| ends == (one, other) || ends == (other, one))
     }
 
-    /// Whether a request is within the rate limits of its peer and of the network's owner. `bucket` is the peer's.
-    pub(super) fn allows_request(
+    /// Takes a token for a request. One for a target without a reservation needs none: the members of a room keep dialling
+    /// those that have left, and this refusal costs no more than that of the rate limit.
+    pub(super) fn admit(
         &mut self,
-        bucket: &mut Option<Bucket>,
+        request: &HopRequest,
+        buckets: &mut PeerBuckets,
         origin: Origin,
         now: Instant,
-    ) -> bool {
+    ) -> Result<(), Refusal> {
+        let bucket = match request {
+            HopRequest::Reserve => &mut buckets.reserve,
+            HopRequest::Connect(target) if self.reservations.contains_key(target) => &mut buckets.connect,
+            HopRequest::Connect(_) => return Err(Refusal::NoReservation),
+        };
+        self.allows_request(bucket, origin, now).then_some(()).ok_or(Refusal::RateLimited)
+    }
+
+    /// Whether a request is within the rate limits of its peer and of the network's owner. `bucket` is the peer's.
+    fn allows_request(&mut self, bucket: &mut Option<Bucket>, origin: Origin, now: Instant) -> bool {
         let Some(own) = PEER.take(*bucket, now) else { return false };
         if let Some(ip) = origin {
             let owner = Prefix::of_owner(ip);

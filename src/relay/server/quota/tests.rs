@@ -138,6 +138,17 @@ fn requests_have_a_burst_and_a_rate() {
 }
 
 #[test]
+fn dials_of_absent_peers_are_free_and_no_dial_costs_the_reservation() {
+    let (mut quota, mut buckets, now) = (quota(8, 8), PeerBuckets::default(), Instant::now());
+    assert_eq!(quota.reserve(end(1), at(2, 1), now), Ok(()));
+    let mut admit = |request| quota.admit(&request, &mut buckets, at(1, 1), now);
+    assert!((0..1000).all(|_| admit(HopRequest::Connect(end(2).0)) == Err(Refusal::NoReservation)));
+    let dials = (0..1000).filter(|_| admit(HopRequest::Connect(end(1).0)).is_ok()).count();
+    assert_eq!(dials, limits::RELAY_BURST_PER_PEER as usize);
+    assert_eq!(admit(HopRequest::Reserve), Ok(()));
+}
+
+#[test]
 fn the_table_of_networks_is_limited_and_a_new_network_is_served() {
     let (mut quota, now) = (quota(8, 8), Instant::now());
     for n in 0..2 * limits::RELAY_OWNERS {
