@@ -65,7 +65,7 @@ pub(crate) struct Connection {
     pub(crate) is_identified: bool,
     /// It has worked since there was a reason to doubt it, such as a newer connection.
     pub(crate) is_alive: bool,
-    /// It makes way for a connection of another network.
+    /// It is dead, or makes way for a connection of another network.
     pub(crate) is_closing: bool,
 }
 
@@ -178,7 +178,7 @@ impl ConnectionTable {
         self.peers.iter().map(link).collect()
     }
 
-    /// Connections that make way for others, and are not closed yet.
+    /// Connections that are given up, and not closed yet.
     pub fn closing(&self) -> usize {
         let connections = self.peers.values().flat_map(|peer| peer.connections.values());
         connections.filter(|connection| connection.is_closing).count()
