@@ -5,6 +5,7 @@ mod measure;
 mod memory_of;
 mod program;
 mod relay_peers;
+mod running;
 mod sim;
 mod study;
 
@@ -16,7 +17,7 @@ use self::checks::{
     absences, faults, gossip_siege, interop, mail, metrics, mqtt, nat, older, power_cuts, private,
     relay_siege, rooms, siege, tunnels,
 };
-use self::measure::{footprint, gossip, history, link, memory, relay_load, transport};
+use self::measure::{compare, footprint, gossip, history, link, memory, relay_load, transport};
 
 /// Measures warren beside its peers.
 #[derive(FromArgs)]
@@ -29,6 +30,7 @@ struct Args {
 #[argh(subcommand)]
 enum Command {
     Absences(absences::Args),
+    Compare(compare::Args),
     Mail(mail::Args),
     Faults(faults::Args),
     Files(checks::files::Args),
@@ -60,6 +62,7 @@ fn main() -> ExitCode {
     let args: Args = argh::from_env();
     let done = match args.command {
         Command::Absences(args) => absences::run(args),
+        Command::Compare(args) => compare::run(args),
         Command::Mail(args) => mail::run(args),
         Command::Faults(args) => faults::run(args),
         Command::Files(args) => checks::files::run(args),

@@ -1,5 +1,6 @@
 //! What ends with figures, mostly beside those of upstream libp2p.
 
+pub(crate) mod compare;
 pub(crate) mod footprint;
 pub(crate) mod gossip;
 pub(crate) mod history;

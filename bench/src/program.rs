@@ -427,13 +427,6 @@ impl Program {
         }
     }
 
-    /// Whether `warren SUBCOMMAND` knows an option.
-    pub(crate) fn knows(&self, subcommand: &str, option: &str) -> Result<bool> {
-        let help = Command::new(&self.path).args([subcommand, "--help"]).output();
-        let help = help.with_context(|| format!("cannot start {}", self.path.display()))?;
-        Ok(String::from_utf8_lossy(&help.stdout).contains(&format!("[{option}]")))
-    }
-
     /// Has the reference peer write the key file of this seed.
     pub(crate) fn write_key(&self, key_type: KeyType, seed: u64, path: &Path) -> Result<()> {
         ensure!(self.kind == Kind::Reference, "only the reference peer writes key files");

@@ -1,7 +1,7 @@
 //! `interop`: warren in a plain room with another implementation, over loopback TCP or QUIC, on a local network
 //! where they find each other by mDNS, or behind NATs and through relays.
 
-mod circuits;
+pub(crate) mod circuits;
 mod lan;
 mod line;
 mod mesh;

@@ -7,10 +7,10 @@ mod speed;
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use argh::FromArgs;
 use serde_json::json;
 use warren_lab::mqtt::Client;
@@ -18,6 +18,7 @@ use warren_lab::node::{Node, PROMPTLY};
 use warren_lab::{Host, Lab, Scratch, home};
 
 use crate::program::{self, Data, Profile, Program};
+use crate::running::Running;
 
 const ROOM: &str = "homes";
 
@@ -49,9 +50,6 @@ struct Bench<'a> {
     lab: Lab,
     scratch: Scratch,
 }
-
-/// A process that is killed when this is dropped.
-struct Running(Child);
 
 pub(crate) fn run(args: Args) -> Result<()> {
     if let Some(obstacle) = home::obstacle() {
@@ -101,20 +99,6 @@ impl Bench<'_> {
         let usual = "listener 1883\nallow_anonymous true\nlog_dest none\nmax_queued_messages 0";
         fs::write(&path, format!("{usual}\nmax_inflight_messages {in_flight}\n{more}"))?;
         Running::start(self.lab.command(host, Path::new("mosquitto")).arg("-c").arg(path))
-    }
-}
-
-impl Running {
-    fn start(command: &mut Command) -> Result<Self> {
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        child.map(Running).with_context(|| format!("cannot start {command:?}"))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = (self.0.kill(), self.0.wait());
     }
 }
 

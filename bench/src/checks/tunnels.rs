@@ -4,9 +4,8 @@ mod fleet;
 mod speed;
 mod ssh;
 
-use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -19,6 +18,7 @@ use warren_lab::{Lab, Scratch};
 
 use super::homes::World;
 use crate::program::{self, Data, Profile};
+use crate::running::{Running, output};
 
 /// No step takes as long.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -115,36 +115,4 @@ impl Machine {
         command.args(words).env("WARREN_CONTROL", &self.control);
         command
     }
-}
-
-/// A program that ends with its handle.
-struct Running(Child);
-
-impl Running {
-    fn start(command: &mut Command) -> Result<Self> {
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        child.map(Running).with_context(|| format!("cannot start {command:?}"))
-    }
-
-    /// Its next line.
-    fn line(&mut self) -> Result<String> {
-        let mut line = String::new();
-        BufReader::with_capacity(1, self.0.stdout.as_mut().context("no output")?).read_line(&mut line)?;
-        ensure!(!line.is_empty(), "a program has ended early");
-        Ok(line)
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // Both fail only when it has ended already.
-        let _ = (self.0.kill(), self.0.wait());
-    }
-}
-
-/// What a command prints, which has to succeed.
-fn output(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }

@@ -1,7 +1,7 @@
 //! `footprint`: what a node weighs when nothing happens, warren beside the reference peer.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -38,8 +38,8 @@ pub(crate) struct Args {
 }
 
 /// One node over the idle time.
-struct Idle {
-    after: Usage,
+pub(super) struct Idle {
+    pub(super) after: Usage,
     /// Context switches per second.
     switches: f64,
     /// CPU milliseconds per second.
@@ -53,7 +53,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
         programs.push(program::warren(args.warren, Data::Envelope, Profile::Measured)?);
     }
     let scratch = Scratch::new()?;
-    let sizes: Vec<(String, String)> =
+    let sizes: Vec<(f64, f64)> =
         programs.iter().map(|program| sizes(&program.path, &scratch)).collect::<Result<_>>()?;
     let starts = start_times(&programs, args.starts, &scratch)?;
     let idle = idle(&programs, args.seconds, &scratch)?;
@@ -80,7 +80,7 @@ fn start_times(programs: &[Program], starts: usize, scratch: &Scratch) -> Result
 }
 
 /// For each program a node without peers and one with one peer, all watched over the same seconds.
-fn idle(programs: &[Program], seconds: u64, scratch: &Scratch) -> Result<Vec<[Idle; 2]>> {
+pub(super) fn idle(programs: &[Program], seconds: u64, scratch: &Scratch) -> Result<Vec<[Idle; 2]>> {
     let mut alone = Vec::new();
     let mut pairs = Vec::new();
     for program in programs {
@@ -119,30 +119,20 @@ fn idle(programs: &[Program], seconds: u64, scratch: &Scratch) -> Result<Vec<[Id
     Ok(before.iter().zip(after).map(|(before, after)| [0, 1].map(|i| over(before[i], after[i]))).collect())
 }
 
-/// Bytes stripped, and those bytes under xz; a dash where the tool is missing.
-fn sizes(path: &Path, scratch: &Scratch) -> Result<(String, String)> {
+/// Bytes stripped, and those bytes under xz; NaN where the tool is missing.
+pub(super) fn sizes(path: &Path, scratch: &Scratch) -> Result<(f64, f64)> {
     let copy = scratch.path("stripped");
     std::fs::copy(path, &copy)?;
-    let stripped = Command::new("strip").arg(&copy).stderr(Stdio::null()).status();
-    let bytes = match stripped {
-        Ok(status) if status.success() => std::fs::metadata(&copy)?.len().to_string(),
-        _ => "-".to_owned(),
+    let run = |command: &mut Command| command.arg(&copy).output().ok().filter(|done| done.status.success());
+    let bytes = match run(&mut Command::new("strip")) {
+        Some(_) => std::fs::metadata(&copy)?.len() as f64,
+        None => f64::NAN,
     };
-    let packed = match Command::new("xz").args(["-9e", "--stdout"]).arg(&copy).stderr(Stdio::null()).output()
-    {
-        Ok(output) if output.status.success() => output.stdout.len().to_string(),
-        _ => "-".to_owned(),
-    };
-    Ok((bytes, packed))
+    let packed = run(Command::new("xz").args(["-9e", "--stdout"]));
+    Ok((bytes, packed.map_or(f64::NAN, |done| done.stdout.len() as f64)))
 }
 
-fn report(
-    programs: &[Program],
-    sizes: &[(String, String)],
-    starts: &[Vec<f64>],
-    idle: &[[Idle; 2]],
-    seconds: u64,
-) {
+fn report(programs: &[Program], sizes: &[(f64, f64)], starts: &[Vec<f64>], idle: &[[Idle; 2]], seconds: u64) {
     println!("footprint: {} starts each, idle over {seconds} s", starts[0].len());
     let mut heading = vec!["figure".to_owned()];
     heading.extend(programs.iter().map(|program| program.kind.to_string()));
@@ -159,9 +149,8 @@ fn report(
     };
     row("exec to listening, ms, median", starts.iter().map(|times| median(times)).collect(), 1);
     row("exec to listening, ms, greatest", starts.iter().map(|times| range(times).1).collect(), 1);
-    let number = |word: &String| word.parse().unwrap_or(f64::NAN);
-    row("bytes, stripped", sizes.iter().map(|(bytes, _)| number(bytes)).collect(), 0);
-    row("bytes, xz -9e", sizes.iter().map(|(_, packed)| number(packed)).collect(), 0);
+    row("bytes, stripped", sizes.iter().map(|(bytes, _)| *bytes).collect(), 0);
+    row("bytes, xz -9e", sizes.iter().map(|(_, packed)| *packed).collect(), 0);
     for (which, state) in ["no peers", "1 peer"].into_iter().enumerate() {
         let column = |of: fn(&Idle) -> f64| idle.iter().map(|idle| of(&idle[which])).collect::<Vec<f64>>();
         row(&format!("RSS, kB, {state}"), column(|idle| idle.after.rss_kb as f64), 0);

@@ -22,7 +22,7 @@ use self::tally::{DIGITS, Tally, text};
 use crate::program::{self, Carrier, Data, Key, KeyType, Kind, Profile, Program, Setup};
 
 /// CPU time is quoted per this many messages.
-const QUOTA: f64 = 100_000.0;
+pub(super) const QUOTA: f64 = 100_000.0;
 
 /// How long two nodes may take from joining to the first message that gets through.
 const WARM_UP: Duration = Duration::from_secs(15);
@@ -67,9 +67,10 @@ pub(crate) struct Args {
 }
 
 /// What one run of one program gave.
-struct Run {
+pub(super) struct Run {
     rate: f64,
-    cpu: f64,
+    /// Seconds of both nodes for [`QUOTA`] messages.
+    pub(super) cpu: f64,
     rss_mb: f64,
 }
 
@@ -98,9 +99,12 @@ pub(crate) fn run(args: Args) -> Result<()> {
     );
     let mut failures = 0;
     for key_type in key_types {
-        let keys = keys(&reference, key_type, 2, &scratch)?;
+        // In files, as no program but the reference takes an Ed25519 seed.
+        let files = [1, 2].map(|seed| (seed, scratch.path(&format!("{key_type}-{seed}.key"))));
+        files.iter().try_for_each(|(seed, path)| reference.write_key(key_type, *seed, path))?;
+        let keys = files.each_ref().map(|(seed, path)| Key::File(path, key_type, *seed));
         let (runs, failed) = alternate(&programs, args.runs, &key_type.to_string(), |program| {
-            let run = pair(program, &keys, &args, &scratch)?;
+            let run = pair(program, keys, args.count, args.size, &scratch)?;
             Ok((format!("{:.0} msg/s, {:.2} CPU s per {QUOTA}", run.rate, run.cpu), run))
         });
         failures += failed;
@@ -148,39 +152,25 @@ pub(crate) fn alternate<T>(
     (runs, failures)
 }
 
-/// A key for each of two nodes: written to files, as no program but the reference takes an Ed25519 seed.
-fn keys(
-    reference: &Program,
-    key_type: KeyType,
-    count: u64,
+/// One node sends another `count` messages of `size` bytes, as fast as it can.
+pub(super) fn pair(
+    program: &Program,
+    keys: [Key<'_>; 2],
+    count: usize,
+    size: usize,
     scratch: &Scratch,
-) -> Result<Vec<(PathBuf, KeyType, u64)>> {
-    (1..=count)
-        .map(|seed| {
-            let path = scratch.path(&format!("{key_type}-{seed}.key"));
-            reference.write_key(key_type, seed, &path)?;
-            Ok((path, key_type, seed))
-        })
-        .collect()
-}
-
-fn pair(program: &Program, keys: &[(PathBuf, KeyType, u64)], args: &Args, scratch: &Scratch) -> Result<Run> {
-    let key = |index: usize| {
-        let (path, key_type, seed) = &keys[index];
-        Key::File(path, *key_type, *seed)
-    };
-    let tally = Tally::new(args.count);
-    let setup = Setup { carrier: Carrier::Tcp, key: key(0), bootstrap: &[], scratch };
+) -> Result<Run> {
+    let tally = Tally::new(count);
+    let setup = Setup { carrier: Carrier::Tcp, key: keys[0], bootstrap: &[], scratch };
     let mut subscriber = program.start("subscriber", &setup, Some(tally.tap()))?;
     let bootstrap = [subscriber.listening()?];
-    let setup = Setup { carrier: Carrier::Tcp, key: key(1), bootstrap: &bootstrap, scratch };
+    let setup = Setup { carrier: Carrier::Tcp, key: keys[1], bootstrap: &bootstrap, scratch };
     let mut publisher = program.start("publisher", &setup, Some(tally.tap()))?;
     publisher.members(1)?;
     subscriber.members(1)?;
     warm_up(&mut publisher, &mut [&mut subscriber])?;
 
     let before = publisher.usage()?.cpu + subscriber.usage()?.cpu;
-    let (count, size) = (args.count, args.size);
     let start = Instant::now();
     let feed = publisher.feed((0..count).map(move |number| format!("send {}", text(number, size))), None)?;
     let end = tally.complete(&subscriber, &tally)?;

@@ -235,7 +235,7 @@ impl World<'_> {
 }
 
 /// Where a relay can be found over this carrier.
-fn relay_address(relay: &mut Node, ip: Ipv4Addr, carrier: Carrier) -> Result<String> {
+pub(crate) fn relay_address(relay: &mut Node, ip: Ipv4Addr, carrier: Carrier) -> Result<String> {
     let start = format!("/ip4/{ip}/");
     let listening = relay.wait("its address", PROMPTLY, |event| {
         event.is("listening") && event.str("addr").starts_with(&start) && carrier.carries(event.str("addr"))
@@ -245,7 +245,7 @@ fn relay_address(relay: &mut Node, ip: Ipv4Addr, carrier: Carrier) -> Result<Str
 
 /// Waits until a node has a reservation, and, of others than warren, until somebody has said where he sees them:
 /// they tell in DCUtR what they know when a relayed connection begins. Returns their address at the relay `at`.
-fn reserved(node: &mut Node, program: &Program, at: &str) -> Result<String> {
+pub(crate) fn reserved(node: &mut Node, program: &Program, at: &str) -> Result<String> {
     let start = format!("{at}/p2p-circuit/");
     let listening = node.wait("an address at the relay", PROMPTLY, |event| {
         event.is("listening") && event.str("addr").starts_with(&start)

@@ -130,13 +130,8 @@ impl World {
         let given = [("--tcp-only", args.tcp_only), ("--quic-only", args.quic_only)];
         let mut options: Vec<_> =
             given.iter().filter(|(_, given)| *given).map(|(option, _)| *option).collect();
-        // What is to be seen is how members of different networks meet. An older warren has no mDNS.
-        // Neither is for a network without houses.
-        for option in ["--no-mdns", "--no-portmap"] {
-            if warren.knows("run", option)? {
-                options.push(option);
-            }
-        }
+        // Members of different networks are to meet, and there are no home routers.
+        options.extend(["--no-mdns", "--no-portmap"]);
         let (rooms, logs) = (args.rooms, args.logs.clone());
         let bootstrap = String::new();
         Ok(World {
