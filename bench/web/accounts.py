@@ -65,11 +65,11 @@ class Memory:
 
     def __init__(self, file):
         self.file, self.samples = file, defaultdict(list)
-        print("seconds,node,resident_bytes,history_bytes,open_files", file=file)
+        print("seconds,node,anonymous_bytes,history_bytes,open_files", file=file)
 
-    def record(self, seconds, name, resident, history, files):
-        self.samples[name].append((seconds, resident - history, history))
-        print(f"{seconds:.0f},{name},{resident},{history},{files}", file=self.file, flush=True)
+    def record(self, seconds, name, anonymous, history, files):
+        self.samples[name].append((seconds, anonymous - history, history))
+        print(f"{seconds:.0f},{name},{anonymous},{history},{files}", file=self.file, flush=True)
 
     def report(self, warm_up):
         """Prints a table, and returns what is wrong. The first `warm_up` seconds of each node do not count."""
