@@ -4,13 +4,15 @@
 //! go and js write it (libp2p specs, peer-ids).
 
 use std::{
+    fmt::Display,
     io,
     io::Read,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
-use libp2p::identity::{DecodingError, KeyType, Keypair, secp256k1};
+use libp2p::identity::{KeyType, Keypair, ed25519, secp256k1};
+use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::{files, limits};
@@ -29,13 +31,13 @@ pub enum IdentityError {
     #[error("the identity file '{0}' has {1} bytes, more than any key; is it the right file?")]
     Large(PathBuf, u64),
     #[error("the identity file '{0}' holds no libp2p private key ({1}); remove it to make a new identity")]
-    Corrupt(PathBuf, DecodingError),
+    Corrupt(PathBuf, String),
     #[error("the identity file '{0}' holds a {1} key; warren supports secp256k1 and ed25519")]
     Kind(PathBuf, &'static str),
     #[error("other users can {0} the identity file '{1}' (mode {2:03o}); run: chmod 600 '{1}'")]
     Exposed(&'static str, PathBuf, u32),
-    #[error("the key could not be encoded: {0}")]
-    Encode(DecodingError),
+    #[error("cannot save a key of the type {0}; warren supports secp256k1 and ed25519")]
+    Encode(&'static str),
 }
 
 /// Generates a key pair of the default type, secp256k1.
@@ -85,12 +87,46 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
     if bytes.is_empty() {
         return Err(IdentityError::Empty(path.into()));
     }
-    let key = Keypair::from_protobuf_encoding(&bytes).map_err(|e| IdentityError::Corrupt(path.into(), e))?;
-    match key.key_type() {
-        KeyType::Secp256k1 | KeyType::Ed25519 => Ok(key),
-        KeyType::RSA => Err(IdentityError::Kind(path.into(), "RSA")),
-        KeyType::Ecdsa => Err(IdentityError::Kind(path.into(), "ECDSA")),
-    }
+    decode(&bytes, path)
+}
+
+/// The protobuf in the file. libp2p's own functions for it would link the DER of private RSA and ECDSA keys.
+#[derive(prost::Message)]
+struct PrivateKey {
+    #[prost(int32, tag = "1")]
+    kind: i32,
+    #[prost(bytes = "vec", tag = "2")]
+    data: Vec<u8>,
+}
+
+const RSA: i32 = 0;
+const ED25519: i32 = 1;
+const SECP256K1: i32 = 2;
+const ECDSA: i32 = 3;
+
+fn decode(bytes: &[u8], path: &Path) -> Result<Keypair, IdentityError> {
+    let corrupt = |why: &dyn Display| IdentityError::Corrupt(path.into(), why.to_string());
+    let PrivateKey { kind, mut data } = PrivateKey::decode(bytes).map_err(|e| corrupt(&e))?;
+    let key = match kind {
+        _ if data.is_empty() => return Err(corrupt(&"the key has no bytes")),
+        ED25519 => ed25519::Keypair::try_from_bytes(&mut data).map(Keypair::from),
+        SECP256K1 => {
+            secp256k1::SecretKey::try_from_bytes(data).map(|key| secp256k1::Keypair::from(key).into())
+        }
+        RSA => return Err(IdentityError::Kind(path.into(), "RSA")),
+        ECDSA => return Err(IdentityError::Kind(path.into(), "ECDSA")),
+        _ => return Err(corrupt(&format_args!("unknown key type {kind}"))),
+    };
+    key.map_err(|e| corrupt(&e))
+}
+
+/// The same bytes as `Keypair::to_protobuf_encoding`. `None`: the key is neither secp256k1 nor ed25519.
+pub(crate) fn encode(key: &Keypair) -> Option<Vec<u8>> {
+    let (kind, data) = match key.clone().try_into_ed25519() {
+        Ok(key) => (ED25519, key.to_bytes().to_vec()),
+        Err(_) => (SECP256K1, key.clone().try_into_secp256k1().ok()?.secret().to_bytes().to_vec()),
+    };
+    Some(PrivateKey { kind, data }.encode_to_vec())
 }
 
 /// Reads the identity in `path`. If there is no file, generates an identity and writes it there.
@@ -108,7 +144,7 @@ pub fn load_or_create(path: &Path, generate: fn() -> Keypair) -> Result<Keypair,
 
 /// Writes an identity to `path`, atomically and for its owner only.
 pub fn save(key: &Keypair, path: &Path) -> Result<(), IdentityError> {
-    let bytes = key.to_protobuf_encoding().map_err(IdentityError::Encode)?;
+    let bytes = encode(key).ok_or(IdentityError::Encode(kind(key)))?;
     files::write_atomically(path, &bytes).map_err(|e| IdentityError::Write(path.into(), e))
 }
 
@@ -139,6 +175,23 @@ mod tests {
         let loaded = load_or_create(&path, generate).expect("loads");
         assert_eq!(made.public(), loaded.public());
         assert_eq!(fs::read_dir(dir.0.join("state")).expect("there").count(), 1, "no temporary file is left");
+    }
+
+    #[test]
+    fn keys_are_encoded_as_libp2p_encodes_them() {
+        for key in [Keypair::generate_ed25519(), Keypair::generate_secp256k1()] {
+            let bytes = key.to_protobuf_encoding().expect("encodes");
+            assert_eq!(decode(&bytes, Path::new("key")).expect("decodes").public(), key.public());
+            assert_eq!(encode(&key), Some(bytes));
+        }
+    }
+
+    #[test]
+    fn other_key_types_are_refused_by_name() {
+        for (kind, name) in [(0, "RSA"), (3, "ECDSA"), (9, "type 9")] {
+            let error = decode(&[0x08, kind, 0x12, 1, 0], Path::new("key")).expect_err("refused");
+            assert!(error.to_string().contains(name), "{error}");
+        }
     }
 
     #[test]

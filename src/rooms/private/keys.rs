@@ -118,7 +118,7 @@ impl Party {
 
     /// Those of a peer in one room. They need no file of their own.
     pub(super) fn of_member(identity: &Identity, room: &RoomId) -> Result<Self, FrameError> {
-        let secret = identity.key.to_protobuf_encoding().map_err(|_| FrameError::Key)?;
+        let secret = crate::identity::encode(&identity.key).ok_or(FrameError::Key)?;
         Self::new(&[b"member:", &room[..], &secret].concat())
     }
 

@@ -28,7 +28,7 @@ pub(crate) fn open(identity: &Keypair, sealed: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn secret(identity: &Keypair) -> Option<KeyBytes> {
-    Derivation::new(b"warren-mail", &identity.to_protobuf_encoding().ok()?).secret(b"seal", &[]).ok()
+    Derivation::new(b"warren-mail", &crate::identity::encode(identity)?).secret(b"seal", &[]).ok()
 }
 
 fn cipher(shared: &[u8], sender: &[u8], recipient: &[u8]) -> Option<LessSafeKey> {
