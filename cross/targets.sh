@@ -24,7 +24,14 @@ BUNDLES='minimal full'
 # Passes of LLVM that shuffle what could stand as it was written, or keep a value in several places. Without them
 # code is no larger and packs 6 % better; what README.md here measured of its speed is within the noise.
 LLVM_ARGS='disable-machine-licm disable-machine-cse disable-lsr disable-post-ra grow-region-complexity-budget=0
-split-spill-mode=size'
+split-spill-mode=size disable-constant-hoisting'
+# A function with a large frame is not inlined: the instructions that reach far into a frame are long, and all differ.
+LLVM_ARGS+=' inline-max-stacksize=160'
+
+# Crates whose derived `Debug` prints names without fields. Every `dyn Error` links it, but warren shows their errors by
+# `Display`. Not rustls, libp2p-core and tinyjson, whose `Display` quotes values by `Debug`.
+SHALLOW_DEBUG='asn1_der bs58 der libp2p-identity libp2p-noise multiaddr multihash prost quinn-proto ring rustls-webpki
+snow tungstenite'
 
 ROOT=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")/.." && pwd)
 # Tools, compiler caches and the like live outside the checkout, so that a fresh one builds quickly.
@@ -60,10 +67,19 @@ check_bundle() {
 # The features of the full bundle, one a line.
 full_features() { sed -n 's/^default = \[\(.*\)\]$/\1/p' "$ROOT/Cargo.toml" | tr -d '" ' | tr ',' '\n'; }
 
+# Feature $1 and all features that need it, one a line.
+with_dependents() {
+    local feature
+    echo "$1"
+    for feature in $(full_features); do
+        if grep -q "^$feature = \[.*\"$1\"" "$ROOT/Cargo.toml"; then with_dependents "$feature"; fi
+    done
+}
+
 # Bundle $1 as cargo wants it.
 features_of() {
     case $1 in
-        full-*) full_features | grep -vxF -- "${1#full-}" | paste -sd, ;;
+        full-*) full_features | grep -vxF -- "$(with_dependents "${1#full-}")" | paste -sd, ;;
         *) echo "$1" ;;
     esac
 }

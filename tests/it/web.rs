@@ -246,7 +246,7 @@ fn other_sites_cannot_use_the_socket() {
     for name in
         [at.clone(), format!("localhost:{port}"), format!("[::1]:{port}"), format!("LOCALHOST:{port}")]
     {
-        let headers = format!("Host: {name}\r\nOrigin: http://{}\r\n{protocol}", name.to_lowercase());
+        let headers = format!("Host: {name}\r\nOrigin: http://{}\r\n{protocol}", name.to_ascii_lowercase());
         assert!(Client::open(at, &headers).is_ok(), "{name}");
     }
 }

@@ -37,13 +37,17 @@ fn order(command: &Command) -> String {
         head += if option.repeats { "..." } else { "" };
     }
     for operand in &command.operands {
-        let name = escaped(&operand.name.to_uppercase());
+        let name = escaped(&operand.name.to_ascii_uppercase());
         head +=
             &if operand.repeats { format!(" \\fR[\\fI{name}\\fR]...") } else { format!(" \\fI{name}\\fR") };
     }
     let mut text = format!("{head}\n{}\n", line(&command.about));
     for operand in &command.operands {
-        text += &format!("\\fI{}\\fR: {}.\n", escaped(&operand.name.to_uppercase()), escaped(&operand.about));
+        text += &format!(
+            "\\fI{}\\fR: {}.\n",
+            escaped(&operand.name.to_ascii_uppercase()),
+            escaped(&operand.about)
+        );
     }
     for option in command.options.iter().filter(|option| option.long != "help") {
         text += &format!("{}\\fR: {}.\n", names(option), escaped(&option.about));
@@ -58,7 +62,8 @@ fn option(option: &Choice) -> String {
 /// `-v, --verbose`, or `--room NAME`, in bold and italics.
 fn names(option: &Choice) -> String {
     let short = option.short.map(|c| format!("\\fB\\-{c}\\fR, ")).unwrap_or_default();
-    let value = option.value.as_ref().map(|(name, _)| format!(" \\fI{}\\fR", escaped(&name.to_uppercase())));
+    let value =
+        option.value.as_ref().map(|(name, _)| format!(" \\fI{}\\fR", escaped(&name.to_ascii_uppercase())));
     format!("{short}\\fB\\-\\-{}\\fR{}", escaped(&option.long), value.unwrap_or_default())
 }
 

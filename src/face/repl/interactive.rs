@@ -276,8 +276,9 @@ impl Words {
             "" => self.nicks.iter().map(|(_, nick)| text::name(nick.as_str()) + ": ").collect(),
             _ => self.nicks.iter().map(|(_, nick)| text::name(nick.as_str())).collect(),
         };
-        let word = word.to_lowercase();
-        words.into_iter().filter(|candidate| candidate.to_lowercase().starts_with(&word)).collect()
+        let lowercase = |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
+        let word = lowercase(word);
+        words.into_iter().filter(|candidate| lowercase(candidate).starts_with(&word)).collect()
     }
 }
 

@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(word.len(), 2 * limits::WEB_TOKEN_BYTES);
         assert!(one.is(&word) && !other.is(&word) && one != other);
         for wrong in
-            ["", &word[1..], &word.to_uppercase().replace(char::is_numeric, "A"), &format!("{word}0")]
+            ["", &word[1..], &word.to_ascii_uppercase().replace(char::is_numeric, "A"), &format!("{word}0")]
         {
             assert!(!one.is(wrong), "{wrong}");
         }

@@ -35,7 +35,8 @@ pub(super) fn direct(world: &mut World<'_>, args: &Args) -> Result<()> {
     echo(&mut session, 1)?;
     let known = fs::read_to_string(world.scratch.path("known_hosts"))?;
     ensure!(
-        known.lines().count() == 1 && known.to_lowercase().starts_with(&pair.pi.peer.to_lowercase()),
+        known.lines().count() == 1
+            && known.to_ascii_lowercase().starts_with(&pair.pi.peer.to_ascii_lowercase()),
         "known_hosts has {known}"
     );
     Ok(())
