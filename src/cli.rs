@@ -1,11 +1,13 @@
-//! The command line: raw options, and one table of subcommands. [`crate::config`] checks their values.
+//! The command line: subcommands and their raw options; those of a node are in `cli/table.rs`.
+//! [`crate::config`] checks their values.
 
 mod client;
 mod completions;
 mod ctl;
+mod node;
 mod options;
 mod pubsub;
-mod relay;
+mod table;
 mod tunnels;
 
 pub use self::{
@@ -15,15 +17,16 @@ pub use self::{
         Ctl, CtlCommand, Files as CtlFiles, Inbox as CtlInbox, Listen as CtlListen, Msg as CtlMsg,
         Send as CtlSend, SendFile as CtlSendFile,
     },
-    options::{Needs, NotBuilt, Options},
+    node::NodeCommand,
+    options::{Mode, Needs, NotBuilt},
     pubsub::{Invite, Page, Publish, Subscribe},
-    relay::Relay,
+    table::NodeOptions,
     tunnels::{Ask, Forward, Serve, Ssh},
 };
 
 use argh::{ArgsInfo, EarlyExit, FromArgs};
 
-use self::options::options;
+use self::table::TABLE;
 
 /// Rooms between machines behind home routers, without a server.
 #[derive(ArgsInfo, FromArgs, Debug)]
@@ -46,8 +49,8 @@ pub struct Warren {
 // argh uses these types in expressions, where they need the `::` that rustfmt removes.
 #[rustfmt::skip]
 pub enum Subcommand {
-    Run(Run),
-    Relay(Relay),
+    Run(NodeCommand::<false>),
+    Relay(NodeCommand::<true>),
     Id(Id),
     Nat(Nat),
     Ctl(Client::<Ctl>),
@@ -60,235 +63,6 @@ pub enum Subcommand {
     Serve(Client::<Serve>),
     Ask(Client::<Ask>),
     Completions(Completions),
-}
-
-options! {
-/// Join rooms and chat: each line you type is sent to the room, /help lists the commands.
-#[argh(subcommand, name = "run", help_triggers("-h", "--help", "help"))]
-pub struct Run {
-    /// room to join, or an invitation; may be repeated, typed lines go to the first (default: lobby)
-    #[argh(option, short = 'c', arg_name = "name")]
-    pub room: Vec<String> => Reload,
-
-    /// file with rooms and invitations, one a line; for those to private rooms, if others can read the configuration
-    #[argh(option, arg_name = "path")]
-    pub room_file: Option<String> => Reload,
-
-    /// nickname (default: the end of the peer ID)
-    #[argh(option, arg_name = "name")]
-    pub nick: Option<String> => Reload,
-
-    /// address of a bootstrap peer, to connect and reconnect to; may be repeated
-    #[argh(option, short = 'b', arg_name = "multiaddr")]
-    pub bootstrap: Vec<String> => Reload,
-
-    /// STUN server, as host or host:port; may be repeated (default: the relays and bootstrap peers)
-    #[argh(option, arg_name = "host:port")]
-    pub stun_server: Vec<String> => Reload if STUN,
-
-    /// relay at which to make a reservation while peers cannot dial this node; may be repeated (default: relays among
-    /// the connected peers)
-    #[argh(option, short = 'r', arg_name = "multiaddr")]
-    pub relay: Vec<String> => Reload,
-
-    /// address to listen on; may be repeated (default: all interfaces, a free port)
-    #[argh(option, short = 'l', arg_name = "multiaddr")]
-    pub listen: Vec<String>,
-
-    /// external address at which peers can dial this node; may be repeated
-    #[argh(option, arg_name = "multiaddr")]
-    pub external: Vec<String>,
-
-    /// local network in addition to those of the interfaces, as 10.42.0.0/16: private addresses in it are dialled, too;
-    /// may be repeated
-    #[argh(option, arg_name = "cidr")]
-    pub lan: Vec<String> => Reload,
-
-    /// site whose pages may connect by WebSocket, as `https://example.org`; may be repeated (default: only pages from
-    /// localhost, private addresses and the node's own)
-    #[argh(option, arg_name = "origin")]
-    pub allow_origin: Vec<String> => Start if WEBSOCKET,
-
-    /// DHT in which the members of a room find each other: private (only warren nodes, default), public (the DHT of
-    /// IPFS) or off
-    #[argh(option, arg_name = "which")]
-    pub dht: Option<String> => Start if KAD,
-
-    /// dial only the peers given with --bootstrap; others can still connect to this node
-    #[argh(switch)]
-    pub no_discovery: bool,
-
-    /// peer ID of a peer that may connect; may be repeated. Then only these may, and the bootstrap peers and relays that are
-    /// named (default: all)
-    #[argh(option, arg_name = "peer")]
-    pub allow: Vec<String> => Reload if MODERATION,
-
-    /// peer ID of a peer to refuse: no connection with it, and nothing that it writes is shown, remembered or forwarded;
-    /// may be repeated
-    #[argh(option, arg_name = "peer")]
-    pub deny: Vec<String> => Reload if MODERATION,
-
-    /// messages a second that are accepted from each author on average; more are not shown, remembered or forwarded (default:
-    /// no limit)
-    #[argh(option, arg_name = "n")]
-    pub author_rate: Option<String> => Reload if MODERATION,
-
-    /// do not send or show typing marks in conversations with one peer
-    #[argh(switch)]
-    pub no_typing: bool,
-
-    /// multiaddr with /p2p/PEER of your own node that holds direct messages while this one is away; see --mailbox-for
-    #[argh(option, arg_name = "multiaddr")]
-    pub mailbox: Option<String> => Start if MAIL,
-
-    /// peer ID of a node whose direct messages this one holds, sealed, while that is away; may be repeated
-    #[argh(option, arg_name = "peer")]
-    pub mailbox_for: Vec<String> => Start if MAIL,
-
-    /// port to which a peer may connect through this node, as '22 from PEER', '53/udp from room NAME' for the members of a
-    /// private room, or '192.168.1.9:80 from PEER' beyond loopback; may be repeated
-    #[argh(option, arg_name = "rule")]
-    pub allow_forward: Vec<String> => Reload if FORWARD,
-
-    /// peer ID of a peer that may control this node with `warren ctl --peer` and read its metrics, or 'room NAME' for the
-    /// members of a private room; may be repeated
-    #[argh(option, arg_name = "peer")]
-    pub operator: Vec<String> => Reload if FLEET,
-
-    /// peer ID of a node for `warren ctl --all` and for /fleet at --metrics, or 'room NAME' for the members of a private
-    /// room; may be repeated (default: the members of all rooms)
-    #[argh(option, arg_name = "peer")]
-    pub fleet: Vec<String> => Reload if FLEET,
-
-    /// key file; created if it is missing (default: identity.key in the state directory)
-    #[argh(option, arg_name = "path")]
-    pub identity: Option<String>,
-
-    /// also write the key to this file
-    #[argh(option, arg_name = "path")]
-    pub identity_out: Option<String>,
-
-    /// derive the key from a number, as anyone can; for tests only
-    #[argh(option, arg_name = "n")]
-    pub secret_key_seed: Option<String>,
-
-    /// directory for persistent state (default: $XDG_STATE_HOME/warren or ~/.local/state/warren)
-    #[argh(option, arg_name = "dir")]
-    pub state_dir: Option<String>,
-
-    /// peer that may offer files, which wait for acceptance, as `[SIZE] from PEER [to DIR]`; PEER is a peer ID or 'room NAME';
-    /// may be repeated (default: none; of any size; to `files` in the state directory)
-    #[argh(option, arg_name = "rule")]
-    pub allow_files: Vec<String> => Reload if TRANSFERS,
-
-    /// the same for files that are accepted at once, as '100M from PEER to /srv/inbox'; may be repeated
-    #[argh(option, arg_name = "rule")]
-    pub accept_files: Vec<String> => Reload if TRANSFERS,
-
-    /// text to send once to the first room, as soon as another member is there; may be repeated
-    #[argh(option, arg_name = "text")]
-    pub publish: Vec<String>,
-
-    /// how long to remember what is said in rooms, for members that were away: as 72h, 3d, 30m or off, which keeps 2 minutes
-    /// for connections that die (default: 72h)
-    #[argh(option, arg_name = "time")]
-    pub keep: Option<String>,
-
-    /// memory for it, as 4M or 512K; one room has a quarter (default: 4M)
-    #[argh(option, arg_name = "size")]
-    pub keep_bytes: Option<String>,
-
-    /// directory in which it also outlasts the end of all members (default: in memory only)
-    #[argh(option, arg_name = "dir")]
-    pub history: Option<String> => Start if HISTORY,
-
-    /// do not read standard input: run until a signal stops the node
-    #[argh(switch)]
-    pub no_stdin: bool,
-
-    /// JSON lines: commands on standard input, events on standard output
-    #[argh(switch)]
-    pub json: bool,
-
-    /// send bare text in StrictSign gossipsub messages, to chat with other libp2p programs
-    #[argh(switch)]
-    pub plain: bool,
-
-    /// use TCP only
-    #[argh(switch)]
-    pub tcp_only: bool,
-
-    /// do not use UDP: no QUIC, no STUN, no UDP hole punching; the same as --tcp-only
-    #[argh(switch)]
-    pub disable_udp: bool,
-
-    /// UDP port for QUIC, STUN and hole punching (default: a free one)
-    #[argh(option, arg_name = "port")]
-    pub udp_port: Option<String> => Start if QUIC,
-
-    /// use QUIC only
-    #[argh(switch)]
-    pub quic_only: bool => Start if QUIC,
-
-    /// do not listen on IPv6, except at addresses given with --listen
-    #[argh(switch)]
-    pub no_ipv6: bool,
-
-    /// do not use mDNS to find peers on the local network, nor to announce this node there
-    #[argh(switch)]
-    pub no_mdns: bool,
-
-    /// do not request port mappings from the home router (PCP, NAT-PMP, UPnP)
-    #[argh(switch)]
-    pub no_portmap: bool,
-
-    /// path of the Unix socket for `warren ctl` and other programs that control this node, or off (default:
-    /// $RUNTIME_DIRECTORY/control under systemd, or $XDG_RUNTIME_DIR/warren/control)
-    #[argh(option, arg_name = "path")]
-    pub control: Option<String> => Start if CONTROL,
-
-    /// format of log lines: full (level and module), timed (the same after a timestamp), plain (for syslog) or journal
-    /// (default: journal under systemd, otherwise full)
-    #[argh(option, arg_name = "kind")]
-    pub log_format: Option<String> => Reload,
-
-    /// IP address and port at which to serve metrics for Prometheus, as 127.0.0.1:9464 (default: none)
-    #[argh(option, arg_name = "addr")]
-    pub metrics: Option<String> => Start if METRICS,
-
-    /// IP address and port at which to serve a web page that shows and controls this node, as 127.0.0.1:8080 (default:
-    /// none)
-    #[argh(option, arg_name = "addr")]
-    pub web: Option<String> => Start if WEB,
-
-    /// IP address and port at which to serve MQTT, as 127.0.0.1:1883 (default: none)
-    #[argh(option, arg_name = "addr")]
-    pub mqtt: Option<String> => Start if MQTT,
-
-    /// private room whose subjects are the topics of MQTT
-    #[argh(option, arg_name = "name")]
-    pub mqtt_room: Option<String> => Start if MQTT,
-
-    /// allow a public room for MQTT
-    #[argh(switch)]
-    pub mqtt_public: bool => Start if MQTT,
-
-    /// file with the users of MQTT, from mosquitto_passwd; needed beyond loopback
-    #[argh(option, arg_name = "file")]
-    pub mqtt_users: Option<String> => Start if MQTT,
-
-    /// file with more options, one per line as `room home`; the command line takes precedence
-    #[argh(option, arg_name = "file")]
-    pub config: Option<String>,
-
-    /// check the options and the configuration file, report what is wrong, and exit
-    #[argh(switch)]
-    pub check: bool,
-
-    /// log more to standard error: -v info, -vv debug, -vvv trace; RUST_LOG takes precedence
-    #[argh(switch, short = 'v')]
-    pub verbose: u8 => Reload,
-}
 }
 
 /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
@@ -366,7 +140,7 @@ pub fn parse(args: &[String]) -> Result<Warren, Exit> {
 }
 
 /// Parses one line of a configuration file as the options of a subcommand.
-pub fn parse_line<T: FromArgs>(line: &str) -> Result<T, String> {
+pub fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
     let line = line.trim();
     let (name, value) = match line.find(|c: char| c.is_whitespace() || c == '=') {
         // `name value`, `name=value` and `name = value`.
@@ -378,7 +152,7 @@ pub fn parse_line<T: FromArgs>(line: &str) -> Result<T, String> {
     };
     let name = format!("--{}", name.trim_start_matches("--"));
     let args: Vec<&str> = std::iter::once(name.as_str()).chain(value).collect();
-    T::from_args(&["warren"], &args).map_err(|exit| match self::exit("warren", &args, exit) {
+    node::parse(mode, &args).map_err(|exit| match self::exit("warren", &args, exit) {
         Exit::Usage(message) => message,
         Exit::Help(_) => "'help' is not an option in a file".into(),
     })
@@ -461,13 +235,14 @@ fn exit(program: &str, args: &[&str], exit: EarlyExit) -> Exit {
     let message = message.trim_end_matches('.');
     let subcommand = args.first().filter(|word| SUBCOMMANDS.contains(word));
     let help = subcommand.map_or(format!("{program} --help"), |s| format!("{program} {s} --help"));
+    let options = |mode| TABLE.iter().filter(|spec| spec.is_in(mode)).map(|spec| spec.field).collect();
     let words = match subcommand {
-        Some(&"run") => Run::NAMES,
-        Some(&"relay") => Relay::NAMES,
-        Some(_) => &[],
-        None => &SUBCOMMANDS,
+        Some(&"run") => options(Mode::Run),
+        Some(&"relay") => options(Mode::Relay),
+        Some(_) => Vec::new(),
+        None => SUBCOMMANDS.to_vec(),
     };
-    let meant = message.strip_prefix("Unrecognized argument: ").and_then(|word| meant(word, words));
+    let meant = message.strip_prefix("Unrecognized argument: ").and_then(|word| meant(word, &words));
     let meant = meant.map(|word| format!("; did you mean '{word}'?")).unwrap_or_default();
     let meant = if subcommand == Some(&"ssh") { "; options of ssh follow the peer" } else { &meant };
     Exit::Usage(format!("{message}{meant}; see '{help}'"))

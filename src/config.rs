@@ -43,14 +43,13 @@ use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
 use self::{
     addresses::{addresses, external, is_loopback, listenable, relays, without_peer},
-    file::with_file,
     relay::check_relay,
     service::{control, log_format},
     state::usual_state_dir,
     transports::{everywhere, transports},
 };
 use crate::{
-    cli::{self, Options},
+    cli,
     discovery::scope::Prefix,
     files, identity, limits,
     logs::LogConfig,
@@ -197,25 +196,15 @@ pub struct NatConfig {
 }
 
 impl Config {
-    /// `warren run`: a node that takes part in rooms.
-    pub fn run(given: cli::Run) -> Result<Self, ConfigError> {
-        let check = |line| check_run(line, &[], None);
-        let all = match &given.config {
-            Some(file) => with_file(given.clone(), Path::new(file), check)?,
-            None => given.clone(),
+    /// Checks the options of a command line, and those of the configuration file that it names.
+    pub fn new(given: cli::NodeOptions) -> Result<Self, ConfigError> {
+        let mut all = match &given.config {
+            Some(path) => file::read(given.mode, Path::new(path))?,
+            None => cli::NodeOptions::new(given.mode),
         };
-        let config = check_run(all.clone(), &["lobby"], None)?;
-        Ok(Config { source: ConfigSource::run(given, all), ..config })
-    }
-
-    /// `warren relay`: a node that helps others connect.
-    pub fn relay(given: cli::Relay) -> Result<Self, ConfigError> {
-        let all = match &given.config {
-            Some(file) => with_file(given.clone(), Path::new(file), check_relay)?,
-            None => given.clone(),
-        };
-        let config = check_relay(all.clone())?;
-        Ok(Config { source: ConfigSource::relay(given, all), ..config })
+        all.merge(&given);
+        let config = check(all.clone())?;
+        Ok(Config { source: ConfigSource::new(given, all), ..config })
     }
 }
 
@@ -264,17 +253,20 @@ impl NatConfig {
     }
 }
 
-fn check_built(options: &impl Options) -> Result<(), ConfigError> {
-    options.not_built().map_or(Ok(()), |error| Err(error.into()))
+fn check(options: cli::NodeOptions) -> Result<Config, ConfigError> {
+    options.check_built()?;
+    match options.mode {
+        cli::Mode::Run => check_node(options, &["lobby"], None),
+        cli::Mode::Relay => check_relay(options),
+    }
 }
 
 /// `relay_port`: the node is a relay, at this port.
-fn check_run(
-    options: cli::Run,
+fn check_node(
+    options: cli::NodeOptions,
     default_rooms: &[&str],
     relay_port: Option<u16>,
 ) -> Result<Config, ConfigError> {
-    check_built(&options)?;
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mail = MailConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
@@ -376,7 +368,7 @@ fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
 }
 
 /// The UDP port to listen at, if it is chosen.
-fn udp_port(options: &cli::Run, transports: TransportSet) -> Result<Option<u16>, ConfigError> {
+fn udp_port(options: &cli::NodeOptions, transports: TransportSet) -> Result<Option<u16>, ConfigError> {
     let Some(value) = &options.udp_port else { return Ok(None) };
     let without = if options.tcp_only { "tcp-only" } else { "disable-udp" };
     match (transports.has_quic(), options.listen.is_empty()) {

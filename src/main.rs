@@ -10,7 +10,7 @@ mod time_zone;
 use std::process::ExitCode;
 
 use warren::{
-    cli::{self, Client, Exit, Subcommand},
+    cli::{self, Client, Exit, NodeCommand, Subcommand},
     face::local_time,
     features,
     program::{self, Failure},
@@ -40,8 +40,9 @@ fn main() -> ExitCode {
         _ if warren.version => {
             print(concat!("warren ", env!("CARGO_PKG_VERSION"), "\n")).map_err(Failure::Stdio)
         }
-        Some(Subcommand::Run(args)) => program::run(args),
-        Some(Subcommand::Relay(args)) => program::relay(args),
+        Some(Subcommand::Run(NodeCommand(args)) | Subcommand::Relay(NodeCommand(args))) => {
+            program::run(*args)
+        }
         Some(Subcommand::Id(args)) => program::id(args),
         Some(Subcommand::Nat(args)) => program::nat(args),
         Some(Subcommand::Ctl(Client(args))) => program::ctl(args),

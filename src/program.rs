@@ -89,17 +89,10 @@ impl Failure {
     }
 }
 
-/// `warren run`.
-pub fn run(args: cli::Run) -> Result<(), Failure> {
+/// `warren run` and `warren relay`.
+pub fn run(args: cli::NodeOptions) -> Result<(), Failure> {
     let is_check = args.check;
-    let config = Config::run(args)?;
-    if is_check { Ok(()) } else { node(config) }
-}
-
-/// `warren relay`.
-pub fn relay(args: cli::Relay) -> Result<(), Failure> {
-    let is_check = args.check;
-    let config = Config::relay(args)?;
+    let config = Config::new(args)?;
     if is_check { Ok(()) } else { node(config) }
 }
 

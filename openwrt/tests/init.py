@@ -14,14 +14,14 @@ FEED = pathlib.Path(__file__).resolve().parent.parent
 INIT = (FEED / "warren/files/warren.init").read_text()
 CONFIG = (FEED / "warren/files/warren.config").read_text()
 PAGE = (FEED / "luci-app-warren/htdocs/luci-static/resources/view/warren/settings.js").read_text()
-OPTIONS = "".join((FEED.parent / "src" / name).read_text() for name in ["cli.rs", "cli/relay.rs"])
+OPTIONS = (FEED.parent / "src/cli/table.rs").read_text()
 WARREN = None
 
 # Options of warren that a router's owner does not get, and why.
 LEFT_OUT = {
-    "identity": "it is in /etc/warren", "identity-out": "for moving keys", "secret-key-seed": "for tests",
+    "identity": "it is in /etc/warren", "identity-out": "for moving keys",
     "publish": "a router sends nothing by itself", "json": "its output is not read", "config": "the file itself",
-    "check": "for the script", "disable-udp": "the same as tcp-only", "ipv6": "is so anyway", "help": "",
+    "check": "for the script",
     "control": "found in the environment", "state-dir": "always /etc/warren", "log-format": "always plain",
     "no-stdin": "always", "room-file": "the file itself is as secret",
 }
@@ -54,7 +54,7 @@ class Tables(unittest.TestCase):
             self.assertEqual(options - written - set(LEFT_OUT), set(), "put it into OPTIONS, or say here why not")
 
     def test_a_running_node_takes_over_what_the_script_thinks(self):
-        live = {name.replace("_", "-") for name in re.findall(r"^    pub (\w+): .* => Reload", OPTIONS, re.M)}
+        live = {name.replace("_", "-") for name in re.findall(r"^    (\w+): .*\.reloads\(\)", OPTIONS, re.M)}
         self.assertGreater(len(live), 10)
         # The script never writes this one.
         self.assertEqual(live - {"room-file"},

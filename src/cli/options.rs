@@ -1,21 +1,17 @@
-//! One table of options for each subcommand that runs a node. [`options`] makes of it the struct that argh parses, and
-//! what a configuration file, a reload and a smaller build need to know of each option.
+//! What follows from the table of options: parsing, the precedence over a configuration file, what a reload applies, and
+//! what a smaller build refuses.
 
-use argh::FromArgs;
-
+use super::table::{NodeOptions, TABLE};
 use crate::features::Feature;
 
-/// The options of a subcommand that runs a node.
-pub trait Options: FromArgs + Clone + Default {
-    /// Puts these options over those of a configuration file. The values of an option that may be repeated add up, the
-    /// file's first.
-    fn over(self, file: Self) -> Self;
-
-    /// Returns the names of the options that differ from `before`, with what each of them needs.
-    fn differences(&self, before: &Self) -> impl Iterator<Item = (String, Needs)>;
-
-    /// Returns the first given option that this build cannot serve.
-    fn not_built(&self) -> Option<NotBuilt>;
+/// The subcommand that runs a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// `warren run`: a node that takes part in rooms.
+    #[default]
+    Run,
+    /// `warren relay`: a node that helps others connect.
+    Relay,
 }
 
 /// What it takes for an option to have an effect.
@@ -36,117 +32,265 @@ pub struct NotBuilt {
     pub noun: &'static str,
 }
 
-impl NotBuilt {
-    pub(super) fn new(field: &str, value: &str, feature: Feature) -> Self {
-        let option = match value {
-            "" => name(field),
-            _ => format!("{} '{value}'", name(field)),
-        };
-        Self { option, noun: feature.noun }
+/// A row of the table.
+pub(super) struct Spec {
+    /// The name, with `_` for `-`.
+    pub(super) field: &'static str,
+    /// The section of the help that begins here; empty if none does.
+    pub(super) heading: &'static str,
+    pub(super) help: &'static str,
+    /// The name of the value. A switch has none.
+    pub(super) value: Option<&'static str>,
+    pub(super) short: Option<char>,
+    pub(super) is_hidden: bool,
+    only: Option<Mode>,
+    needs: Needs,
+    /// The noun of the feature that this build lacks for it.
+    missing: Option<&'static str>,
+}
+
+/// An option without a value.
+pub(super) const fn switch() -> Spec {
+    Spec {
+        field: "",
+        heading: "",
+        help: "",
+        value: None,
+        short: None,
+        is_hidden: false,
+        only: None,
+        needs: Needs::Start,
+        missing: None,
     }
 }
 
-/// The name of an option on the command line.
-pub(super) fn name(field: &str) -> String {
-    field.replace('_', "-")
+/// An option with a value, which the help calls `name`.
+pub(super) const fn value(name: &'static str) -> Spec {
+    Spec { value: Some(name), ..switch() }
+}
+
+impl Spec {
+    pub(super) const fn short(self, letter: char) -> Self {
+        Spec { short: Some(letter), ..self }
+    }
+
+    /// The other subcommand does not have the option.
+    pub(super) const fn only(self, mode: Mode) -> Self {
+        Spec { only: Some(mode), ..self }
+    }
+
+    /// A running node applies the option when it reads its configuration again.
+    pub(super) const fn reloads(self) -> Self {
+        Spec { needs: Needs::Reload, ..self }
+    }
+
+    /// A build without the feature has no help for the option, and refuses it unless its value is `off`.
+    pub(super) const fn needs(self, feature: Feature) -> Self {
+        if feature.is_built { self } else { Spec { missing: Some(feature.noun), ..self.hidden() } }
+    }
+
+    /// The man page lists the option, and `--help` does not.
+    pub(super) const fn hidden(self) -> Self {
+        Spec { is_hidden: true, ..self }
+    }
+
+    pub(super) const fn described(
+        self,
+        heading: &'static str,
+        field: &'static str,
+        help: &'static str,
+    ) -> Self {
+        let help = if self.missing.is_some() { "" } else { help.trim_ascii_start() };
+        Spec { field, heading, help, ..self }
+    }
+
+    pub(super) fn is_in(&self, mode: Mode) -> bool {
+        self.only.is_none_or(|only| only == mode)
+    }
+
+    /// The name on the command line, without the dashes.
+    pub(super) fn name(&self) -> String {
+        self.field.replace('_', "-")
+    }
+
+    fn matches(&self, arg: &str) -> bool {
+        match arg.as_bytes() {
+            [b'-', letter] => self.short == Some(char::from(*letter)),
+            _ => arg.strip_prefix("--") == Some(&self.name()),
+        }
+    }
+}
+
+impl NodeOptions {
+    /// No option is given.
+    pub fn new(mode: Mode) -> Self {
+        Self { mode, ..Self::default() }
+    }
+
+    /// `None`: help was asked for. Grammar and errors are those of argh, which parses the other subcommands.
+    pub(super) fn parse(mode: Mode, args: &[&str]) -> Result<Option<Self>, String> {
+        let mut options = Self::new(mode);
+        let mut args = args.iter();
+        let unknown = |arg| format!("Unrecognized argument: {arg}");
+        while let Some(arg) = args.next() {
+            match *arg {
+                "-h" | "--help" | "help" => return Ok(None),
+                "--" => break,
+                _ => {}
+            }
+            let at = TABLE.iter().position(|spec| spec.is_in(mode) && spec.matches(arg));
+            let at = at.ok_or_else(|| unknown(arg))?;
+            let value = match TABLE[at].value {
+                Some(_) => args.next().ok_or_else(|| format!("No value provided for option '{arg}'"))?,
+                None => "",
+            };
+            if !options.fields_mut()[at].add(value) {
+                return Err(format!(
+                    "Error parsing option '{arg}' with value '{value}': duplicate values provided"
+                ));
+            }
+        }
+        args.next().map_or(Ok(Some(options)), |arg| Err(unknown(arg)))
+    }
+
+    /// Puts `later` options over these. The values of an option that may be repeated add up.
+    pub fn merge(&mut self, later: &Self) {
+        for (field, later) in self.fields_mut().iter_mut().zip(&later.fields()) {
+            field.merge(later.values());
+        }
+    }
+
+    /// Returns the names of the options that differ from `before`, and need this to have an effect.
+    pub fn differences(&self, before: &Self, needs: Needs) -> Vec<String> {
+        let (new, old) = (self.fields(), before.fields());
+        let mut names = Vec::new();
+        for (at, spec) in TABLE.iter().enumerate() {
+            if spec.needs == needs && new[at].values() != old[at].values() {
+                names.push(spec.name());
+            }
+        }
+        names
+    }
+
+    /// Refuses the first given option that this build cannot serve.
+    pub fn check_built(&self) -> Result<(), NotBuilt> {
+        for (spec, field) in TABLE.iter().zip(&self.fields()) {
+            let Some(noun) = spec.missing else { continue };
+            let option = match field.values().first().map(String::as_str) {
+                None | Some("off") => continue,
+                Some("") => spec.name(),
+                Some(value) => format!("{} '{value}'", spec.name()),
+            };
+            return Err(NotBuilt { option, noun });
+        }
+        Ok(())
+    }
+}
+
+/// The derived one has code for each field.
+impl Clone for NodeOptions {
+    fn clone(&self) -> Self {
+        let mut clone = Self::new(self.mode);
+        clone.merge(self);
+        clone
+    }
 }
 
 /// A type that an option can have.
-pub(super) trait Value {
-    fn over(self, file: Self) -> Self;
+pub(super) trait Field {
+    /// Takes one occurrence of the option. Returns whether it may occur that often.
+    fn add(&mut self, value: &str) -> bool;
 
-    /// The first value, if the option was given. A switch has an empty one.
-    fn first(&self) -> Option<&str>;
-}
+    /// One for each occurrence. Those of a switch are empty.
+    fn values(&self) -> Vec<String>;
 
-impl Value for Vec<String> {
-    fn over(self, mut file: Self) -> Self {
-        file.extend(self);
-        file
+    /// Takes the values of a source that has precedence.
+    fn merge(&mut self, later: Vec<String>) {
+        for value in &later {
+            self.add(value);
+        }
     }
 
-    fn first(&self) -> Option<&str> {
-        <[String]>::first(self).map(String::as_str)
-    }
-}
-
-impl Value for Option<String> {
-    fn over(self, file: Self) -> Self {
-        self.or(file)
-    }
-
-    fn first(&self) -> Option<&str> {
-        self.as_deref()
+    fn is_list(&self) -> bool {
+        false
     }
 }
 
-impl Value for bool {
-    fn over(self, file: Self) -> Self {
-        self || file
+impl Field for Vec<String> {
+    fn add(&mut self, value: &str) -> bool {
+        self.push(value.into());
+        true
     }
 
-    fn first(&self) -> Option<&str> {
-        self.then_some("")
+    fn values(&self) -> Vec<String> {
+        self.clone()
+    }
+
+    fn is_list(&self) -> bool {
+        true
+    }
+}
+
+impl Field for Option<String> {
+    fn add(&mut self, value: &str) -> bool {
+        self.replace(value.into()).is_none()
+    }
+
+    fn values(&self) -> Vec<String> {
+        self.as_slice().to_vec()
+    }
+}
+
+impl Field for bool {
+    fn add(&mut self, _: &str) -> bool {
+        *self = true;
+        true
+    }
+
+    fn values(&self) -> Vec<String> {
+        u8::from(*self).values()
     }
 }
 
 /// How often a switch was given.
-impl Value for u8 {
-    fn over(self, file: Self) -> Self {
-        self.max(file)
+impl Field for u8 {
+    fn add(&mut self, _: &str) -> bool {
+        *self = self.saturating_add(1);
+        true
     }
 
-    fn first(&self) -> Option<&str> {
-        (*self > 0).then_some("")
+    fn values(&self) -> Vec<String> {
+        vec![String::new(); usize::from(*self)]
+    }
+
+    fn merge(&mut self, later: Vec<String>) {
+        *self = (*self).max(later.len() as u8);
     }
 }
 
-/// Declares the options of a subcommand. `=> Reload` after an option says that a running node applies it when the
-/// configuration is read again; the default is [`Needs::Start`]. `if FEATURE` behind that names a constant of
-/// [`crate::features`] without which the option is refused, unless its value is `off`.
+/// Declares [`NodeOptions`] and [`TABLE`]. A row is the help, a field and its [`Spec`]; `["Heading"]` begins a section.
 macro_rules! options {
-    (
-        $(#[$($about:tt)*])*
-        pub struct $table:ident {
-            $($(#[$($help:tt)*])* pub $field:ident: $type:ident $(<$inner:ident>)? $(=> $needs:ident $(if $feature:ident)?)?,)*
-        }
-    ) => {
-        #[derive(argh::ArgsInfo, argh::FromArgs, Clone, Debug, Default, PartialEq)]
-        $(#[$($about)*])*
-        pub struct $table {
-            $($(#[$($help)*])* pub $field: $type $(<$inner>)?,)*
+    ($($([$heading:literal])? $(#[doc = $help:literal])+ $field:ident: $type:ty = $spec:expr;)*) => {
+        /// The options of a node, as they were given.
+        #[derive(Debug, Default)]
+        pub struct NodeOptions {
+            pub mode: Mode,
+            $($(#[doc = $help])+ pub $field: $type,)*
         }
 
-        impl $table {
-            /// The names of the options, with `_` for `-`.
-            pub(crate) const NAMES: &[&str] = &[$(stringify!($field)),*];
-        }
+        const ROWS: usize = [$(stringify!($field)),*].len();
 
-        impl $crate::cli::options::Options for $table {
-            fn over(self, file: Self) -> Self {
-                use $crate::cli::options::Value;
-                Self { $($field: Value::over(self.$field, file.$field)),* }
+        pub(super) static TABLE: [Spec; ROWS] =
+            [$($spec.described(concat!($($heading)?), stringify!($field), concat!($($help),+))),*];
+
+        impl NodeOptions {
+            /// In the order of the table.
+            pub(super) fn fields(&self) -> [&dyn Field; ROWS] {
+                [$(&self.$field),*]
             }
 
-            fn differences(
-                &self,
-                before: &Self,
-            ) -> impl Iterator<Item = (String, $crate::cli::options::Needs)> {
-                use $crate::cli::options::{Needs, name};
-                let all = [$((stringify!($field), [$(Needs::$needs,)? Needs::Start][0], self.$field != before.$field)),*];
-                all.into_iter().filter(|(.., is_other)| *is_other).map(|(field, needs, _)| (name(field), needs))
-            }
-
-            fn not_built(&self) -> Option<$crate::cli::options::NotBuilt> {
-                use $crate::{cli::options::{NotBuilt, Value}, features};
-                $($($(
-                    if !features::$feature.is_built
-                        && let Some(value) = Value::first(&self.$field).filter(|value| *value != "off")
-                    {
-                        return Some(NotBuilt::new(stringify!($field), value, features::$feature));
-                    }
-                )?)?)*
-                None
+            pub(super) fn fields_mut(&mut self) -> [&mut dyn Field; ROWS] {
+                [$(&mut self.$field),*]
             }
         }
     };

@@ -24,7 +24,7 @@ fn a_mistyped_word_gets_the_nearest_right_one() {
 fn options_of_the_forerunners_and_their_places_work() {
     let args = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     match parse(&args("peer -l /ip4/127.0.0.1/tcp/1 -b x -r y -c den")).map(|warren| warren.command) {
-        Ok(Some(Subcommand::Run(run))) => {
+        Ok(Some(Subcommand::Run(NodeCommand(run)))) => {
             assert_eq!(
                 (&run.bootstrap[0], &run.relay[0], &run.room[0]),
                 (&"x".into(), &"y".into(), &"den".into())
@@ -40,7 +40,7 @@ fn options_of_the_forerunners_and_their_places_work() {
 
 #[test]
 fn a_line_of_a_file_may_have_quotes_and_a_comment() {
-    let run = |line: &str| parse_line::<Run>(line).expect(line);
+    let run = |line: &str| parse_line(Mode::Run, line).expect(line);
     for (line, room) in [
         ("room #rust", "#rust"),
         ("room den # the family", "den"),
@@ -53,5 +53,30 @@ fn a_line_of_a_file_may_have_quotes_and_a_comment() {
     }
     assert_eq!(run("nick \"Ada # L.\"").nick.as_deref(), Some("Ada # L."));
     assert!(run("no-stdin # as a service").no_stdin);
-    assert!(parse_line::<Run>("room # nothing").is_err());
+    assert!(parse_line(Mode::Run, "room # nothing").is_err());
+}
+
+#[test]
+fn later_options_replace_values_and_extend_lists() {
+    let parse = |line: &str| node::parse(Mode::Run, &line.split(' ').collect::<Vec<_>>()).expect(line);
+    let file = parse("--room a --nick ada --keep 1h --json -v -v");
+    let mut all = file.clone();
+    all.merge(&parse("-c help --nick -h -v --disable-udp --"));
+    assert_eq!(all.room, ["a", "help"]);
+    assert_eq!(
+        (all.nick.as_deref(), all.keep.as_deref(), all.json, all.verbose),
+        (Some("-h"), Some("1h"), true, 2)
+    );
+    assert_eq!(all.differences(&file, Needs::Reload), ["room", "nick"]);
+    assert_eq!(all.differences(&file, Needs::Start), ["disable-udp"]);
+}
+
+#[test]
+fn the_help_of_a_node_fits_a_terminal_and_has_only_its_own_sections() {
+    for mode in [Mode::Run, Mode::Relay] {
+        let help = node::parse(mode, &["-h"]).expect_err("help").output;
+        assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+        assert_eq!(help.contains("Limits of the relay:"), mode == Mode::Relay);
+        assert!(!help.contains("--secret-key-seed"));
+    }
 }

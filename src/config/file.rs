@@ -2,26 +2,21 @@
 
 use std::path::Path;
 
-use super::{Config, ConfigError};
+use super::{ConfigError, check};
 use crate::{
-    cli::{self, Options},
+    cli::{self, Mode, NodeOptions},
     files, limits,
 };
 
-/// Reads a configuration file, and returns its options with those of the command line over them. `check` checks each
-/// line by itself, so that an error has a line number.
-pub(super) fn with_file<T: Options>(
-    given: T,
-    file: &Path,
-    check: fn(T) -> Result<Config, ConfigError>,
-) -> Result<T, ConfigError> {
+/// Returns the options of a configuration file. Each line is checked by itself, so that an error has a line number.
+pub(super) fn read(mode: Mode, file: &Path) -> Result<NodeOptions, ConfigError> {
     let error = |why: String| ConfigError::File { file: file.into(), why };
     let text = files::read_any(file, limits::CONFIG_FILE_BYTES).map_err(|e| error(e.to_string()))?;
     let text = String::from_utf8(text).map_err(|_| error("it is not UTF-8 text".into()))?;
     if text.len() as u64 > limits::CONFIG_FILE_BYTES {
         return Err(error(format!("it has more than {} bytes", limits::CONFIG_FILE_BYTES)));
     }
-    let mut from_file = T::default();
+    let mut from_file = NodeOptions::new(mode);
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     for (number, line) in text.lines().enumerate() {
         let line = line.trim();
@@ -38,10 +33,10 @@ pub(super) fn with_file<T: Options>(
             }
             _ => {}
         }
-        let options: T = cli::parse_line(line).map_err(at)?;
-        check(options.clone()).map_err(|e| at(e.to_string()))?;
+        let options = cli::parse_line(mode, line).map_err(at)?;
         // A later line takes precedence, as a later argument does.
-        from_file = options.over(from_file);
+        from_file.merge(&options);
+        check(*options).map_err(|e| at(e.to_string()))?;
     }
-    Ok(given.over(from_file))
+    Ok(from_file)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Config, ConfigError, check_built, check_run, number};
+use super::{Config, ConfigError, check_node, number};
 use crate::{cli, limits};
 
 /// The default port of `warren relay`, as of most libp2p programs.
@@ -45,17 +45,7 @@ impl RelayLimits {
     }
 }
 
-/// Takes the options that `warren run` has, too, out of those of a relay. Each option of a relay must be in one of the
-/// lists, so that a new one is not forgotten.
-macro_rules! shared_options {
-    ($relay:expr, [$($shared:ident)*], except [$($own:ident)*]) => {{
-        let cli::Relay { $($shared,)* $($own: _),* } = $relay;
-        cli::Run { $($shared,)* ..cli::Run::default() }
-    }};
-}
-
-pub(super) fn check_relay(options: cli::Relay) -> Result<Config, ConfigError> {
-    check_built(&options)?;
+pub(super) fn check_relay(options: cli::NodeOptions) -> Result<Config, ConfigError> {
     if options.port.is_some() && !options.listen.is_empty() {
         return Err(ConfigError::Conflict("port", "listen"));
     }
@@ -68,19 +58,11 @@ pub(super) fn check_relay(options: cli::Relay) -> Result<Config, ConfigError> {
         None => RELAY_PORT,
     };
     let relay_limits = relay_limits(&options)?;
-    let options = shared_options!(
-        options,
-        [listen bootstrap room room_file nick external lan dht no_discovery allow deny author_rate identity identity_out secret_key_seed state_dir
-         mailbox_for keep keep_bytes history no_stdin json no_ipv6 no_mdns no_portmap control log_format metrics web config check verbose
-         allow_forward allow_origin operator fleet],
-        except [port ipv6 max_reservations max_circuits max_circuits_per_peer circuit_minutes circuit_mib
-                network_mib]
-    );
-    let config = check_run(options, &[], Some(port))?;
+    let config = check_node(options, &[], Some(port))?;
     Ok(Config { relay_limits, ..config })
 }
 
-fn relay_limits(options: &cli::Relay) -> Result<RelayLimits, ConfigError> {
+fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
     let given = |option, value: &Option<String>, default: u64, most: u64| {
         value.as_ref().map_or(Ok(default), |value| number(option, value, 1, most))
     };

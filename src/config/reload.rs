@@ -3,22 +3,15 @@
 use std::{fs, path::Path};
 
 use super::{Config, ConfigError};
-use crate::cli::{self, Needs, Options};
+use crate::cli::{Needs, NodeOptions};
 
 /// The options that a [`Config`] was made of.
-#[derive(Clone, Debug)]
-pub enum ConfigSource {
-    Run(Box<GivenOptions<cli::Run>>),
-    Relay(Box<GivenOptions<cli::Relay>>),
-}
-
-/// The options of one subcommand.
 #[derive(Clone, Debug, Default)]
-pub struct GivenOptions<T> {
+pub struct ConfigSource {
     /// Those of the command line, among them the name of the configuration file.
-    given: T,
+    given: Box<NodeOptions>,
     /// Those of the command line and of the file.
-    all: T,
+    all: Box<NodeOptions>,
 }
 
 /// The names of changed options.
@@ -40,19 +33,9 @@ impl Changes {
     }
 }
 
-impl Default for ConfigSource {
-    fn default() -> Self {
-        ConfigSource::Run(Box::default())
-    }
-}
-
 impl ConfigSource {
-    pub(super) fn run(given: cli::Run, all: cli::Run) -> Self {
-        ConfigSource::Run(Box::new(GivenOptions { given, all }))
-    }
-
-    pub(super) fn relay(given: cli::Relay, all: cli::Relay) -> Self {
-        ConfigSource::Relay(Box::new(GivenOptions { given, all }))
+    pub(super) fn new(given: NodeOptions, all: NodeOptions) -> Self {
+        ConfigSource { given: Box::new(given), all: Box::new(all) }
     }
 
     /// Whether there is a file to read again.
@@ -69,42 +52,20 @@ impl ConfigSource {
         if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
             return Err(ConfigError::Unrepeatable(file.into()));
         }
-        match self {
-            ConfigSource::Run(source) => Config::run(source.given.clone()),
-            ConfigSource::Relay(source) => Config::relay(source.given.clone()),
-        }
+        Config::new(NodeOptions::clone(&self.given))
     }
 
     fn file(&self) -> Option<&str> {
-        match self {
-            ConfigSource::Run(source) => source.given.config.as_deref(),
-            ConfigSource::Relay(source) => source.given.config.as_deref(),
-        }
+        self.given.config.as_deref()
     }
 
     /// Compares with the configuration `before` this one. Options that need a restart are compared with those of the
     /// `start`, so that they are named until they are as they were then.
     pub fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> Changes {
         Changes {
-            live: self.differences(before, Needs::Reload),
-            restart: self.differences(start, Needs::Start),
+            live: self.all.differences(&before.all, Needs::Reload),
+            restart: self.all.differences(&start.all, Needs::Start),
         }
-    }
-
-    fn differences(&self, other: &ConfigSource, needs: Needs) -> Vec<String> {
-        match (self, other) {
-            (ConfigSource::Run(new), ConfigSource::Run(old)) => new.differences(old, needs),
-            (ConfigSource::Relay(new), ConfigSource::Relay(old)) => new.differences(old, needs),
-            // A node does not change its subcommand.
-            _ => Vec::new(),
-        }
-    }
-}
-
-impl<T: Options> GivenOptions<T> {
-    fn differences(&self, old: &Self, needs: Needs) -> Vec<String> {
-        let differences = self.all.differences(&old.all);
-        differences.filter(|(_, needed)| *needed == needs).map(|(name, _)| name).collect()
     }
 }
 
@@ -113,12 +74,12 @@ mod tests {
     use super::*;
 
     fn source(rooms: &[&str], port: Option<&str>) -> ConfigSource {
-        let all = cli::Run {
+        let all = NodeOptions {
             room: rooms.iter().map(|room| (*room).into()).collect(),
             udp_port: port.map(Into::into),
-            ..cli::Run::default()
+            ..NodeOptions::default()
         };
-        ConfigSource::run(cli::Run::default(), all)
+        ConfigSource::new(NodeOptions::default(), all)
     }
 
     #[test]
@@ -143,8 +104,8 @@ mod tests {
     #[test]
     fn without_a_file_there_is_nothing_to_read_again() {
         assert!(matches!(source(&[], None).reread(), Err(ConfigError::NoFile)));
-        let given = cli::Run { config: Some("/dev/null".into()), ..cli::Run::default() };
-        let source = ConfigSource::run(given.clone(), given);
+        let given = NodeOptions { config: Some("/dev/null".into()), ..NodeOptions::default() };
+        let source = ConfigSource::new(given.clone(), given);
         assert!(matches!(source.reread(), Err(ConfigError::Unrepeatable(_))));
     }
 }

@@ -72,7 +72,7 @@ mod tests {
     use crate::cli;
 
     fn access(options: &[(&str, String)]) -> AccessLists {
-        let mut run = cli::Run::default();
+        let mut run = cli::NodeOptions::default();
         for (name, value) in options {
             let list = match *name {
                 "allow" => &mut run.allow,
@@ -82,7 +82,7 @@ mod tests {
             };
             list.push(value.clone());
         }
-        AccessLists::new(&Config::run(run).expect("valid"))
+        AccessLists::new(&Config::new(run).expect("valid"))
     }
 
     #[test]

@@ -103,8 +103,9 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    let args = cli::Run { bootstrap, identity, control: Some("off".into()), ..cli::Run::default() };
-    let mut config = Config { rooms: Vec::new(), ..Config::run(args).map_err(|e| e.to_string())? };
+    let args =
+        cli::NodeOptions { bootstrap, identity, control: Some("off".into()), ..cli::NodeOptions::default() };
+    let mut config = Config { rooms: Vec::new(), ..Config::new(args).map_err(|e| e.to_string())? };
     logs::set(config.log);
     // A temporary identity would have no rights.
     if let IdentitySource::State(path) = &config.identity

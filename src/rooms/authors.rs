@@ -97,8 +97,8 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn authors(rate: Option<&str>) -> Authors {
-        let run = cli::Run { author_rate: rate.map(Into::into), ..cli::Run::default() };
-        Authors::new(&Config::run(run).expect("valid"))
+        let run = cli::NodeOptions { author_rate: rate.map(Into::into), ..cli::NodeOptions::default() };
+        Authors::new(&Config::new(run).expect("valid"))
     }
 
     #[test]

@@ -13,10 +13,17 @@ const FILE_LINES: usize = 600;
 /// Lines of a function, its signature and braces included: a screen.
 const FUNCTION_LINES: usize = 80;
 
-/// The options of every subcommand, read from the table in `cli.rs`.
+/// The options that the help of each subcommand must list, read from the source.
 pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
     let mut options = options_in("src/cli.rs");
-    options.extend(options_in("src/cli/relay.rs"));
+    let table = read("src/cli/table.rs");
+    for (subcommand, other) in [("run", "Mode::Relay"), ("relay", "Mode::Run")] {
+        let rows = table
+            .lines()
+            .filter(|row| row.contains(" = ") && !row.contains(other) && !row.contains(".hidden()"));
+        let names = rows.filter_map(|row| words(row).next()).map(|field| field.replace('_', "-"));
+        options.insert(subcommand.into(), names.collect());
+    }
     assert_eq!(options.keys().collect::<Vec<_>>(), ["id", "nat", "relay", "run"]);
     assert!(options["run"].len() >= 18 && options["id"].len() >= 6, "{options:?}");
     options.extend(options_in("src/cli/pubsub.rs"));
@@ -126,28 +133,8 @@ fn files_and_functions_stay_short() {
 
 #[test]
 fn every_limit_has_a_reason_and_is_used() {
-    let limits: String = [
-        &["src/limits.rs"][..],
-        &[
-            "src/limits/authors.rs",
-            "src/limits/browsers.rs",
-            "src/limits/discovery.rs",
-            "src/limits/history.rs",
-            "src/limits/mail.rs",
-            "src/limits/mesh.rs",
-            "src/limits/mqtt.rs",
-            "src/limits/nat.rs",
-            "src/limits/private.rs",
-            "src/limits/relay.rs",
-            "src/limits/transfers.rs",
-            "src/limits/transport.rs",
-            "src/limits/web.rs",
-        ],
-    ]
-    .concat()
-    .into_iter()
-    .map(read)
-    .collect();
+    let files = sources(&["src/limits"]).into_iter().map(|(path, _)| read(&path));
+    let limits: String = files.chain([read("src/limits.rs")]).collect();
     let lines: Vec<&str> = limits.lines().collect();
     let code: String = sources(&["src"]).into_iter().map(|(_, code)| code).collect();
     let mut uses: BTreeMap<&str, usize> = BTreeMap::new();

@@ -1,5 +1,5 @@
 //! Writes warren's man page and its completions for bash, zsh and fish, all from the one table of options in
-//! `src/cli.rs`. The results are in the repository, for packages and for `warren completions`; a test here says when they
+//! `src/cli/`. The results are in the repository, for packages and for `warren completions`; a test here says when they
 //! are not current.
 
 mod bash;
