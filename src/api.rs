@@ -26,7 +26,7 @@ pub use self::{
     advice::{Forwarding, Picture},
     event_bus::{EventBus, EventReader, Item},
     mail::{Direct, MailCommand, MailEvent, MailState},
-    named::{Health, HostKind, HostState, NamedHost, Trouble},
+    named::{Health, HostError, HostKind, HostState, NamedHost},
     nat::{NatInfo, NatSummary, Reachability, RouterReport, StunCounts, Support, quic_addr},
     requests::{Request, Requests},
     snapshot::*,
@@ -35,7 +35,7 @@ pub use self::{
     uplinks::{UplinkInfo, UplinkState},
 };
 use crate::{
-    config::Changes,
+    config::OptionChanges,
     limits,
     rooms::{Content, Invitation, MuteError, Nick, Pattern, PeerName, PeerNameError, Role, Room},
 };
@@ -60,7 +60,7 @@ pub enum Command {
     Leave(Room),
     /// Be in a room until the client that asks for it disconnects.
     Visit(Room),
-    /// The client shows messages to somebody: a message that only it receives is not lost. `own`: it also receives what
+    /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
     /// it sends itself, as [`Event::Said`], in the order of all messages.
     Listen { own: bool },
     /// The client has disconnected. Not a command of users.
@@ -169,7 +169,7 @@ pub enum Answer {
     /// To [`Command::Muted`].
     Muted(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Reload`].
-    Reloaded(Changes),
+    Reloaded(OptionChanges),
 }
 
 /// Why a command failed.

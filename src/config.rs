@@ -27,7 +27,7 @@ pub use self::{
     mail::MailConfig,
     mqtt::{MqttConfig, MqttUser},
     relay::{RELAY_PORT, RelayLimits},
-    reload::{Changes, ConfigSource},
+    reload::{ConfigSource, OptionChanges},
     server_name::{NameError as ServerNameError, ServerName},
     service::{ControlSocket, runtime_dir},
     state::Kept,

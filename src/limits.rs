@@ -179,7 +179,7 @@ pub const HANDSHAKE_BURST_PER_OWNER: u32 = 8;
 /// ... and one more after this.
 pub const HANDSHAKE_PACE_PER_OWNER: Duration = Duration::from_secs(2);
 
-/// Networks whose pace is remembered, of 40 bytes each. Who has more of them than this has no limit per network.
+/// Networks whose pace is remembered, of 40 bytes each. An attacker with more networks has no limit per network.
 pub const HANDSHAKE_OWNERS: usize = 512;
 
 /// Connections above the limit that are being closed, since another network has a better right to their place. A peer that
@@ -247,7 +247,7 @@ pub const SLEPT: Duration = Duration::from_secs(3);
 /// transports may take [`DEAD_LINK`] to notice that nothing arrives any more; with this it is half as long.
 pub const TALK_CHECK: Duration = Duration::from_secs(12);
 
-/// The least time between two checks of bootstrap peers and relays while somebody asks for their state. Unit: time.
+/// The least time between two checks of bootstrap peers and relays while a user asks for their state. Unit: time.
 pub const NAMED_CHECK: Duration = Duration::from_secs(2);
 
 /// Checks in progress. Unit: streams, each with a task.
@@ -329,13 +329,13 @@ pub const ID_NUMBER: f64 = (1_u64 << 53) as f64;
 /// Commands queued for the node. A face waits when the queue is full.
 pub const COMMANDS: usize = 32;
 
-/// How long after its start a terminal says why nobody else is there. Peers need a few seconds to find each other.
+/// How long after its start a terminal says why no peer is there. Peers need a few seconds to find each other.
 pub const SOLITUDE: Duration = Duration::from_secs(15);
 
 /// Addresses in an invitation: the best ones.
 pub const INVITATION_ADDRESSES: usize = 4;
 
-/// How long `warren pub` waits until somebody is in the room.
+/// How long `warren pub` waits until another member is in the room.
 pub const PUBLISH_WAIT: Duration = Duration::from_secs(30);
 
 /// How often it tries again meanwhile.
@@ -410,7 +410,7 @@ const _: () = assert!(CONTROL_TIMEOUT.as_secs() > PUBLISH_PATIENCE.as_secs());
 /// A publisher gives up when its peers' queues have been full for this long without a break.
 pub const PUBLISH_PATIENCE: Duration = Duration::from_secs(20);
 
-/// How long a node that is told to end after it has sent messages waits until peers have received them. Unit: time. That is
+/// How long a node that stops after it has sent messages waits until peers have received them. Unit: time. That is
 /// enough for a full queue at 1 Mbit/s, and [`CONTROL_TIMEOUT`] is longer.
 pub const DELIVERY: Duration = Duration::from_secs(20);
 

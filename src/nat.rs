@@ -66,8 +66,8 @@ pub enum Action {
     RemoveExternalAddress(Multiaddr),
     /// The addresses of this node have changed: its rooms need to know.
     Announce,
-    /// The way of IPv4 to the Internet may be another one.
-    Uplink(uplinks::Change),
+    /// The egress of IPv4 to the Internet may be another one.
+    Uplink(uplinks::UplinkChange),
     /// More is known of the router.
     Router,
     /// An IP family has this kind of NAT.
@@ -94,7 +94,7 @@ pub enum Event {
     PortMapping(portmap::Event),
     AutoNat(Box<autonat::Event>),
     HolePunch(hole_punch::Event),
-    Uplink(uplinks::Change),
+    Uplink(uplinks::UplinkChange),
 }
 
 impl Traversal {
@@ -110,7 +110,7 @@ impl Traversal {
         }
     }
 
-    /// `None`: the kernel alone chooses the way.
+    /// `None`: the kernel alone chooses the egress.
     pub fn uplinks(&mut self) -> Option<&mut Uplinks> {
         self.uplinks.as_mut().filter(|_| egress::IS_BUILT)
     }
@@ -142,7 +142,17 @@ impl Traversal {
                 stun.on_event(event, hole_punch, view, actions);
                 autonat.addresses_changed();
             }
-            Event::PortMapping(event) => portmap::on_event(event, port_mapping, autonat, actions),
+            Event::PortMapping(event) => {
+                let action = port_mapping.on_event(event);
+                match &action {
+                    Some(Action::AddExternalAddress(addr)) => autonat.on_mapped(addr.clone()),
+                    Some(Action::RemoveExternalAddress(addr)) => autonat.on_unmapped(addr),
+                    _ => {}
+                }
+                if let Some(action) = action {
+                    actions.push(action);
+                }
+            }
             Event::Uplink(change) => actions.push(Action::Uplink(change)),
             Event::AutoNat(event) => autonat.on_event(*event, view, stun, port_mapping),
             Event::HolePunch(event) => hole_punch.on_event(event, view, metrics, actions),

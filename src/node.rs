@@ -1,6 +1,6 @@
 //! The node: one loop that composes the subsystems. It waits, handles exactly one event, and waits again.
 //!
-//! Each subsystem owns its state: [`Connections`], [`Rooms`], [`Traversal`], the DHT and the relay. The node passes
+//! Each subsystem, such as [`Connections`], [`Rooms`] or [`Traversal`], owns its state. The node passes
 //! commands and events to them, carries out what they want of the swarm, and decides nothing about their subjects.
 
 mod behaviour;
@@ -83,20 +83,19 @@ pub struct Node {
     attestor: Attestor,
     tunnels: Tunnels,
     reloads: Reloads,
-    role: Role,
-    /// What to do for peers to reach this relay, as the log has it already.
-    hidden: Option<String>,
+    exposure: Exposure,
     api: Api,
     timer: Timer,
 }
 
-/// What the operator says of this node.
-#[derive(Clone, Copy)]
-struct Role {
+/// Whether the operator means this node to be dialled from the Internet.
+struct Exposure {
     /// It is a relay, at addresses that peers know.
     is_relay: bool,
     /// It has external addresses.
     is_external: bool,
+    /// What to do for peers to reach this relay, as the log has it already.
+    advice: Option<String>,
 }
 
 /// Commands in; events and counters out.
@@ -194,8 +193,11 @@ impl Node {
             attestor: Attestor::new(&streams, config.is_relay),
             tunnels: Tunnels::new(config, local, &streams),
             reloads: Reloads::new(config),
-            role: Role { is_relay: config.is_relay, is_external: !config.external.is_empty() },
-            hidden: None,
+            exposure: Exposure {
+                is_relay: config.is_relay,
+                is_external: !config.external.is_empty(),
+                advice: None,
+            },
             api: Api { inbox, event_bus, stats: Stats::default(), metrics: Metrics::default(), started: now },
             timer: Timer {
                 delay: Delay::never(),

@@ -29,7 +29,7 @@ pub(crate) use self::{
 };
 use self::{
     slots::{SlotId, Slots},
-    streams::{Control, Target},
+    streams::{Control, StreamTarget},
 };
 use crate::{limits, task};
 
@@ -55,7 +55,7 @@ impl Streams {
         peer: PeerId,
         name: StreamProtocol,
     ) -> impl Future<Output = io::Result<Stream>> + Send + 'static {
-        self.control.clone().open(Target::Peer(peer), name)
+        self.control.clone().open(StreamTarget::Peer(peer), name)
     }
 
     /// Has a peer dialled, with back-off, and its connection kept, while the result lives.
@@ -126,7 +126,7 @@ impl<T: Send + 'static> Protocol<T> {
         peer: PeerId,
         connection: ConnectionId,
     ) -> impl Future<Output = io::Result<Stream>> + Send + 'static {
-        self.0.streams.control.clone().open(Target::Connection(peer, connection), self.0.name.clone())
+        self.0.streams.control.clone().open(StreamTarget::Connection(peer, connection), self.0.name.clone())
     }
 
     /// Whether this node may begin one more task.

@@ -32,7 +32,7 @@ impl Rate {
 }
 
 /// Whether a network may take a token of all when it has used some itself, as [`crate::shares::has_slot`] decides on slots:
-/// only while more are left than it has used. So when few are left, those who have used least come first.
+/// only while more are left than it has used. So when few are left, the networks that have used least come first.
 pub(crate) fn has_share(own: (&Rate, Option<Bucket>), all: (&Rate, Option<Bucket>), now: Instant) -> bool {
     own.0.used(own.1, now) < all.0.burst.saturating_sub(all.0.used(all.1, now))
 }

@@ -18,6 +18,7 @@ pub mod private;
 #[path = "rooms/inert/private.rs"]
 pub mod private;
 pub mod replay;
+mod role;
 pub mod series;
 mod service;
 mod weak_key;
@@ -27,9 +28,10 @@ use std::{fmt, str::FromStr, sync::Arc};
 pub use self::{
     content::{Content, Data, Pattern, Subject},
     history::Keep,
-    invitation::{Invitation, InvitationError, Role},
+    invitation::{Invitation, InvitationError},
     muted::MuteError,
     names::{PeerName, PeerNameError, is_invisible},
+    role::Role,
     service::{Context, RoomEvent, Rooms, StreamResult},
 };
 use crate::limits;

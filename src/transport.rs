@@ -116,7 +116,7 @@ pub struct Built {
     pub side: Option<Side>,
     /// For admission.
     pub(crate) handshakes: Handshakes,
-    /// Limits the bytes that nobody has read.
+    /// Limits the bytes that this node has not read.
     pub(crate) budget: Arc<Budget>,
 }
 

@@ -1,4 +1,4 @@
-//! One sentence on what to do: why nobody is there, what does not work, and what others need. Pure.
+//! One sentence on what to do: why no peer is there, what does not work, and what others need. Pure.
 
 use std::{fmt, net::IpAddr};
 
@@ -22,7 +22,7 @@ pub struct Picture<'a> {
     pub reservations: usize,
     /// This node is a relay.
     pub is_relay: bool,
-    /// The port that the router has to forward, if nobody outside can dial this node.
+    /// The port that the router has to forward, if no peer outside can dial this node.
     pub forwarding: Option<Forwarding>,
     /// The best address of this node, with its peer ID.
     pub own: Option<Multiaddr>,
@@ -91,9 +91,9 @@ impl Picture<'_> {
 /// What to do about a host that does not work.
 fn remedy(host: &NamedHost) -> String {
     let what = format!("{} {}", host.kind.option(), host.addr);
-    let Some(trouble) = &host.trouble else { return format!("{what} does not work") };
-    let why = &trouble.text;
-    match trouble.outcome {
+    let Some(cause) = &host.cause else { return format!("{what} does not work") };
+    let why = &cause.text;
+    match cause.outcome {
         DialOutcome::Refused => {
             format!("nothing listens at the port of {what}: correct the port, or start the program there")
         }
@@ -183,14 +183,14 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::api::Trouble;
+    use crate::api::HostError;
 
     const ADDR: &str = "/ip4/192.0.2.1/tcp/4001";
 
     fn host(kind: HostKind, outcome: DialOutcome, text: &str) -> NamedHost {
-        let trouble = (outcome != DialOutcome::Connected).then(|| Trouble::new(outcome, text));
-        let state = if trouble.is_some() { HostState::Down } else { HostState::Up };
-        NamedHost { kind, addr: ADDR.into(), state, lasted: Duration::ZERO, trouble, next_try: None }
+        let cause = (outcome != DialOutcome::Connected).then(|| HostError::new(outcome, text));
+        let state = if cause.is_some() { HostState::Down } else { HostState::Up };
+        NamedHost { kind, addr: ADDR.into(), state, lasted: Duration::ZERO, cause, next_try: None }
     }
 
     fn picture<'a>(named: &'a [NamedHost], room: &'a Room) -> Picture<'a> {

@@ -19,13 +19,13 @@ pub struct EventBus(Arc<Mutex<Readers>>);
 
 #[derive(Default)]
 struct Readers {
-    queues: Vec<Arc<Mutex<Queue>>>,
+    queues: Vec<Arc<Mutex<ReaderQueue>>>,
     /// Events dropped so far, for all readers together.
     missed: u64,
 }
 
 /// A reader's side. Dropping it ends the subscription.
-pub struct EventReader(Arc<Mutex<Queue>>);
+pub struct EventReader(Arc<Mutex<ReaderQueue>>);
 
 /// What a reader receives.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub enum Item {
 }
 
 #[derive(Default)]
-struct Queue {
+struct ReaderQueue {
     /// The reader's client.
     client: u32,
     /// The reader shows messages to its user.
@@ -70,7 +70,7 @@ impl EventBus {
         // A queue without another reference has lost its reader.
         readers.queues.retain(|queue| Arc::strong_count(queue) > 1);
         let event = Arc::new(event);
-        let is_reader = |queue: &MutexGuard<'_, Queue>| queue.has_own || Some(queue.client) != client;
+        let is_reader = |queue: &MutexGuard<'_, ReaderQueue>| queue.has_own || Some(queue.client) != client;
         let missed = readers.queues.iter().map(|queue| lock(queue)).filter(is_reader);
         let missed = missed.filter_map(|mut queue| (!queue.push(&event)).then_some(())).count();
         readers.missed += missed as u64;
@@ -114,7 +114,7 @@ impl EventBus {
     /// Whether a client other than this one shows the messages of a room to its user.
     pub fn has_other_listener(&self, client: u32, room: &Room) -> bool {
         let readers = lock(&self.0);
-        let is_other = |queue: &Arc<Mutex<Queue>>| {
+        let is_other = |queue: &Arc<Mutex<ReaderQueue>>| {
             let has_reader = Arc::strong_count(queue) > 1;
             let queue = lock(queue);
             let is_here = queue.room.as_ref().is_none_or(|visited| visited == room);
@@ -125,7 +125,7 @@ impl EventBus {
 
     /// Adds a reader that receives all events from the next one on. At most `limit` bytes wait for it.
     pub fn subscribe(&self, limit: usize, client: u32) -> EventReader {
-        let queue = Arc::new(Mutex::new(Queue { limit, client, ..Queue::default() }));
+        let queue = Arc::new(Mutex::new(ReaderQueue { limit, client, ..ReaderQueue::default() }));
         lock(&self.0).queues.push(queue.clone());
         EventReader(queue)
     }
@@ -159,7 +159,7 @@ impl EventReader {
     }
 }
 
-impl Queue {
+impl ReaderQueue {
     /// Returns `false` if the event was dropped.
     fn push(&mut self, event: &Arc<Event>) -> bool {
         let size = size(event);

@@ -15,7 +15,7 @@ pub struct NamedHost {
     /// How long it has been in this state.
     pub lasted: Duration,
     /// Why it does not work.
-    pub trouble: Option<Trouble>,
+    pub cause: Option<HostError>,
     /// When it is tried again; zero: a try is under way. `None`: there is no need.
     pub next_try: Option<Duration>,
 }
@@ -72,15 +72,15 @@ impl HostState {
 
 /// Why a host does not work.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct HostError {
     pub outcome: DialOutcome,
     /// The latest error, for humans.
     pub text: String,
 }
 
-impl Trouble {
+impl HostError {
     pub fn new(outcome: DialOutcome, text: impl ToString) -> Self {
-        Trouble { outcome, text: text.to_string() }
+        HostError { outcome, text: text.to_string() }
     }
 }
 
@@ -89,12 +89,12 @@ impl Trouble {
 pub struct Health {
     state: HostState,
     since: Instant,
-    trouble: Option<Trouble>,
+    cause: Option<HostError>,
 }
 
 impl Health {
     pub fn new(now: Instant) -> Self {
-        Health { state: HostState::Trying, since: now, trouble: None }
+        Health { state: HostState::Trying, since: now, cause: None }
     }
 
     pub fn is_down(&self) -> bool {
@@ -103,23 +103,23 @@ impl Health {
 
     pub fn on_success(&mut self, now: Instant) {
         self.enter(HostState::Up, now);
-        self.trouble = None;
+        self.cause = None;
     }
 
-    pub fn on_failure(&mut self, trouble: Trouble, now: Instant) {
+    pub fn on_failure(&mut self, cause: HostError, now: Instant) {
         self.enter(HostState::Down, now);
-        self.trouble = Some(trouble);
+        self.cause = Some(cause);
     }
 
     /// The address leads to this node itself.
-    pub fn on_itself(&mut self, trouble: Trouble, now: Instant) {
+    pub fn on_itself(&mut self, cause: HostError, now: Instant) {
         self.enter(HostState::Unused, now);
-        self.trouble = Some(trouble);
+        self.cause = Some(cause);
     }
 
     /// The connection has ended.
     pub fn on_loss(&mut self, now: Instant) {
-        self.on_failure(Trouble::new(DialOutcome::Failed, "the connection was closed"), now);
+        self.on_failure(HostError::new(DialOutcome::Failed, "the connection was closed"), now);
     }
 
     fn enter(&mut self, state: HostState, now: Instant) {
@@ -135,7 +135,7 @@ impl Health {
             addr,
             state: self.state,
             lasted: now.saturating_duration_since(self.since),
-            trouble: self.trouble.clone(),
+            cause: self.cause.clone(),
             next_try: due.map(|due| due.saturating_duration_since(now)),
         }
     }
@@ -153,13 +153,13 @@ mod tests {
         let report = |health: &Health| health.report(HostKind::Relay, "x".into(), Some(after(30)), after(20));
         health.on_success(after(1));
         health.on_loss(after(5));
-        health.on_failure(Trouble::new(DialOutcome::Refused, "refused"), after(9));
+        health.on_failure(HostError::new(DialOutcome::Refused, "refused"), after(9));
         let down = report(&health);
         assert_eq!((down.state, down.lasted.as_secs()), (HostState::Down, 15));
-        assert_eq!(down.trouble.expect("an error").text, "refused");
+        assert_eq!(down.cause.expect("an error").text, "refused");
         assert_eq!(down.next_try, Some(Duration::from_secs(10)));
         health.on_success(after(12));
         let up = report(&health);
-        assert_eq!((up.state, up.lasted.as_secs(), up.trouble), (HostState::Up, 8, None));
+        assert_eq!((up.state, up.lasted.as_secs(), up.cause), (HostState::Up, 8, None));
     }
 }

@@ -16,14 +16,14 @@ pub struct ConfigSource {
 
 /// The names of changed options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changes {
+pub struct OptionChanges {
     /// Those that the running node applies.
     pub live: Vec<String>,
     /// Those that need a restart.
     pub restart: Vec<String>,
 }
 
-impl Changes {
+impl OptionChanges {
     /// The applied changes, for the log.
     pub fn sentence(&self) -> String {
         match self.live.is_empty() {
@@ -61,8 +61,8 @@ impl ConfigSource {
 
     /// Compares with the configuration `before` this one. Options that need a restart are compared with those of the
     /// `start`, so that they are named until they are as they were then.
-    pub fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> Changes {
-        Changes {
+    pub fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges {
+        OptionChanges {
             live: self.all.differences(&before.all, Needs::Reload),
             restart: self.all.differences(&start.all, Needs::Start),
         }
@@ -88,16 +88,16 @@ mod tests {
         let first = source(&["b"], Some("5000"));
         assert_eq!(
             first.changes(&start, &start),
-            Changes { live: vec!["room".into()], restart: vec!["udp-port".into()] }
+            OptionChanges { live: vec!["room".into()], restart: vec!["udp-port".into()] }
         );
         let second = source(&["b"], Some("5000"));
         assert_eq!(
             second.changes(&first, &start),
-            Changes { live: vec![], restart: vec!["udp-port".into()] }
+            OptionChanges { live: vec![], restart: vec!["udp-port".into()] }
         );
         assert_eq!(
             source(&["a"], None).changes(&second, &start),
-            Changes { live: vec!["room".into()], restart: vec![] }
+            OptionChanges { live: vec!["room".into()], restart: vec![] }
         );
     }
 

@@ -22,7 +22,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use self::file::SavedPeer;
-use self::{entry::Entry, peer::KnownPeer};
+use self::{entry::AddressEntry, peer::KnownPeer};
 use super::access::AccessLists;
 use crate::{
     discovery::scope::{self, Networks, Prefix},
@@ -158,7 +158,7 @@ impl Book {
     /// After dialling, call [`Self::dialing`], and then [`Self::connected`] or [`Self::failed`].
     pub fn due(&self, peer: PeerId, now: Instant) -> Option<Vec<Multiaddr>> {
         self.next_due(peer).filter(|at| *at <= now)?;
-        let with_peer = |entry: &Entry| entry.addr.clone().with_p2p(peer).ok();
+        let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
         let best = self.peers.get(&peer)?.best(&self.networks);
         Some(best.into_iter().filter_map(with_peer).take(limits::DIAL_ADDRESSES).collect())
     }
@@ -166,7 +166,7 @@ impl Book {
     /// All addresses of `peer` that may be dialled, the best first, each with `/p2p/PEER` at its end, in any state of
     /// the peer.
     pub fn dialable(&self, peer: PeerId) -> Vec<Multiaddr> {
-        let with_peer = |entry: &Entry| entry.addr.clone().with_p2p(peer).ok();
+        let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
         let best = self.peers.get(&peer).map(|known| known.best(&self.networks)).unwrap_or_default();
         best.into_iter().filter_map(with_peer).collect()
     }
@@ -347,7 +347,7 @@ impl Book {
         Count {
             peers: self.peers.len(),
             addresses: known.clone().map(|known| known.entries.len()).sum(),
-            reached: known.filter(|known| known.entries.iter().any(Entry::has_been_reached)).count(),
+            reached: known.filter(|known| known.entries.iter().any(AddressEntry::has_been_reached)).count(),
         }
     }
 
@@ -438,7 +438,7 @@ impl Book {
     fn worth_saving(&self, peer: &PeerId) -> Option<u64> {
         let known = self.peers.get(peer).filter(|known| known.is_worth_saving())?;
         let worth = known.entries.iter().filter(|entry| entry.is_worth_saving());
-        let hash = |entry: &Entry| {
+        let hash = |entry: &AddressEntry| {
             let mut hasher = DefaultHasher::new();
             (&entry.addr, entry.has_been_reached()).hash(&mut hasher);
             hasher.finish()

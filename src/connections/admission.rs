@@ -46,7 +46,7 @@ pub struct Admission {
 }
 
 struct Connection {
-    /// Where the peer is, or its relay. `None` if this node dialled: then it makes way for nobody.
+    /// Where the peer is, or its relay. `None` if this node dialled: then it is never evicted.
     origin: Origin,
     stage: Stage,
 }

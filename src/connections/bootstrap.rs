@@ -6,7 +6,7 @@ use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
 use super::peer_of;
 use crate::{
-    api::{Health, HostKind, NamedHost, Trouble},
+    api::{Health, HostError, HostKind, NamedHost},
     limits,
 };
 
@@ -132,17 +132,17 @@ impl BootstrapPeers {
     }
 
     /// The dial with this ID has failed for this reason. Call it before [`Self::failed`] or [`Self::failed_at_once`].
-    pub fn on_error(&mut self, id: ConnectionId, trouble: &dyn Fn() -> Trouble, now: Instant) {
+    pub fn on_error(&mut self, id: ConnectionId, cause: &dyn Fn() -> HostError, now: Instant) {
         if let Some(target) = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id)) {
-            target.health.on_failure(trouble(), now);
+            target.health.on_failure(cause(), now);
         }
     }
 
     /// The dial with this ID led to this node itself, which is no fault: a group may be given one list of names. Later
     /// the name may lead elsewhere. Call it instead of [`Self::on_error`].
-    pub fn on_itself(&mut self, id: ConnectionId, trouble: Trouble, now: Instant) {
+    pub fn on_itself(&mut self, id: ConnectionId, cause: HostError, now: Instant) {
         if let Some(target) = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id)) {
-            target.health.on_itself(trouble, now);
+            target.health.on_itself(cause, now);
         }
     }
 
@@ -337,11 +337,11 @@ mod tests {
         let mut peers = one(now);
         let report = |peers: &BootstrapPeers| {
             let host = peers.named(now).next().expect("one address");
-            (host.state, host.trouble.map(|trouble| trouble.text), host.next_try)
+            (host.state, host.cause.map(|cause| cause.text), host.next_try)
         };
         peers.dialing(0, id(0));
         assert_eq!(report(&peers), (HostState::Trying, None, Some(Duration::ZERO)));
-        peers.on_error(id(0), &|| Trouble::new(DialOutcome::Refused, "refused"), now);
+        peers.on_error(id(0), &|| HostError::new(DialOutcome::Refused, "refused"), now);
         peers.failed(id(0), now, 0.0);
         assert_eq!(report(&peers), (HostState::Down, Some("refused".into()), Some(limits::REDIAL_FIRST)));
         peers.dialing(0, id(1));

@@ -30,18 +30,18 @@ use crate::{
 pub struct NetworkWatch {
     /// `None`: the kernel does not report changes.
     changes: Option<Changes>,
-    known: Ways,
+    known: NetworkState,
 }
 
 /// The gateways and addresses of this machine, as far as they are known.
-type Ways = (Option<[Option<Gateway>; 2]>, Option<Vec<(IpAddr, u8)>>);
+type NetworkState = (Option<[Option<Gateway>; 2]>, Option<Vec<(IpAddr, u8)>>);
 
 impl NetworkWatch {
     pub fn start() -> Self {
         let changes = Changes::new();
         let changes =
             changes.inspect_err(|e| log::debug!("changes of the network are not noticed: {e}")).ok();
-        NetworkWatch { changes, known: ways() }
+        NetworkWatch { changes, known: network_state() }
     }
 
     /// Waits until something has changed, perhaps without consequences: see [`Self::is_different`].
@@ -58,12 +58,12 @@ impl NetworkWatch {
 
     /// Whether addresses or gateways are others than at the last call.
     pub fn is_different(&mut self) -> bool {
-        let before = std::mem::replace(&mut self.known, ways());
+        let before = std::mem::replace(&mut self.known, network_state());
         before != self.known
     }
 }
 
-fn ways() -> Ways {
+fn network_state() -> NetworkState {
     (gateways().ok(), local_networks().ok())
 }
 

@@ -6,7 +6,7 @@ use libp2p::{TransportError, swarm::DialError};
 use rustix::io::Errno;
 
 use super::admission::Denied;
-use crate::{api::Trouble, metrics::DialOutcome, transport::dns::LookupError};
+use crate::{api::HostError, metrics::DialOutcome, transport::dns::LookupError};
 
 /// Whether an address has an IP family that this machine lacks.
 pub fn is_missing_family(error: &TransportError<io::Error>) -> bool {
@@ -69,8 +69,8 @@ pub fn describe(error: &DialError) -> String {
 }
 
 /// The reason for the faces.
-pub fn trouble(error: &DialError) -> Trouble {
-    Trouble::new(outcome(error), describe(error))
+pub fn host_error(error: &DialError) -> HostError {
+    HostError::new(outcome(error), describe(error))
 }
 
 /// The reason as a metric. Of several addresses, the one that came closest to a connection counts.

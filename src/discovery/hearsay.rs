@@ -1,4 +1,4 @@
-//! Dials at addresses that nobody but other peers vouches for.
+//! Dials at addresses that only other peers have reported.
 //!
 //! Anybody can announce peers at the address of a third party, and each node that learns of them would dial there. So a
 //! network is dialled rarely until a peer in it has answered, or has dialled this node; from then on there is no limit.

@@ -80,8 +80,8 @@ pub struct Behaviour {
     /// Peers in the table at the last [`Event::Routes`].
     reported: usize,
     events: VecDeque<Event>,
-    lookup_dials: Budget,
-    refresh_dials: Budget,
+    lookup_dials: DialBudget,
+    refresh_dials: DialBudget,
     backed_off: BackedOff,
     /// Reported providers of the keys that are looked up. Kademlia would query them as if they were nodes of the DHT,
     /// and wait; the dial candidates decide whether to dial them.
@@ -116,8 +116,8 @@ impl Behaviour {
             table: HashMap::new(),
             reported: 0,
             events: VecDeque::new(),
-            lookup_dials: Budget::new(limits::DHT_DIALS, Instant::now()),
-            refresh_dials: Budget::new(limits::DHT_UPKEEP_DIALS, Instant::now()),
+            lookup_dials: DialBudget::new(limits::DHT_DIALS, Instant::now()),
+            refresh_dials: DialBudget::new(limits::DHT_UPKEEP_DIALS, Instant::now()),
             backed_off: BackedOff::default(),
             providers: HashSet::new(),
             circuits: FlatMap::default(),
@@ -398,15 +398,15 @@ fn without_peer(addr: &Multiaddr) -> Multiaddr {
 }
 
 /// Dials that queries may make: `most` at once, and as many again each minute.
-struct Budget {
+struct DialBudget {
     most: u8,
     left: f64,
     at: Instant,
 }
 
-impl Budget {
+impl DialBudget {
     fn new(most: u8, now: Instant) -> Self {
-        Budget { most, left: f64::from(most), at: now }
+        DialBudget { most, left: f64::from(most), at: now }
     }
 
     /// Whether a dial is left.

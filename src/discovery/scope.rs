@@ -46,12 +46,12 @@ pub struct Networks {
     /// The addresses of this machine.
     own: Vec<IpAddr>,
     /// Where this node listens.
-    listeners: Vec<Target>,
+    listeners: Vec<DialTarget>,
 }
 
 /// What a dial reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Target {
+struct DialTarget {
     ip: IpAddr,
     port: u16,
     is_udp: bool,
@@ -292,7 +292,7 @@ pub fn relay_of(addr: &Multiaddr) -> Option<PeerId> {
 
 /// The parts of an address for one of our transports.
 struct Shape {
-    target: Target,
+    target: DialTarget,
     zone: bool,
 }
 
@@ -311,7 +311,7 @@ impl Shape {
             [Some(Protocol::P2p(_)), Some(Protocol::P2pCircuit), None | Some(Protocol::P2p(_)), None] => true,
             _ => false,
         };
-        let target = Target { ip: ip.to_canonical(), port, is_udp };
+        let target = DialTarget { ip: ip.to_canonical(), port, is_udp };
         (is_whole && port != 0).then_some(Self { target, zone: zone.is_some() })
     }
 }

@@ -30,7 +30,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId};
 
 use self::{
-    client::{ControlClient, Received},
+    client::{ControlClient, ReceivedLine},
     fleet::Addressee,
     input::InputLines,
 };
@@ -134,7 +134,7 @@ pub struct RefusedCommand {
 }
 
 impl RefusedCommand {
-    /// Nobody else is in the room.
+    /// No other member is in the room.
     fn is_alone(&self) -> bool {
         let refusal = self.line.as_deref().and_then(json::read);
         refusal.is_some_and(|refusal| refusal.text("error") == "no_peers")
@@ -374,7 +374,7 @@ fn listen(
     }
     let with_names = args.names || rustix::termios::isatty(io::stdout().as_fd());
     loop {
-        let Received { line, value } = match client.next_event(io::stdout().as_fd(), None)? {
+        let ReceivedLine { line, value } = match client.next_event(io::stdout().as_fd(), None)? {
             Some(received) => received,
             None => return Ok(()),
         };
@@ -403,8 +403,8 @@ fn listen(
 }
 
 /// Prints the node's line, even if it is a refusal.
-fn print_json(answer: Result<Received, CtlError>) -> Result<(), CtlError> {
-    if let Ok(Received { line, .. }) | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })) =
+fn print_json(answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
+    if let Ok(ReceivedLine { line, .. }) | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })) =
         &answer
     {
         print(line)?;

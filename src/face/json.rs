@@ -457,14 +457,14 @@ fn uplinks(object: Object, all: &[UplinkInfo]) -> Object {
 }
 
 fn named_host(host: &NamedHost) -> String {
-    let trouble = host.trouble.as_ref();
+    let cause = host.cause.as_ref();
     Object::new()
         .text("kind", host.kind.word())
         .text("addr", &host.addr)
         .text("state", host.state.word())
         .number("forMs", host.lasted.as_millis())
-        .maybe("cause", trouble.map(|trouble| trouble.outcome.word()).as_ref())
-        .maybe("error", trouble.map(|trouble| &trouble.text))
+        .maybe("cause", cause.map(|cause| cause.outcome.word()).as_ref())
+        .maybe("error", cause.map(|cause| &cause.text))
         .maybe_number("nextTryMs", host.next_try.map(|time| time.as_millis() as f64))
         .line()
 }

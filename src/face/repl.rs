@@ -142,7 +142,7 @@ async fn read(handle: Handle, mut input: impl LineSource, replies: Sender<Shown>
     future::pending().await
 }
 
-/// Says why nobody is there, if that is so after a while.
+/// Says why no peer is there, if that is so after a while.
 async fn notice_solitude(handle: Handle, replies: Sender<Shown>) -> io::Result<()> {
     Delay::new(limits::SOLITUDE).await;
     if let Some(advice) = status(&handle).await.1 {
@@ -152,7 +152,7 @@ async fn notice_solitude(handle: Handle, replies: Sender<Shown>) -> io::Result<(
     future::pending().await
 }
 
-/// The status of the node as `warren ctl status` shows it, and what to do if nobody else is in its rooms.
+/// The status of the node as `warren ctl status` shows it, and what to do if no peer is in its rooms.
 async fn status(handle: &Handle) -> (String, Option<String>) {
     let answer = handle.ask(Command::Status).await;
     let advice = match &answer {

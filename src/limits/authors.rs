@@ -32,7 +32,7 @@ pub const AUTHOR_RATE_MOST: u64 = 1000;
 /// What an author may send at once: as much as in this many seconds. A pasted text has some lines.
 pub const AUTHOR_BURST_SECONDS: u32 = 10;
 
-/// Authors whose pace is remembered, at 100 bytes each. Who makes up more of them has a burst for each.
+/// Authors whose pace is remembered, at 100 bytes each. An attacker that makes up more has a burst for each.
 pub const PACED_AUTHORS: usize = 256;
 
 /// The least time between two log lines about authors that send too much.

@@ -69,7 +69,7 @@ pub const ANSWER_BYTES: usize = 256 * 1024;
 /// A peer that takes fewer than [`STALLED_BYTES`] within this time while more wait leaves all meshes, and its queue is dropped.
 pub const STALLED: Duration = Duration::from_secs(2);
 
-/// Slower than a modem. Everybody waits for the slowest peer of a mesh, which could hold a room up with a byte now and then.
+/// Slower than a modem. All members wait for the slowest peer of a mesh, which could hold a room up with a byte now and then.
 pub const STALLED_BYTES: usize = 8 * 1024;
 
 const _: () = assert!(STALLED_BYTES <= STREAM_WRITE);

@@ -54,7 +54,7 @@ pub const NOTICE_RETRY_MOST: Duration = Duration::from_secs(5 * 60);
 /// How long after it a write that failed is repeated.
 pub const PRIVATE_SAVE_RETRY: Duration = Duration::from_secs(60);
 
-/// How long a room knows whom it has removed.
+/// How long a room remembers a removed member.
 pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// Bytes of a question for a notice.

@@ -67,7 +67,7 @@ const _: () = assert!(TCP_DIAL_TIMEOUT.as_millis() < HANDSHAKE_TIMEOUT.as_millis
 
 // ---- streams ------------------------------------------------------------------------------------
 
-/// Bytes that peers sent and nobody has read, on all connections together. Unit: bytes of memory.
+/// Bytes that peers sent and this node has not read, on all connections together. Unit: bytes of memory.
 ///
 /// An honest node reads at once, and hardly needs it. With what Noise holds of unfinished messages, 64 KiB for each of
 /// [`CONNECTIONS`], a node grows by 12 MB at most. When half is used, windows shrink to

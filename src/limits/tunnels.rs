@@ -70,14 +70,14 @@ pub const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
 /// The body of a request or a response. Unit: bytes. More is a file.
 pub const REQUEST_BYTES: usize = 1024 * 1024;
 
-/// Commands that `warren serve` runs at once, unless it is told otherwise. Unit: processes, each with up to two bodies.
+/// Commands that `warren serve` runs at once, by default. Unit: processes, each with up to two bodies.
 pub const REQUEST_JOBS: usize = 16;
 
-/// How long `warren serve` waits for a request and its command, unless it is told otherwise. Unit: seconds. `warren ask` waits
+/// How long `warren serve` waits for a request and its command, by default. Unit: seconds. `warren ask` waits
 /// twice as long, since a request may wait for its turn.
 pub const REQUEST_SECONDS: usize = 30;
 
-/// How long `warren ctl --all` waits for the nodes of a fleet, unless it is told otherwise. Unit: time. A dial through a relay
+/// How long `warren ctl --all` waits for the nodes of a fleet, by default. Unit: time. A dial through a relay
 /// takes ten round trips.
 pub const FLEET_TIMEOUT: Duration = Duration::from_millis(2500);
 

@@ -10,7 +10,7 @@ use libp2p::PeerId;
 use super::store::Letter;
 use crate::{api::MailState, limits};
 
-pub(super) struct Route {
+pub(super) struct MailRoute {
     pub(super) from: PeerId,
     pub(super) to: PeerId,
     /// The recipient, or its mailbox.
@@ -25,10 +25,10 @@ pub(super) struct Route {
     doublings: u32,
 }
 
-impl Route {
+impl MailRoute {
     pub(super) fn new(letter: &Letter, hop: PeerId, now: Instant) -> Self {
         let search = Some(now + limits::MAIL_SEARCH);
-        Route { from: letter.from, to: letter.to, hop, retry: None, search, failures: 0, doublings: 0 }
+        MailRoute { from: letter.from, to: letter.to, hop, retry: None, search, failures: 0, doublings: 0 }
     }
 
     /// Whether a letter has yet to go this way.
@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn a_route_backs_off_reports_once_and_ends_idle() {
         let (now, bob) = (Instant::now(), PeerId::random());
-        let mut route = Route::new(&Letter::new(PeerId::random(), bob, MailState::Sent, vec![1]), bob, now);
+        let mut route =
+            MailRoute::new(&Letter::new(PeerId::random(), bob, MailState::Sent, vec![1]), bob, now);
         assert_eq!((0..40).filter(|_| route.on_failure(now)).count(), 1);
         assert_eq!(route.poll(now), Some(now + Duration::from_secs(256)));
         route.wake(now);

@@ -50,7 +50,7 @@ pub(crate) struct Mail {
     couriers: Vec<Courier>,
     /// The number of the latest request. Wraps.
     attempt: u32,
-    paces: Paces,
+    paces: MailRates,
     /// When [`Self::poll`] has something to do.
     due: Option<Instant>,
     protocol: Protocol<Outcome>,
@@ -60,7 +60,7 @@ pub(crate) struct Mail {
 
 /// Token buckets.
 #[derive(Default)]
-struct Paces {
+struct MailRates {
     letters: FlatMap<PeerId, Bucket>,
     marks_in: FlatMap<PeerId, Bucket>,
     marks_out: FlatMap<PeerId, Bucket>,
@@ -112,7 +112,7 @@ impl Mail {
             is_unsaved: false,
             couriers: Vec::new(),
             attempt: 0,
-            paces: Paces::default(),
+            paces: MailRates::default(),
             due: Some(Instant::now()),
             protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.mail.is_off),
             streams: streams.clone(),

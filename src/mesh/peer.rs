@@ -38,7 +38,7 @@ pub(super) struct Peer {
     pub(super) score: Score,
     /// Messages that the peer has: it sent or offered them, or said that it does not want them.
     pub(super) has: Latest,
-    pub(super) budget: Budget,
+    pub(super) budget: HeartbeatBudget,
     pub(super) queue: Queue,
     pub(super) outbox: Outbox,
     /// The state of both ends is to be compared: subscriptions and the mesh.
@@ -79,7 +79,7 @@ pub(super) struct Connection {
 
 /// What a peer may have this node do within a heartbeat.
 #[derive(Clone, Copy)]
-pub(super) struct Budget {
+pub(super) struct HeartbeatBudget {
     pub(super) since: Instant,
     /// IDs that it offered or asked for.
     pub(super) ids: usize,
@@ -115,7 +115,7 @@ impl Peer {
             backoff: Vec::new(),
             score: Score::new(now),
             has: Latest::default(),
-            budget: Budget { since: now, ids: 0, wanted: 0, left: 0, useless: 0 },
+            budget: HeartbeatBudget { since: now, ids: 0, wanted: 0, left: 0, useless: 0 },
             queue: Queue::default(),
             outbox: Outbox::default(),
             is_greeted: false,
@@ -192,9 +192,9 @@ impl Peer {
     }
 
     /// The budget of the current heartbeat.
-    pub(super) fn budget(&mut self, now: Instant) -> &mut Budget {
+    pub(super) fn budget(&mut self, now: Instant) -> &mut HeartbeatBudget {
         if now >= self.budget.since + limits::GOSSIP_HEARTBEAT {
-            self.budget = Budget { since: now, ids: 0, wanted: 0, left: 0, useless: 0 };
+            self.budget = HeartbeatBudget { since: now, ids: 0, wanted: 0, left: 0, useless: 0 };
         }
         &mut self.budget
     }

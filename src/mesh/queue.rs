@@ -1,4 +1,4 @@
-//! The messages that wait for one peer. They share memory with all other queues, and nobody's flood delays the others:
+//! The messages that wait for one peer. They share memory with all other queues, and no peer's flood delays the others:
 //! the sources take turns, and so do the authors within a source.
 
 use std::{collections::VecDeque, sync::Arc};
@@ -8,7 +8,7 @@ use crate::limits;
 
 /// Where a message comes from: another peer, by its number, or this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum Origin {
     /// This node publishes it.
     Own,
     /// The peer asked for it.
@@ -22,20 +22,20 @@ pub(super) struct Queue {
     /// The lane whose turn it is.
     turn: usize,
     /// Bytes that wait, by source.
-    bytes: Vec<(Source, usize)>,
+    bytes: Vec<(Origin, usize)>,
 }
 
 /// The messages of one source, in the order of arrival. An author whose messages wait in another lane stays there, so that
 /// they keep their order.
 struct Lane {
-    source: Source,
+    source: Origin,
     messages: VecDeque<Item>,
     /// The author of the last message taken.
     last: Author,
 }
 
 struct Item {
-    source: Source,
+    source: Origin,
     author: Author,
     topic: TopicId,
     message: Arc<Message>,
@@ -53,7 +53,7 @@ impl Queue {
     }
 
     /// Bytes that wait of one source.
-    pub(super) fn bytes(&self, source: Source) -> usize {
+    pub(super) fn bytes(&self, source: Origin) -> usize {
         self.bytes.iter().find(|(other, _)| *other == source).map_or(0, |(_, bytes)| *bytes)
     }
 
@@ -62,7 +62,7 @@ impl Queue {
         self.bytes.iter().map(|(_, bytes)| bytes).sum::<usize>() >= limits::QUEUE_BYTES
     }
 
-    pub(super) fn push(&mut self, source: Source, author: Author, topic: TopicId, message: Arc<Message>) {
+    pub(super) fn push(&mut self, source: Origin, author: Author, topic: TopicId, message: Arc<Message>) {
         let has_author = |lane: &Lane| author != 0 && lane.messages.iter().any(|item| item.author == author);
         let lane = self.lanes.iter().position(has_author);
         let lane = lane.or_else(|| self.lanes.iter().position(|lane| lane.source == source));
@@ -150,26 +150,26 @@ mod tests {
     fn sources_take_turns_and_so_do_authors() {
         let mut queue = Queue::default();
         for (source, author, text) in [
-            (Source::Peer(1), 7, "a1"),
-            (Source::Peer(1), 7, "a2"),
-            (Source::Peer(1), 7, "a3"),
-            (Source::Peer(1), 8, "b1"),
-            (Source::Own, 9, "own"),
+            (Origin::Peer(1), 7, "a1"),
+            (Origin::Peer(1), 7, "a2"),
+            (Origin::Peer(1), 7, "a3"),
+            (Origin::Peer(1), 8, "b1"),
+            (Origin::Own, 9, "own"),
         ] {
             queue.push(source, author, TopicId::FIRST, message(text));
         }
-        assert_eq!(queue.bytes(Source::Own), message("own").size());
+        assert_eq!(queue.bytes(Origin::Own), message("own").size());
         assert_eq!(texts(&mut queue), ["a1", "own", "b1", "a2", "a3"]);
-        assert!(queue.is_empty() && queue.bytes(Source::Peer(1)) == 0);
+        assert!(queue.is_empty() && queue.bytes(Origin::Peer(1)) == 0);
     }
 
     #[test]
     fn an_author_keeps_its_order_whichever_way_its_messages_come() {
         let mut queue = Queue::default();
         for (source, author, text) in [(1, 9, "x"), (1, 7, "a1"), (2, 7, "a2"), (2, 8, "b"), (1, 7, "a3")] {
-            queue.push(Source::Peer(source), author, TopicId::FIRST, message(text));
+            queue.push(Origin::Peer(source), author, TopicId::FIRST, message(text));
         }
-        assert_eq!(queue.bytes(Source::Peer(2)), message("a2").size() + message("b").size());
+        assert_eq!(queue.bytes(Origin::Peer(2)), message("a2").size() + message("b").size());
         assert_eq!(texts(&mut queue), ["x", "b", "a1", "a2", "a3"]);
         assert!(queue.bytes.is_empty());
     }
@@ -178,13 +178,13 @@ mod tests {
     fn what_the_peer_has_is_dropped() {
         let mut queue = Queue::default();
         for text in ["1", "2", "3"] {
-            queue.push(Source::Peer(1), 7, TopicId::FIRST, message(text));
+            queue.push(Origin::Peer(1), 7, TopicId::FIRST, message(text));
         }
         queue.remove(short(&message_id(b"2")));
         assert_eq!(texts(&mut queue), ["1", "3"]);
-        queue.push(Source::Own, 7, TopicId::FIRST, message("4"));
+        queue.push(Origin::Own, 7, TopicId::FIRST, message("4"));
         assert_eq!((queue.clear(), queue.pop().is_none()), (1, true));
-        queue.push(Source::Own, 7, TopicId::FIRST, message("5"));
+        queue.push(Origin::Own, 7, TopicId::FIRST, message("5"));
         queue.remove(short(&message_id(b"5")));
         assert!(queue.is_empty());
     }

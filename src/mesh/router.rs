@@ -17,10 +17,10 @@ use super::{
     Message, MessageId,
     message::{message_id, short},
     peer::{Connection, Peer},
-    queue::{Author, Source},
+    queue::{Author, Origin},
     score::Score,
     seen::Seen,
-    store::{Entry, Store},
+    store::{MessageCache, StoredMessage},
     topics::{TopicId, Topics},
     wire::{self, Fields, RawMessage},
 };
@@ -33,7 +33,7 @@ pub struct Router {
     /// Peers that disconnected a short time ago, with their subscriptions and scores. A peer of an older version sends its
     /// subscriptions on the first connection only, and may not have noticed the end of that one.
     former: Vec<(PeerId, Instant, Peer)>,
-    store: Store,
+    store: MessageCache,
     seen: Seen,
     /// Messages that are not validated yet.
     inbox: VecDeque<Received>,
@@ -128,7 +128,7 @@ impl Router {
             topics: Topics::default(),
             peers: FlatMap::default(),
             former: Vec::new(),
-            store: Store::default(),
+            store: MessageCache::default(),
             seen: Seen::new(now),
             inbox: VecDeque::new(),
             wanted: Vec::new(),
@@ -186,7 +186,7 @@ impl Router {
                 false => PublishError::NoPeers,
             });
         }
-        let is_full = |peer: &Peer| peer.queue.bytes(Source::Own) >= limits::PUBLISH_BYTES;
+        let is_full = |peer: &Peer| peer.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES;
         if self.peers.iter().any(|(id, peer)| targets.contains(id) && is_full(peer)) {
             self.is_awaited = true;
             return Err(PublishError::Busy);
@@ -194,9 +194,9 @@ impl Router {
         let message = Arc::new(Message::new(raw, id));
         self.seen.insert(topic.key(short(&id)), now);
         for (_, peer) in self.peers.iter_mut().filter(|(id, _)| targets.contains(id)) {
-            peer.queue.push(Source::Own, 0, topic, message.clone());
+            peer.queue.push(Origin::Own, 0, topic, message.clone());
         }
-        self.keep(Entry::new(topic, message, now));
+        self.keep(StoredMessage::new(topic, message, now));
         Ok(id)
     }
 
@@ -236,7 +236,7 @@ impl Router {
             self.refuse_copies(&from, topic, message.id());
         }
         let number = self.peers.get(&from).map_or(0, |peer| peer.number);
-        let source = Source::Peer(number);
+        let source = Origin::Peer(number);
         let author_hash = author.map_or(0, hash_author);
         let (mut is_congested, mut is_overfull) = (false, false);
         for (peer_id, peer) in self.peers.iter_mut() {
@@ -253,7 +253,7 @@ impl Router {
         if is_overfull {
             self.wake_at(now);
         }
-        self.keep(Entry::new(topic, message, now));
+        self.keep(StoredMessage::new(topic, message, now));
     }
 
     /// A peer forwarded a message that is provably invalid.
@@ -272,7 +272,7 @@ impl Router {
         self.expect_heartbeat(now);
     }
 
-    fn keep(&mut self, entry: Entry) {
+    fn keep(&mut self, entry: StoredMessage) {
         let is_outside = |peer: &Peer| peer.subscribed.contains(entry.topic) && !peer.is_in_mesh(entry.topic);
         if self.peers.values().any(is_outside) {
             self.expect_heartbeat(entry.at);
@@ -392,7 +392,7 @@ impl Router {
             let (id, peer) = self.peers.iter_mut().nth(at)?;
             let id = *id;
             let Some(connection) = peer.connection() else {
-                // There is nobody to send it to.
+                // There is no peer to send it to.
                 peer.queue.clear();
                 peer.outbox.clear();
                 continue;
@@ -402,7 +402,7 @@ impl Router {
                 self.greet(&id);
             }
             if may_lack {
-                self.offer_again(&id, now);
+                self.reoffer(&id, now);
             }
             let peer = self.peers.get_mut(&id)?;
             while peer.is_ready() {
@@ -422,7 +422,7 @@ impl Router {
     }
 
     fn report_writable(&mut self) -> Option<Action> {
-        let is_full = |peer: &Peer| peer.queue.bytes(Source::Own) >= limits::PUBLISH_BYTES;
+        let is_full = |peer: &Peer| peer.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES;
         if !self.is_awaited || self.peers.values().any(is_full) {
             return None;
         }
@@ -434,7 +434,7 @@ impl Router {
     /// of no use. Their own queues fill up then, and slow their publishers down.
     fn set_reading(&mut self, now: Instant) {
         let is_full = |number: u32| {
-            let source = Source::Peer(number);
+            let source = Origin::Peer(number);
             self.peers.values().any(|peer| peer.queue.bytes(source) >= limits::FORWARD_BYTES)
         };
         let is_slow = |peer: &&Peer| peer.is_congesting && is_full(peer.number);

@@ -11,13 +11,13 @@ use crate::limits;
 
 /// Bounded in bytes and in time. A queue that holds a message shares it.
 #[derive(Default)]
-pub(super) struct Store {
+pub(super) struct MessageCache {
     /// The oldest first.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<StoredMessage>,
     bytes: usize,
 }
 
-pub(super) struct Entry {
+pub(super) struct StoredMessage {
     /// Of the message's ID, here so that a search reads no message.
     short: u64,
     pub(super) topic: TopicId,
@@ -25,14 +25,14 @@ pub(super) struct Entry {
     pub(super) at: Instant,
 }
 
-impl Entry {
+impl StoredMessage {
     pub(super) fn new(topic: TopicId, message: Arc<Message>, at: Instant) -> Self {
-        Entry { short: short(message.id()), topic, message, at }
+        StoredMessage { short: short(message.id()), topic, message, at }
     }
 }
 
-impl Store {
-    pub(super) fn insert(&mut self, entry: Entry) {
+impl MessageCache {
+    pub(super) fn insert(&mut self, entry: StoredMessage) {
         let now = entry.at;
         self.bytes += entry.message.size();
         self.entries.push_back(entry);
@@ -65,18 +65,18 @@ impl Store {
         self.bytes = self.entries.iter().map(|entry| entry.message.size()).sum();
     }
 
-    pub(super) fn get(&self, id: &MessageId) -> Option<&Entry> {
+    pub(super) fn get(&self, id: &MessageId) -> Option<&StoredMessage> {
         // Requests are for recent messages.
         self.iter().find(|entry| entry.short == short(id) && entry.message.id() == id)
     }
 
     /// All messages, the latest first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Entry> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &StoredMessage> {
         self.entries.iter().rev()
     }
 
     /// The messages that are at most `age` old, the latest first.
-    pub(super) fn since(&self, age: Duration, now: Instant) -> impl Iterator<Item = &Entry> {
+    pub(super) fn since(&self, age: Duration, now: Instant) -> impl Iterator<Item = &StoredMessage> {
         self.iter().take_while(move |entry| now <= entry.at + age)
     }
 
@@ -91,15 +91,15 @@ mod tests {
     use super::*;
     use crate::mesh::{message_id, wire::RawMessage};
 
-    fn entry(data: &[u8], at: Instant) -> Entry {
+    fn entry(data: &[u8], at: Instant) -> StoredMessage {
         let raw = RawMessage { data, topic: b"den", ..RawMessage::default() };
         let message = Arc::new(Message::new(&raw, message_id(data)));
-        Entry::new(TopicId::FIRST, message, at)
+        StoredMessage::new(TopicId::FIRST, message, at)
     }
 
     #[test]
     fn messages_are_found_until_they_are_too_old() {
-        let (start, mut store) = (Instant::now(), Store::default());
+        let (start, mut store) = (Instant::now(), MessageCache::default());
         store.insert(entry(b"one", start));
         assert_eq!(store.get(&message_id(b"one")).map(|entry| entry.message.data()), Some(&b"one"[..]));
         let later = start + limits::STORE_TIME;
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn bytes_are_limited() {
-        let (now, mut store) = (Instant::now(), Store::default());
+        let (now, mut store) = (Instant::now(), MessageCache::default());
         for number in 0..3 * limits::STORE_BYTES / limits::ENVELOPE_BYTES {
             let mut data = vec![0; limits::ENVELOPE_BYTES];
             data[..8].copy_from_slice(&(number as u64).to_be_bytes());

@@ -59,7 +59,7 @@ struct Attempts {
     /// When this node begins the next one. `None`: it does not.
     due: Option<Instant>,
     /// The agreement that counts, of those under way.
-    current: Option<(u32, Role)>,
+    current: Option<(u32, DcutrRole)>,
     /// When both peers last dialled.
     dialled: Option<Instant>,
     /// Dials whose outcome is open.
@@ -70,13 +70,13 @@ struct Attempts {
 pub struct Agreement {
     peer: PeerId,
     number: u32,
-    role: Role,
+    role: DcutrRole,
     addrs: Result<Vec<Multiaddr>, dcutr::Error>,
 }
 
 /// Which of the specification's two roles this node has in an agreement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
+enum DcutrRole {
     /// It reached the peer through the relay, and answers.
     A,
     /// It was reached through the relay, and begins.
@@ -226,10 +226,10 @@ impl HolePunch {
             }
             log::debug!("attempt {count} at a direct connection to {peer}");
             let (own, stream) = (self.own_addresses(view), self.dcutr.open(peer));
-            let number = self.begin(peer, Role::B);
+            let number = self.begin(peer, DcutrRole::B);
             self.dcutr.spawn(async move {
                 let addrs = async { dcutr::initiate(stream.await?, &own).await };
-                Agreement { peer, number, role: Role::B, addrs: addrs.await }
+                Agreement { peer, number, role: DcutrRole::B, addrs: addrs.await }
             });
         }
     }
@@ -321,22 +321,22 @@ impl HolePunch {
         let current = self.relayed.get(peer).and_then(|attempts| attempts.current);
         match current {
             None => true,
-            Some((_, Role::A)) => false,
-            Some((_, Role::B)) => view.local < *peer,
+            Some((_, DcutrRole::A)) => false,
+            Some((_, DcutrRole::B)) => view.local < *peer,
         }
     }
 
     /// Agrees with a peer that begins.
     fn respond(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
         let (own, peer) = (self.own_addresses(view), caller.peer);
-        let number = self.begin(peer, Role::A);
-        let agreement = move |addrs| Agreement { peer, number, role: Role::A, addrs };
+        let number = self.begin(peer, DcutrRole::A);
+        let agreement = move |addrs| Agreement { peer, number, role: DcutrRole::A, addrs };
         let respond = async move { agreement(dcutr::respond(stream, &own).await) };
         self.dcutr.serve(caller, respond, agreement(Err(dcutr::Error::Timeout)));
     }
 
     /// An agreement begins. Returns its number.
-    fn begin(&mut self, peer: PeerId, role: Role) -> u32 {
+    fn begin(&mut self, peer: PeerId, role: DcutrRole) -> u32 {
         self.number = self.number.wrapping_add(1);
         self.relayed.get_or_insert(peer, Attempts::default()).current = Some((self.number, role));
         self.number
@@ -372,7 +372,7 @@ impl HolePunch {
 }
 
 /// The dials of this node's role, at the addresses that may be dialled. The peer dials at the same moment.
-fn dials(peer: PeerId, role: Role, mut addrs: Vec<Multiaddr>, view: &View<'_>) -> Vec<DialOpts> {
+fn dials(peer: PeerId, role: DcutrRole, mut addrs: Vec<Multiaddr>, view: &View<'_>) -> Vec<DialOpts> {
     addrs.retain(|addr| !scope::is_circuit(addr) && view.networks.may_dial_peer(addr));
     if !view.connections.is_relayed(&peer) || addrs.is_empty() {
         return Vec::new();
@@ -381,12 +381,12 @@ fn dials(peer: PeerId, role: Role, mut addrs: Vec<Multiaddr>, view: &View<'_>) -
     let opts = |addrs| DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
     let quic: Vec<Multiaddr> = addrs.iter().filter(|addr| scope::is_quic(addr)).cloned().collect();
     let mut dials = match role {
-        Role::A => vec![opts(addrs).build()],
-        Role::B => vec![opts(addrs).override_role().build()],
+        DcutrRole::A => vec![opts(addrs).build()],
+        DcutrRole::B => vec![opts(addrs).override_role().build()],
     };
     // With QUIC, B only opens its NAT, and A dials. If B's NAT maps each destination to another port, A's dial fails;
     // then B's own dial succeeds if A's NAT admits it.
-    if role == Role::B && !quic.is_empty() {
+    if role == DcutrRole::B && !quic.is_empty() {
         dials.push(opts(quic).build());
     }
     dials

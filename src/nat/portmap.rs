@@ -35,10 +35,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 
 use self::driver::Driver;
-pub use self::{
-    probe::probe,
-    service::{PortMapping, on_event},
-};
+pub use self::{probe::probe, service::PortMapping};
 use crate::{
     api::{RouterReport, Support},
     limits,

@@ -1,4 +1,4 @@
-//! Chooses the way of IPv4 to the Internet: the best uplink that works, or a NAT64 if there is no uplink.
+//! Chooses the egress of IPv4 to the Internet: the best uplink that works, or a NAT64 if there is no uplink.
 //!
 //! The kernel keeps using a route whose cable is pulled, or whose provider is dead. It reports the first. The second shows
 //! when packets stay unanswered; then `probe` tries one uplink after the other. Sockets follow by `egress`.
@@ -17,14 +17,14 @@ use futures::{FutureExt, future::BoxFuture};
 use libp2p::Multiaddr;
 use warren_timer::Delay;
 
-use self::probe::{Examination, Target};
+use self::probe::{Examination, ProbeTarget};
 use crate::{
     api::{UplinkInfo, UplinkState, quic_addr},
     config::Config,
     discovery::scope,
     limits,
     transport::{
-        egress::{self, Exit, Table, Way},
+        egress::{self, Egress, Exit, Table},
         nat64,
         netlink::{
             uplinks::{Changes, routes},
@@ -38,11 +38,11 @@ pub struct Uplinks {
     changes: Option<Changes>,
     /// The addresses of bootstrap peers and relays, and what they resolve to.
     named: Vec<Multiaddr>,
-    targets: Vec<Target>,
+    targets: Vec<ProbeTarget>,
     /// Examinations in a row that found no working uplink.
     failures: u8,
     /// The best first.
-    links: Vec<Link>,
+    links: Vec<UplinkEntry>,
     /// One whose route has gone. Its connections must not send by another uplink: in that NAT they would take the external
     /// port that the next punch needs.
     former: Option<Exit>,
@@ -51,8 +51,8 @@ pub struct Uplinks {
     /// The prefix of a NAT64 according to the router, with its expiry; and according to DNS.
     advertised: Option<(nat64::Prefix, Instant)>,
     resolved: Option<nat64::Prefix>,
-    /// What is in use. [`Way::Kernel`]: nothing that is known here.
-    way: Way,
+    /// What is in use. [`Egress::Kernel`]: nothing that is known here.
+    egress: Egress,
     /// Fires when the routes are to be read.
     settle: Option<Delay>,
     /// The routes were too many, or could not be read.
@@ -63,21 +63,21 @@ pub struct Uplinks {
     pause: Option<Delay>,
 }
 
-struct Link {
+struct UplinkEntry {
     exit: Exit,
     name: String,
     /// Never [`UplinkState::Active`].
     state: UplinkState,
 }
 
-/// The way has changed, or more is known about it.
-pub struct Change {
+/// The egress has changed, or more is known about it.
+pub struct UplinkChange {
     /// Peers see this node at another address now.
     pub has_moved: bool,
 }
 
 impl Uplinks {
-    /// `None`: the operator has chosen the addresses of the node, and with them its way.
+    /// `None`: the operator has chosen the addresses of the node, and with them its egress.
     pub fn of_node(config: &Config) -> Option<Self> {
         let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
         let mut uplinks = (egress::IS_BUILT && config.listen.iter().any(is_any)).then(Self::start)?;
@@ -97,7 +97,7 @@ impl Uplinks {
             ipv6_only: None,
             advertised: None,
             resolved: None,
-            way: Way::Kernel,
+            egress: Egress::Kernel,
             settle: None,
             lacks_routes: false,
             examination: None,
@@ -129,7 +129,7 @@ impl Uplinks {
 
     /// Whether IPv4 peers are out of reach until a NAT64 is found.
     pub fn lacks_nat64(&self) -> bool {
-        self.ipv6_only.is_some() && self.way == Way::Kernel
+        self.ipv6_only.is_some() && self.egress == Egress::Kernel
     }
 
     /// The named peers by IPv4: a connection to them by name or by IPv6 does not tell the external IPv4 address.
@@ -139,11 +139,11 @@ impl Uplinks {
 
     pub fn infos(&self) -> Vec<UplinkInfo> {
         let mut infos = Vec::new();
-        for Link { exit, name, state } in &self.links {
-            let state = if self.way == Way::Uplink(*exit) { UplinkState::Active } else { *state };
+        for UplinkEntry { exit, name, state } in &self.links {
+            let state = if self.egress == Egress::Uplink(*exit) { UplinkState::Active } else { *state };
             infos.push(UplinkInfo { name: name.clone(), addr: exit.ip.to_string(), state });
         }
-        if let Way::Nat64(prefix) = self.way {
+        if let Egress::Nat64(prefix) = self.egress {
             infos.push(UplinkInfo {
                 name: UplinkInfo::NAT64.into(),
                 addr: prefix.to_string(),
@@ -153,7 +153,7 @@ impl Uplinks {
         infos
     }
 
-    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Change> {
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<UplinkChange> {
         self.poll_kernel(cx);
         if self.settle.take_if(|delay| delay.poll_unpin(cx).is_ready()).is_some() {
             return Poll::Ready(self.choose());
@@ -179,7 +179,8 @@ impl Uplinks {
                 && (!lifetime.is_zero() || self.advertised.is_some_and(|(known, _)| known == prefix))
             {
                 self.advertised = Some((prefix, Instant::now() + lifetime));
-                return self.ipv6_only.is_some() && (lifetime.is_zero() || self.way != Way::Nat64(prefix));
+                return self.ipv6_only.is_some()
+                    && (lifetime.is_zero() || self.egress != Egress::Nat64(prefix));
             }
             false
         };
@@ -200,7 +201,7 @@ impl Uplinks {
             named: self.named.clone(),
             targets: self.targets.clone(),
             interfaces: connected.map(|link| link.exit.interface).collect(),
-            active: if let Way::Uplink(exit) = self.way { Some(exit.interface) } else { None },
+            active: if let Egress::Uplink(exit) = self.egress { Some(exit.interface) } else { None },
             needs_advertisement: self.ipv6_only.is_some() && self.failures < solicitations,
             needs_nat64: self.ipv6_only.is_some(),
             ..Examination::default()
@@ -208,7 +209,7 @@ impl Uplinks {
         self.examination = Some(examination.run().boxed());
     }
 
-    fn on_examined(&mut self, found: Examination) -> Change {
+    fn on_examined(&mut self, found: Examination) -> UplinkChange {
         self.examination = None;
         self.targets = found.targets;
         self.resolved = found.nat64.or(self.resolved);
@@ -229,14 +230,14 @@ impl Uplinks {
         self.choose()
     }
 
-    /// Reads the routes, and tells the sockets which way to take.
-    fn choose(&mut self) -> Change {
+    /// Reads the routes, and tells the sockets which egress to use.
+    fn choose(&mut self) -> UplinkChange {
         let routes = routes();
         self.lacks_routes = routes.routed.is_empty();
         let [kernel, ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
         let ipv6_only = ipv6.filter(|_| kernel.is_none());
         let links = self.links_of(&routes.defaults, kernel);
-        let is_same = |(a, b): (&Link, &Link)| a.exit == b.exit && a.state == b.state;
+        let is_same = |(a, b): (&UplinkEntry, &UplinkEntry)| a.exit == b.exit && a.state == b.state;
         if ipv6_only != self.ipv6_only
             || links.len() != self.links.len()
             || !links.iter().zip(&self.links).all(is_same)
@@ -257,26 +258,27 @@ impl Uplinks {
         let nat64 = advertised.map(|(prefix, _)| prefix).or(self.resolved).filter(|_| ipv6_only.is_some());
         let first = |state| self.links.iter().find(|link| link.state == state);
         let exit = first(UplinkState::Standby).or(first(UplinkState::Silent)).map(|link| link.exit);
-        let way = exit.map(Way::Uplink).or(nat64.map(Way::Nat64)).unwrap_or(Way::Kernel);
+        let egress = exit.map(Egress::Uplink).or(nat64.map(Egress::Nat64)).unwrap_or(Egress::Kernel);
         let is_other = |exit: &Exit| kernel != Some(exit.ip.into());
         egress::set(Table {
-            default: if exit.as_ref().is_none_or(is_other) { way } else { Way::Kernel },
+            default: if exit.as_ref().is_none_or(is_other) { egress } else { Egress::Kernel },
             active: exit.map(|exit| exit.ip.into()),
             exits: if exits.len() > 1 { exits } else { Vec::new() },
             routed: routes.routed,
         });
-        let before = std::mem::replace(&mut self.way, way);
-        let has_moved = way != before && way != Way::Kernel && (before != Way::Kernel || nat64.is_some());
+        let before = std::mem::replace(&mut self.egress, egress);
+        let has_moved =
+            egress != before && egress != Egress::Kernel && (before != Egress::Kernel || nat64.is_some());
         if has_moved {
             self.infos().iter().for_each(|uplink| log::info!("uplink {uplink}"));
         }
-        Change { has_moved }
+        UplinkChange { has_moved }
     }
 
     /// `kernel`: the source address that the kernel chooses. If it is none of an uplink, the administrator sends all into
     /// a VPN, and no packet may pass that by.
-    fn links_of(&self, defaults: &[(u32, bool)], kernel: Option<IpAddr>) -> Vec<Link> {
-        let mut links: Vec<Link> = Vec::new();
+    fn links_of(&self, defaults: &[(u32, bool)], kernel: Option<IpAddr>) -> Vec<UplinkEntry> {
+        let mut links: Vec<UplinkEntry> = Vec::new();
         for (interface, has_carrier) in defaults.iter().take(limits::UPLINKS) {
             let Some((exit, name)) = exit_at(*interface) else { continue };
             let state = match self.links.iter().find(|link| link.exit == exit).map(|link| link.state) {
@@ -287,7 +289,7 @@ impl Uplinks {
             if links.iter().all(|link| link.exit != exit) {
                 // Rules may prefer another uplink than the metrics do.
                 let place = if kernel == Some(exit.ip.into()) { 0 } else { links.len() };
-                links.insert(place, Link { exit, name, state });
+                links.insert(place, UplinkEntry { exit, name, state });
             }
         }
         if links.first().map(|link| link.exit.ip.into()) != kernel {
@@ -301,7 +303,8 @@ impl Uplinks {
 fn exit_at(interface: u32) -> Option<(Exit, String)> {
     let interface = NonZeroU32::new(interface)?;
     let socket =
-        probe::connect(interface, Target { addr: SocketAddr::new(INTERNET[0], 1), is_quic: true }).ok()?;
+        probe::connect(interface, ProbeTarget { addr: SocketAddr::new(INTERNET[0], 1), is_quic: true })
+            .ok()?;
     let ip = *socket.local_addr().ok()?.as_socket_ipv4()?.ip();
     let name = rustix::net::netdevice::index_to_name(&socket, interface.get()).ok()?;
     let read = |file: &str| fs::read_to_string(format!("/sys/class/net/{name}/{file}")).ok();

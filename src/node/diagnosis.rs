@@ -34,7 +34,7 @@ impl Node {
             peers: self.connections.table.len(),
             verdict,
             reservations: self.swarm.behaviour().relay_client.reservations().held().count(),
-            is_relay: self.role.is_relay,
+            is_relay: self.exposure.is_relay,
             forwarding: self.forwarding(),
             own: own.map(|addr| self.with_peer_id(addr)),
         };
@@ -43,14 +43,14 @@ impl Node {
         Diagnosis { named, uplinks, verdict, members, advice }
     }
 
-    /// A relay that nobody can dial says so, once for each reason.
+    /// A relay that no peer can dial says so, once for each reason.
     pub(super) fn warn_of_hidden_relay(&mut self) {
         let advice = self.forwarding().map(|forwarding| forwarding.to_string());
-        if self.hidden != advice {
+        if self.exposure.advice != advice {
             if let Some(advice) = &advice {
                 log::warn!("nobody outside can dial this relay: {advice}");
             }
-            self.hidden = advice;
+            self.exposure.advice = advice;
         }
     }
 
@@ -58,9 +58,9 @@ impl Node {
     fn forwarding(&self) -> Option<Forwarding> {
         let router = self.traversal.port_mapping.router();
         let found = match self.traversal.autonat.verdict() {
-            _ if !self.role.is_relay => None,
+            _ if !self.exposure.is_relay => None,
             Reachability::Reachable => None,
-            Reachability::Unknown if self.role.is_external => None,
+            Reachability::Unknown if self.exposure.is_external => None,
             Reachability::Unknown => Forwarding::needed(router?),
             Reachability::Partly | Reachability::Unreachable => {
                 Some(router.map(Forwarding::at).unwrap_or_default())

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Something that NAT traversal does with a view of the rest of the node. It adds what it wants of the node.
-type Step<'a> = dyn FnMut(&mut Traversal, &View<'_>, &mut Metrics, &mut Vec<nat::Action>) + 'a;
+type TraversalCall<'a> = dyn FnMut(&mut Traversal, &View<'_>, &mut Metrics, &mut Vec<nat::Action>) + 'a;
 
 impl Node {
     pub(super) fn on_swarm(&mut self, event: SwarmEvent<BehaviourEvent>) {
@@ -47,7 +47,7 @@ impl Node {
                 self.on_listeners_changed(now);
             }
             SwarmEvent::ExpiredListenAddr { address, listener_id } => {
-                if self.role.is_relay {
+                if self.exposure.is_relay {
                     self.swarm.remove_external_address(&address);
                 }
                 let addr = self.with_peer_id(address);
@@ -166,7 +166,8 @@ impl Node {
         let is_relayed = scope::is_circuit(&addr);
         // A peer that comes through a relay or a punched path could not dial this node.
         let is_unaided = is_inbound && !is_relayed && !was_relayed && !is_requested;
-        let is_private = self.traversal.autonat.is_private() && !self.role.is_relay && !self.role.is_external;
+        let is_private =
+            self.traversal.autonat.is_private() && !self.exposure.is_relay && !self.exposure.is_external;
         if is_unaided && !is_private {
             // Which others can is for them to judge, by the published addresses.
             dht::set_server(&mut self.swarm, true);
@@ -223,8 +224,8 @@ impl Node {
         self.traversal.hole_punch.on_dial_failure(peer, id, metrics);
         self.traversal.uplinks().into_iter().for_each(Uplinks::suspect);
         if let Some(peer) = &peer {
-            let trouble = || dial_error::trouble(error);
-            self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &trouble, now);
+            let cause = || dial_error::host_error(error);
+            self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &cause, now);
         }
         if let Some((addr, why)) = self.connections.on_dial_failure(peer, id, error, &self.rooms, now) {
             event_bus.publish(Event::Problem(format!("no connection to {addr}: {why}")));
@@ -341,7 +342,7 @@ impl Node {
     }
 
     /// Has NAT traversal do something with a view of the rest of the node, and does what it wants.
-    fn traverse(&mut self, run: &mut Step<'_>) {
+    fn traverse(&mut self, run: &mut TraversalCall<'_>) {
         let Self { swarm, connections, traversal, api, .. } = self;
         let reservations = swarm.behaviour().relay_client.reservations();
         let view = View {
@@ -384,10 +385,10 @@ impl Node {
             nat::Action::Router => self.warn_of_hidden_relay(),
             nat::Action::Nat(summary) => self.api.event_bus.publish(Event::Nat(summary)),
             nat::Action::Reachability { verdict, addrs } => {
-                if !self.role.is_relay && verdict != Reachability::Unknown {
+                if !self.exposure.is_relay && verdict != Reachability::Unknown {
                     dht::set_server(
                         &mut self.swarm,
-                        self.role.is_external || verdict == Reachability::Reachable,
+                        self.exposure.is_external || verdict == Reachability::Reachable,
                     );
                 }
                 self.api.event_bus.publish(Event::Reachability { verdict, addrs });
@@ -411,7 +412,8 @@ impl Node {
         if self.traversal.is_due(now) {
             self.traverse(&mut |traversal, view, _, actions| traversal.poll(view, actions));
         }
-        let is_public = self.role.is_relay || self.role.is_external || self.traversal.autonat.is_reachable();
+        let is_public =
+            self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable();
         self.swarm.behaviour_mut().relay_client.want(if is_public { 0 } else { limits::RESERVATIONS });
     }
 
@@ -446,7 +448,7 @@ impl Node {
     /// A relay publishes its listen addresses: by running it, its operator says that peers can dial it there.
     fn publish_as_relay(&mut self, addr: &Multiaddr) {
         let is_loopback = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
-        if self.role.is_relay && (!is_loopback || self.connections.book.networks().may_dial(addr)) {
+        if self.exposure.is_relay && (!is_loopback || self.connections.book.networks().may_dial(addr)) {
             self.swarm.add_external_address(addr.clone());
         }
     }

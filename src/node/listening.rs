@@ -12,14 +12,14 @@ pub(super) struct Listening(Vec<Wanted>);
 
 struct Wanted {
     addr: Multiaddr,
-    state: State,
+    state: ListenState,
     /// The delay before the next attempt, if this one fails.
     delay: Duration,
     /// The latest error, which is reported once.
     error: Option<String>,
 }
 
-enum State {
+enum ListenState {
     Listening(ListenerId),
     /// The next attempt is due then.
     Waiting(Instant),
@@ -31,7 +31,7 @@ impl Listening {
     pub(super) fn new(addrs: &[Multiaddr], now: Instant) -> Self {
         let wanted = |addr: &Multiaddr| Wanted {
             addr: addr.clone(),
-            state: State::Waiting(now),
+            state: ListenState::Waiting(now),
             delay: limits::NAMED_RETRY_FIRST,
             error: None,
         };
@@ -46,29 +46,29 @@ impl Listening {
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let waiting = self.0.iter().filter_map(|wanted| match wanted.state {
-            State::Waiting(due) => Some(due),
-            State::Listening(_) | State::Omitted => None,
+            ListenState::Waiting(due) => Some(due),
+            ListenState::Listening(_) | ListenState::Omitted => None,
         });
         waiting.min()
     }
 
     /// The addresses to try now, with their places. One of the next three methods has to follow for each.
     pub(super) fn due(&self, now: Instant) -> Vec<(usize, Multiaddr)> {
-        let is_due = |wanted: &Wanted| matches!(wanted.state, State::Waiting(due) if due <= now);
+        let is_due = |wanted: &Wanted| matches!(wanted.state, ListenState::Waiting(due) if due <= now);
         let all = self.0.iter().enumerate().filter(|(_, wanted)| is_due(wanted));
         all.map(|(place, wanted)| (place, wanted.addr.clone())).collect()
     }
 
     pub(super) fn on_listening(&mut self, place: usize, listener: ListenerId) {
         let wanted = &mut self.0[place];
-        (wanted.state, wanted.error) = (State::Listening(listener), None);
+        (wanted.state, wanted.error) = (ListenState::Listening(listener), None);
         wanted.delay = limits::NAMED_RETRY_FIRST;
     }
 
     /// Schedules the next attempt. Returns whether the error is another one than that of the attempt before.
     pub(super) fn on_failure(&mut self, place: usize, error: String, now: Instant) -> bool {
         let wanted = &mut self.0[place];
-        wanted.state = State::Waiting(now + wanted.delay);
+        wanted.state = ListenState::Waiting(now + wanted.delay);
         wanted.delay = (2 * wanted.delay).min(limits::NAMED_RETRY_MOST);
         let is_new = wanted.error.as_ref() != Some(&error);
         wanted.error = Some(error);
@@ -76,7 +76,7 @@ impl Listening {
     }
 
     pub(super) fn omit(&mut self, place: usize) {
-        self.0[place].state = State::Omitted;
+        self.0[place].state = ListenState::Omitted;
     }
 
     /// The machine has lost an address of a listener. Returns whether that was its only one: then the listener has to be
@@ -84,10 +84,10 @@ impl Listening {
     pub(super) fn on_expired(&mut self, listener: ListenerId, now: Instant) -> bool {
         let is_lost = |wanted: &&mut Wanted| {
             let has_one = scope::ip_of(&wanted.addr).is_some_and(|ip| !ip.is_unspecified());
-            has_one && matches!(wanted.state, State::Listening(id) if id == listener)
+            has_one && matches!(wanted.state, ListenState::Listening(id) if id == listener)
         };
         let lost = self.0.iter_mut().find(is_lost);
-        lost.map(|wanted| wanted.state = State::Waiting(now)).is_some()
+        lost.map(|wanted| wanted.state = ListenState::Waiting(now)).is_some()
     }
 }
 

@@ -9,7 +9,7 @@ use smol::future;
 use super::{Node, nick_of, others, reply};
 use crate::{
     api::{Answer, Event, Refusal},
-    config::{Changes, Config, ConfigError, ConfigSource},
+    config::{Config, ConfigError, ConfigSource, OptionChanges},
     connections::access::AccessLists,
     limits, logs,
     on_thread::on_thread,
@@ -93,7 +93,7 @@ impl Node {
         }
     }
 
-    fn apply(&mut self, new: Config) -> Result<Changes, Refusal> {
+    fn apply(&mut self, new: Config) -> Result<OptionChanges, Refusal> {
         let old = &self.reloads.now;
         let changes = new.source.changes(&old.source, &self.reloads.start);
         let leave: Vec<Room> = old.rooms.iter().filter(|room| !new.rooms.contains(room)).cloned().collect();

@@ -13,7 +13,7 @@ use std::{
 
 use libp2p::{PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 
-use super::streams::{Control, Target};
+use super::streams::{Control, StreamTarget};
 use crate::limits;
 
 /// Keeps a peer connected until it is dropped.
@@ -78,7 +78,7 @@ impl Lease {
         connection: ConnectionId,
         name: StreamProtocol,
     ) -> impl Future<Output = io::Result<Stream>> + Send + use<> {
-        self.control.clone().open(Target::Connection(self.peer, connection), name)
+        self.control.clone().open(StreamTarget::Connection(self.peer, connection), name)
     }
 
     /// The best connection now. The task is woken when that changes.

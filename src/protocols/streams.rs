@@ -48,7 +48,7 @@ pub(crate) struct OpenStream {
 
 /// The connection that a stream is for.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Target {
+pub(super) enum StreamTarget {
     Peer(PeerId),
     Connection(PeerId, ConnectionId),
 }
@@ -56,7 +56,7 @@ pub(super) enum Target {
 /// Requests streams, and offers protocols.
 #[derive(Clone)]
 pub(crate) struct Control {
-    requests: mpsc::Sender<(Target, OpenStream)>,
+    requests: mpsc::Sender<(StreamTarget, OpenStream)>,
     offers: Offers,
 }
 
@@ -66,14 +66,14 @@ struct Offers(Arc<Mutex<Offered>>);
 
 #[derive(Default)]
 struct Offered {
-    protocols: Vec<Offer>,
+    protocols: Vec<OfferedProtocol>,
     /// The networks of this machine: peers in them are exempt from shares.
     networks: Networks,
     /// Connected peers that the operator named, which are exempt, too.
     named: FlatSet<PeerId>,
 }
 
-struct Offer {
+struct OfferedProtocol {
     name: StreamProtocol,
     waiting: Slots<Stream>,
     /// Has room for one message, which says that a stream waits.
@@ -87,7 +87,7 @@ impl Offers {
 }
 
 impl Offered {
-    fn find(&mut self, name: &StreamProtocol) -> Option<&mut Offer> {
+    fn find(&mut self, name: &StreamProtocol) -> Option<&mut OfferedProtocol> {
         self.protocols.iter_mut().find(|offer| offer.name == *name)
     }
 }
@@ -95,7 +95,7 @@ impl Offered {
 impl Control {
     /// # Errors
     /// [`io::ErrorKind::NotConnected`]; [`io::ErrorKind::Unsupported`] if the peer does not support the protocol.
-    pub(super) async fn open(mut self, target: Target, name: StreamProtocol) -> io::Result<Stream> {
+    pub(super) async fn open(mut self, target: StreamTarget, name: StreamProtocol) -> io::Result<Stream> {
         let (reply, result) = oneshot::channel();
         // A cloned sender always has room for one more.
         self.requests.try_send((target, OpenStream { name, reply })).map_err(io::Error::other)?;
@@ -106,7 +106,7 @@ impl Control {
     pub(super) fn offer(&self, name: StreamProtocol) -> Receiver<()> {
         let (signal, signals) = async_channel::bounded(1);
         self.withdraw(&name);
-        let offer = Offer { name, waiting: Slots::new(limits::INBOUND_STREAMS), signal };
+        let offer = OfferedProtocol { name, waiting: Slots::new(limits::INBOUND_STREAMS), signal };
         self.offers.lock().protocols.push(offer);
         signals
     }
@@ -131,7 +131,7 @@ impl Control {
 
 /// The part in the swarm.
 pub(crate) struct Behaviour {
-    requests: mpsc::Receiver<(Target, OpenStream)>,
+    requests: mpsc::Receiver<(StreamTarget, OpenStream)>,
     control: Control,
     connections: Preferred,
 }
@@ -164,10 +164,10 @@ impl Behaviour {
         self.control.offers.lock().networks = networks;
     }
 
-    fn find(&self, target: Target) -> Option<(PeerId, ConnectionId)> {
+    fn find(&self, target: StreamTarget) -> Option<(PeerId, ConnectionId)> {
         match target {
-            Target::Peer(peer) => Some((peer, self.connections.get(&peer)?)),
-            Target::Connection(peer, id) => self.connections.has(&peer, id).then_some((peer, id)),
+            StreamTarget::Peer(peer) => Some((peer, self.connections.get(&peer)?)),
+            StreamTarget::Connection(peer, id) => self.connections.has(&peer, id).then_some((peer, id)),
         }
     }
 }

@@ -12,7 +12,7 @@ use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, core::transport::ListenerId};
 
 use crate::{
-    api::{Health, HostKind, HostState, NamedHost, Trouble},
+    api::{Health, HostError, HostKind, HostState, NamedHost},
     limits,
 };
 
@@ -63,8 +63,7 @@ impl Renew {
 /// What the behaviour is to do.
 #[derive(Debug, PartialEq)]
 pub enum ReservationAction {
-    /// Listen at this relay's address, which requests a reservation; then call [`Reservations::on_requested`] or
-    /// [`Reservations::on_request_failed`].
+    /// Listen at this relay's address, which requests a reservation; then call [`Reservations::on_requested`].
     Reserve(PeerId, Multiaddr),
     /// Renew the reservation of this listener; then call [`Reservations::on_accepted`] or
     /// [`Reservations::on_renewal_failed`].
@@ -202,13 +201,6 @@ impl Reservations {
         }
     }
 
-    /// The request could not be sent.
-    pub fn on_request_failed(&mut self, peer: &PeerId, now: Instant, jitter: f64) {
-        if let Some(relay) = self.known.get_mut(peer) {
-            relay.back_off(now, jitter);
-        }
-    }
-
     /// The relay made or renewed the reservation: for this lifetime, if that is known.
     pub fn on_accepted(&mut self, peer: &PeerId, lifetime: Option<Duration>, now: Instant) {
         let Some(relay) = self.known.get_mut(peer) else { return };
@@ -224,11 +216,11 @@ impl Reservations {
     }
 
     /// A dial of the relay or a request to it has failed for this reason.
-    pub fn on_error(&mut self, peer: &PeerId, trouble: &dyn Fn() -> Trouble, now: Instant) {
+    pub fn on_error(&mut self, peer: &PeerId, cause: &dyn Fn() -> HostError, now: Instant) {
         if let Some(relay) = self.known.get_mut(peer)
             && !matches!(relay.state, ReservationState::Held { .. })
         {
-            relay.health.on_failure(trouble(), now);
+            relay.health.on_failure(cause(), now);
         }
     }
 
@@ -276,7 +268,7 @@ impl Reservations {
             let mut host = relay.health.report(HostKind::Relay, addr, due, now);
             let is_idle = idle(&relay) && !is_needed;
             if is_idle && (self.wanted == 0 || !relay.health.is_down()) {
-                (host.state, host.trouble) = (HostState::Unused, None);
+                (host.state, host.cause) = (HostState::Unused, None);
             }
             Some(host)
         })
@@ -394,8 +386,8 @@ mod tests {
         assert_eq!(report(&relays, now), (HostState::Up, None));
         relays.on_listener_closed(listener, now, 0.0);
         assert_eq!(report(&relays, now), (HostState::Down, Some(limits::RELAY_RETRY_FIRST)));
-        relays.on_error(&one, &|| Trouble::new(DialOutcome::Refused, "refused"), now);
-        assert_eq!(relays.named(now).next().and_then(|host| host.trouble).expect("an error").text, "refused");
+        relays.on_error(&one, &|| HostError::new(DialOutcome::Refused, "refused"), now);
+        assert_eq!(relays.named(now).next().and_then(|host| host.cause).expect("an error").text, "refused");
         relays.set_wanted(0);
         assert_eq!(report(&relays, now), (HostState::Unused, None));
     }

@@ -38,9 +38,9 @@ use warren_timer::Delay;
 pub use self::budget::Standing;
 use self::{
     budget::SharedBudgets,
-    handler::{Handler, HandlerCommand, HandlerEvent, Offer},
+    handler::{CircuitOffer, Handler, HandlerCommand, HandlerEvent},
     message::HopRequest,
-    quota::{CircuitId, PeerBuckets, Quota, Refusal},
+    quota::{CircuitId, PeerBuckets, Quota, QuotaRefusal},
 };
 use crate::{
     config::RelayLimits as Limits,
@@ -68,7 +68,7 @@ pub struct Behaviour {
     /// The networks of this machine: peers in them do not count.
     networks: Networks,
     own: OwnAddresses,
-    /// What nobody has read yet of a circuit waits here.
+    /// The unread bytes of a circuit wait here.
     unread: Option<Arc<Budget>>,
     /// For the swarm. Each one follows from an event of a handler.
     queue: VecDeque<ToSwarm<Event, HandlerCommand>>,
@@ -205,7 +205,7 @@ impl Behaviour {
         let Some([_, (target, connection)]) = self.quota.ends(circuit) else { return };
         self.pending.insert(circuit, stream);
         self.on_circuits();
-        self.notify_handler(target, connection, HandlerCommand::Offer(Offer { circuit, source }));
+        self.notify_handler(target, connection, HandlerCommand::Offer(CircuitOffer { circuit, source }));
         self.report([source, target]);
     }
 
@@ -351,10 +351,10 @@ impl NetworkBehaviour for Behaviour {
     }
 }
 
-fn status(refusal: Refusal) -> Status {
+fn status(refusal: QuotaRefusal) -> Status {
     match refusal {
-        Refusal::Full | Refusal::RateLimited => Status::RESOURCE_LIMIT_EXCEEDED,
-        Refusal::NoReservation => Status::NO_RESERVATION,
-        Refusal::Itself => Status::PERMISSION_DENIED,
+        QuotaRefusal::Full | QuotaRefusal::RateLimited => Status::RESOURCE_LIMIT_EXCEEDED,
+        QuotaRefusal::NoReservation => Status::NO_RESERVATION,
+        QuotaRefusal::Itself => Status::PERMISSION_DENIED,
     }
 }

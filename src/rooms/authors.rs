@@ -22,15 +22,15 @@ pub(super) struct Authors {
     denied: FlatSet<PeerId>,
     /// `None`: each author may send as many messages as it likes.
     rate: Option<Rate>,
-    paces: Paces,
+    paces: AuthorRates,
     /// Messages above the rate since the last report.
     excess: u32,
     reported: Option<Instant>,
 }
 
-/// How much each author has sent lately. A full table forgets who has sent least.
+/// How much each author has sent lately. A full table forgets the author that has sent least.
 #[derive(Debug, Default)]
-pub(super) struct Paces(FlatMap<PeerId, Bucket>);
+pub(super) struct AuthorRates(FlatMap<PeerId, Bucket>);
 
 impl Authors {
     pub(super) fn new(config: &Config) -> Self {
@@ -63,7 +63,7 @@ impl Authors {
         &self,
         author: &PeerId,
         time: Timestamp,
-        paces: &mut Paces,
+        paces: &mut AuthorRates,
         begin: Instant,
     ) -> bool {
         let sent = begin + Duration::from_millis(time.ms());
@@ -81,7 +81,7 @@ impl Authors {
     }
 }
 
-impl Paces {
+impl AuthorRates {
     fn take(&mut self, rate: &Rate, author: &PeerId, now: Instant) -> bool {
         let Some(bucket) = rate.take(self.0.get(author).copied(), now) else { return false };
         rate_limit::store(&mut self.0, limits::PACED_AUTHORS, *author, bucket);
@@ -132,7 +132,7 @@ mod tests {
         let (authors, ada, begin) = (authors(Some("1")), PeerId::random(), Instant::now());
         let noon = 1_790_000_000_000;
         let taken = |interval_ms: u64| {
-            let mut paces = Paces::default();
+            let mut paces = AuthorRates::default();
             let at = |n| Timestamp::from_ms(noon + n * interval_ms);
             (0..1000).filter(|n| authors.take_old(&ada, at(*n), &mut paces, begin)).count()
         };

@@ -27,29 +27,6 @@ pub struct Invitation {
     pub secret: Option<Secret>,
 }
 
-/// What an invitation to a private room makes of its holder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    Member = 1,
-    /// A member that also invites and removes others.
-    Owner = 2,
-    /// It keeps what it cannot read.
-    Keeper = 3,
-}
-
-impl Role {
-    pub const ALL: [Role; 3] = [Role::Member, Role::Owner, Role::Keeper];
-
-    /// Its name for people and programs.
-    pub fn word(self) -> &'static str {
-        match self {
-            Role::Member => "member",
-            Role::Owner => "owner",
-            Role::Keeper => "keeper",
-        }
-    }
-}
-
 /// Why a line is not an invitation.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvitationError {
@@ -70,7 +47,7 @@ pub enum InvitationError {
 }
 
 impl Invitation {
-    /// Whether a line is meant to be an invitation. Someone called warren can still be addressed: `warren: come here`.
+    /// Whether a line is meant to be an invitation. A member called warren can still be addressed: `warren: come here`.
     pub fn is_meant(line: &str) -> bool {
         after_scheme(line).is_some_and(|rest| rest.starts_with(|c: char| !c.is_whitespace()))
     }

@@ -5,7 +5,7 @@
 //! periodically, and they say goodbye when they leave. Pure.
 //!
 //! Anybody can make up members. In a full table the peers of each network get equal shares for the members that they deliver, and
-//! there, who has said something stays rather than who has not, and an older member rather than a newcomer.
+//! there, a member that has spoken stays rather than a silent one, and an older member rather than a newcomer.
 
 use std::{
     cmp::Reverse,

@@ -154,7 +154,7 @@ fn lower_case(c: char) -> char {
     char::from_u32(u32::from(c) + distance).unwrap_or(c)
 }
 
-/// What nobody looks at: spaces, punctuation, accents that follow their letter, and invisible characters.
+/// What a reader overlooks: spaces, punctuation, accents that follow their letter, and invisible characters.
 fn is_ignored(c: char) -> bool {
     let is_sign = c.is_ascii_punctuation() && c != '|';
     is_sign

@@ -1,4 +1,4 @@
-//! Private rooms: whoever forwards or keeps their messages cannot read them.
+//! Private rooms: a peer that forwards or keeps their messages cannot read them.
 //!
 //! - An `epoch` has a random key. All else follows from it: the keys that encrypt, and the one that signs, whose public half is
 //!   the topic. So anybody can check that a `frame` comes from a member. Inside is the author's ordinary signed envelope, for the
@@ -14,6 +14,7 @@ mod boxes;
 mod epoch;
 mod frame;
 mod keys;
+mod known;
 mod notice;
 pub(crate) mod sealed;
 mod secret;
@@ -28,10 +29,10 @@ pub use self::{
     secret::Secret,
     service::{Incoming, PROTOCOL, PrivateEvent, PrivateRooms},
 };
-use super::invitation::Role;
+use super::Role;
 
 /// The private rooms in the file of a node that this one can read: for tests.
 #[doc(hidden)]
 pub fn stored_rooms(file: &std::path::Path, own: &Identity) -> Vec<Access> {
-    stored::load(file, own).into_values().filter_map(service::Known::into_access).collect()
+    stored::load(file, own).into_values().filter_map(known::Known::into_access).collect()
 }

@@ -21,7 +21,7 @@ use crate::{api::TransferState, files, limits};
 
 const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
 
-pub(super) struct Part {
+pub(super) struct PartialFile {
     data: File,
     hashes: File,
     size: u64,
@@ -29,7 +29,7 @@ pub(super) struct Part {
     pub(super) offset: u64,
 }
 
-impl Part {
+impl PartialFile {
     /// Opens or creates it, and verifies the pieces that may not have been synced. It ends before the first damaged one.
     pub(super) fn open(record: &Record, buffer: &mut [u8]) -> io::Result<Self> {
         files::make_private_dir(Path::new(record.dir()))?;
@@ -37,7 +37,7 @@ impl Part {
         let size = record.transfer.size;
         // A byte behind a multiple of `SYNC_BYTES` is written only after all before it are synced.
         let offset = data.metadata()?.len().min(size).saturating_sub(1) / SYNC_BYTES * SYNC_BYTES;
-        let mut part = Part { data, hashes, size, offset };
+        let mut part = PartialFile { data, hashes, size, offset };
         while part.offset < size {
             let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
             let is_read = part.data.read_exact_at(data, part.offset).is_ok()

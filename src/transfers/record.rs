@@ -3,7 +3,7 @@
 
 use std::{fs, io, path::Path};
 
-use super::wire::Verdict;
+use super::wire::OfferStatus;
 use crate::{
     api::{Transfer, TransferState as State},
     files, limits,
@@ -125,19 +125,19 @@ impl Record {
     }
 
     /// The receiver has replied with something else than a valid request for pieces.
-    pub(super) fn on_verdict(&mut self, verdict: Verdict) {
+    pub(super) fn on_verdict(&mut self, verdict: OfferStatus) {
         let (state, cause) = match verdict {
-            Verdict::Done => (State::Done, ""),
-            Verdict::Cancelled => (State::Cancelled, "by the peer"),
+            OfferStatus::Done => (State::Done, ""),
+            OfferStatus::Cancelled => (State::Cancelled, "by the peer"),
             // What has arrived is not given up for a mistake in the receiver's configuration.
-            Verdict::NotAllowed => (
+            OfferStatus::NotAllowed => (
                 if self.has_begun { State::Waiting } else { State::Failed },
                 "the peer has not named this node in --allow-files, or has muted it",
             ),
-            Verdict::TooLarge => (State::Failed, "the peer allows only smaller files"),
-            Verdict::Busy => (State::Waiting, "the peer has too many transfers"),
-            Verdict::Failed => (State::Failed, "the peer cannot store the file"),
-            Verdict::Send => (State::Failed, "the peer sent a malformed message"),
+            OfferStatus::TooLarge => (State::Failed, "the peer allows only smaller files"),
+            OfferStatus::Busy => (State::Waiting, "the peer has too many transfers"),
+            OfferStatus::Failed => (State::Failed, "the peer cannot store the file"),
+            OfferStatus::Send => (State::Failed, "the peer sent a malformed message"),
         };
         self.set(state, cause);
     }

@@ -8,10 +8,10 @@ use async_channel::{Receiver, Sender};
 use libp2p::{PeerId, Stream};
 use smol::future;
 
-use self::slot::{Lane, Slot, Step, Wait};
+use self::slot::{Lane, Slot, StreamProgress, Wait};
 use super::{
     record::Record,
-    wire::{self, Offer, Verdict},
+    wire::{self, Offer, OfferStatus},
     worker::{Job, Report, Worker},
 };
 use crate::{
@@ -112,7 +112,7 @@ impl Transfers {
             }
             for index in (0..callers.len()).rev() {
                 if let Poll::Ready(step) = callers[index].1.as_mut().poll(cx)
-                    && let ((peer, _), Some(Ok(Step::OfferRead(stream, offer)))) =
+                    && let ((peer, _), Some(Ok(StreamProgress::OfferRead(stream, offer)))) =
                         (callers.swap_remove(index), step)
                 {
                     return Poll::Ready(Event::Offer(peer, Box::new((stream, offer))));
@@ -163,18 +163,19 @@ impl Transfers {
         let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
         if rule(&self.rules, &peer, 0, rooms).is_none() {
             log::debug!("refused a file from {peer}, which --allow-files does not name");
-            Verdict::NotAllowed.end(stream);
+            OfferStatus::NotAllowed.end(stream);
         } else if own >= limits::TRANSFERS_PER_PEER || self.callers.len() >= limits::TRANSFERS_OPEN {
-            Verdict::Busy.end(stream);
+            OfferStatus::Busy.end(stream);
         } else {
-            let read =
-                async move { Offer::read(&mut stream).await.map(|offer| Step::OfferRead(stream, offer)) };
+            let read = async move {
+                Offer::read(&mut stream).await.map(|offer| StreamProgress::OfferRead(stream, offer))
+            };
             self.callers.push((peer, slot::wait(limits::TRANSFER_STALL, Box::pin(read))));
         }
     }
 
     /// Finds the transfer of an offer, or adds it.
-    fn on_offer(&mut self, peer: PeerId, offer: Offer, rooms: &Rooms) -> Result<&mut Slot, Verdict> {
+    fn on_offer(&mut self, peer: PeerId, offer: Offer, rooms: &Rooms) -> Result<&mut Slot, OfferStatus> {
         let is_meant = |Slot { record: Record { transfer, token, .. }, .. }: &Slot| {
             let is_same_file =
                 *token == offer.token && transfer.size == offer.size && transfer.name == offer.name;
@@ -185,15 +186,15 @@ impl Transfers {
             if let Some(index) = known {
                 self.slots[index].end(State::Cancelled, "by the peer");
             }
-            return Err(Verdict::Cancelled);
+            return Err(OfferStatus::Cancelled);
         }
         if let Some(index) = known {
             return Ok(&mut self.slots[index]);
         }
         if rooms.is_silenced(&peer) {
-            return Err(Verdict::NotAllowed);
+            return Err(OfferStatus::NotAllowed);
         }
-        let rule = rule(&self.rules, &peer, offer.size, rooms).ok_or(Verdict::TooLarge)?;
+        let rule = rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
         let dir = rule.dir.as_ref().or(self.dirs.as_ref().map(|[_, files]| files));
         let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
         let (state, cause) = match (dir, rule.is_automatic) {
@@ -203,9 +204,9 @@ impl Transfers {
         };
         let pace = match state {
             State::Waiting => None,
-            _ => Some(OFFERS.take(self.paces.get(&peer).copied(), Instant::now()).ok_or(Verdict::Busy)?),
+            _ => Some(OFFERS.take(self.paces.get(&peer).copied(), Instant::now()).ok_or(OfferStatus::Busy)?),
         };
-        let index = self.add(peer, true, offer, path).ok_or(Verdict::Busy)?;
+        let index = self.add(peer, true, offer, path).ok_or(OfferStatus::Busy)?;
         if let Some(bucket) = pace {
             rate_limit::store(&mut self.paces, limits::TRANSFERS, peer, bucket);
         }
@@ -313,7 +314,7 @@ impl Transfers {
             if is_inbound && !state.has_ended() && rule(&self.rules, &peer, size, rooms).is_none() {
                 slot.cut();
                 if let Some(Job::Carry(stream)) = slot.job.take() {
-                    Verdict::NotAllowed.end(stream);
+                    OfferStatus::NotAllowed.end(stream);
                 }
             }
             if let Some(lane) = slot.advance(&self.streams)

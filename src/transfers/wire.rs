@@ -31,7 +31,7 @@ pub(crate) struct Offer {
 
 /// What the receiver says. It has no text, so the sender learns no path.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum OfferStatus {
     Send = 0,
     Done = 1,
     Cancelled = 2,
@@ -63,7 +63,7 @@ impl Offer {
     }
 }
 
-impl Verdict {
+impl OfferStatus {
     pub(super) fn encode(self, offset: u64) -> Reply {
         let mut reply = [self as u8; 9];
         reply[1..].copy_from_slice(&offset.to_be_bytes());

@@ -18,9 +18,9 @@ use rustix::io::Errno;
 use smol::future;
 
 use super::{
-    part::{self, Part},
+    part::{self, PartialFile},
     record::Record,
-    wire::{self, HASH_BYTES, Reply, Verdict},
+    wire::{self, HASH_BYTES, OfferStatus, Reply},
 };
 use crate::{api::TransferState as State, files, limits, timeout::io_timeout};
 
@@ -159,15 +159,15 @@ impl Worker {
         }
         let mut reply = Reply::default();
         stream.flush().and_then(|()| stream.read_exact(&mut reply)).map_err(Fault::Cut)?;
-        self.record.on_verdict(Verdict::decode(&reply).0);
+        self.record.on_verdict(OfferStatus::decode(&reply).0);
         Ok(())
     }
 
     fn receive(&mut self, mut stream: Blocking, buffer: &mut [u8]) -> Result<(), Fault> {
-        let mut part = Part::open(&self.record, buffer)?;
+        let mut part = PartialFile::open(&self.record, buffer)?;
         let size = self.record.transfer.size;
         stream
-            .write_all(&Verdict::Send.encode(part.offset))
+            .write_all(&OfferStatus::Send.encode(part.offset))
             .and_then(|()| stream.flush())
             .map_err(Fault::Cut)?;
         while part.offset < size {
@@ -182,7 +182,7 @@ impl Worker {
         }
         part.finish(&mut self.record)?;
         self.record.clean();
-        Verdict::Done.end(stream.stream);
+        OfferStatus::Done.end(stream.stream);
         Ok(())
     }
 

@@ -31,8 +31,9 @@ pub(crate) struct Exit {
     pub(crate) ip: Ipv4Addr,
 }
 
+/// Where a packet leaves this machine.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Egress {
     Kernel,
     Uplink(Exit),
     Nat64(nat64::Prefix),
@@ -40,7 +41,7 @@ pub(crate) enum Way {
 
 pub(crate) struct Table {
     /// For packets that have no source address yet.
-    pub(crate) default: Way,
+    pub(crate) default: Egress,
     /// The address of the uplink that they take.
     pub(crate) active: Option<IpAddr>,
     /// All uplinks, if there are several.
@@ -50,18 +51,20 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    fn way(&self, to: IpAddr, source: Option<IpAddr>) -> Way {
+    fn lookup(&self, to: IpAddr, source: Option<IpAddr>) -> Egress {
         match source {
-            _ if !self.is_outside(to) => Way::Kernel,
-            Some(ip) => {
-                self.exits.iter().find(|exit| exit.ip == ip).map_or(Way::Kernel, |exit| Way::Uplink(*exit))
-            }
+            _ if !self.is_internet(to) => Egress::Kernel,
+            Some(ip) => self
+                .exits
+                .iter()
+                .find(|exit| exit.ip == ip)
+                .map_or(Egress::Kernel, |exit| Egress::Uplink(*exit)),
             None => self.default,
         }
     }
 
     /// A private address means another machine behind each uplink, and none behind a NAT64.
-    fn is_outside(&self, ip: IpAddr) -> bool {
+    fn is_internet(&self, ip: IpAddr) -> bool {
         ip.is_ipv4() && scope::is_public(ip) && !self.routed.iter().any(|network| network.contains(ip))
     }
 }
@@ -82,7 +85,7 @@ impl Silence {
     }
 }
 
-struct Shared {
+struct EgressState {
     table: Table,
     silence: Silence,
     is_suspect: bool,
@@ -93,30 +96,30 @@ struct Shared {
 /// Whether the table has anything to say.
 static IS_USED: AtomicBool = AtomicBool::new(false);
 
-static SHARED: Mutex<Shared> = Mutex::new(Shared {
-    table: Table { default: Way::Kernel, active: None, exits: Vec::new(), routed: Vec::new() },
+static SHARED: Mutex<EgressState> = Mutex::new(EgressState {
+    table: Table { default: Egress::Kernel, active: None, exits: Vec::new(), routed: Vec::new() },
     silence: Silence { sent: None },
     is_suspect: false,
     has_received: false,
     waker: None,
 });
 
-fn lock() -> MutexGuard<'static, Shared> {
+fn lock() -> MutexGuard<'static, EgressState> {
     SHARED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn used() -> Option<MutexGuard<'static, Shared>> {
+fn used() -> Option<MutexGuard<'static, EgressState>> {
     (IS_BUILT && IS_USED.load(Relaxed)).then(lock)
 }
 
 pub(crate) fn set(table: Table) {
-    IS_USED.store(table.default != Way::Kernel || !table.exits.is_empty(), Relaxed);
+    IS_USED.store(table.default != Egress::Kernel || !table.exits.is_empty(), Relaxed);
     lock().table = table;
 }
 
-/// The way of a packet. `source`: the address at which the packet arrived that this one answers.
-pub(crate) fn way(to: IpAddr, source: Option<IpAddr>) -> Way {
-    used().map_or(Way::Kernel, |shared| shared.table.way(to, source))
+/// The egress of a packet. `source`: the address at which the packet arrived that this one answers.
+pub(crate) fn lookup(to: IpAddr, source: Option<IpAddr>) -> Egress {
+    used().map_or(Egress::Kernel, |shared| shared.table.lookup(to, source))
 }
 
 /// [`Table::exits`], if they are not the `known` ones.
@@ -128,14 +131,14 @@ pub(super) fn exits_unless(known: &[Exit]) -> Option<Vec<Exit>> {
 
 /// The IPv4 peer behind an address of the NAT64.
 pub(super) fn original(from: SocketAddr) -> Option<SocketAddr> {
-    let (Way::Nat64(prefix), IpAddr::V6(ip)) = (used()?.table.default, from.ip()) else { return None };
+    let (Egress::Nat64(prefix), IpAddr::V6(ip)) = (used()?.table.default, from.ip()) else { return None };
     let ip = prefix.extract(ip)?.into();
     scope::is_public(ip).then_some(SocketAddr::new(ip, from.port()))
 }
 
 pub(super) fn on_sent(to: IpAddr) {
     if let Some(mut shared) = used()
-        && shared.table.is_outside(to)
+        && shared.table.is_internet(to)
         && shared.silence.on_sent(Instant::now())
     {
         shared.is_suspect = true;
@@ -146,7 +149,7 @@ pub(super) fn on_sent(to: IpAddr) {
 /// `at`: the address of this machine at which the packet arrived.
 pub(super) fn on_received(from: IpAddr, at: Option<IpAddr>) {
     if let Some(mut shared) = used()
-        && shared.table.is_outside(from)
+        && shared.table.is_internet(from)
         && at == shared.table.active
     {
         (shared.silence.sent, shared.has_received) = (None, true);
@@ -158,7 +161,7 @@ pub(crate) fn take_received() -> bool {
     std::mem::take(&mut lock().has_received)
 }
 
-/// Whether the default way has been silent since the last call. The task is woken when it is.
+/// Whether the default egress has been silent since the last call. The task is woken when it is.
 pub(crate) fn take_suspicion(cx: &Context<'_>) -> bool {
     used().is_some_and(|mut shared| {
         shared.waker = Some(cx.waker().clone());
@@ -220,14 +223,14 @@ mod tests {
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
         let lte = Exit { interface: NonZeroU32::MIN, ip: [10, 0, 2, 2].into() };
         let routed = vec![scope::Prefix::of(ip("11.1.0.0"), 16)];
-        let mut table = Table { default: Way::Uplink(lte), active: None, exits: vec![lte], routed };
-        assert!(table.way(ip("11.0.0.1"), None) == Way::Uplink(lte));
-        assert!(table.way(ip("11.0.0.1"), Some(ip("10.0.1.2"))) == Way::Kernel);
+        let mut table = Table { default: Egress::Uplink(lte), active: None, exits: vec![lte], routed };
+        assert!(table.lookup(ip("11.0.0.1"), None) == Egress::Uplink(lte));
+        assert!(table.lookup(ip("11.0.0.1"), Some(ip("10.0.1.2"))) == Egress::Kernel);
         for to in ["11.1.0.1", "192.168.7.1", "127.0.0.1", "2001:db8::1"] {
-            assert!(table.way(ip(to), None) == Way::Kernel, "{to}");
+            assert!(table.lookup(ip(to), None) == Egress::Kernel, "{to}");
         }
-        table.default = Way::Kernel;
-        assert!(table.way(ip("11.0.0.1"), Some(ip("10.0.2.2"))) == Way::Uplink(lte));
+        table.default = Egress::Kernel;
+        assert!(table.lookup(ip("11.0.0.1"), Some(ip("10.0.2.2"))) == Egress::Uplink(lte));
     }
 
     #[test]

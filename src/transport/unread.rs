@@ -1,7 +1,7 @@
-//! One budget for the bytes that peers sent and nobody has read, over all connections of a transport.
+//! One budget for the bytes that peers sent and this node has not read, over all connections of a transport.
 //!
 //! An honest node reads what it receives, so these bytes are few. A peer that wants to fill the memory sends to streams
-//! that nobody reads. When the sum is above the budget, the connection with most, in the network with most, ends its
+//! that this node does not read. When the sum is above the budget, the connection with most, in the network with most, ends its
 //! stream with most. No peer is exempt, neighbours and peers behind relays neither: what is counted is what they hold.
 
 use std::{

@@ -98,7 +98,8 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
     }
     let (mut io, head) = read_head(stream).await?;
     let answer = handshake::answer(&head, &handshakes.web_origins());
-    let response = answer.as_ref().map_or_else(handshake::Refusal::response, handshake::Accepted::response);
+    let response =
+        answer.as_ref().map_or_else(handshake::UpgradeRefusal::response, handshake::Accepted::response);
     io.get_mut().write_all(response.as_bytes()).await?;
     if answer.map_err(|refusal| io::Error::other(refusal.why))?.is_browser {
         let socket = io.get_ref().get_ref();

@@ -1,6 +1,6 @@
 //! yamux: many streams over one TCP connection or circuit, as [hashicorp] specifies it and libp2p uses it.
 //!
-//! - A received byte takes two at most. What nobody reads counts against a budget for all connections
+//! - A received byte takes two at most. Unread data counts against a budget for all connections
 //!   (`unread.rs`).
 //! - The window of a stream is always the protocol's 256 KiB, or less while that budget is scarce.
 //! - The streams take turns to send, frame by frame. What answers a peer is bounded while it does not read.

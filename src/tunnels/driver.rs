@@ -16,7 +16,7 @@ use libp2p::{PeerId, Stream};
 use warren_timer::Delay;
 
 use super::{
-    endpoint::Endpoint,
+    endpoint::TunnelEnd,
     link::{Link, LinkError, Opener},
     session::{Reason, Session},
 };
@@ -28,7 +28,7 @@ pub(super) type Right = (Service, Option<Sender<Call>>);
 /// From the node to a tunnel. The tunnel ends when the node closes the queue.
 pub(super) enum TunnelInput {
     /// At the initiator.
-    Open(Service, Box<Endpoint>),
+    Open(Service, Box<TunnelEnd>),
     /// At the other end: the initiator's next stream.
     Stream(Box<Stream>),
     /// At the other end: all that the initiator may use from now on.
@@ -39,7 +39,7 @@ pub(super) struct Tunnel {
     peer: PeerId,
     inputs: mpsc::Receiver<TunnelInput>,
     lease: Lease,
-    session: Session<Endpoint>,
+    session: Session<TunnelEnd>,
     link: Option<Link>,
     /// Only at the initiator.
     opener: Option<Opener>,
@@ -188,7 +188,7 @@ impl Tunnel {
             if endpoint.is_none() {
                 let connected = match find(rights, &channel.service).filter(|_| channel.reset.is_none()) {
                     Some(_) if free == 0 => Err(Reason::Busy),
-                    Some((service, calls)) => Endpoint::of_service(*peer, service, calls.as_ref(), now),
+                    Some((service, calls)) => TunnelEnd::of_service(*peer, service, calls.as_ref(), now),
                     None => Err(Reason::Denied),
                 };
                 log::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));

@@ -24,7 +24,7 @@ use crate::{
 /// Where the answer to a command goes.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
-pub(super) struct Endpoint {
+pub(super) struct TunnelEnd {
     socket: PolledSocket,
     service: Service,
     /// At the initiator: the face that opened the channel.
@@ -41,10 +41,10 @@ pub(super) struct Endpoint {
     pub(super) active: Instant,
 }
 
-impl Endpoint {
+impl TunnelEnd {
     /// At the initiator.
     pub(super) fn of_face(open: OpenChannel, reply: Reply, now: Instant) -> io::Result<Self> {
-        Ok(Endpoint {
+        Ok(TunnelEnd {
             reply: Some(reply),
             greeting: Some(open.greeting),
             ..Self::new(open.socket, open.service, now)?
@@ -74,7 +74,7 @@ impl Endpoint {
     fn new(socket: Arc<Socket>, service: Service, now: Instant) -> io::Result<Self> {
         // The sender has waited to fill its segments already, if it wanted to. Other sockets than TCP's refuse this.
         let _ = socket.set_tcp_nodelay(true);
-        Ok(Endpoint {
+        Ok(TunnelEnd {
             socket: PolledSocket::new(socket)?,
             service,
             reply: None,

@@ -11,8 +11,8 @@ use futures::{AsyncRead, AsyncWrite, future::BoxFuture};
 use libp2p::{Stream, StreamProtocol, swarm::ConnectionId};
 
 use super::{
-    endpoint::Endpoint,
-    session::{Hello, Log, Reason, Session},
+    endpoint::TunnelEnd,
+    session::{Log, Reason, Session, TunnelHello},
 };
 use crate::{limits, protocols::Lease};
 
@@ -21,8 +21,8 @@ pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/tunnel/
 pub(super) struct Link {
     stream: Stream,
     /// The hello of each end, and how much of it is written or read.
-    ours: (Hello, usize),
-    theirs: (Hello, usize),
+    ours: (TunnelHello, usize),
+    theirs: (TunnelHello, usize),
 }
 
 /// Why a link cannot be used any more.
@@ -39,19 +39,19 @@ impl From<io::Error> for LinkError {
 }
 
 impl Link {
-    pub(super) fn new(stream: Stream, hello: Hello) -> Self {
-        Link { stream, ours: (hello, 0), theirs: (Hello::default(), 0) }
+    pub(super) fn new(stream: Stream, hello: TunnelHello) -> Self {
+        Link { stream, ours: (hello, 0), theirs: (TunnelHello::default(), 0) }
     }
 
     /// Whether the other end has sent its hello.
     pub(super) fn is_up(&self) -> bool {
-        self.theirs.1 == size_of::<Hello>()
+        self.theirs.1 == size_of::<TunnelHello>()
     }
 
     /// Hands the session some of what has arrived. Ready only if the link fails.
     pub(super) fn poll_read(
         &mut self,
-        session: &mut Session<Endpoint>,
+        session: &mut Session<TunnelEnd>,
         buffer: &mut [u8],
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), LinkError>> {

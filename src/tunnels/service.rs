@@ -14,7 +14,7 @@ use libp2p::{PeerId, Stream};
 
 use super::{
     driver::{Right, Tunnel, TunnelInput},
-    endpoint::{Endpoint, Reply, refusal},
+    endpoint::{Reply, TunnelEnd, refusal},
     link::PROTOCOL,
     session::{REFUSAL, Reason},
 };
@@ -153,7 +153,7 @@ impl Tunnels {
             return None;
         }
         let (peer, service) = (open.peer, open.service.clone());
-        let endpoint = Endpoint::of_face(open, reply.clone(), Instant::now()).ok()?;
+        let endpoint = TunnelEnd::of_face(open, reply.clone(), Instant::now()).ok()?;
         self.send(peer, true, TunnelInput::Open(service, Box::new(endpoint)))
     }
 

@@ -42,10 +42,10 @@ const RELEASE: u8 = 9;
 
 const HEADER_BYTES: usize = 9;
 
-pub(super) type Hello = [u8; 20];
+pub(super) type TunnelHello = [u8; 20];
 
 /// The hello for a peer without any right.
-pub(super) const REFUSAL: Hello = [0; 20];
+pub(super) const REFUSAL: TunnelHello = [0; 20];
 
 type SessionId = [u8; 8];
 
@@ -129,7 +129,7 @@ impl<E> Session<E> {
     }
 
     /// For a new stream. Nothing of the old one may be received after this.
-    pub(super) fn hello(&self) -> Hello {
+    pub(super) fn hello(&self) -> TunnelHello {
         let mut hello = REFUSAL;
         hello[..8].copy_from_slice(&self.id);
         hello[8..16].copy_from_slice(&self.other.unwrap_or_default());
@@ -138,7 +138,7 @@ impl<E> Session<E> {
     }
 
     /// Returns whether the stream can be used: one that a later stream has overtaken asks for bytes that are gone.
-    pub(super) fn on_hello(&mut self, hello: &Hello) -> Result<bool, Reason> {
+    pub(super) fn on_hello(&mut self, hello: &TunnelHello) -> Result<bool, Reason> {
         let id = *hello.first_chunk().filter(|id| **id != [0; 8]).ok_or(Reason::Denied)?;
         if self.other.replace(id).is_some_and(|other| other != id) {
             self.on_restart();

@@ -12,7 +12,7 @@ use crate::{
 
 /// An address of a peer.
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct AddressEntry {
     /// Without the peer ID at its end.
     pub(super) addr: Multiaddr,
     /// The sources of the address. An entry without any is removed.
@@ -67,7 +67,7 @@ fn bit(source: Source) -> u8 {
     1 << source as u8
 }
 
-impl Entry {
+impl AddressEntry {
     pub(super) fn new(addr: Multiaddr, source: Source, now: Instant) -> Self {
         let mut sources = Sources::default();
         sources.add(source);
@@ -126,7 +126,7 @@ impl Entry {
 
     /// Whether `new` may replace this entry in a full table. Hearsay does not replace hearsay without failures, so a
     /// flood of it changes nothing. What a peer reports now replaces what it reported before.
-    pub(super) fn is_replaced_by(&self, new: &Entry) -> bool {
+    pub(super) fn is_replaced_by(&self, new: &AddressEntry) -> bool {
         match new.is_hearsay() {
             true => self.is_hearsay() && self.failures > 0,
             false => self.class() <= new.class(),

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Source, entry::Entry};
+use super::{Source, entry::AddressEntry};
 use crate::{
     discovery::scope::{Networks, Prefix},
     limits,
@@ -15,7 +15,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct KnownPeer {
     /// At most [`limits::BOOK_ADDRESSES`].
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<AddressEntry>,
     state: DialState,
     /// The delay before the next dial, if this one fails.
     delay: Duration,
@@ -109,7 +109,7 @@ impl KnownPeer {
             entry.sources.add(source);
             return;
         }
-        let new = Entry::new(addr, source, now);
+        let new = AddressEntry::new(addr, source, now);
         let is_hearsay = new.is_hearsay();
         let hearsay = self.entries.iter().filter(|entry| entry.is_hearsay()).count();
         let is_full = self.entries.len() >= limits::BOOK_ADDRESSES
@@ -192,7 +192,7 @@ impl KnownPeer {
     }
 
     /// The addresses that may be dialled, best first.
-    pub(super) fn best(&self, networks: &Networks) -> Vec<&Entry> {
+    pub(super) fn best(&self, networks: &Networks) -> Vec<&AddressEntry> {
         let mut best: Vec<_> = self.entries.iter().filter(|entry| entry.may_dial(networks)).collect();
         best.sort_by_key(|entry| entry.order());
         best
@@ -207,7 +207,7 @@ impl KnownPeer {
     /// have invented the peer. `None` if they are in several networks, or behind a relay.
     pub(super) fn owner(&self, networks: &Networks) -> Option<Prefix> {
         let (ip, owner) = self.entries.first()?.location?;
-        let is_same = |entry: &Entry| entry.location.is_some_and(|(_, other)| other == owner);
+        let is_same = |entry: &AddressEntry| entry.location.is_some_and(|(_, other)| other == owner);
         (self.entries.iter().all(is_same) && !networks.is_on_link(ip)).then_some(owner)
     }
 
@@ -221,14 +221,14 @@ impl KnownPeer {
     }
 
     pub(super) fn is_worth_saving(&self) -> bool {
-        let reached = self.entries.iter().any(Entry::has_been_reached);
-        reached || self.is_member && self.entries.iter().any(Entry::is_worth_saving)
+        let reached = self.entries.iter().any(AddressEntry::has_been_reached);
+        reached || self.is_member && self.entries.iter().any(AddressEntry::is_worth_saving)
     }
 
     pub(super) fn saved_addrs(&self, peer: PeerId) -> Vec<Multiaddr> {
         let mut entries: Vec<_> = self.entries.iter().filter(|entry| entry.is_worth_saving()).collect();
         entries.sort_by_key(|entry| entry.order());
-        let with_peer = |entry: &Entry| entry.addr.clone().with_p2p(peer).ok();
+        let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
         entries.into_iter().filter_map(with_peer).take(limits::SAVED_ADDRESSES).collect()
     }
 }

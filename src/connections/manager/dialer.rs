@@ -13,7 +13,7 @@ use libp2p::{
 use super::{Connections, Dial, Network, View, target};
 use crate::{
     connections::{
-        dial_error::{describe, trouble},
+        dial_error::{describe, host_error},
         table::ConnectionTable,
     },
     discovery::scope,
@@ -61,7 +61,7 @@ impl Connections {
                 },
                 Err(e) => {
                     log::warn!("cannot dial {list}: {}", describe(&e));
-                    self.bootstraps.on_error(id, &|| trouble(&e), now);
+                    self.bootstraps.on_error(id, &|| host_error(&e), now);
                     self.bootstraps.failed_at_once(i, now, fastrand::f64());
                 }
             }
@@ -152,10 +152,10 @@ impl Connections {
         }
         let why = describe(error);
         let level = if matches!(error, DialError::LocalPeerId { .. }) {
-            self.bootstraps.on_itself(id, trouble(error), now);
+            self.bootstraps.on_itself(id, host_error(error), now);
             log::Level::Debug
         } else {
-            self.bootstraps.on_error(id, &|| trouble(error), now);
+            self.bootstraps.on_error(id, &|| host_error(error), now);
             log::Level::Warn
         };
         if let Some((addrs, delay)) = self.bootstraps.failed(id, now, fastrand::f64()) {

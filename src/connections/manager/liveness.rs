@@ -27,7 +27,7 @@ fn is_outside(ip: std::net::IpAddr) -> bool {
 }
 
 /// Dials a peer even if it is connected or being dialled.
-fn dial_again(peer: PeerId, addrs: Vec<Multiaddr>, network: &mut dyn Network) -> Option<ConnectionId> {
+fn redial(peer: PeerId, addrs: Vec<Multiaddr>, network: &mut dyn Network) -> Option<ConnectionId> {
     let opts = DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always).build();
     let id = opts.connection_id();
     network.dial(opts).ok().map(|()| id)
@@ -56,7 +56,7 @@ impl Connections {
                 && let Some(addr) = entry.connections.get(&old).map(|connection| &connection.addr)
                 && scope::is_quic(addr)
                 && scope::next_hop(addr).is_none_or(is_outside)
-                && let Some(new) = dial_again(*relay, vec![addr.clone()], network)
+                && let Some(new) = redial(*relay, vec![addr.clone()], network)
             {
                 self.replacements.push(Replacement { relay: *relay, old, new: Some(new) });
             }
@@ -81,7 +81,7 @@ impl Connections {
                     if let Some(addr) =
                         dial.addrs.iter().find(|addr| scope::relay_of(addr) == Some(one.relay))
                     {
-                        dial_again(dial.peer, vec![addr.clone()], network);
+                        redial(dial.peer, vec![addr.clone()], network);
                     }
                 }
             }
@@ -104,7 +104,7 @@ impl Connections {
             self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(*peer, addr), now);
             // Otherwise the peer is dialled as a candidate, after its check has failed.
             if !addrs.is_empty() {
-                dial_again(*peer, addrs, network);
+                redial(*peer, addrs, network);
             }
         }
     }
@@ -149,7 +149,7 @@ impl Connections {
         }
     }
 
-    /// Checks the bootstrap peers and relays that are connected, since somebody asks for their state.
+    /// Checks the bootstrap peers and relays that are connected, since a user asks for their state.
     pub fn check_named(&mut self, network: &dyn Network, now: Instant) {
         if self.named_due.is_some_and(|due| now < due) {
             return;

@@ -23,12 +23,12 @@ use libp2p::{Multiaddr, PeerId};
 use self::{
     known::{Known, Update},
     rate::Sources,
-    selection::Queue,
+    selection::SegmentQueue,
 };
 pub(super) use self::{rate::RateLimit, subnet::Subnet};
 use super::{
     Event,
-    message::{self, Announcement, Answer, Message, Query},
+    message::{self, Announcement, Message, PeerAnswer, Query},
 };
 use crate::{
     limits,
@@ -72,7 +72,7 @@ pub(super) struct Core {
     listen: Vec<Multiaddr>,
     /// Each with the number of its interface.
     subnets: Vec<(u32, Subnet)>,
-    queue: Queue,
+    queue: SegmentQueue,
     /// What the interfaces are used for. Only needed while segments wait.
     uses: Vec<(u32, LinkUse)>,
     segments: Vec<SegmentState>,
@@ -106,7 +106,7 @@ impl Core {
             random,
             listen: Vec::new(),
             subnets: Vec::new(),
-            queue: Queue::default(),
+            queue: SegmentQueue::default(),
             uses: Vec::new(),
             segments: Vec::new(),
             known: Known::default(),
@@ -313,8 +313,8 @@ impl Core {
         }
     }
 
-    fn on_answer(&mut self, segment: Segment, source: IpAddr, answer: Answer, now: Instant) {
-        let Answer { peer, mut addrs, ttl } = answer;
+    fn on_answer(&mut self, segment: Segment, source: IpAddr, answer: PeerAnswer, now: Instant) {
+        let PeerAnswer { peer, mut addrs, ttl } = answer;
         addrs.retain(|addr| {
             let ip = subnet::dialable_ip(addr);
             ip.is_some_and(|ip| self.is_on_link(segment.index, ip)) && !self.listen.contains(addr)

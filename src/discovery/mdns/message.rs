@@ -27,7 +27,7 @@ const STRING_BYTES: usize = 255;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Message {
     Query(Query),
-    Answer(Answer),
+    Answer(PeerAnswer),
 }
 
 /// A query for peers or services.
@@ -44,7 +44,7 @@ pub(super) struct Query {
 
 /// A peer's announcement or goodbye.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Answer {
+pub(super) struct PeerAnswer {
     pub(super) peer: PeerId,
     /// Without the peer ID. At most [`limits::MDNS_PEER_ADDRESSES`].
     pub(super) addrs: Vec<Multiaddr>,
@@ -98,7 +98,7 @@ fn query(packet: &Packet<'_>) -> Option<Query> {
 }
 
 /// An answer contains one peer, since each peer answers for itself.
-fn answer(packet: &Packet<'_>) -> Option<Answer> {
+fn answer(packet: &Packet<'_>) -> Option<PeerAnswer> {
     let service = name(SERVICE)?;
     let mut pointers = packet.answers.iter().filter(|record| record.name == service);
     let (target, ttl) = pointers.find_map(|record| match &record.rdata {
@@ -123,7 +123,7 @@ fn answer(packet: &Packet<'_>) -> Option<Answer> {
             addrs.push(addr);
         }
     }
-    Some(Answer { peer: found?, addrs, ttl })
+    Some(PeerAnswer { peer: found?, addrs, ttl })
 }
 
 /// `/ip4/192.0.2.1/tcp/4001/p2p/PEER`, split into peer and address.
@@ -266,7 +266,7 @@ mod tests {
         let (peer, addrs) = (PeerId::random(), addrs(3));
         for ttl in [0, 360] {
             let read = read(&multicast(peer, &addrs, ttl));
-            assert_eq!(read, Some(Message::Answer(Answer { peer, addrs: addrs.clone(), ttl })));
+            assert_eq!(read, Some(Message::Answer(PeerAnswer { peer, addrs: addrs.clone(), ttl })));
         }
         assert_eq!(multicast(peer, &[], 360), [], "no address");
     }
@@ -288,7 +288,7 @@ mod tests {
         let packet = Packet::parse(&bytes).expect("a message");
         assert_eq!((packet.id(), packet.questions.len()), (7, 1));
         assert!(packet.additional_records.iter().all(|record| !record.cache_flush && record.ttl == 10));
-        assert_eq!(read(&bytes), Some(Message::Answer(Answer { peer, addrs, ttl: 10 })));
+        assert_eq!(read(&bytes), Some(Message::Answer(PeerAnswer { peer, addrs, ttl: 10 })));
     }
 
     #[test]
@@ -300,7 +300,7 @@ mod tests {
         let (peer, addrs) = (PeerId::random(), addrs(1));
         let bytes = Announcement { name: NAME, peer, addrs: &addrs, ttl: 360 }.multicast(true);
         assert_eq!(Packet::parse(&bytes).expect("a message").answers.len(), 2);
-        assert_eq!(read(&bytes), Some(Message::Answer(Answer { peer, addrs, ttl: 360 })));
+        assert_eq!(read(&bytes), Some(Message::Answer(PeerAnswer { peer, addrs, ttl: 360 })));
     }
 
     #[test]
@@ -320,7 +320,7 @@ mod tests {
         packet.answers.push(text);
         let addrs = vec!["/ip4/192.0.2.1/tcp/1".parse().expect("an address")];
         let bytes = packet.build_bytes_vec().expect("a message");
-        assert_eq!(read(&bytes), Some(Message::Answer(Answer { peer, addrs, ttl: 9 })));
+        assert_eq!(read(&bytes), Some(Message::Answer(PeerAnswer { peer, addrs, ttl: 9 })));
     }
 
     #[test]

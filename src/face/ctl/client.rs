@@ -39,7 +39,7 @@ pub(super) struct ControlClient {
 }
 
 /// A line from the node, and its JSON value.
-pub(super) struct Received {
+pub(super) struct ReceivedLine {
     pub(super) line: String,
     pub(super) value: JsonValue,
 }
@@ -73,13 +73,13 @@ impl ControlClient {
     }
 
     /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.
-    pub(super) fn ask(&mut self, command: &Command) -> Result<Received, CtlError> {
+    pub(super) fn ask(&mut self, command: &Command) -> Result<ReceivedLine, CtlError> {
         self.asked += 1;
         self.exchange(json::command(command, self.asked), self.asked)
     }
 
     /// The same for an upgrade.
-    pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<Received, CtlError> {
+    pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<ReceivedLine, CtlError> {
         self.exchange(upgrade.line(), 0)
     }
 
@@ -91,7 +91,7 @@ impl ControlClient {
     }
 
     /// Clients that upgrade come in bursts, and soon make way. So a first line that is refused for them is tried again.
-    fn exchange(&mut self, line: String, id: u32) -> Result<Received, CtlError> {
+    fn exchange(&mut self, line: String, id: u32) -> Result<ReceivedLine, CtlError> {
         let (line, path, began) = (line + "\n", self.path.take(), Instant::now());
         loop {
             match (self.exchange_once(&line, id), &path) {
@@ -104,7 +104,7 @@ impl ControlClient {
         }
     }
 
-    fn exchange_once(&mut self, line: &str, id: u32) -> Result<Received, CtlError> {
+    fn exchange_once(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
         let began = Instant::now();
         if let Err(e) = self.stream.get_mut().write_all(line.as_bytes()) {
             return Err(self.read_refusal().unwrap_or_else(|| broken(e, self.patience)));
@@ -138,7 +138,7 @@ impl ControlClient {
         &mut self,
         output: BorrowedFd<'_>,
         deadline: Option<Instant>,
-    ) -> Result<Option<Received>, CtlError> {
+    ) -> Result<Option<ReceivedLine>, CtlError> {
         // Also while messages come without a pause.
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             return Ok(None);
@@ -167,7 +167,7 @@ impl ControlClient {
     }
 
     /// Reads a line, however slowly it comes within the patience since `began`; `None` at the end.
-    fn read(&mut self, began: Instant) -> Result<Option<Received>, CtlError> {
+    fn read(&mut self, began: Instant) -> Result<Option<ReceivedLine>, CtlError> {
         let (mut line, patience) = (Vec::new(), self.patience);
         loop {
             if self.stream.buffer().is_empty() {
@@ -194,7 +194,7 @@ impl ControlClient {
                 && let Ok(line) = String::from_utf8(std::mem::take(&mut line))
                 && let Some(value) = json::read(&line)
             {
-                return Ok(Some(Received { line, value }));
+                return Ok(Some(ReceivedLine { line, value }));
             }
         }
     }

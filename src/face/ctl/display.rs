@@ -233,8 +233,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        api::{Answer, Diagnosis, Health, HostKind, NatInfo, Stats, Trouble, WhoAmI},
-        config::Changes,
+        api::{Answer, Diagnosis, Health, HostError, HostKind, NatInfo, Stats, WhoAmI},
+        config::OptionChanges,
         face::json,
         metrics::DialOutcome,
     };
@@ -265,7 +265,7 @@ mod tests {
         };
         let now = Instant::now();
         let mut relay = Health::new(now);
-        relay.on_failure(Trouble::new(DialOutcome::Refused, "refused"), now);
+        relay.on_failure(HostError::new(DialOutcome::Refused, "refused"), now);
         let due = now + Duration::from_secs(3);
         let named = relay.report(HostKind::Relay, "/ip4/192.0.2.1/tcp/1".into(), Some(due), now);
         let diagnosis = Diagnosis {
@@ -295,7 +295,7 @@ mod tests {
         let nat = formatted(Command::Nat, Answer::Nat(info));
         assert!(nat.contains(&me.peer.to_string()), "{nat}");
         assert!(nat.contains("it is not known"), "{nat}");
-        let changes = Changes { live: vec!["room".into(), "nick".into()], restart: vec!["dht".into()] };
+        let changes = OptionChanges { live: vec!["room".into(), "nick".into()], restart: vec!["dht".into()] };
         assert_eq!(
             formatted(Command::Reload, Answer::Reloaded(changes)),
             "changed: room, nick\nonly a restart changes: dht"

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::{
     CtlError, RefusedCommand,
-    client::{ControlClient, Received},
+    client::{ControlClient, ReceivedLine},
     connect, display, print,
     requests::seconds,
 };
@@ -92,7 +92,7 @@ impl Addressee {
                 }
                 (Err(e), false) => format!("{name}\n    {}", text::printable(&e.to_string())),
                 (
-                    Ok(Received { line, .. })
+                    Ok(ReceivedLine { line, .. })
                     | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })),
                     true,
                 ) => json::fleet_answer(node.text("peerId"), line),

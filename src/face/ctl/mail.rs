@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    CtlError, RefusedCommand, ask, client::Received, fleet::Addressee, print, print_json, pubsub::number,
+    CtlError, RefusedCommand, ask, client::ReceivedLine, fleet::Addressee, print, print_json, pubsub::number,
 };
 use crate::{
     api::{Command, MailCommand, Refusal},
@@ -21,7 +21,8 @@ pub(super) fn send(args: cli::CtlMsg, node: &Addressee, json: bool) -> Result<()
     check_built()?;
     let wait = args.wait.map(|seconds| number("wait", &seconds)).transpose()?;
     let command = Command::Mail(MailCommand::Send(args.peer.parse()?, args.text.join(" ")));
-    let show = |received: &Received| print(if json { &received.line } else { received.value.text("state") });
+    let show =
+        |received: &ReceivedLine| print(if json { &received.line } else { received.value.text("state") });
     let mut client = node.connect()?;
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),

@@ -12,7 +12,7 @@ use tinyjson::JsonValue;
 
 use super::{
     CtlError, InputLines, address,
-    client::{ControlClient, Received},
+    client::{ControlClient, ReceivedLine},
     display, existing_sockets, print, print_json,
 };
 use crate::{
@@ -256,7 +256,7 @@ impl Printer {
         is_selected && message.text("room") == self.room.as_str() && !is_printed()
     }
 
-    fn print(&mut self, Received { line, value }: &Received) -> Result<(), CtlError> {
+    fn print(&mut self, ReceivedLine { line, value }: &ReceivedLine) -> Result<(), CtlError> {
         self.print_message(value, line, || local_time::stamp(SystemTime::now()))
     }
 

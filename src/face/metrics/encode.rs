@@ -263,7 +263,7 @@ fn named(encoder: &mut Encoder<'_>, hosts: &[NamedHost]) -> Result {
     gauges("named_state_seconds", "How long it has worked or not", |host| Some(host.lasted.as_secs()))?;
     gauges("named_next_try_seconds", "When it is tried again", |host| Some(host.next_try?.as_secs()))?;
     let errors = hosts.iter().filter_map(|host| {
-        Some(([host.kind.word(), host.addr.as_str(), host.trouble.as_ref()?.outcome.word()], 1))
+        Some(([host.kind.word(), host.addr.as_str(), host.cause.as_ref()?.outcome.word()], 1))
     });
     encoder.gauges("named_error", "Why it does not work; always 1", ["kind", "addr", "error"], errors)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::{
-    api::{Health, Histogram, HostKind, RoomCounts, RoomSnapshot, Stats, Trouble},
+    api::{Health, Histogram, HostError, HostKind, RoomCounts, RoomSnapshot, Stats},
     metrics::DialOutcome,
 };
 
@@ -110,7 +110,7 @@ fn snapshot(rooms: &[&str]) -> Box<Snapshot> {
     };
     let now = std::time::Instant::now();
     let mut relay = Health::new(now);
-    relay.on_failure(Trouble::new(DialOutcome::Refused, "refused"), now);
+    relay.on_failure(HostError::new(DialOutcome::Refused, "refused"), now);
     let due = now + std::time::Duration::from_secs(7);
     let named = relay.report(HostKind::Relay, "/ip4/192.0.2.1/tcp/1".into(), Some(due), now);
     Box::new(Snapshot {

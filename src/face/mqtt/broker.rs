@@ -54,7 +54,7 @@ pub(super) enum RoomState {
 
 /// How an envelope comes to the broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Arrival {
+enum Provenance {
     /// With all retained values of the room. Present subscribers do not get it.
     Loaded,
     /// The later ones of its author will follow.
@@ -207,14 +207,14 @@ impl Broker {
         } else if self.order.push(message, is_history, self.now) {
             self.release();
         } else if !is_history || data.is_retained {
-            self.accept(message, Arrival::Unordered);
+            self.accept(message, Provenance::Unordered);
         }
     }
 
     /// These are all retained values of the room.
     pub(super) fn on_retained(&mut self, messages: &[Message]) {
         self.retained.forget(&|number| self.outbox.is_stored(number));
-        messages.iter().for_each(|message| self.accept(message, Arrival::Loaded));
+        messages.iter().for_each(|message| self.accept(message, Provenance::Loaded));
     }
 
     /// Logs a warning, or an info if there was a warning a moment ago.
@@ -259,12 +259,15 @@ impl Broker {
                     "{missing} envelopes of a member are missing; raise its --keep-bytes"
                 ));
             }
-            self.accept(&message, if missing.is_some() { Arrival::InOrder } else { Arrival::Unordered });
+            self.accept(
+                &message,
+                if missing.is_some() { Provenance::InOrder } else { Provenance::Unordered },
+            );
         }
     }
 
     /// Takes the values of an envelope.
-    fn accept(&mut self, envelope: &Message, arrival: Arrival) {
+    fn accept(&mut self, envelope: &Message, arrival: Provenance) {
         let Some(data) = envelope.content.data() else { return };
         let age = Duration::from_millis(self.wall_ms.saturating_sub(envelope.time_ms));
         for value in data.values() {
@@ -275,13 +278,13 @@ impl Broker {
             let message = Publication::new(&value, data.is_retained, age, self.now);
             let version = version(envelope);
             let later = if data.is_retained { self.retained.insert(&message, version) } else { None };
-            if arrival == Arrival::Loaded {
+            if arrival == Provenance::Loaded {
                 continue;
             }
             self.distribute(&message, None);
             // Subscribers must end on the value that is retained.
             if let Some(later) = later
-                && !(arrival == Arrival::InOrder && later.version.has_author_of(version))
+                && !(arrival == Provenance::InOrder && later.version.has_author_of(version))
             {
                 self.distribute(&later.message, None);
             }

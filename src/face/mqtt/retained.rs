@@ -7,7 +7,7 @@ use crate::limits;
 
 pub(super) struct Retained {
     /// Sorted by topic. One without a payload keeps earlier values out.
-    entries: Vec<Entry>,
+    entries: Vec<RetainedEntry>,
     /// What the room has for them.
     budget: usize,
     /// Sum of [`Self::cost`].
@@ -15,7 +15,7 @@ pub(super) struct Retained {
 }
 
 #[derive(Clone)]
-pub(super) struct Entry {
+pub(super) struct RetainedEntry {
     pub(super) message: Arc<Publication>,
     pub(super) version: Version,
 }
@@ -41,7 +41,7 @@ impl Retained {
     }
 
     /// The entries that a filter may match.
-    pub(super) fn candidates(&self, filter: &str) -> &[Entry] {
+    pub(super) fn candidates(&self, filter: &str) -> &[RetainedEntry] {
         match self.find(filter) {
             Ok(at) => &self.entries[at..=at],
             Err(_) if has_wildcard(filter) => &self.entries,
@@ -74,7 +74,7 @@ impl Retained {
     }
 
     /// Keeps a message, or returns the later one that it has.
-    pub(super) fn insert(&mut self, message: &Arc<Publication>, version: Version) -> Option<Entry> {
+    pub(super) fn insert(&mut self, message: &Arc<Publication>, version: Version) -> Option<RetainedEntry> {
         let found @ (Ok(at) | Err(at)) = self.find(&message.topic);
         if found.is_ok() {
             if version < self.entries[at].version {
@@ -83,7 +83,7 @@ impl Retained {
             self.remove(at);
         }
         self.bytes += self.cost(message);
-        self.entries.insert(at, Entry { message: message.clone(), version });
+        self.entries.insert(at, RetainedEntry { message: message.clone(), version });
         // Other members write, too. A public room pads nothing, and so may have four times as much.
         while self.entries.len() > limits::RETAINED_SUBJECTS || self.bytes > 4 * self.budget {
             let worth =

@@ -23,7 +23,7 @@ pub(super) struct RoomLink {
     node: Arc<Handle>,
     events: EventReader,
     room: Room,
-    step: Step,
+    step: NextCommand,
     request: Option<Request>,
     /// When to repeat what the node has refused, if an envelope waits.
     retry: Uptime,
@@ -31,7 +31,7 @@ pub(super) struct RoomLink {
 
 /// What to ask of the node next.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+enum NextCommand {
     Listen,
     Join,
     Visit,
@@ -42,7 +42,14 @@ enum Step {
 impl RoomLink {
     pub(super) fn new(node: Handle, room: Room) -> Self {
         let events = node.subscribe();
-        RoomLink { node: Arc::new(node), events, room, step: Step::Listen, request: None, retry: Uptime(0) }
+        RoomLink {
+            node: Arc::new(node),
+            events,
+            room,
+            step: NextCommand::Listen,
+            request: None,
+            retry: Uptime(0),
+        }
     }
 
     /// Hands the broker the room's messages. Ready: the node has ended.
@@ -52,7 +59,7 @@ impl RoomLink {
                 Some(Item::Event(event)) => event,
                 Some(Item::Missed(count)) => {
                     broker.report(format_args!("clients are too slow: {count} envelopes were dropped"));
-                    self.step = self.step.min(Step::LoadRetained);
+                    self.step = self.step.min(NextCommand::LoadRetained);
                     continue;
                 }
                 None => return Poll::Ready(()),
@@ -66,7 +73,7 @@ impl RoomLink {
                 broker.on_message(message, is_history);
                 // History does not say which values were deleted.
                 if is_history && message.content.data().is_some() {
-                    self.step = self.step.min(Step::LoadRetained);
+                    self.step = self.step.min(NextCommand::LoadRetained);
                 }
             }
         }
@@ -100,15 +107,15 @@ impl RoomLink {
         let room = self.room.clone();
         Some(match self.step {
             // The broker's own envelopes come back with their time.
-            Step::Listen => Command::Listen { own: true },
-            Step::Join => Command::Join(room),
+            NextCommand::Listen => Command::Listen { own: true },
+            NextCommand::Join => Command::Join(room),
             // It listens in this room only.
-            Step::Visit => Command::Visit(room),
-            Step::LoadRetained => {
+            NextCommand::Visit => Command::Visit(room),
+            NextCommand::LoadRetained => {
                 let wanted = Earlier::Last("#".parse().ok()?);
                 Command::History { room: Some(room), before: None, limit: limits::RETAINED_SUBJECTS, wanted }
             }
-            Step::Send => {
+            NextCommand::Send => {
                 Command::Send { room: Some(room), content: Content::Data(broker.outbox.next(broker.now)?) }
             }
         })
@@ -123,11 +130,11 @@ impl RoomLink {
             }
             Ok(Answer::History(_, messages)) => {
                 broker.on_retained(messages);
-                (self.step, broker.room) = (Step::Send, RoomState::Open);
+                (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
             }
-            Ok(Answer::Joined { .. }) => self.step = Step::Visit,
-            Ok(_) if self.step == Step::Listen => self.step = Step::Join,
-            Ok(_) => self.step = Step::LoadRetained,
+            Ok(Answer::Joined { .. }) => self.step = NextCommand::Visit,
+            Ok(_) if self.step == NextCommand::Listen => self.step = NextCommand::Join,
+            Ok(_) => self.step = NextCommand::LoadRetained,
             Err(refusal) => {
                 let advice = match refusal {
                     Refusal::NotPrivate(_) => {

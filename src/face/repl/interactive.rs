@@ -13,9 +13,9 @@ use libp2p::PeerId;
 use smol::future;
 
 use self::{
-    editor::{Editor, Outcome},
-    history::History,
-    keys::Keys,
+    editor::{Edit, Editor},
+    history::LineHistory,
+    keys::KeyDecoder,
     terminal::Terminal,
 };
 use super::{Shown, Style, shown};
@@ -35,8 +35,8 @@ pub(super) struct Interactive {
     output: Output,
     style: Style,
     editor: Editor,
-    keys: Keys,
-    history: History,
+    keys: KeyDecoder,
+    history: LineHistory,
     /// The room that typed lines go to.
     room: Option<Room>,
     words: Words,
@@ -105,9 +105,9 @@ impl Interactive {
             return Err(output);
         }
         let Ok(terminal) = Terminal::open() else { return Err(output) };
-        let (history, lines) = History::load(history);
+        let (history, lines) = LineHistory::load(history);
         let editor = Editor::new(lines);
-        let (keys, words) = (Keys::default(), Words::default());
+        let (keys, words) = (KeyDecoder::default(), Words::default());
         Ok(Interactive { terminal, output, style, editor, keys, history, room: None, words, typist: None })
     }
 
@@ -185,15 +185,15 @@ impl Interactive {
         while let Some(key) = self.keys.next() {
             let words = &self.words;
             match self.editor.press(key, |text, start| words.completions(text, start)) {
-                Outcome::Draw => {}
-                Outcome::Bell => self.output.write_all(b"\x07").await?,
-                Outcome::Clear => self.output.write_all(b"\x1b[H\x1b[2J").await?,
-                Outcome::Suspend => self.terminal.suspend()?,
-                Outcome::End => {
+                Edit::Draw => {}
+                Edit::Bell => self.output.write_all(b"\x07").await?,
+                Edit::Clear => self.output.write_all(b"\x1b[H\x1b[2J").await?,
+                Edit::Suspend => self.terminal.suspend()?,
+                Edit::End => {
                     *typed = None;
                     return Ok(None);
                 }
-                Outcome::Line(line) => {
+                Edit::Line(line) => {
                     self.history.append(&line);
                     self.draw(&format!("{}{}", self.prompt(), printable(&line))).await?;
                     return Ok(Some(line));
@@ -272,7 +272,7 @@ impl Words {
         let words: Vec<String> = match before.trim() {
             "" if word.starts_with('/') => COMMANDS.map(str::to_owned).into(),
             "/join" | "/leave" => self.rooms.iter().map(ToString::to_string).collect(),
-            // Somebody is addressed.
+            // The line addresses a member.
             "" => self.nicks.iter().map(|(_, nick)| text::name(nick.as_str()) + ": ").collect(),
             _ => self.nicks.iter().map(|(_, nick)| text::name(nick.as_str())).collect(),
         };

@@ -56,7 +56,7 @@ pub(super) fn answer(command: &Command, answer: &Answer) -> Option<String> {
     }
 }
 
-/// Who else may be there without being wanted.
+/// Which unwanted peers may be there.
 fn removed(peer: &PeerId, others: &[PeerId]) -> String {
     if others.is_empty() {
         return format!("* removed {peer}; the room has a new key");

@@ -12,7 +12,7 @@ use crate::{
     limits,
     mail::{
         contacts::Contacts,
-        route::Route,
+        route::MailRoute,
         store::Letter,
         wire::{Card, Request, Verdict},
     },
@@ -26,7 +26,7 @@ const MARKS: Rate = Rate { burst: 1, interval: limits::TYPING_INTERVAL };
 
 /// A route in use.
 pub(super) struct Courier {
-    route: Route,
+    route: MailRoute,
     /// Has the hop dialled.
     lease: Option<Lease>,
     /// The letter that is being offered, with the number of the attempt. A hop is offered one at a time.
@@ -218,10 +218,15 @@ fn card_of(contacts: &Contacts, peer: &PeerId) -> Option<(Card, PeerId, Multiadd
 }
 
 /// Finds or adds the route of a letter over a hop.
-fn route_for<'a>(couriers: &'a mut Vec<Courier>, letter: &Letter, hop: PeerId, now: Instant) -> &'a Route {
+fn route_for<'a>(
+    couriers: &'a mut Vec<Courier>,
+    letter: &Letter,
+    hop: PeerId,
+    now: Instant,
+) -> &'a MailRoute {
     let found = couriers.iter().position(|Courier { route, .. }| route.hop == hop && route.carries(letter));
     let at = found.unwrap_or_else(|| {
-        couriers.push(Courier { route: Route::new(letter, hop, now), lease: None, offered: None });
+        couriers.push(Courier { route: MailRoute::new(letter, hop, now), lease: None, offered: None });
         couriers.len() - 1
     });
     &couriers[at].route

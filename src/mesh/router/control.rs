@@ -11,7 +11,7 @@ use crate::{
         MessageId,
         message::{message_id, short},
         peer::Peer,
-        queue::Source,
+        queue::Origin,
         score::Score,
         topics::{TopicId, TopicSet},
         wire::{self, ControlMessage, Ids},
@@ -163,7 +163,7 @@ impl Router {
     fn on_subscriber(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
         let in_mesh = self.mesh(topic).count();
         let Some(peer) = self.peers.get_mut(id) else { return };
-        // Users are told each time, and nobody leaves more topics than there are.
+        // Users receive an event each time, and no peer leaves more topics than there are.
         if peer.budget(now).left > limits::ROOMS {
             return;
         }
@@ -255,14 +255,14 @@ impl Router {
         let Some(peer) = self.peers.get_mut(from) else { return 0 };
         let mut count = 0;
         for id in peer.admit(ids, now).filter_map(|id| id.try_into().ok()) {
-            if peer.queue.bytes(Source::Answer) >= limits::ANSWER_BYTES {
+            if peer.queue.bytes(Origin::Answer) >= limits::ANSWER_BYTES {
                 break;
             }
             // One that was sent is on its way. Each request costs the peer little, and this node much.
             if let Some(entry) = self.store.get(id)
                 && peer.lacks(entry.topic, &entry.message)
             {
-                peer.queue.push(Source::Answer, 0, entry.topic, entry.message.clone());
+                peer.queue.push(Origin::Answer, 0, entry.topic, entry.message.clone());
                 count += 1;
             }
         }
@@ -325,7 +325,7 @@ impl Router {
     }
 
     /// Offers a peer what it may have lost with a connection.
-    pub(super) fn offer_again(&mut self, id: &PeerId, now: Instant) {
+    pub(super) fn reoffer(&mut self, id: &PeerId, now: Instant) {
         if let Some(peer) = self.peers.get_mut(id) {
             let (topics, age) = (peer.subscribed, now.duration_since(peer.since));
             self.offer(id, topics, age.min(limits::OFFER_AGAIN), now);

@@ -34,7 +34,7 @@ use futures::{
 use libp2p::StreamProtocol;
 use warren_timer::Delay;
 
-use self::wire::Hello;
+use self::wire::PunchHello;
 pub use self::{
     coordinator::{Punched, UdpPunch},
     plan::{Nat, Part, Plan, PlanKind},
@@ -108,7 +108,7 @@ pub async fn initiate<S: Future<Output = bool>>(
 ) -> Result<Agreement, Error> {
     let exchange = async {
         let mut stream = stream;
-        wire::write(&mut stream, &Hello { nat: own, token }).await?;
+        wire::write(&mut stream, &PunchHello { nat: own, token }).await?;
         let sent = Instant::now();
         let other = wire::read(&mut stream).await?;
         let round_trip = sent.elapsed();
@@ -133,9 +133,9 @@ pub async fn respond<S: Future<Output = bool>>(
 ) -> Result<Agreement, Error> {
     let exchange = async {
         let mut stream = stream;
-        let Hello { nat: other, token } = wire::read(&mut stream).await?;
+        let PunchHello { nat: other, token } = wire::read(&mut stream).await?;
         admits(other).then_some(()).ok_or(Error::Busy)?;
-        wire::write(&mut stream, &Hello { nat: own, token }).await?;
+        wire::write(&mut stream, &PunchHello { nat: own, token }).await?;
         let (go, is_attested) = future::join(wire::read_go(&mut stream), attest(other.ip())).await;
         go?;
         agreement(own, other, token, is_attested)

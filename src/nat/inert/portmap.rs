@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use libp2p::Multiaddr;
 use smol::Executor;
 
-use super::{Action, autonat::AutoNat};
+use super::Action;
 use crate::{api::RouterReport, config::Config, protocols::Streams};
 
 pub struct PortMapping;
@@ -19,6 +19,10 @@ impl PortMapping {
 
     pub async fn next(&mut self) -> Event {
         std::future::pending().await
+    }
+
+    pub fn on_event(&mut self, event: Event) -> Option<Action> {
+        match event {}
     }
 
     pub fn router(&self) -> Option<&RouterReport> {
@@ -40,8 +44,4 @@ impl PortMapping {
 
 pub async fn probe(_: u16, _: &Executor<'static>, _: Duration) -> Vec<RouterReport> {
     Vec::new()
-}
-
-pub fn on_event(event: Event, _: &mut PortMapping, _: &mut AutoNat, _: &mut Vec<Action>) {
-    match event {}
 }

@@ -18,7 +18,7 @@ use futures::{
 use rustix::time::{ClockId, clock_gettime};
 use warren_timer::Delay;
 
-use self::link::Link;
+use self::link::GatewayLink;
 use super::{
     Command, Config, Event, Method, RequestedMapping,
     core::GatewayCore,
@@ -45,7 +45,7 @@ pub(super) struct Driver {
     moves: Spacing,
     /// The latest routes of IPv4 and IPv6.
     routes: [Option<Route>; 2],
-    links: [Option<Link>; 2],
+    links: [Option<GatewayLink>; 2],
     timer: Timer,
 }
 
@@ -227,7 +227,7 @@ impl Driver {
         }
     }
 
-    fn connect(&self, route: &Route) -> io::Result<Option<Link>> {
+    fn connect(&self, route: &Route) -> io::Result<Option<GatewayLink>> {
         let Some((gateway, own)) = route.needed() else { return Ok(None) };
         // IPv6 has no NAT-PMP.
         let methods = self.config.methods.iter().copied();
@@ -238,7 +238,7 @@ impl Driver {
         let lease = u32::try_from(self.config.lease.as_secs()).unwrap_or(u32::MAX);
         let mut core = GatewayCore::new(methods, lease, gateway.ip(), own, rng());
         core.set_wanted(&self.wanted, Instant::now());
-        Link::new(core, gateway, own, route.interface).map(Some)
+        GatewayLink::new(core, gateway, own, route.interface).map(Some)
     }
 
     async fn release(&mut self) {

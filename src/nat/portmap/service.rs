@@ -5,13 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use libp2p::{Multiaddr, multiaddr::Protocol as Part};
 
 use super::{Doubt, Event, PortMapper, Protocol, RequestedMapping};
-use crate::{
-    api::RouterReport,
-    config::Config,
-    discovery::scope,
-    nat::{Action, autonat::AutoNat},
-    protocols::Streams,
-};
+use crate::{api::RouterReport, config::Config, discovery::scope, nat::Action, protocols::Streams};
 
 /// The mappings at the router.
 pub struct PortMapping {
@@ -89,28 +83,27 @@ impl PortMapping {
             self.wanted = wanted;
         }
     }
-}
 
-/// Publishes the mapped addresses, and has AutoNAT test them.
-pub fn on_event(event: Event, ports: &mut PortMapping, autonat: &mut AutoNat, actions: &mut Vec<Action>) {
-    match event {
-        Event::Mapped { protocol, external, method, .. } => {
-            let addr = multiaddr(protocol, external);
-            log::debug!("the router maps {addr} to this node ({method})");
-            autonat.on_mapped(addr.clone());
-            actions.push(Action::AddExternalAddress(addr));
-        }
-        Event::Lost { protocol, external, .. } => {
-            let addr = multiaddr(protocol, external);
-            log::info!("the router no longer maps {addr} to this node");
-            autonat.on_unmapped(&addr);
-            actions.push(Action::RemoveExternalAddress(addr));
-        }
-        Event::Report(report) => {
-            log::debug!("{report:?}");
-            if !report.is_ipv6 {
-                ports.router = Some(report);
-                actions.push(Action::Router);
+    /// Returns what the event means for the node.
+    pub fn on_event(&mut self, event: Event) -> Option<Action> {
+        match event {
+            Event::Mapped { protocol, external, method, .. } => {
+                let addr = multiaddr(protocol, external);
+                log::debug!("the router maps {addr} to this node ({method})");
+                Some(Action::AddExternalAddress(addr))
+            }
+            Event::Lost { protocol, external, .. } => {
+                let addr = multiaddr(protocol, external);
+                log::info!("the router no longer maps {addr} to this node");
+                Some(Action::RemoveExternalAddress(addr))
+            }
+            Event::Report(report) => {
+                log::debug!("{report:?}");
+                if report.is_ipv6 {
+                    return None;
+                }
+                self.router = Some(report);
+                Some(Action::Router)
             }
         }
     }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     limits,
-    transport::egress::{self, Way},
+    transport::egress::{self, Egress},
 };
 
 /// What a survey has found.
@@ -69,7 +69,7 @@ pub(super) async fn run(servers: [Observation; 2]) -> Option<Survey> {
 /// Those of the kernel.
 pub fn socket(to: IpAddr) -> std::io::Result<UdpSocket> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-    if let Way::Uplink(exit) = egress::way(to, None) {
+    if let Egress::Uplink(exit) = egress::lookup(to, None) {
         socket2::SockRef::from(&socket).bind_device_by_index_v4(Some(exit.interface))?;
     }
     socket.set_nonblocking(true)?;

@@ -112,11 +112,6 @@ pub struct Verdict {
 }
 
 impl Mapping {
-    /// Whether the external address is the same for all destinations.
-    pub fn is_one_for_all(self) -> bool {
-        matches!(self, Mapping::NoNat | Mapping::EndpointIndependent)
-    }
-
     /// Whether destinations see different external addresses.
     pub fn depends_on_destination(self) -> bool {
         matches!(self, Mapping::AddressDependent | Mapping::AddressAndPortDependent)

@@ -18,7 +18,7 @@ use crate::{
 
 /// A public IPv4 address of a named peer.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Target {
+pub(super) struct ProbeTarget {
     pub(super) addr: SocketAddr,
     pub(super) is_quic: bool,
 }
@@ -29,7 +29,7 @@ pub(super) struct Examination {
     /// The addresses to look up if no target answers.
     pub(super) named: Vec<Multiaddr>,
     /// Those of earlier lookups stay, since the name server may be behind the uplink that has died.
-    pub(super) targets: Vec<Target>,
+    pub(super) targets: Vec<ProbeTarget>,
     /// The interfaces to try, the best first.
     pub(super) interfaces: Vec<NonZeroU32>,
     /// The one in use.
@@ -109,7 +109,7 @@ impl Examination {
     fn add_target(&mut self, addr: &Multiaddr, ips: &[IpAddr]) {
         if let Some(ip) = ips.iter().find(|ip| ip.is_ipv4() && scope::is_public(**ip))
             && let Some(Protocol::Tcp(port) | Protocol::Udp(port)) = addr.iter().nth(1)
-            && let target = (Target { addr: SocketAddr::new(*ip, port), is_quic: scope::is_quic(addr) })
+            && let target = (ProbeTarget { addr: SocketAddr::new(*ip, port), is_quic: scope::is_quic(addr) })
             && !self.targets.contains(&target)
         {
             self.targets.insert(0, target);
@@ -119,7 +119,7 @@ impl Examination {
 }
 
 /// A socket that uses one interface, and connects to the target. One for QUIC has sent nothing yet.
-pub(super) fn connect(interface: NonZeroU32, target: Target) -> io::Result<Socket> {
+pub(super) fn connect(interface: NonZeroU32, target: ProbeTarget) -> io::Result<Socket> {
     let kind = if target.is_quic { Type::DGRAM } else { Type::STREAM };
     let socket = Socket::new_raw(Domain::IPV4, kind.nonblocking().cloexec(), None)?;
     socket.bind_device_by_index_v4(Some(interface))?;

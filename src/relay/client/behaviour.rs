@@ -33,7 +33,7 @@ use super::{
     wire,
 };
 use crate::{
-    api::Trouble,
+    api::HostError,
     limits,
     metrics::DialOutcome,
     relay::reservations::{ReservationAction, Reservations},
@@ -115,8 +115,8 @@ impl Behaviour {
     }
 
     /// A dial of this peer has failed, for whatever it was.
-    pub fn on_dial_error(&mut self, peer: &PeerId, trouble: &dyn Fn() -> Trouble, now: Instant) {
-        self.reservations.on_error(peer, trouble, now);
+    pub fn on_dial_error(&mut self, peer: &PeerId, cause: &dyn Fn() -> HostError, now: Instant) {
+        self.reservations.on_error(peer, cause, now);
     }
 
     /// How many reservations to keep.
@@ -252,8 +252,8 @@ impl Behaviour {
                     log::info!("the relay {relay} does not renew the reservation: {error}");
                     return self.reservations.on_renewal_failed(listener, Instant::now());
                 }
-                let trouble = || Trouble::new(DialOutcome::Denied, &error);
-                self.reservations.on_error(&relay, &trouble, Instant::now());
+                let cause = || HostError::new(DialOutcome::Denied, &error);
+                self.reservations.on_error(&relay, &cause, Instant::now());
                 // A cloned sender always has room for one more.
                 let _ = entry.to.clone().try_send(ListenerEvent::Refused(error));
                 self.remove_listener(listener);

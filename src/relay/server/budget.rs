@@ -1,5 +1,5 @@
 //! What the circuits of one network may carry in an hour. After that they are slow: enough for chat, and too little for
-//! strangers who use the relay as a tunnel.
+//! unknown peers that use the relay as a tunnel.
 
 use std::{
     pin::Pin,

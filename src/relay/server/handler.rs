@@ -45,14 +45,14 @@ pub struct Handler {
     /// Requests that are being read or answered, up to [`limits::RELAY_REQUESTS`].
     requests: usize,
     /// Circuits to offer, each on a new stream.
-    offers: VecDeque<Offer>,
+    offers: VecDeque<CircuitOffer>,
     /// For the behaviour.
     events: VecDeque<HandlerEvent>,
 }
 
 /// A circuit to offer to the peer: a STOP CONNECT.
 #[derive(Clone, Copy, Debug)]
-pub struct Offer {
+pub struct CircuitOffer {
     pub(super) circuit: CircuitId,
     pub(super) source: PeerId,
 }
@@ -63,7 +63,7 @@ pub enum HandlerCommand {
     /// Write this response, and close the stream.
     Respond(Stream, Vec<u8>),
     /// Offer the peer a circuit.
-    Offer(Offer),
+    Offer(CircuitOffer),
     /// The target accepted the circuit: report that to the source, and forward.
     Forward { circuit: CircuitId, source: Stream, target: Stream, meter: Box<Meter> },
 }
@@ -119,7 +119,7 @@ impl Handler {
         self.tasks.push(with_timeout(task, TaskResult::Responded).boxed());
     }
 
-    fn on_outbound(&mut self, mut stream: Stream, Offer { circuit, source }: Offer) {
+    fn on_outbound(&mut self, mut stream: Stream, CircuitOffer { circuit, source }: CircuitOffer) {
         let stop_connect = message::stop_connect(source, &self.limits);
         let task = async move {
             let is_sent = async {
@@ -159,7 +159,7 @@ impl ConnectionHandler for Handler {
     type InboundProtocol = Either<ReadyUpgrade<StreamProtocol>, DeniedUpgrade>;
     type InboundOpenInfo = ();
     type OutboundProtocol = ReadyUpgrade<StreamProtocol>;
-    type OutboundOpenInfo = Offer;
+    type OutboundOpenInfo = CircuitOffer;
 
     fn listen_protocol(&self) -> SubstreamProtocol<Self::InboundProtocol> {
         let upgrade = match self.is_relayed {
@@ -192,7 +192,7 @@ impl ConnectionHandler for Handler {
 
     fn on_connection_event(
         &mut self,
-        event: ConnectionEvent<Self::InboundProtocol, Self::OutboundProtocol, (), Offer>,
+        event: ConnectionEvent<Self::InboundProtocol, Self::OutboundProtocol, (), CircuitOffer>,
     ) {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
@@ -213,7 +213,7 @@ impl ConnectionHandler for Handler {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<Self::OutboundProtocol, Offer, HandlerEvent>> {
+    ) -> Poll<ConnectionHandlerEvent<Self::OutboundProtocol, CircuitOffer, HandlerEvent>> {
         if let Some(offer) = self.offers.pop_front() {
             let protocol = SubstreamProtocol::new(ReadyUpgrade::new(STOP), offer);
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });

@@ -29,7 +29,7 @@ pub(super) type End = (PeerId, ConnectionId);
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum QuotaRefusal {
     /// No slot is free, or none for this network.
     Full,
     /// The target has no reservation here.
@@ -117,13 +117,13 @@ impl Quota {
         buckets: &mut PeerBuckets,
         origin: Origin,
         now: Instant,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), QuotaRefusal> {
         let bucket = match request {
             HopRequest::Reserve => &mut buckets.reserve,
             HopRequest::Connect(target) if self.reservations.contains_key(target) => &mut buckets.connect,
-            HopRequest::Connect(_) => return Err(Refusal::NoReservation),
+            HopRequest::Connect(_) => return Err(QuotaRefusal::NoReservation),
         };
-        self.allows_request(bucket, origin, now).then_some(()).ok_or(Refusal::RateLimited)
+        self.allows_request(bucket, origin, now).then_some(()).ok_or(QuotaRefusal::RateLimited)
     }
 
     /// Whether a request is within the rate limits of its peer and of the network's owner. `bucket` is the peer's.
@@ -144,7 +144,7 @@ impl Quota {
         (peer, connection): End,
         origin: Origin,
         now: Instant,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), QuotaRefusal> {
         let until = now + limits::RELAY_RESERVATION;
         if let Some(reservation) = self.reservations.get_mut(&peer) {
             (reservation.connection, reservation.until) = (connection, until);
@@ -152,7 +152,7 @@ impl Quota {
         }
         let taken = self.reservations.values().map(|reservation| reservation.origin);
         if !has_slot(origin, self.limits.reservations, taken) {
-            return Err(Refusal::Full);
+            return Err(QuotaRefusal::Full);
         }
         self.reservations.insert(peer, Reservation { origin, connection, until });
         Ok(())
@@ -170,12 +170,12 @@ impl Quota {
         origin: Origin,
         target: PeerId,
         connection: Option<ConnectionId>,
-    ) -> Result<CircuitId, Refusal> {
+    ) -> Result<CircuitId, QuotaRefusal> {
         if source.0 == target {
-            return Err(Refusal::Itself);
+            return Err(QuotaRefusal::Itself);
         }
         let Some(connection) = connection.filter(|_| self.reservations.contains_key(&target)) else {
-            return Err(Refusal::NoReservation);
+            return Err(QuotaRefusal::NoReservation);
         };
         let all = self.circuits.values();
         let from_source = all.clone().filter(|circuit| circuit.source.0 == source.0).count();
@@ -185,7 +185,7 @@ impl Quota {
             || !has_slot(origin, self.limits.circuits_per_peer, to_target)
             || !has_slot(origin, self.limits.circuits, all.map(|circuit| circuit.origin))
         {
-            return Err(Refusal::Full);
+            return Err(QuotaRefusal::Full);
         }
         while self.circuits.contains_key(&self.next) {
             self.next = self.next.wrapping_add(1);

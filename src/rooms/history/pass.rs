@@ -3,7 +3,7 @@
 /// Whether a peer's proof is right.
 type Test = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
-/// A proof for the peer, and the test of the peer's. In public rooms everybody may read, and there is none.
+/// A proof for the peer, and the test of the peer's. In public rooms any peer may read, and there is none.
 #[derive(Default)]
 pub struct Pass {
     pub(super) proof: Vec<u8>,

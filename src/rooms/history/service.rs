@@ -48,12 +48,12 @@ pub struct Exchanges {
     /// Rooms in which this node may miss much, and when the latest exchange began: while it gets everything from one neighbour, and
     /// validates it, others would send it the same.
     first: FlatMap<Room, Option<Instant>>,
-    paces: Paces,
+    paces: SyncRates,
 }
 
 /// How many exchanges peers may begin: each costs this node some milliseconds, and a slot for a while.
 #[derive(Default)]
-struct Paces {
+struct SyncRates {
     peers: FlatMap<PeerId, Bucket>,
     owners: FlatMap<Prefix, Bucket>,
     all: Option<Bucket>,
@@ -140,7 +140,7 @@ impl Exchanges {
             running: FlatMap::default(),
             is_on,
             first: FlatMap::default(),
-            paces: Paces::default(),
+            paces: SyncRates::default(),
         }
     }
 
@@ -341,7 +341,7 @@ impl Exchanges {
     }
 }
 
-impl Paces {
+impl SyncRates {
     /// Whether a peer may begin an exchange.
     fn admit(&mut self, caller: Caller, now: Instant) -> bool {
         let Some(peer) = PEER.take(self.peers.get(&caller.peer).copied(), now) else { return false };
@@ -456,7 +456,7 @@ mod tests {
 
     #[test]
     fn a_newcomer_may_begin_however_often_others_do() {
-        let (mut paces, start) = (Paces::default(), Instant::now());
+        let (mut paces, start) = (SyncRates::default(), Instant::now());
         let mut admitted = 0;
         for tenth in 0..600 {
             let now = start + Duration::from_millis(100) * tenth;

@@ -16,7 +16,7 @@
 //! In `envelopes` each stands behind its length in two bytes.
 //!
 //! Both compare only what is younger than both of their earliest times, and the last values of subjects if both want them. They do not compare message IDs, but their
-//! hashes with both nonces: the fingerprint of a range is a sum, and whoever could choose IDs could cancel a part of it.
+//! hashes with both nonces: the fingerprint of a range is a sum, and a peer that could choose IDs could cancel a part of it.
 //! `since` is in milliseconds since 1970. An envelope proves its author, whichever peer sends it.
 
 use std::{collections::VecDeque, sync::Arc};

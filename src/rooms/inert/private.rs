@@ -81,6 +81,10 @@ impl Access {
         match self.0 {}
     }
 
+    pub fn lists(&self, _: &PeerId) -> bool {
+        match self.0 {}
+    }
+
     pub fn listed(&self) -> Vec<PeerId> {
         match self.0 {}
     }

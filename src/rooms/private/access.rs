@@ -8,7 +8,7 @@ use prost::Message as _;
 
 use super::{
     Admission, FrameError, Role, Secret,
-    boxes::Content,
+    boxes::BoxContent,
     epoch::{Epoch, topic_of},
     frame::{Frame, public_key, verifier},
     keys::{self, Identity, Party, RoomId, public, random, signer},
@@ -164,14 +164,14 @@ impl Access {
         let (owner_key, revision) = (notice.owner.clone(), notice.revision());
         let invited = ticket.as_ref().map(|ticket| Party::new(&ticket.seed)).transpose()?;
         if let Some(keeper) = invited.as_ref().filter(|_| ticket.is_some_and(|ticket| ticket.is_keeper())) {
-            let topic = notice.open(Content::Topic, &keeper.seal).ok_or(Denied::NotInvited)?;
+            let topic = notice.open(BoxContent::Topic, &keeper.seal).ok_or(Denied::NotInvited)?;
             let (topic, signer) = (topic_of(&topic)?, keeper.signer.clone());
             let keys = Keys::Keeper(Box::new(KeeperKeys { topic, past: Vec::new(), signer }));
             return Ok(Access { id, owner: owner_key, revision, notice: data, ticket, spare: None, keys });
         }
         let member = Party::of_member(own, &id)?;
-        let by_invitation = || notice.open(Content::Epoch, &invited.as_ref()?.seal);
-        let secret = notice.open(Content::Epoch, &member.seal).or_else(by_invitation);
+        let by_invitation = || notice.open(BoxContent::Epoch, &invited.as_ref()?.seal);
+        let secret = notice.open(BoxContent::Epoch, &member.seal).or_else(by_invitation);
         let epoch = Epoch::new(&secret.ok_or(Denied::NotInvited)?)?;
         let state = notice.state(&epoch).ok_or(Denied::Forged)?;
         let parties = [Some(&member), invited.as_ref()];
@@ -410,7 +410,7 @@ impl Access {
         let is_open = |invited: &&Invited| !invited.is_closed && !invited.has_expired(seconds(now));
         let invited = admission.invitation(&self.id, peer, &keys.state).filter(is_open);
         if let Some(invited) = invited.filter(|_| !is_full) {
-            // Who is listed needs an invitation only to become an owner.
+            // A listed member needs an invitation only to become an owner.
             if listed.is_none() || invited.is(Role::Owner) {
                 let newcomer = admission.member(peer, invited.is(Role::Owner), now.bits());
                 keys.newcomers.insert(*peer, newcomer);
@@ -462,7 +462,7 @@ impl Access {
         Some(came.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect())
     }
 
-    /// Whether a peer is an owner, which nobody can remove: it has the owners' key.
+    /// Whether a peer is an owner, which cannot be removed: it has the owners' key.
     pub fn is_other_owner(&self, peer: &PeerId) -> bool {
         let Some(keys) = self.member() else { return false };
         let known = keys.state.member(peer).into_iter().chain(keys.newcomers.get(peer));
@@ -492,7 +492,7 @@ impl Access {
         if state.is_like(&keys.state) {
             return Ok(None);
         }
-        // Who could read and no longer may knows the present key.
+        // A peer that has lost the right to read knows the present key.
         let needs_key = !keys.state.is_within(&state);
         let secret = if needs_key { random()? } else { *keys.epoch.secret() };
         let present = needs_key.then_some(&keys.epoch);

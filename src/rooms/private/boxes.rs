@@ -1,5 +1,5 @@
-//! The key of an epoch, sealed to those that may read: X25519, as in a sealed box. Each finds its own by a tag, and nobody sees
-//! for whom the others are. Pure.
+//! The key of an epoch, sealed to those that may read: X25519, as in a sealed box. Each finds its own by a tag, and cannot see
+//! the recipients of the others. Pure.
 
 use ring::{
     aead::{Aad, CHACHA20_POLY1305, LessSafeKey, UnboundKey},
@@ -32,7 +32,7 @@ pub(super) fn is_recipient(key: &Recipient) -> bool {
 
 /// What a box has. Boxes with other contents have other keys, also for the same recipient.
 #[derive(Clone, Copy)]
-pub(super) enum Content {
+pub(super) enum BoxContent {
     /// The secret of an epoch.
     Epoch,
     /// The topic that a keeper keeps.
@@ -44,7 +44,7 @@ pub(super) enum Content {
 /// Seals a key to each recipient for which [`is_recipient`]. `sender`: a random secret that is used for nothing else; the
 /// public half goes with the boxes.
 pub(super) fn seal(
-    content: Content,
+    content: BoxContent,
     secret: &KeyBytes,
     sender: &KeyBytes,
     recipients: &[Recipient],
@@ -61,7 +61,7 @@ pub(super) fn seal(
 
 /// Finds and opens the box of a recipient. `None`: there is none for it.
 pub(super) fn open(
-    content: Content,
+    content: BoxContent,
     boxes: &[[u8; BOX_BYTES]],
     sender: &[u8; 32],
     own: &KeyBytes,
@@ -78,7 +78,7 @@ pub(super) fn open(
 
 /// The tag and the key of one box: of the shared secret and both public keys.
 fn derive(
-    content: Content,
+    content: BoxContent,
     own: &KeyBytes,
     other: &[u8; 32],
     sender: &[u8; 32],
@@ -105,19 +105,21 @@ mod tests {
         let sender = secret(1);
         let members: Vec<KeyBytes> = (10..40).map(secret).collect();
         let recipients: Vec<Recipient> = members.iter().map(public_x25519).collect();
-        let boxes = seal(Content::Epoch, &[7; 32], &sender, &recipients);
+        let boxes = seal(BoxContent::Epoch, &[7; 32], &sender, &recipients);
         let public = public_x25519(&sender);
-        assert!(members.iter().all(|own| open(Content::Epoch, &boxes, &public, own) == Some([7; 32])));
-        assert_eq!(open(Content::Epoch, &boxes, &public, &secret(9)), None);
-        assert_eq!(open(Content::Topic, &boxes, &public, &members[0]), None);
+        assert!(members.iter().all(|own| open(BoxContent::Epoch, &boxes, &public, own) == Some([7; 32])));
+        assert_eq!(open(BoxContent::Epoch, &boxes, &public, &secret(9)), None);
+        assert_eq!(open(BoxContent::Topic, &boxes, &public, &members[0]), None);
         let mut changed = boxes.clone();
         changed.iter_mut().for_each(|boxed| boxed[TAG_BYTES] ^= 1);
-        assert_eq!(open(Content::Epoch, &changed, &public, &members[0]), None);
+        assert_eq!(open(BoxContent::Epoch, &changed, &public, &members[0]), None);
     }
 
     #[test]
     fn a_key_of_small_order_is_no_recipient() {
-        assert!(seal(Content::Epoch, &[7; 32], &secret(1), &[[0; 32]]).is_empty() && !is_recipient(&[0; 32]));
-        assert_eq!(open(Content::Epoch, &[[0; BOX_BYTES]], &[0; 32], &secret(1)), None);
+        assert!(
+            seal(BoxContent::Epoch, &[7; 32], &secret(1), &[[0; 32]]).is_empty() && !is_recipient(&[0; 32])
+        );
+        assert_eq!(open(BoxContent::Epoch, &[[0; BOX_BYTES]], &[0; 32], &secret(1)), None);
     }
 }

@@ -1,4 +1,4 @@
-//! The key of a room for as long as nobody is removed, and what follows from it.
+//! The key of a room for as long as no member is removed, and what follows from it.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use crate::{
     rooms::{Room, clock::Timestamp},
 };
 
-/// The key of an epoch. Whoever has it reads and writes.
+/// The key of an epoch. Any peer that has it reads and writes.
 pub(super) struct Epoch {
     secret: KeyBytes,
     keys: Derivation,

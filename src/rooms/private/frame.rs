@@ -1,4 +1,4 @@
-//! What of a private room everybody sees.
+//! The frame: the part of a private room's message that any peer can see.
 //!
 //! ```proto
 //! message Frame {

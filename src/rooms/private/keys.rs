@@ -99,7 +99,7 @@ pub(super) fn public_x25519(secret: &KeyBytes) -> [u8; 32] {
     x25519(*secret, X25519_BASEPOINT_BYTES)
 }
 
-/// What both owners of two X25519 keys know. `None`: a public key of small order gives the same to everybody.
+/// What both owners of two X25519 keys know. `None`: a public key of small order gives the same for every secret key.
 pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<[u8; 32]> {
     Some(x25519(*secret, *public)).filter(|shared| *shared != [0; 32])
 }

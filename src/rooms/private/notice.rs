@@ -28,7 +28,7 @@ use prost::Message as _;
 
 use super::{
     FrameError, Role,
-    boxes::{self, BOX_BYTES, Content, Recipient},
+    boxes::{self, BOX_BYTES, BoxContent, Recipient},
     epoch::Epoch,
     frame::verifier,
     keys::{KeyBytes, RoomId, public, public_x25519, random, signer},
@@ -37,7 +37,7 @@ use crate::{base64, limits, rooms::clock::Timestamp};
 
 const DOMAIN: &[u8] = b"warren-notice:";
 
-/// Boxes that nobody opens are added until their number is a multiple of this: it says little of the number of members.
+/// Dummy boxes are added until their number is a multiple of this: it says little of the number of members.
 const BOXES: usize = 8;
 
 /// A notice whose signature was checked.
@@ -116,7 +116,7 @@ pub(super) struct Invited {
     /// As a member's.
     #[prost(fixed64, tag = "5")]
     pub(super) changed: u64,
-    /// It admits nobody any more.
+    /// It admits no more peers.
     #[prost(bool, tag = "6")]
     pub(super) is_closed: bool,
 }
@@ -143,7 +143,7 @@ impl Notice {
     /// Decodes a notice and checks its signature. `None`: no owner made it.
     pub(super) fn read(data: &[u8]) -> Option<Self> {
         let notice = Notice::decode(data).ok().filter(|_| data.len() <= limits::NOTICE_BYTES)?;
-        // Otherwise whoever hands it on could make another one of it.
+        // Otherwise a peer that forwards it could make another one of it.
         let is_valid = notice.encode_to_vec() == data && notice.boxes.len().is_multiple_of(BOX_BYTES);
         let unsigned = Notice { signature: Vec::new(), ..notice.clone() };
         let signed = [DOMAIN, &unsigned.encode_to_vec()].concat();
@@ -159,7 +159,7 @@ impl Notice {
     }
 
     /// What the box of a party has: the secret of the epoch, or for a keeper its topic.
-    pub(super) fn open(&self, content: Content, party: &KeyBytes) -> Option<KeyBytes> {
+    pub(super) fn open(&self, content: BoxContent, party: &KeyBytes) -> Option<KeyBytes> {
         open(content, &self.boxes, &self.sender, party)
     }
 
@@ -176,9 +176,9 @@ impl Draft<'_> {
         let [sender, owner_sender]: [KeyBytes; 2] = [random()?, random()?];
         let topic = base64::decode_url(epoch.topic().as_str()).and_then(|bytes| bytes.try_into().ok());
         let mut all = [
-            boxes::seal(Content::Epoch, secret, &sender, &recipients(state.readers())),
+            boxes::seal(BoxContent::Epoch, secret, &sender, &recipients(state.readers())),
             boxes::seal(
-                Content::Topic,
+                BoxContent::Topic,
                 &topic.ok_or(FrameError::Key)?,
                 &sender,
                 &recipients(state.keepers()),
@@ -194,7 +194,7 @@ impl Draft<'_> {
             ordered.insert(ordered.partition_point(|other| *other < boxed), boxed);
         }
         let owners = recipients(state.owners());
-        state.boxes = boxes::seal(Content::Owner, owner, &owner_sender, &owners).concat();
+        state.boxes = boxes::seal(BoxContent::Owner, owner, &owner_sender, &owners).concat();
         state.sender = public_x25519(&owner_sender).to_vec();
         let sender = public_x25519(&sender);
         let mut notice = Notice {
@@ -215,7 +215,7 @@ impl Draft<'_> {
 impl State {
     /// The secret of the owners' key, if a party is one.
     pub(super) fn owner_secret(&self, party: &KeyBytes) -> Option<KeyBytes> {
-        open(Content::Owner, &self.boxes, &self.sender, party)
+        open(BoxContent::Owner, &self.boxes, &self.sender, party)
     }
 
     pub(super) fn member(&self, peer: &PeerId) -> Option<&Member> {
@@ -328,7 +328,7 @@ impl State {
         }
     }
 
-    /// Forgets who was removed, and what was closed, long ago or when there are too many of them.
+    /// Forgets removed members and closed invitations, when they are old or too many.
     pub(super) fn forget(&mut self, before: u64) {
         let removed = |state: &State| -> Vec<u64> {
             state.members.iter().filter(|member| member.is_removed).map(|member| member.changed).collect()
@@ -381,7 +381,7 @@ pub(super) fn number(key: &[u8]) -> u32 {
     key.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))
 }
 
-fn open(content: Content, boxes: &[u8], sender: &[u8], party: &KeyBytes) -> Option<KeyBytes> {
+fn open(content: BoxContent, boxes: &[u8], sender: &[u8], party: &KeyBytes) -> Option<KeyBytes> {
     boxes::open(content, boxes.as_chunks().0, &sender.try_into().ok()?, party)
 }
 

@@ -8,10 +8,9 @@
 //!                                   A peer that does not know the room ends the stream
 //!           ── Message ──▶          the caller's notice, if that one is newer
 //! ```
-//! Who does not know the room learns nothing. Who knows it gets the notice, which opens only for those that it is meant for.
+//! A peer that does not know the room learns nothing. Any other gets the notice, which only its recipients can open.
 
 mod exchange;
-mod known;
 
 use std::{
     collections::VecDeque,
@@ -25,10 +24,13 @@ use libp2p::{PeerId, identity::Keypair};
 
 use self::exchange::{Exchanged, Message};
 pub use self::exchange::{Incoming, PROTOCOL};
-pub(super) use self::known::{Entrance, Known, Lock};
 use super::{
     Access, Admission, Change, Denied, Frame, FrameError, Identity, Opened, Role, RoomId, Secret, Source,
-    Update, access::seconds, notice::Revision, stored,
+    Update,
+    access::seconds,
+    known::{Entrance, Known, Lock},
+    notice::Revision,
+    stored,
 };
 use crate::{
     api::Refusal,
@@ -56,9 +58,9 @@ pub struct PrivateRooms {
     paces: FlatMap<PeerId, Bucket>,
     /// Connected peers that speak the protocol.
     peers: FlatSet<PeerId>,
-    /// Whom to ask next, and for what.
+    /// The next requests: for which room, and to which peer.
     queue: VecDeque<(Room, PeerId)>,
-    /// When to ask again for rooms whose key nobody has confirmed, and those that did not answer.
+    /// When to ask again for rooms whose key no peer has confirmed, and those that did not answer.
     retry: Option<Instant>,
     /// Until the time after that.
     pause: Duration,
@@ -154,7 +156,7 @@ impl PrivateRooms {
         Ok((frame.time(), frame.is_kept()))
     }
 
-    /// The time that a message names, which nobody has checked.
+    /// The time that a message names, unverified.
     pub fn time_of(&self, room: &Room, data: &[u8]) -> Option<Timestamp> {
         match self.has(room) {
             true => Some(Frame::read(data).ok()?.time()),
@@ -357,7 +359,7 @@ impl PrivateRooms {
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let is_ready = !self.events.is_empty() || !self.queue.is_empty() && self.protocol.has_room();
         let settled = self.rooms.values().filter_map(|known| known.settled);
-        // The end of a write wakes nobody.
+        // The end of a write does not wake the node.
         let save = self.save.map(|at| if self.saving.is_some() { now + limits::NOTICE_SETTLE } else { at });
         let times = is_ready.then_some(now).into_iter().chain(settled);
         times.chain(self.retry).chain(self.tidy).chain(save).min()
@@ -578,7 +580,7 @@ impl From<FrameError> for OpenError {
         match error {
             FrameError::Forged => OpenError::Forged,
             FrameError::Malformed => OpenError::Malformed("no frame of a private room"),
-            // Who forwards it need not be able to see that.
+            // A peer that forwards it need not be able to see that.
             _ => OpenError::Unreadable,
         }
     }

@@ -6,9 +6,9 @@ use prost::Message as _;
 
 use super::{
     Access, Identity, Role,
+    known::{Entrance, Known, Lock},
     notice::Revision,
     secret::{Seed, Ticket},
-    service::{Entrance, Known, Lock},
 };
 use crate::{files, flat::FlatMap, limits, rooms::Room};
 

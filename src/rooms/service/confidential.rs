@@ -371,6 +371,6 @@ impl Rooms {
         let subscribers: Vec<PeerId> =
             subscribers.flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
         subscribers.into_iter().for_each(|peer| self.on_neighbour(room.clone(), peer, cx));
-        self.seal_again(room);
+        self.reseal(room);
     }
 }

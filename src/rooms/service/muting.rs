@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl Rooms {
-    /// Mutes a peer: one with this peer ID, or a member with this name, or else one who said something lately.
+    /// Mutes a peer: one with this peer ID, or a member with this name, or else an author that spoke lately.
     pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
         let found = self.resolve_member(name).or_else(|error| match error {
             PeerNameError::Unknown(_) => self.resolve_author(name),
@@ -131,7 +131,7 @@ impl Rooms {
         }
     }
 
-    /// Looks for a name among the authors of the latest messages, who may have left.
+    /// Looks for a name among the authors of the latest messages, which may have left.
     fn resolve_author(&self, name: &PeerName) -> Result<PeerId, PeerNameError> {
         let latest = |room| self.latest(room, None, limits::HISTORY_SHOWN, &Earlier::Conversation);
         let messages: Vec<Message> = self.order.iter().flat_map(latest).collect();

@@ -26,7 +26,13 @@ impl Rooms {
 
     /// Whether a peer has the rights of a grantee.
     pub fn includes(&self, grantee: &Grantee, peer: &PeerId) -> bool {
-        self.peers_of(grantee).contains(peer)
+        match grantee {
+            Grantee::Peer(named) => named == peer,
+            Grantee::Room(room) => {
+                self.members(room).is_some()
+                    && self.private.get(room).is_some_and(|access| access.lists(peer))
+            }
+        }
     }
 
     /// The peers that have the rights of a grantee. A room that this node has left has none: its list may be outdated.

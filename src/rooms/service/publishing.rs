@@ -240,7 +240,7 @@ impl Rooms {
     }
 
     /// A room has another key: what waits is encrypted again.
-    pub(super) fn seal_again(&mut self, room: &Room) {
+    pub(super) fn reseal(&mut self, room: &Room) {
         let Some(mut outgoing) = self.outgoing.take_if(|outgoing| outgoing.room == *room) else { return };
         if let Ok(Some(sealed)) = self.seal(room, &outgoing.body) {
             outgoing.sealed = sealed;

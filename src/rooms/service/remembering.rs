@@ -19,7 +19,7 @@ use crate::{
     protocols::{StreamEvent, Streams},
     rooms::{
         Content, Room,
-        authors::Paces,
+        authors::AuthorRates,
         clock::Timestamp,
         envelope::{Body, Envelope, OpenError},
         history::{
@@ -37,7 +37,7 @@ pub(super) struct Memory {
     /// `None`: it is in memory only.
     disk: Option<Disk>,
     pub(super) exchanges: Exchanges,
-    received: VecDeque<Received>,
+    received: VecDeque<SyncedEnvelopes>,
     /// Joined rooms of which something is remembered that is not shown yet.
     restored: Vec<Room>,
     /// When to compare with any neighbour.
@@ -45,7 +45,7 @@ pub(super) struct Memory {
 }
 
 /// Envelopes of one exchange, which are validated one after the other.
-struct Received {
+struct SyncedEnvelopes {
     peer: PeerId,
     room: Room,
     envelopes: vec::IntoIter<Vec<u8>>,
@@ -54,7 +54,7 @@ struct Received {
     /// Those that are new, to show them together.
     new: Vec<Message>,
     began: Instant,
-    paces: Paces,
+    paces: AuthorRates,
 }
 
 impl Memory {
@@ -200,14 +200,14 @@ impl Rooms {
         }
         log::debug!("{peer} sends {} messages of '{room}' from before", envelopes.len());
         let envelopes = envelopes.into_iter();
-        self.memory.received.push_back(Received {
+        self.memory.received.push_back(SyncedEnvelopes {
             peer,
             room,
             envelopes,
             is_cut,
             new: Vec::new(),
             began: now,
-            paces: Paces::default(),
+            paces: AuthorRates::default(),
         });
     }
 
@@ -324,11 +324,11 @@ impl Rooms {
     /// Honest peers do not remember it.
     fn accept_old(
         &mut self,
-        received: &mut Received,
+        received: &mut SyncedEnvelopes,
         data: &[u8],
         cx: &mut Context<'_>,
     ) -> Result<Option<Message>, OpenError> {
-        let Received { peer, room, paces, began, .. } = received;
+        let SyncedEnvelopes { peer, room, paces, began, .. } = received;
         let (id, now) = (message_id(data), self.clock.time());
         let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
         if self.is_kept(room) {
@@ -392,8 +392,8 @@ impl Rooms {
     }
 
     /// Shows what an exchange has brought, and compares with the other neighbours: they may have missed it, too.
-    fn show_missed(&mut self, received: Received, cx: &mut Context<'_>) {
-        let Received { peer, room, is_cut, new: mut messages, .. } = received;
+    fn show_missed(&mut self, received: SyncedEnvelopes, cx: &mut Context<'_>) {
+        let SyncedEnvelopes { peer, room, is_cut, new: mut messages, .. } = received;
         self.memory.exchanges.on_validated(&room);
         let Some(state) = self.joined.get_mut(&room).filter(|_| !messages.is_empty()) else { return };
         // However often peers have something new, members do not compare all the time.

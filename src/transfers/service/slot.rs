@@ -15,7 +15,7 @@ use crate::{
     timeout::timeout,
     transfers::{
         record::Record,
-        wire::{Offer, PIECE, PROTOCOL, Reply, Verdict},
+        wire::{Offer, OfferStatus, PIECE, PROTOCOL, Reply},
         worker::Job,
     },
 };
@@ -53,16 +53,19 @@ pub(super) enum Lane {
 }
 
 /// Waits for a peer without a thread. `None`: the time is over.
-pub(super) type Wait = Pin<Box<dyn Future<Output = Option<io::Result<Step>>> + Send>>;
+pub(super) type Wait = Pin<Box<dyn Future<Output = Option<io::Result<StreamProgress>>> + Send>>;
 
 /// What has happened on a stream.
-pub(crate) enum Step {
+pub(crate) enum StreamProgress {
     OfferRead(Stream, Offer),
     OfferWritten(Stream),
     ReplyRead(Stream, Reply),
 }
 
-pub(super) fn wait(time: Duration, step: Pin<Box<dyn Future<Output = io::Result<Step>> + Send>>) -> Wait {
+pub(super) fn wait(
+    time: Duration,
+    step: Pin<Box<dyn Future<Output = io::Result<StreamProgress>> + Send>>,
+) -> Wait {
     Box::pin(timeout(time, step))
 }
 
@@ -155,30 +158,33 @@ impl Slot {
     }
 
     /// [`Self::wait`] has ended.
-    pub(super) fn on_step(&mut self, step: Option<io::Result<Step>>) {
+    pub(super) fn on_step(&mut self, step: Option<io::Result<StreamProgress>>) {
         match step {
             _ if self.state().has_ended() => {}
             None => self.end(State::Failed, "it has waited too long"),
-            Some(Ok(Step::OfferWritten(mut stream))) => {
+            Some(Ok(StreamProgress::OfferWritten(mut stream))) => {
                 if !self.record.has_begun {
                     self.record.set(State::Offered, "");
                 }
                 let read = async move {
                     let mut reply = Reply::default();
                     stream.read_exact(&mut reply).await?;
-                    Ok(Step::ReplyRead(stream, reply))
+                    Ok(StreamProgress::ReplyRead(stream, reply))
                 };
                 self.wait = Some(wait(limits::TRANSFER_PATIENCE, Box::pin(read)));
             }
-            Some(Ok(Step::ReplyRead(stream, reply))) => self.on_reply(stream, &reply),
-            Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => self.on_verdict(Verdict::NotAllowed),
+            Some(Ok(StreamProgress::ReplyRead(stream, reply))) => self.on_reply(stream, &reply),
+            Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => {
+                self.on_verdict(OfferStatus::NotAllowed)
+            }
             Some(_) => self.record.transfer.state = State::Waiting,
         }
     }
 
     fn on_reply(&mut self, stream: Stream, reply: &Reply) {
-        let ((verdict, offset), size) = (Verdict::decode(reply), self.record.transfer.size);
-        if verdict != Verdict::Send || offset != size && (offset > size || !offset.is_multiple_of(PIECE)) {
+        let ((verdict, offset), size) = (OfferStatus::decode(reply), self.record.transfer.size);
+        if verdict != OfferStatus::Send || offset != size && (offset > size || !offset.is_multiple_of(PIECE))
+        {
             return self.on_verdict(verdict);
         }
         if std::mem::replace(&mut self.confirmed, offset) < offset {
@@ -189,7 +195,7 @@ impl Slot {
         self.job = Some(Job::Carry(stream));
     }
 
-    fn on_verdict(&mut self, verdict: Verdict) {
+    fn on_verdict(&mut self, verdict: OfferStatus) {
         self.record.on_verdict(verdict);
         if self.state().has_ended() {
             // The receiver needs no withdrawal.
@@ -210,9 +216,9 @@ impl Slot {
         if state.has_ended() {
             if let (Some(Job::Carry(stream)), true) = (self.job.take(), is_inbound) {
                 let verdict = match state {
-                    State::Done => Verdict::Done,
-                    State::Cancelled => Verdict::Cancelled,
-                    _ => Verdict::Failed,
+                    State::Done => OfferStatus::Done,
+                    State::Cancelled => OfferStatus::Cancelled,
+                    _ => OfferStatus::Failed,
                 };
                 verdict.end(stream);
             }
@@ -259,7 +265,7 @@ impl Slot {
                 // The lease lasts until the receiver has closed the stream.
                 stream.read_exact(&mut [0]).await?;
             }
-            Ok(Step::OfferWritten(stream))
+            Ok(StreamProgress::OfferWritten(stream))
         };
         wait(if is_withdrawn { limits::TRANSFER_STALL } else { limits::TRANSFER_PATIENCE }, Box::pin(write))
     }

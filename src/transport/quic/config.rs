@@ -32,7 +32,7 @@ pub(super) struct Setup {
     transport: Arc<TransportConfig>,
     server: Arc<ServerConfig>,
     pub(super) handshakes: Handshakes,
-    /// Limits the bytes that nobody has read.
+    /// Limits the bytes that this node has not read.
     pub(super) budget: Arc<Budget>,
 }
 

@@ -49,7 +49,7 @@ pub(super) struct Meta {
 
 /// An inbound connection that is still in its handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Arrival {
+pub(super) struct PendingInbound {
     pub(super) id: Id,
     pub(super) remote: SocketAddr,
     pub(super) local_ip: Option<IpAddr>,
@@ -81,7 +81,7 @@ pub(super) struct Core {
     /// Responses that belong to no connection: Retry, refusal, version negotiation, stateless reset.
     replies: VecDeque<(Transmit, Vec<u8>)>,
     /// Inbound connections that were not polled yet, limited by [`Self::admit`].
-    arrivals: VecDeque<Arrival>,
+    arrivals: VecDeque<PendingInbound>,
     /// Inbound connections still in their handshake.
     half_open: usize,
     filter: Filter,
@@ -203,7 +203,7 @@ impl Core {
     }
 
     /// An inbound connection. It belongs to the caller until [`Self::release`].
-    pub(super) fn poll_incoming(&mut self) -> Option<Arrival> {
+    pub(super) fn poll_incoming(&mut self) -> Option<PendingInbound> {
         self.arrivals.pop_front()
     }
 
@@ -296,7 +296,7 @@ impl Core {
             Ok((handle, quic)) => {
                 let id = self.insert(ConnectionState::accepted(handle, quic, now));
                 self.half_open += 1;
-                self.arrivals.push_back(Arrival { id, remote, local_ip });
+                self.arrivals.push_back(PendingInbound { id, remote, local_ip });
                 self.process_events(id);
             }
             Err(error) => {

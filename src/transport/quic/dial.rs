@@ -18,7 +18,7 @@ use crate::{
     timeout::timeout,
     transport::{
         address,
-        egress::{self, Way},
+        egress::{self, Egress},
     },
 };
 
@@ -89,7 +89,7 @@ pub(super) async fn accept(socket: Lease, target: address::Endpoint) -> Result<(
 /// and sends nothing.
 fn resolve(target: &address::Endpoint) -> Result<SocketAddr, Error> {
     let route = |remote: SocketAddr| {
-        if egress::way(remote.ip(), None) != Way::Kernel {
+        if egress::lookup(remote.ip(), None) != Egress::Kernel {
             return Ok(remote);
         }
         let family = if remote.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };

@@ -13,7 +13,7 @@ use quinn_proto::{ClientConfig, ConnectError};
 
 use super::{
     config::Setup,
-    core::{Arrival, ConnectionState, Core, Id},
+    core::{ConnectionState, Core, Id, PendingInbound},
     demux::Sockets,
     socket::Socket,
 };
@@ -113,7 +113,10 @@ impl Endpoint {
     }
 
     /// An inbound connection that no caller of [`Self::expect_from`] waits for.
-    pub(super) fn poll_incoming(self: &Arc<Self>, cx: &mut Context<'_>) -> Poll<(ConnectionGuard, Arrival)> {
+    pub(super) fn poll_incoming(
+        self: &Arc<Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<(ConnectionGuard, PendingInbound)> {
         let mut state = self.lock();
         match state.next_arrival() {
             Some(arrival) => {
@@ -237,7 +240,7 @@ impl EndpointState {
         }
     }
 
-    fn next_arrival(&mut self) -> Option<Arrival> {
+    fn next_arrival(&mut self) -> Option<PendingInbound> {
         loop {
             let arrival = self.core.poll_incoming()?;
             match self.expected.get_mut(&arrival.remote) {

@@ -72,7 +72,7 @@ impl<'a> Script<'a> {
     }
 }
 
-struct Side {
+struct Party {
     core: Core,
     setup: &'static Setup,
     addr: SocketAddr,
@@ -84,13 +84,13 @@ struct Side {
 
 struct Pair {
     now: Instant,
-    sides: [Side; 2],
+    sides: [Party; 2],
 }
 
 /// Cached: certificates cost more than anything else here.
 static SETUPS: OnceLock<[Option<Setup>; 2]> = OnceLock::new();
 
-impl Side {
+impl Party {
     fn new(index: usize) -> Option<Self> {
         let setups = SETUPS.get_or_init(|| {
             [1, 101].map(|seed| {
@@ -99,7 +99,7 @@ impl Side {
             })
         });
         let setup = setups[index].as_ref()?;
-        Some(Side {
+        Some(Party {
             core: Core::new(&setup.keys, Some(setup.server()), true),
             setup,
             addr: SocketAddr::from(([192, 0, 2, 1 + index as u8], 4001)),
@@ -147,7 +147,7 @@ impl Side {
 
 impl Pair {
     fn new() -> Self {
-        let sides = [0, 1].map(|index| Side::new(index).unwrap_or_else(|| panic!("there are no keys")));
+        let sides = [0, 1].map(|index| Party::new(index).unwrap_or_else(|| panic!("there are no keys")));
         let mut pair = Pair { now: Instant::now(), sides };
         pair.connect();
         pair

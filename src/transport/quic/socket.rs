@@ -20,7 +20,7 @@ use super::core::Meta;
 use crate::{
     limits,
     transport::{
-        egress::{self, Way},
+        egress::{self, Egress},
         readiness::Readiness,
     },
 };
@@ -134,14 +134,14 @@ impl Socket {
     fn try_send(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         let to = transmit.destination;
         let is_free = self.local.ip().is_unspecified();
-        match (egress::way(to.ip(), transmit.src_ip), to.ip()) {
-            (Way::Uplink(exit), _) if is_free => exit.send(
+        match (egress::lookup(to.ip(), transmit.src_ip), to.ip()) {
+            (Egress::Uplink(exit), _) if is_free => exit.send(
                 self.io.get_ref(),
                 transmit.contents,
                 transmit.segment_size.unwrap_or(usize::MAX),
                 to,
             ),
-            (Way::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
+            (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
                 let destination = (prefix.embed(ip), to.port()).into();
                 let sent = self.translated()?.try_send(&quinn_udp::Transmit { destination, ..*transmit });
                 // Callers would wait for the wrong socket, so a full one loses the datagram.

@@ -10,7 +10,7 @@ use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use crate::{
     limits,
-    transport::egress::{self, Way},
+    transport::egress::{self, Egress},
 };
 
 /// A non-blocking listening socket.
@@ -35,12 +35,12 @@ pub(super) fn listen(addr: SocketAddr, backlog: i32, shared: bool) -> io::Result
 
 /// A non-blocking socket that connects to `addr`, from the given local port or from one that the kernel chooses.
 pub(super) fn connect(mut addr: SocketAddr, local_port: Option<u16>) -> io::Result<TcpStream> {
-    let way = egress::way(addr.ip(), None);
-    if let (Way::Nat64(prefix), SocketAddr::V4(peer)) = (way, addr) {
+    let egress = egress::lookup(addr.ip(), None);
+    if let (Egress::Nat64(prefix), SocketAddr::V4(peer)) = (egress, addr) {
         addr.set_ip(prefix.embed(*peer.ip()).into());
     }
     let socket = new(addr)?;
-    if let Way::Uplink(exit) = way {
+    if let Egress::Uplink(exit) = egress {
         socket.bind_device_by_index_v4(Some(exit.interface))?;
     }
     if let Some(port) = local_port {

@@ -16,7 +16,7 @@ pub(super) struct Accepted {
     pub(super) is_browser: bool,
 }
 
-pub(super) struct Refusal {
+pub(super) struct UpgradeRefusal {
     status: u16,
     pub(super) why: String,
 }
@@ -27,9 +27,9 @@ impl Accepted {
     }
 }
 
-impl Refusal {
+impl UpgradeRefusal {
     pub(super) fn response(&self) -> String {
-        let Refusal { status, why } = self;
+        let UpgradeRefusal { status, why } = self;
         format!(
             "HTTP/1.1 {status} Refused\r\nSec-WebSocket-Version: 13\r\nContent-Type: text/plain\r\n\
              Connection: close\r\n\r\n{why}\n"
@@ -54,8 +54,8 @@ pub(super) fn check_response(head: &[u8], key: &str) -> Result<(), String> {
 }
 
 /// `allowed`: the origins that the operator named.
-pub(super) fn answer(head: &[u8], allowed: &[String]) -> Result<Accepted, Refusal> {
-    let refuse = |status, why: &str| Err(Refusal { status, why: why.into() });
+pub(super) fn answer(head: &[u8], allowed: &[String]) -> Result<Accepted, UpgradeRefusal> {
+    let refuse = |status, why: &str| Err(UpgradeRefusal { status, why: why.into() });
     let mut fields = [EMPTY_HEADER; limits::WEBSOCKET_FIELDS];
     let mut request = httparse::Request::new(&mut fields);
     match request.parse(head) {

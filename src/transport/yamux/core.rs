@@ -30,12 +30,12 @@ pub(super) struct Core {
     streams: FlatMap<u32, StreamState>,
     /// The number of the next stream that this node opens. `None`: there are no more.
     next_id: Option<u32>,
-    /// Streams that the peer opened and nobody has accepted yet.
+    /// Streams that the peer opened and this node has not accepted yet.
     arrivals: VecDeque<u32>,
-    /// Streams that the peer opened beyond the limit, until it is told.
+    /// Streams that the peer opened beyond the limit, until their reset is sent.
     refused: Vec<u32>,
     pace: Option<Bucket>,
-    input: Input,
+    input: ReadState,
     /// The stream of the last frame. They take turns.
     turn: u32,
     /// The value of a ping that is to be answered. Of several, the last.
@@ -55,7 +55,7 @@ pub(super) struct Core {
 }
 
 /// What is being received.
-enum Input {
+enum ReadState {
     /// So many bytes of a header.
     Header([u8; HEADER_BYTES], usize),
     Data {
@@ -66,7 +66,7 @@ enum Input {
     },
 }
 
-const EMPTY: Input = Input::Header([0; HEADER_BYTES], 0);
+const EMPTY: ReadState = ReadState::Header([0; HEADER_BYTES], 0);
 
 impl Core {
     pub(super) fn new(is_client: bool) -> Self {
@@ -102,7 +102,7 @@ impl Core {
         let mut frames = 0;
         while !bytes.is_empty() {
             match &mut self.input {
-                Input::Header(header, filled) => {
+                ReadState::Header(header, filled) => {
                     let (taken, rest) = bytes.split_at(bytes.len().min(HEADER_BYTES - *filled));
                     header[*filled..*filled + taken.len()].copy_from_slice(taken);
                     *filled += taken.len();
@@ -114,7 +114,7 @@ impl Core {
                         frames += 1;
                     }
                 }
-                Input::Data { stream, left, is_last } => {
+                ReadState::Data { stream, left, is_last } => {
                     let (taken, rest) = bytes.split_at(bytes.len().min(*left as usize));
                     bytes = rest;
                     *left -= taken.len() as u32;
@@ -167,10 +167,10 @@ impl Core {
                     promised,
                 })?;
             } else if !self.refused.contains(&id) && self.refused.len() < limits::YAMUX_STREAMS {
-                // It has ended here. The peer is told, or it would wait for the room to send more.
+                // It has ended here. The peer is notified, or it would wait for the room to send more.
                 self.refused.push(id);
             }
-            self.input = Input::Data { stream: id, left: length, is_last };
+            self.input = ReadState::Data { stream: id, left: length, is_last };
             return Ok(());
         }
         if let Some(stream) = self.streams.get_mut(&id)
@@ -222,7 +222,7 @@ impl Core {
         }
         wake(&mut stream.reader);
         wake(&mut stream.writer);
-        // One that nobody has accepted yet need not be.
+        // One that this node has not accepted yet need not be.
         let is_new = self.arrivals.contains(&id);
         self.arrivals.retain(|arrival| *arrival != id);
         if is_new || stream.is_done() {

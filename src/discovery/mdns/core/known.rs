@@ -24,12 +24,12 @@ struct LanPeer {
     id: PeerId,
     /// The source of the latest announcement.
     source: IpAddr,
-    addrs: Vec<Record>,
+    addrs: Vec<CachedAddress>,
 }
 
 /// An address and its lifetime.
 #[derive(Debug)]
-struct Record {
+struct CachedAddress {
     addr: Multiaddr,
     segment: Segment,
     expires: Instant,
@@ -125,7 +125,7 @@ impl Known {
         self.retain(|record| record.segment != segment, events);
     }
 
-    fn retain(&mut self, keep: impl Fn(&Record) -> bool, events: &mut impl Extend<Event>) {
+    fn retain(&mut self, keep: impl Fn(&CachedAddress) -> bool, events: &mut impl Extend<Event>) {
         self.peers.retain_mut(|peer| {
             peer.addrs.retain(&keep);
             if peer.addrs.is_empty() {
@@ -138,7 +138,7 @@ impl Known {
 
     fn update_due(&mut self) {
         let records = self.peers.iter().flat_map(|peer| &peer.addrs);
-        let due = |record: &Record| record.ask.map_or(record.expires, |ask| ask.min(record.expires));
+        let due = |record: &CachedAddress| record.ask.map_or(record.expires, |ask| ask.min(record.expires));
         self.due = records.map(due).min();
     }
 
@@ -174,7 +174,7 @@ impl LanPeer {
                 continue;
             }
             let (expires, ask) = (now + ttl, Some(now + ttl.mul_f64(0.9)));
-            self.addrs.push(Record { addr, segment: update.segment, expires, ask });
+            self.addrs.push(CachedAddress { addr, segment: update.segment, expires, ask });
         }
         found.then(|| Event::Found {
             peer: self.id,

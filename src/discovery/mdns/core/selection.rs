@@ -5,13 +5,13 @@ use crate::{flat::FlatSet, limits, transport::netlink::LinkUse};
 
 /// All segments on which there can be other machines. The first ones have their turn.
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(super) struct SegmentQueue {
     segments: Vec<Segment>,
     /// Those on which another machine was received.
     inhabited: FlatSet<Segment>,
 }
 
-impl Queue {
+impl SegmentQueue {
     /// Sets the segments that there are. New ones come last.
     pub(super) fn set(&mut self, all: &[Segment]) {
         self.segments.retain(|segment| all.contains(segment));
@@ -30,7 +30,7 @@ impl Queue {
 
     /// The turn of `running` segments ends, except where there are other machines.
     pub(super) fn end_turn(&mut self, running: &[Segment]) {
-        let Queue { segments, inhabited } = self;
+        let SegmentQueue { segments, inhabited } = self;
         segments.sort_by_key(|segment| running.contains(segment) && !inhabited.contains(segment));
     }
 
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn segments_in_use_come_first_and_the_others_take_turns() {
-        let mut queue = Queue::default();
+        let mut queue = SegmentQueue::default();
         queue.set(&segments(0..MOST));
         queue.set(&segments(0..MOST + 3));
         assert_eq!((queue.select(&[]), queue.waiting()), (segments(0..MOST), 3), "those that run go on");

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use super::{
     clusters::{self, width},
-    keys::Key,
+    keys::Keystroke,
 };
 use crate::limits;
 
 /// What a key means for the terminal.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum Edit {
     /// The line may have changed: draw it.
     Draw,
     /// A line is complete.
@@ -55,36 +55,38 @@ impl Editor {
     }
 
     /// `candidates` returns what the word that begins at a byte of the text can be completed to.
-    pub(super) fn press(&mut self, key: Key, candidates: impl Fn(&str, usize) -> Vec<String>) -> Outcome {
-        if key != Key::Tab {
+    pub(super) fn press(&mut self, key: Keystroke, candidates: impl Fn(&str, usize) -> Vec<String>) -> Edit {
+        if key != Keystroke::Tab {
             self.completion = None;
         }
         match key {
-            Key::Char(_) if self.text.len() >= limits::LINE_BYTES => return Outcome::Bell,
-            Key::Char(c) => {
+            Keystroke::Char(_) if self.text.len() >= limits::LINE_BYTES => return Edit::Bell,
+            Keystroke::Char(c) => {
                 self.text.insert(self.cursor, c);
                 self.cursor += c.len_utf8();
             }
-            Key::Tab => return self.complete(candidates),
-            Key::Enter => return self.enter(),
-            Key::EndOfInput if self.text.is_empty() => return Outcome::End,
-            Key::Backspace => self.delete(clusters::start(&self.text, self.cursor), self.cursor),
-            Key::Delete | Key::EndOfInput => self.delete(self.cursor, clusters::end(&self.text, self.cursor)),
-            Key::DeleteWord => self.delete(self.word_start(), self.cursor),
-            Key::DeleteToStart => self.delete(0, self.cursor),
-            Key::DeleteToEnd => self.delete(self.cursor, self.text.len()),
-            Key::Left => self.cursor = clusters::start(&self.text, self.cursor),
-            Key::Right => self.cursor = clusters::end(&self.text, self.cursor),
-            Key::WordLeft => self.cursor = self.word_start(),
-            Key::WordRight => self.cursor = self.word_end(),
-            Key::Home => self.cursor = 0,
-            Key::End => self.cursor = self.text.len(),
-            Key::Up => self.recall(true),
-            Key::Down => self.recall(false),
-            Key::Clear => return Outcome::Clear,
-            Key::Suspend => return Outcome::Suspend,
+            Keystroke::Tab => return self.complete(candidates),
+            Keystroke::Enter => return self.enter(),
+            Keystroke::EndOfInput if self.text.is_empty() => return Edit::End,
+            Keystroke::Backspace => self.delete(clusters::start(&self.text, self.cursor), self.cursor),
+            Keystroke::Delete | Keystroke::EndOfInput => {
+                self.delete(self.cursor, clusters::end(&self.text, self.cursor))
+            }
+            Keystroke::DeleteWord => self.delete(self.word_start(), self.cursor),
+            Keystroke::DeleteToStart => self.delete(0, self.cursor),
+            Keystroke::DeleteToEnd => self.delete(self.cursor, self.text.len()),
+            Keystroke::Left => self.cursor = clusters::start(&self.text, self.cursor),
+            Keystroke::Right => self.cursor = clusters::end(&self.text, self.cursor),
+            Keystroke::WordLeft => self.cursor = self.word_start(),
+            Keystroke::WordRight => self.cursor = self.word_end(),
+            Keystroke::Home => self.cursor = 0,
+            Keystroke::End => self.cursor = self.text.len(),
+            Keystroke::Up => self.recall(true),
+            Keystroke::Down => self.recall(false),
+            Keystroke::Clear => return Edit::Clear,
+            Keystroke::Suspend => return Edit::Suspend,
         }
-        Outcome::Draw
+        Edit::Draw
     }
 
     /// What a terminal shows of the text: a part that fits into so many columns, split at the cursor.
@@ -111,7 +113,7 @@ impl Editor {
         (visible(&self.text[start..self.cursor]), visible(&self.text[self.cursor..end]))
     }
 
-    fn enter(&mut self) -> Outcome {
+    fn enter(&mut self) -> Edit {
         let text = std::mem::take(&mut self.text);
         (self.cursor, self.recalled) = (0, None);
         if !text.trim().is_empty() && self.history.back() != Some(&text) {
@@ -120,7 +122,7 @@ impl Editor {
             }
             self.history.push_back(text.clone());
         }
-        Outcome::Line(text)
+        Edit::Line(text)
     }
 
     fn delete(&mut self, start: usize, end: usize) {
@@ -159,7 +161,7 @@ impl Editor {
         self.cursor = self.text.len();
     }
 
-    fn complete(&mut self, candidates: impl Fn(&str, usize) -> Vec<String>) -> Outcome {
+    fn complete(&mut self, candidates: impl Fn(&str, usize) -> Vec<String>) -> Edit {
         let mut completion = match self.completion.take() {
             Some(Completion { start, candidates, index }) => {
                 let index = (index + 1) % candidates.len();
@@ -171,7 +173,7 @@ impl Editor {
                 candidates.sort_unstable();
                 candidates.dedup();
                 if candidates.is_empty() {
-                    return Outcome::Bell;
+                    return Edit::Bell;
                 }
                 Completion { start, candidates, index: 0 }
             }
@@ -183,7 +185,7 @@ impl Editor {
             completion.candidates.shrink_to_fit();
             self.completion = Some(completion);
         }
-        Outcome::Draw
+        Edit::Draw
     }
 }
 
@@ -208,18 +210,18 @@ mod tests {
 
     fn typed(editor: &mut Editor, text: &str) {
         for c in text.chars() {
-            editor.press(Key::Char(c), |_, _| Vec::new());
+            editor.press(Keystroke::Char(c), |_, _| Vec::new());
         }
     }
 
-    fn press(editor: &mut Editor, keys: &[Key]) -> Outcome {
+    fn press(editor: &mut Editor, keys: &[Keystroke]) -> Edit {
         let pressed = keys.iter().map(|key| editor.press(*key, |_, _| Vec::new()));
         pressed.last().expect("a key")
     }
 
     fn line(editor: &mut Editor) -> String {
-        match press(editor, &[Key::Enter]) {
-            Outcome::Line(line) => line,
+        match press(editor, &[Keystroke::Enter]) {
+            Edit::Line(line) => line,
             other => panic!("{other:?}"),
         }
     }
@@ -228,11 +230,11 @@ mod tests {
     fn keys_edit_whole_characters_and_words() {
         let mut editor = Editor::default();
         typed(&mut editor, "one 👩‍👩‍👧‍👦 three");
-        press(&mut editor, &[Key::WordLeft, Key::Backspace, Key::Backspace]);
+        press(&mut editor, &[Keystroke::WordLeft, Keystroke::Backspace, Keystroke::Backspace]);
         typed(&mut editor, "2 ");
-        press(&mut editor, &[Key::Home, Key::Delete, Key::End, Key::DeleteWord]);
+        press(&mut editor, &[Keystroke::Home, Keystroke::Delete, Keystroke::End, Keystroke::DeleteWord]);
         assert_eq!(line(&mut editor), "ne 2 ");
-        assert_eq!(press(&mut editor, &[Key::EndOfInput]), Outcome::End);
+        assert_eq!(press(&mut editor, &[Keystroke::EndOfInput]), Edit::End);
     }
 
     #[test]
@@ -241,9 +243,9 @@ mod tests {
         typed(&mut editor, "new");
         line(&mut editor);
         typed(&mut editor, "half");
-        press(&mut editor, &[Key::Up, Key::Up, Key::Up]);
+        press(&mut editor, &[Keystroke::Up, Keystroke::Up, Keystroke::Up]);
         assert_eq!(editor.text, "old");
-        press(&mut editor, &[Key::Down, Key::Down, Key::Down]);
+        press(&mut editor, &[Keystroke::Down, Keystroke::Down, Keystroke::Down]);
         assert_eq!(line(&mut editor), "half");
     }
 
@@ -257,12 +259,12 @@ mod tests {
         };
         let mut seen = Vec::new();
         for _ in 0..3 {
-            assert_eq!(editor.press(Key::Tab, rooms), Outcome::Draw);
+            assert_eq!(editor.press(Keystroke::Tab, rooms), Edit::Draw);
             seen.push(editor.text.clone());
         }
         assert_eq!(seen, ["/join den", "/join dock", "/join den"]);
         typed(&mut editor, "x");
-        assert_eq!(editor.press(Key::Tab, rooms), Outcome::Bell);
+        assert_eq!(editor.press(Keystroke::Tab, rooms), Edit::Bell);
     }
 
     #[test]
@@ -270,7 +272,7 @@ mod tests {
         let mut editor = Editor::default();
         typed(&mut editor, &"abc界👍🏽 ".repeat(30));
         for columns in 8..90 {
-            editor.press(Key::End, |_, _| Vec::new());
+            editor.press(Keystroke::End, |_, _| Vec::new());
             loop {
                 let (before, after) = editor.window(columns);
                 let all = before.clone() + &after;
@@ -286,7 +288,7 @@ mod tests {
                 if editor.cursor == 0 {
                     break;
                 }
-                editor.press(Key::Left, |_, _| Vec::new());
+                editor.press(Keystroke::Left, |_, _| Vec::new());
             }
         }
     }

@@ -11,15 +11,15 @@ use rustix::fs::OFlags;
 
 use crate::{files, limits, rooms::Invitation};
 
-pub(super) struct History {
+pub(super) struct LineHistory {
     /// `None`: nothing is kept.
     path: Option<PathBuf>,
 }
 
-impl History {
+impl LineHistory {
     /// Opens the file. Returns the latest lines, too, the oldest of them first.
     pub(super) fn load(path: Option<PathBuf>) -> (Self, Vec<String>) {
-        let history = History { path };
+        let history = LineHistory { path };
         let lines = history.read().unwrap_or_default();
         (history, lines)
     }
@@ -64,7 +64,7 @@ mod tests {
     fn the_latest_lines_are_kept() {
         let dir = TestDir::new();
         let path = dir.0.join("history");
-        let (history, lines) = History::load(Some(path.clone()));
+        let (history, lines) = LineHistory::load(Some(path.clone()));
         assert!(lines.is_empty());
         let long = "x".repeat(1000);
         for number in 0..limits::EDITOR_BYTES / 1000 + 10 {
@@ -73,7 +73,7 @@ mod tests {
         history.append("last");
         history.append("  ");
         history.append("/join warren:den?a=x#SECRET");
-        let (_, lines) = History::load(Some(path.clone()));
+        let (_, lines) = LineHistory::load(Some(path.clone()));
         assert_eq!(lines.last().map(String::as_str), Some("last"));
         assert!(lines.len() > 10 && lines.iter().rev().skip(1).all(|line| line.ends_with(&long)));
         assert!(fs::metadata(&path).expect("there").len() <= limits::EDITOR_BYTES as u64);

@@ -2,7 +2,7 @@
 
 /// A key, by its effect on the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Key {
+pub(super) enum Keystroke {
     Char(char),
     Enter,
     Tab,
@@ -22,7 +22,7 @@ pub(super) enum Key {
     DeleteWord,
     DeleteToStart,
     DeleteToEnd,
-    /// Ctrl-D: deletes like [`Key::Delete`], and ends an empty line.
+    /// Ctrl-D: deletes like [`Keystroke::Delete`], and ends an empty line.
     EndOfInput,
     /// Clears the screen.
     Clear,
@@ -32,7 +32,7 @@ pub(super) enum Key {
 
 /// Splits bytes into keys. Bytes of a key that is not complete yet wait for the next ones.
 #[derive(Default)]
-pub(super) struct Keys {
+pub(super) struct KeyDecoder {
     bytes: Vec<u8>,
     /// Between the marks around pasted text, where a tab is a character.
     is_pasting: bool,
@@ -43,13 +43,13 @@ const ESCAPE: u8 = 0x1b;
 /// Bytes of the longest sequence that a terminal sends for a key.
 const SEQUENCE: usize = 16;
 
-impl Keys {
+impl KeyDecoder {
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
     /// The next key; `None` if more bytes are needed.
-    pub(super) fn next(&mut self) -> Option<Key> {
+    pub(super) fn next(&mut self) -> Option<Keystroke> {
         while let Some(first) = self.bytes.first().copied() {
             let (length, key) = match first {
                 ESCAPE => self.sequence()?,
@@ -58,7 +58,7 @@ impl Keys {
             };
             self.bytes.drain(..length);
             match key {
-                Some(Key::Tab) if self.is_pasting => return Some(Key::Char('\t')),
+                Some(Keystroke::Tab) if self.is_pasting => return Some(Keystroke::Char('\t')),
                 Some(key) => return Some(key),
                 None => {}
             }
@@ -67,7 +67,7 @@ impl Keys {
     }
 
     /// A character and its length. Bytes that are not UTF-8 become the character for that.
-    fn char(&self) -> Option<(usize, Option<Key>)> {
+    fn char(&self) -> Option<(usize, Option<Keystroke>)> {
         let of_char = match self.bytes[0] {
             0..0x80 => 1,
             0x80..0xe0 => 2,
@@ -76,20 +76,20 @@ impl Keys {
         };
         let bytes = &self.bytes[..self.bytes.len().min(of_char)];
         match std::str::from_utf8(bytes) {
-            Ok(text) => text.chars().next().map(|c| (of_char, Some(Key::Char(c)))),
+            Ok(text) => text.chars().next().map(|c| (of_char, Some(Keystroke::Char(c)))),
             Err(e) if e.error_len().is_none() && bytes.len() < of_char => None,
-            Err(_) => Some((1, Some(Key::Char(char::REPLACEMENT_CHARACTER)))),
+            Err(_) => Some((1, Some(Keystroke::Char(char::REPLACEMENT_CHARACTER)))),
         }
     }
 
     /// A sequence that begins with an escape character, and its length.
-    fn sequence(&mut self) -> Option<(usize, Option<Key>)> {
+    fn sequence(&mut self) -> Option<(usize, Option<Keystroke>)> {
         let second = *self.bytes.get(1)?;
         if second != b'[' && second != b'O' {
             let key = match second {
-                b'b' => Some(Key::WordLeft),
-                b'f' => Some(Key::WordRight),
-                0x7f | 8 => Some(Key::DeleteWord),
+                b'b' => Some(Keystroke::WordLeft),
+                b'f' => Some(Keystroke::WordRight),
+                0x7f | 8 => Some(Keystroke::DeleteWord),
                 // The escape key alone, before another one.
                 _ => return Some((1, None)),
             };
@@ -102,15 +102,15 @@ impl Keys {
         let (parameters, last) = (&self.bytes[2..2 + last], 2 + last);
         let is_modified = parameters.contains(&b';');
         let key = match (self.bytes[last], parameters) {
-            (b'A', _) => Some(Key::Up),
-            (b'B', _) => Some(Key::Down),
-            (b'C', _) if is_modified => Some(Key::WordRight),
-            (b'D', _) if is_modified => Some(Key::WordLeft),
-            (b'C', _) => Some(Key::Right),
-            (b'D', _) => Some(Key::Left),
-            (b'H', _) | (b'~', b"1" | b"7") => Some(Key::Home),
-            (b'F', _) | (b'~', b"4" | b"8") => Some(Key::End),
-            (b'~', b"3") => Some(Key::Delete),
+            (b'A', _) => Some(Keystroke::Up),
+            (b'B', _) => Some(Keystroke::Down),
+            (b'C', _) if is_modified => Some(Keystroke::WordRight),
+            (b'D', _) if is_modified => Some(Keystroke::WordLeft),
+            (b'C', _) => Some(Keystroke::Right),
+            (b'D', _) => Some(Keystroke::Left),
+            (b'H', _) | (b'~', b"1" | b"7") => Some(Keystroke::Home),
+            (b'F', _) | (b'~', b"4" | b"8") => Some(Keystroke::End),
+            (b'~', b"3") => Some(Keystroke::Delete),
             (b'~', b"200") => {
                 self.is_pasting = true;
                 None
@@ -125,23 +125,23 @@ impl Keys {
     }
 }
 
-fn control(byte: u8) -> Option<Key> {
+fn control(byte: u8) -> Option<Keystroke> {
     Some(match byte {
-        1 => Key::Home,
-        2 => Key::Left,
-        4 => Key::EndOfInput,
-        5 => Key::End,
-        6 => Key::Right,
-        8 | 0x7f => Key::Backspace,
-        b'\t' => Key::Tab,
-        b'\r' | b'\n' => Key::Enter,
-        11 => Key::DeleteToEnd,
-        12 | 18 => Key::Clear,
-        14 => Key::Down,
-        16 => Key::Up,
-        21 => Key::DeleteToStart,
-        23 => Key::DeleteWord,
-        26 => Key::Suspend,
+        1 => Keystroke::Home,
+        2 => Keystroke::Left,
+        4 => Keystroke::EndOfInput,
+        5 => Keystroke::End,
+        6 => Keystroke::Right,
+        8 | 0x7f => Keystroke::Backspace,
+        b'\t' => Keystroke::Tab,
+        b'\r' | b'\n' => Keystroke::Enter,
+        11 => Keystroke::DeleteToEnd,
+        12 | 18 => Keystroke::Clear,
+        14 => Keystroke::Down,
+        16 => Keystroke::Up,
+        21 => Keystroke::DeleteToStart,
+        23 => Keystroke::DeleteWord,
+        26 => Keystroke::Suspend,
         _ => return None,
     })
 }
@@ -150,8 +150,8 @@ fn control(byte: u8) -> Option<Key> {
 mod tests {
     use super::*;
 
-    fn keys(parts: &[&[u8]]) -> Vec<Key> {
-        let mut keys = Keys::default();
+    fn keys(parts: &[&[u8]]) -> Vec<Keystroke> {
+        let mut keys = KeyDecoder::default();
         let mut found = Vec::new();
         for part in parts {
             keys.push(part);
@@ -164,14 +164,14 @@ mod tests {
     fn keys_are_found_wherever_the_bytes_are_split() {
         let bytes = "é\x1b[D\x1b[1;5C\x1b[3~\x1b[999;1y\x1bb\x01👍\r".as_bytes();
         let expected = [
-            Key::Char('é'),
-            Key::Left,
-            Key::WordRight,
-            Key::Delete,
-            Key::WordLeft,
-            Key::Home,
-            Key::Char('👍'),
-            Key::Enter,
+            Keystroke::Char('é'),
+            Keystroke::Left,
+            Keystroke::WordRight,
+            Keystroke::Delete,
+            Keystroke::WordLeft,
+            Keystroke::Home,
+            Keystroke::Char('👍'),
+            Keystroke::Enter,
         ];
         assert_eq!(keys(&[bytes]), expected);
         for at in 1..bytes.len() {
@@ -181,15 +181,15 @@ mod tests {
 
     #[test]
     fn a_tab_within_pasted_text_is_a_character() {
-        assert_eq!(keys(&[b"\x1b[200~\t\x1b[201~\t"]), [Key::Char('\t'), Key::Tab]);
+        assert_eq!(keys(&[b"\x1b[200~\t\x1b[201~\t"]), [Keystroke::Char('\t'), Keystroke::Tab]);
     }
 
     #[test]
     fn any_bytes_are_taken() {
-        assert_eq!(keys(&[b"\xff\xc3", b"a"]).last(), Some(&Key::Char('a')));
+        assert_eq!(keys(&[b"\xff\xc3", b"a"]).last(), Some(&Keystroke::Char('a')));
         assert_eq!(
             keys(&[&[b"\x1b[".as_slice(), &[b'1'; 100]].concat(), b"m"]).last(),
-            Some(&Key::Char('m'))
+            Some(&Keystroke::Char('m'))
         );
     }
 }

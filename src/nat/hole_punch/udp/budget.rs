@@ -7,7 +7,7 @@ use crate::{limits, nat::stun::block::Block};
 
 /// The recent punches, the oldest first. They run one at a time, and each takes mappings, which bounds their number.
 #[derive(Default)]
-pub(super) struct Budget(Vec<Spent>);
+pub(super) struct PunchBudget(Vec<Spent>);
 
 struct Spent {
     mappings: usize,
@@ -30,7 +30,7 @@ impl Allowance {
     }
 }
 
-impl Budget {
+impl PunchBudget {
     pub(super) fn spend(&mut self, block: Block, mappings: usize, missed: Option<Ipv4Addr>, now: Instant) {
         self.0.retain(|spent| now < spent.missed.map_or(spent.expiry, |(_, until)| until));
         let life = if block.reuses_ports { limits::BLOCK_ENTRY_LIFE } else { limits::BLOCK_PORT_LIFE };
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn small_punches_use_all_that_is_spare_and_expire_one_by_one() {
-        let ((own, block), mut budget, start) = (home(1, false), Budget::default(), Instant::now());
+        let ((own, block), mut budget, start) = (home(1, false), PunchBudget::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         for second in 0..7 {
             assert_eq!(budget.exhausted_until(Some(own), at(second)), None);
@@ -94,7 +94,7 @@ mod tests {
     fn a_missed_search_leaves_room_for_easy_peers_and_backs_its_address_off() {
         for reuses_ports in [false, true] {
             let [(own, block), (missed, _), (next, _)] = [1, 2, 3].map(|host| home(host, reuses_ports));
-            let (mut budget, now) = (Budget::default(), Instant::now());
+            let (mut budget, now) = (PunchBudget::default(), Instant::now());
             budget.spend(block, budget.allowance(Some(own), now).search, Some(missed.ip()), now);
             assert_eq!(budget.exhausted_until(Some(own), now), None);
             let admitted =

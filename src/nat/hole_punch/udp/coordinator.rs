@@ -12,7 +12,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use super::{
     Agreement, Error, Nat, PROTOCOL, PlanKind, PunchToken, PunchedPath,
-    budget::{Allowance, Budget},
+    budget::{Allowance, PunchBudget},
     execute, initiate, respond,
 };
 use crate::{
@@ -37,7 +37,7 @@ pub struct UdpPunch {
     waiting: Option<(PeerId, Stream, Instant)>,
     /// Peers that are backed off after a punch, and until when.
     backed_off: FlatMap<PeerId, Instant>,
-    budget: Budget,
+    budget: PunchBudget,
 }
 
 /// How a punch ended.
@@ -62,7 +62,7 @@ impl UdpPunch {
             nat: None,
             waiting: None,
             backed_off: FlatMap::default(),
-            budget: Budget::default(),
+            budget: PunchBudget::default(),
         }
     }
 

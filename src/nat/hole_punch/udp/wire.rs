@@ -18,14 +18,14 @@ use crate::nat::stun::block::Block;
 
 /// One side's NAT, and the token of the punch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Hello {
+pub(super) struct PunchHello {
     pub(super) nat: Nat,
     pub(super) token: PunchToken,
 }
 
 const HELLO_BYTES: usize = 1 + 4 + 2 + 2 + 16;
 
-pub(super) async fn write(stream: &mut (impl AsyncWrite + Unpin), hello: &Hello) -> Result<(), Error> {
+pub(super) async fn write(stream: &mut (impl AsyncWrite + Unpin), hello: &PunchHello) -> Result<(), Error> {
     let (kind, ip, port, step) = match hello.nat {
         Nat::EndpointIndependent { addr, knows_blocks } => (1, *addr.ip(), addr.port(), knows_blocks.into()),
         Nat::Sequential { last, step } => (2, *last.ip(), last.port(), step),
@@ -43,7 +43,7 @@ pub(super) async fn write(stream: &mut (impl AsyncWrite + Unpin), hello: &Hello)
     Ok(stream.flush().await?)
 }
 
-pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hello, Error> {
+pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<PunchHello, Error> {
     let mut bytes = [0; 1 + HELLO_BYTES];
     stream.read_exact(&mut bytes).await?;
     let [length, kind, a, b, c, d, p0, p1, s0, s1, token @ ..] = bytes;
@@ -62,7 +62,7 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hello,
         (HELLO_BYTES, 3) => Nat::Random { ip },
         _ => return Err(Error::Malformed),
     };
-    Ok(Hello { nat, token })
+    Ok(PunchHello { nat, token })
 }
 
 pub(super) async fn write_go(stream: &mut (impl AsyncWrite + Unpin)) -> Result<(), Error> {
@@ -88,7 +88,7 @@ mod tests {
             Nat::Sequential { last: addr, step: -3 },
             Nat::Random { ip },
         ] {
-            let hello = Hello { nat, token: [7; 16] };
+            let hello = PunchHello { nat, token: [7; 16] };
             let mut wire = Vec::new();
             smol::block_on(write(&mut wire, &hello)).expect("writes");
             assert_eq!(wire.len(), 1 + HELLO_BYTES);
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn a_block_has_the_kind_of_random_ports() {
         let block = Block { offset: 4, first: 0xab01, size: 4096, reuses_ports: false };
-        let hello = Hello { nat: Nat::Block { ip: Ipv4Addr::new(192, 0, 2, 1), block }, token: [5; 16] };
+        let hello = PunchHello { nat: Nat::Block { ip: Ipv4Addr::new(192, 0, 2, 1), block }, token: [5; 16] };
         let mut wire = Vec::new();
         smol::block_on(write(&mut wire, &hello)).expect("writes");
         assert_eq!(wire[..10], [25, 3, 192, 0, 2, 1, 0xab, 1, 0x4f, 0xff]);
@@ -110,7 +110,7 @@ mod tests {
     fn a_hello_has_these_bytes() {
         let nat = Nat::Sequential { last: "192.0.2.1:258".parse().expect("valid"), step: 2 };
         let mut wire = Vec::new();
-        smol::block_on(write(&mut wire, &Hello { nat, token: [5; 16] })).expect("writes");
+        smol::block_on(write(&mut wire, &PunchHello { nat, token: [5; 16] })).expect("writes");
         assert_eq!(wire[..10], [25, 2, 192, 0, 2, 1, 1, 2, 0, 2]);
         assert_eq!(wire[10..], [5; 16]);
     }

@@ -20,7 +20,7 @@ use super::super::{
 };
 use crate::limits;
 
-pub(super) struct Link {
+pub(super) struct GatewayLink {
     pub(super) core: GatewayCore,
     /// Connected to the gateway.
     socket: Receiver,
@@ -38,7 +38,7 @@ pub(super) struct Link {
 
 type JobResult = (Option<upnp::Service>, Result<upnp::Done, upnp::Failure>);
 
-impl Link {
+impl GatewayLink {
     pub(super) fn new(
         core: GatewayCore,
         gateway: SocketAddr,

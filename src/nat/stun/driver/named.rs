@@ -8,17 +8,17 @@ use std::{
 
 use super::targets::Lookup;
 use crate::{
-    api::{Health, HostKind, NamedHost, Trouble},
+    api::{Health, HostError, HostKind, NamedHost},
     metrics::DialOutcome,
     nat::stun::{ServerName, client::ServerFailure},
 };
 
 /// Written by the driver, read by the node when a face asks. Locked for single calls only.
 #[derive(Clone, Debug, Default)]
-pub struct NamedServers(Arc<Mutex<State>>);
+pub struct NamedServers(Arc<Mutex<ServerState>>);
 
 #[derive(Debug, Default)]
-struct State {
+struct ServerState {
     servers: Vec<NamedServer>,
     /// When the next check begins.
     due: Option<Instant>,
@@ -60,7 +60,7 @@ impl NamedServers {
             server.has_answered = false;
             match found {
                 Ok(addrs) => server.addrs.clone_from(addrs),
-                Err(why) => server.health.on_failure(Trouble::new(DialOutcome::UnknownName, why), now),
+                Err(why) => server.health.on_failure(HostError::new(DialOutcome::UnknownName, why), now),
             }
         }
     }
@@ -80,7 +80,7 @@ impl NamedServers {
                         ServerFailure::NoResponse => DialOutcome::NoAnswer,
                         _ => DialOutcome::Failed,
                     };
-                    server.health.on_failure(Trouble::new(outcome, failure), now);
+                    server.health.on_failure(HostError::new(outcome, failure), now);
                 }
                 Some(_) => {}
             }
@@ -97,7 +97,7 @@ impl NamedServers {
         state.servers.iter().map(report).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, ServerState> {
         // A panic ends the program.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

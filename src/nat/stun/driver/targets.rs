@@ -13,7 +13,7 @@ use crate::{
     nat::stun::{Family, ServerName, client::Target},
     transport::{
         dns,
-        egress::{self, Way},
+        egress::{self, Egress},
     },
 };
 
@@ -65,11 +65,11 @@ pub(super) fn local(bound: SocketAddr, server: SocketAddr) -> Option<SocketAddr>
     if !bound.ip().is_unspecified() {
         return Some(bound);
     }
-    match egress::way(server.ip(), None) {
-        Way::Uplink(exit) => return Some((exit.ip, bound.port()).into()),
+    match egress::lookup(server.ip(), None) {
+        Egress::Uplink(exit) => return Some((exit.ip, bound.port()).into()),
         // The socket has no IPv4 address.
-        Way::Nat64(_) => return Some(bound),
-        Way::Kernel => {}
+        Egress::Nat64(_) => return Some(bound),
+        Egress::Kernel => {}
     }
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),

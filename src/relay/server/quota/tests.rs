@@ -40,7 +40,7 @@ fn circuits_use_the_connection_of_the_latest_reservation_request() {
 }
 
 /// Requests a circuit between two peers, each with the connection of its number.
-fn connect(quota: &mut Quota, from: usize, origin: Origin, to: usize) -> Result<CircuitId, Refusal> {
+fn connect(quota: &mut Quota, from: usize, origin: Origin, to: usize) -> Result<CircuitId, QuotaRefusal> {
     let (target, connection) = end(to);
     quota.connect(end(from), origin, target, Some(connection))
 }
@@ -61,7 +61,7 @@ fn one_address_gets_a_third_one_network_half_and_others_find_slots() {
 fn a_reservation_can_be_renewed_while_the_relay_is_full() {
     let (mut quota, now) = (quota(8, 8), Instant::now());
     (0..8).for_each(|n| assert_eq!(quota.reserve(end(n), at(n, 1), now), Ok(()), "{n}"));
-    assert_eq!(quota.reserve(end(8), at(8, 1), now), Err(Refusal::Full));
+    assert_eq!(quota.reserve(end(8), at(8, 1), now), Err(QuotaRefusal::Full));
     let later = now + limits::RELAY_RESERVATION - Duration::from_secs(1);
     (0..7).for_each(|n| assert_eq!(quota.reserve(end(n), at(n, 1), later), Ok(()), "{n}"));
     assert_eq!(quota.next_timeout(), Some(now + limits::RELAY_RESERVATION));
@@ -79,10 +79,10 @@ fn local_peers_are_limited_only_by_the_total() {
 #[test]
 fn a_circuit_needs_a_reservation_and_a_connection_at_its_end() {
     let (mut quota, now) = (quota(8, 8), Instant::now());
-    assert_eq!(connect(&mut quota, 1, at(1, 1), 2), Err(Refusal::NoReservation));
+    assert_eq!(connect(&mut quota, 1, at(1, 1), 2), Err(QuotaRefusal::NoReservation));
     quota.reserve(end(2), at(2, 1), now).expect("a free slot");
-    assert_eq!(quota.connect(end(1), at(1, 1), peer(2), None), Err(Refusal::NoReservation));
-    assert_eq!(connect(&mut quota, 2, at(2, 1), 2), Err(Refusal::Itself));
+    assert_eq!(quota.connect(end(1), at(1, 1), peer(2), None), Err(QuotaRefusal::NoReservation));
+    assert_eq!(connect(&mut quota, 2, at(2, 1), 2), Err(QuotaRefusal::Itself));
     let circuit = connect(&mut quota, 1, at(1, 1), 2).expect("a free slot");
     assert_eq!(quota.ends(circuit), Some([end(1), end(2)]));
     assert_eq!((quota.circuits_over(end(1)), quota.circuits_over(end(2))), (vec![circuit], vec![circuit]));
@@ -142,7 +142,7 @@ fn dials_of_absent_peers_are_free_and_no_dial_costs_the_reservation() {
     let (mut quota, mut buckets, now) = (quota(8, 8), PeerBuckets::default(), Instant::now());
     assert_eq!(quota.reserve(end(1), at(2, 1), now), Ok(()));
     let mut admit = |request| quota.admit(&request, &mut buckets, at(1, 1), now);
-    assert!((0..1000).all(|_| admit(HopRequest::Connect(end(2).0)) == Err(Refusal::NoReservation)));
+    assert!((0..1000).all(|_| admit(HopRequest::Connect(end(2).0)) == Err(QuotaRefusal::NoReservation)));
     let dials = (0..1000).filter(|_| admit(HopRequest::Connect(end(1).0)).is_ok()).count();
     assert_eq!(dials, limits::RELAY_BURST_PER_PEER as usize);
     assert_eq!(admit(HopRequest::Reserve), Ok(()));

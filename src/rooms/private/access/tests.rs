@@ -199,9 +199,9 @@ fn a_guest_with_the_key_of_a_keeper_gives_nothing_away() {
     proof.signature = invited.signer.sign(&signed).expect("signs");
     assert!(access.admits(&guest.peer, Some(&proof), TIME));
     let notice = Notice::read(&change(&owner, &mut access, &Change::Tidy)).expect("valid");
-    let topic = notice.open(Content::Topic, &keeper.seal).expect("a keeper's box");
+    let topic = notice.open(BoxContent::Topic, &keeper.seal).expect("a keeper's box");
     assert_eq!(topic_of(&topic).expect("a topic"), *access.topic());
-    assert_ne!(notice.open(Content::Epoch, &keeper.seal), Some(topic));
+    assert_ne!(notice.open(BoxContent::Epoch, &keeper.seal), Some(topic));
 }
 
 impl Access {

@@ -35,12 +35,12 @@ pub enum Exchanged {
     Asked(Caller, Message, Stream),
     /// A peer has handed on a notice.
     Pushed(RoomId, Message),
-    Answered(Answer),
+    Answered(NoticeAnswer),
     Nothing,
 }
 
 /// What a peer has answered.
-pub struct Answer {
+pub struct NoticeAnswer {
     peer: PeerId,
     room: Room,
     result: io::Result<Message>,
@@ -79,7 +79,7 @@ impl Message {
     }
 }
 
-/// Who knows the room can tell that a message is about it. `role`: that of the sender, so that no peer can send it back.
+/// A peer that knows the room can tell that a message is about it. `role`: that of the sender, so that no peer can send it back.
 fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
     Sha256::new_with_prefix(role).chain_update(salt).chain_update(room).finalize().to_vec()
 }
@@ -105,7 +105,7 @@ impl PrivateRooms {
             let expected = hash(b"answer", &salt, &id);
             let exchange = exchange(stream, &ask, &expected, &ours, notice);
             let result = io_timeout(limits::NOTICE_TIMEOUT, exchange).await;
-            Exchanged::Answered(Answer { peer, room: name, result })
+            Exchanged::Answered(NoticeAnswer { peer, room: name, result })
         });
     }
 
@@ -127,7 +127,7 @@ impl PrivateRooms {
             }
             StreamEvent::Done(Exchanged::Asked(caller, ask, stream)) => self.answer(caller, &ask, stream),
             StreamEvent::Done(Exchanged::Pushed(id, push)) => self.on_notice(&id, &push.notice),
-            StreamEvent::Done(Exchanged::Answered(Answer { peer, room, result })) => {
+            StreamEvent::Done(Exchanged::Answered(NoticeAnswer { peer, room, result })) => {
                 self.on_answer(peer, &room, result);
             }
             StreamEvent::Done(Exchanged::Nothing) => {}

@@ -204,7 +204,7 @@ impl ConnectionState {
         self.share = Some(share);
     }
 
-    /// An upper bound of the data that nobody has read. Unit: bytes.
+    /// An upper bound of the data that this node has not read. Unit: bytes.
     pub(in crate::transport::quic) fn unread(&self) -> usize {
         self.unread.sum()
     }
@@ -437,7 +437,7 @@ impl ConnectionState {
 
     pub(super) fn release(&mut self) {
         self.is_released = true;
-        // Nobody can end its streams for the budget any more.
+        // The budget can no longer end its streams.
         if self.share.as_ref().is_some_and(|share| share.budget().is_crowded()) {
             while self.end_largest_stream() {}
         }

@@ -1,4 +1,4 @@
-//! How much data of each stream nobody has read. quinn-proto does not tell, so this is an upper bound. Pure.
+//! How much data of each stream is unread. quinn-proto does not tell, so this is an upper bound. Pure.
 
 use quinn_proto::StreamId;
 

@@ -16,7 +16,7 @@ use crate::{features, limits};
 #[derive(Debug)]
 pub(super) struct Certificate<'a> {
     signed: Signed<'a>,
-    key: Key<'a>,
+    key: CertificateKey<'a>,
     /// Seconds since 1970.
     valid: RangeInclusive<i64>,
     host: SignedKey<'a>,
@@ -33,7 +33,7 @@ struct Signed<'a> {
 
 /// The certificate's own key.
 #[derive(Debug)]
-struct Key<'a> {
+struct CertificateKey<'a> {
     /// The whole `SubjectPublicKeyInfo`, as the host key signed it.
     spki: &'a [u8],
     /// The contents of the `AlgorithmIdentifier`.
@@ -165,13 +165,13 @@ fn head<'a>(fields: &mut Reader<'a>) -> Result<Head<'a>, Malformed> {
     Ok(Head { algorithm, validity })
 }
 
-fn key<'a>(fields: &mut Reader<'a>) -> Result<Key<'a>, Malformed> {
+fn key<'a>(fields: &mut Reader<'a>) -> Result<CertificateKey<'a>, Malformed> {
     let spki = fields.element(der::SEQUENCE)?;
     let mut parts = Reader::new(spki.contents);
     let algorithm = parts.contents(der::SEQUENCE)?;
     let bits = parts.bits()?;
     parts.end()?;
-    Ok(Key { spki: spki.whole, algorithm, bits })
+    Ok(CertificateKey { spki: spki.whole, algorithm, bits })
 }
 
 /// The contents of libp2p's extension. The deprecated unique identifiers, which may come first, are refused, as the

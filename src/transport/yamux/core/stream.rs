@@ -24,7 +24,7 @@ pub(super) struct StreamState {
     pub(super) sending: Sending,
     /// SYN or ACK, until the first frame carries it.
     greeting: u16,
-    /// Nobody uses the stream any more. It stays until the rest is sent.
+    /// The stream was dropped. It stays until the rest is sent.
     pub(super) is_dropped: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
