@@ -25,25 +25,25 @@ _warren() {
     done
 
     case $path:$before in
+        'run:--state-dir') compopt -o filenames; COMPREPLY=($(compgen -d -- "$current")); return ;;
+        'run:--config') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'run:--room-file') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
+        'run:--history') compopt -o filenames; COMPREPLY=($(compgen -d -- "$current")); return ;;
+        'run:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
+        'run:--mqtt-users') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'run:--dht') COMPREPLY=($(compgen -W 'private public off' -- "$current")); return ;;
         'run:--identity') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'run:--identity-out') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
-        'run:--state-dir') compopt -o filenames; COMPREPLY=($(compgen -d -- "$current")); return ;;
-        'run:--history') compopt -o filenames; COMPREPLY=($(compgen -d -- "$current")); return ;;
-        'run:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'run:--log-format') COMPREPLY=($(compgen -W 'full timed plain journal' -- "$current")); return ;;
-        'run:--mqtt-users') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
-        'run:--config') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
+        'relay:--state-dir') compopt -o filenames; COMPREPLY=($(compgen -d -- "$current")); return ;;
+        'relay:--config') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'relay:--room-file') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
+        'relay:--history') compopt -o filenames; COMPREPLY=($(compgen -d -- "$current")); return ;;
+        'relay:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'relay:--dht') COMPREPLY=($(compgen -W 'private off' -- "$current")); return ;;
         'relay:--identity') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'relay:--identity-out') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
-        'relay:--state-dir') compopt -o filenames; COMPREPLY=($(compgen -d -- "$current")); return ;;
-        'relay:--history') compopt -o filenames; COMPREPLY=($(compgen -d -- "$current")); return ;;
-        'relay:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'relay:--log-format') COMPREPLY=($(compgen -W 'full timed plain journal' -- "$current")); return ;;
-        'relay:--config') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'id:--identity') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'id:--key-type') COMPREPLY=($(compgen -W 'secp256k1 ed25519' -- "$current")); return ;;
         'id:--identity-out') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
@@ -60,12 +60,12 @@ _warren() {
         'forward:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'serve:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'ask:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
-        'run:--room' | 'run:--nick' | 'run:--bootstrap' | 'run:--stun-server' | 'run:--relay' | 'run:--listen' | 'run:--external' | 'run:--lan' | 'run:--allow-origin' | 'run:--allow' | 'run:--deny' | 'run:--author-rate' | 'run:--mailbox' | 'run:--mailbox-for' | 'run:--allow-forward' | 'run:--operator' | 'run:--fleet' | 'run:--secret-key-seed' | 'run:--allow-files' | 'run:--accept-files' | 'run:--publish' | 'run:--keep' | 'run:--keep-bytes' | 'run:--udp-port' | 'run:--metrics' | 'run:--web' | 'run:--mqtt' | 'run:--mqtt-room' | 'relay:--port' | 'relay:--listen' | 'relay:--bootstrap' | 'relay:--room' | 'relay:--nick' | 'relay:--external' | 'relay:--lan' | 'relay:--allow-origin' | 'relay:--allow' | 'relay:--deny' | 'relay:--author-rate' | 'relay:--mailbox-for' | 'relay:--allow-forward' | 'relay:--operator' | 'relay:--fleet' | 'relay:--secret-key-seed' | 'relay:--keep' | 'relay:--keep-bytes' | 'relay:--max-reservations' | 'relay:--max-circuits' | 'relay:--max-circuits-per-peer' | 'relay:--circuit-minutes' | 'relay:--circuit-mib' | 'relay:--network-mib' | 'relay:--metrics' | 'relay:--web' | 'id:--secret-key-seed' | 'nat:--stun-server' | 'nat:--relay' | 'nat:--udp-port' | 'ctl:--peer' | 'ctl:--timeout' | 'ctl history:--count' | 'ctl send:--room' | 'ctl listen:--room' | 'ctl msg:--wait' | 'ctl files:--accept' | 'ctl files:--cancel' | 'ctl remove:--room' | 'pub:--room' | 'pub:--wait' | 'pub:--bootstrap' | 'sub:--room' | 'sub:--count' | 'sub:--timeout' | 'sub:--since' | 'sub:--bootstrap' | 'ssh:--bootstrap' | 'forward:--bootstrap' | 'serve:--from' | 'serve:--jobs' | 'serve:--timeout' | 'ask:--timeout' | 'ask:--bootstrap') return ;;
+        'run:--room' | 'run:--nick' | 'run:--bootstrap' | 'run:--web' | 'run:--keep' | 'run:--keep-bytes' | 'run:--mailbox' | 'run:--mailbox-for' | 'run:--allow' | 'run:--deny' | 'run:--author-rate' | 'run:--allow-files' | 'run:--accept-files' | 'run:--allow-forward' | 'run:--operator' | 'run:--allow-origin' | 'run:--publish' | 'run:--metrics' | 'run:--fleet' | 'run:--mqtt' | 'run:--mqtt-room' | 'run:--relay' | 'run:--stun-server' | 'run:--external' | 'run:--lan' | 'run:--listen' | 'run:--udp-port' | 'run:--secret-key-seed' | 'relay:--port' | 'relay:--room' | 'relay:--nick' | 'relay:--bootstrap' | 'relay:--web' | 'relay:--max-reservations' | 'relay:--max-circuits' | 'relay:--max-circuits-per-peer' | 'relay:--circuit-minutes' | 'relay:--circuit-mib' | 'relay:--network-mib' | 'relay:--keep' | 'relay:--keep-bytes' | 'relay:--mailbox-for' | 'relay:--allow' | 'relay:--deny' | 'relay:--author-rate' | 'relay:--allow-forward' | 'relay:--operator' | 'relay:--allow-origin' | 'relay:--metrics' | 'relay:--fleet' | 'relay:--external' | 'relay:--lan' | 'relay:--listen' | 'relay:--secret-key-seed' | 'id:--secret-key-seed' | 'nat:--stun-server' | 'nat:--relay' | 'nat:--udp-port' | 'ctl:--peer' | 'ctl:--timeout' | 'ctl history:--count' | 'ctl send:--room' | 'ctl listen:--room' | 'ctl msg:--wait' | 'ctl files:--accept' | 'ctl files:--cancel' | 'ctl remove:--room' | 'pub:--room' | 'pub:--wait' | 'pub:--bootstrap' | 'sub:--room' | 'sub:--count' | 'sub:--timeout' | 'sub:--since' | 'sub:--bootstrap' | 'ssh:--bootstrap' | 'forward:--bootstrap' | 'serve:--from' | 'serve:--jobs' | 'serve:--timeout' | 'ask:--timeout' | 'ask:--bootstrap') return ;;
     esac
     case $path in
         '') COMPREPLY=($(compgen -W 'run relay id nat ctl invite page pub sub ssh forward serve ask completions --help --version' -- "$current")) ;;
-        'run') COMPREPLY=($(compgen -W '--help --room --room-file --nick --bootstrap --stun-server --relay --listen --external --lan --allow-origin --dht --no-discovery --allow --deny --author-rate --no-typing --mailbox --mailbox-for --allow-forward --operator --fleet --identity --identity-out --secret-key-seed --state-dir --allow-files --accept-files --publish --keep --keep-bytes --history --no-stdin --json --plain --tcp-only --disable-udp --udp-port --quic-only --no-ipv6 --no-mdns --no-portmap --control --log-format --metrics --web --mqtt --mqtt-room --mqtt-public --mqtt-users --config --check --verbose' -- "$current")) ;;
-        'relay') COMPREPLY=($(compgen -W '--help --port --listen --bootstrap --room --room-file --nick --external --lan --allow-origin --dht --no-discovery --allow --deny --author-rate --mailbox-for --allow-forward --operator --fleet --identity --identity-out --secret-key-seed --state-dir --keep --keep-bytes --history --no-stdin --json --ipv6 --no-ipv6 --no-mdns --no-portmap --max-reservations --max-circuits --max-circuits-per-peer --circuit-minutes --circuit-mib --network-mib --control --log-format --metrics --web --config --check --verbose' -- "$current")) ;;
+        'run') COMPREPLY=($(compgen -W '--help --room --nick --bootstrap --web --no-stdin --state-dir --config --check --room-file --keep --keep-bytes --history --mailbox --mailbox-for --no-typing --plain --allow --deny --author-rate --allow-files --accept-files --allow-forward --operator --allow-origin --json --publish --control --metrics --fleet --mqtt --mqtt-room --mqtt-users --mqtt-public --relay --stun-server --external --lan --dht --no-mdns --no-discovery --no-portmap --listen --udp-port --tcp-only --disable-udp --quic-only --no-ipv6 --identity --identity-out --secret-key-seed --log-format --verbose' -- "$current")) ;;
+        'relay') COMPREPLY=($(compgen -W '--help --port --room --nick --bootstrap --web --no-stdin --state-dir --config --check --max-reservations --max-circuits --max-circuits-per-peer --circuit-minutes --circuit-mib --network-mib --room-file --keep --keep-bytes --history --mailbox-for --allow --deny --author-rate --allow-forward --operator --allow-origin --json --control --metrics --fleet --external --lan --dht --no-mdns --no-discovery --no-portmap --listen --no-ipv6 --ipv6 --identity --identity-out --secret-key-seed --log-format --verbose' -- "$current")) ;;
         'id') COMPREPLY=($(compgen -W '--help --identity --key-type --identity-out --secret-key-seed --state-dir --json --short' -- "$current")) ;;
         'nat') COMPREPLY=($(compgen -W '--help --stun-server --relay --udp-port --no-portmap --json' -- "$current")) ;;
         'ctl') COMPREPLY=($(compgen -W 'overview status peers rooms history send listen msg inbox send-file files join leave remove connect disconnect mute nick nat reload quit --help --control --json --peer --all --timeout' -- "$current")) ;;
