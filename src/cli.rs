@@ -7,6 +7,7 @@ mod ctl;
 mod node;
 mod options;
 mod pubsub;
+mod spec;
 mod table;
 mod tunnels;
 
@@ -18,8 +19,9 @@ pub use self::{
         Send as CtlSend, SendFile as CtlSendFile,
     },
     node::NodeCommand,
-    options::{Mode, Needs, NotBuilt},
+    options::NotBuilt,
     pubsub::{Invite, Page, Publish, Subscribe},
+    spec::{Mode, Needs},
     table::NodeOptions,
     tunnels::{Ask, Forward, Serve, Ssh},
 };

@@ -1,6 +1,6 @@
-//! The table of options of `warren run` and `warren relay`, in the order of their help. [`super::options`] interprets it.
+//! The table of options of `warren run` and `warren relay`, in the order of their help. `options.rs` interprets it.
 
-use super::options::{Field, Mode, Spec, options, switch, value};
+use super::spec::{Field, Mode, Spec, options, switch, value};
 use crate::features;
 
 options! {
