@@ -11,7 +11,7 @@ import time
 FEED = pathlib.Path(__file__).resolve().parent.parent
 FILES = FEED / "warren/files"
 INSTALLED = {"usr/bin/warren": 0o755, "etc/init.d/warren": 0o755, "etc/hotplug.d/ntp/80-warren": 0o755,
-             "etc/config/warren": 0o600}
+             "etc/config/warren": 0o600, "usr/share/warren/peer.html": 0o644}
 # The user of the node.
 NODE = 855
 # Seconds that a command may take. The machine may be busy.
@@ -66,7 +66,8 @@ class Router:
         info.mkdir(parents=True, exist_ok=True)
         (info / "warren.control").write_text("Require-User: warren=855:warren=855\n")
         (info / "warren.list").write_text("".join(f"/{path}\n" for path in INSTALLED))
-        sources = [self.warren, FILES / "warren.init", FILES / "warren.ntp", FILES / "warren.config"]
+        sources = [self.warren, FILES / "warren.init", FILES / "warren.ntp", FILES / "warren.config",
+                   FEED.parent / "browser/peer.html"]
         for (path, mode), source in zip(INSTALLED.items(), sources):
             target = self.root / path
             if path.startswith("etc/config/") and target.exists():

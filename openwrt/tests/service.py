@@ -53,12 +53,12 @@ RUN = {
     "web": ("127.0.0.1:8464", ["web 127.0.0.1:8464"]),
     "keep": ("3d", ["keep 3d"]),
     "keep_bytes": ("512K", ["keep-bytes 512K"]),
-    "history": ("/tmp/history", ["history /tmp/history"]),
+    "history": ("/etc/warren/history", ["history /etc/warren/history"]),
     "verbose": ("2", ["verbose", "verbose"]),
     "relay": ([ADDR], [f"relay {ADDR}"]),
     "stun_server": (["192.0.2.9:3478"], ["stun-server 192.0.2.9:3478"]),
     "allow_files": (["from room den"], ["allow-files from room den"]),
-    "accept_files": (["1M from room den to /tmp/in"], ["accept-files 1M from room den to /tmp/in"]),
+    "accept_files": (["1M from room den to /etc/warren/in"], ["accept-files 1M from room den to /etc/warren/in"]),
     "plain": ("1", ["plain"]),
     "transport": ("quic", ["quic-only"]),
     "udp_port": ("0004001", ["udp-port 4001"]),
@@ -284,6 +284,27 @@ class Running(Case):
     def change(self, options, how=f"{SERVICE} reload"):
         ROUTER.configure(section({"enabled": "1", **QUIET, **self.QUIETLY, **options}))
         ROUTER.sh(how)
+
+    def test_the_jail_has_the_page_for_browsers(self):
+        self.start({**self.QUIETLY, "web": "127.0.0.1:8464"})
+        ROUTER.until(lambda: "@noble" in ROUTER.sh("wget -qO- http://127.0.0.1:8464/peer | grep ^@", None), "the page")
+
+    def test_the_jail_has_the_directories_that_options_name(self):
+        ROUTER.sh("mkdir -p /mnt/usb/history /mnt/usb/in; chown warren /mnt/usb/*; ln -s /etc /mnt/usb/history/link")
+        self.addCleanup(ROUTER.sh, f"{SERVICE} stop; rm -r /mnt/usb")
+        self.assertEqual(self.start({**self.QUIETLY, "history": "/mnt/usb/history/"}), [])
+        (ROUTER.root / f"proc/{self.node}/root" / "mnt/usb/history/written").touch()
+        self.change({"allow_files": [f"from {PEER} to /mnt/usb/{name}" for name in ("in", "history/link", "none", "*")]})
+        self.assertEqual(sum("cannot see" in line for line in self.log()), 3, self.log())
+        ROUTER.until(lambda: ROUTER.pid() not in (None, self.node), "another process")
+        jail = ROUTER.root / f"proc/{ROUTER.pid()}/root" / "mnt/usb"
+        self.assertEqual(os.listdir(jail), ["in"])
+        (jail / "in/written").touch()
+        ROUTER.sh("ls /mnt/usb/history/written /mnt/usb/in/written")
+
+    def test_the_node_runs_while_the_disk_for_its_history_is_missing(self):
+        self.assertIn("cannot see '/mnt/none'", self.start({**self.QUIETLY, "history": "/mnt/none"})[0])
+        ROUTER.until(lambda: "first" in self.ctl("rooms"), "an answer")
 
     def test_reload_keeps_the_process_where_it_can(self):
         self.start(self.QUIETLY)
