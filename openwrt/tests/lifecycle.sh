@@ -1,5 +1,7 @@
 # shellcheck shell=dash disable=SC3043,SC2317  # busybox ash has local; main calls functions by made-up names
-# Runs inside a booted root of OpenWrt, where openwrt/tests/lifecycle starts it: lifecycle.sh live|restore opkg|apk
+# Runs inside a booted root of OpenWrt, where openwrt/tests/lifecycle starts it:
+#
+#   lifecycle.sh live|restore opkg|apk VERSION
 set -eu
 
 # Packages, keys, the table of state files, and a busybox with what OpenWrt's lacks; in `kept` is what the next root
@@ -7,7 +9,7 @@ set -eu
 GIVEN=/mnt/given
 
 main() {
-	MANAGER=$2
+	MANAGER=$2 VERSION=$3
 	trap '[ $? = 0 ] || { logread -e warren | tail -n 20; echo "failed after: $DONE"; }' EXIT
 	DONE=nothing
 	"$GIVEN/busybox" httpd -p 127.0.0.1:8080 -h "$GIVEN"
@@ -21,7 +23,7 @@ live() {
 	offer 1
 	"install_$MANAGER"
 	# What the feed's CI does.
-	sh "$GIVEN/test.sh" warren 0.1.0-r1
+	sh "$GIVEN/test.sh" warren "$VERSION-r1"
 	configure
 	came_back install 1 "$(peer_id)"
 
@@ -49,7 +51,7 @@ step() {
 # came_back STEP VERSION PEER-ID
 came_back() {
 	DONE=$1
-	[ "$("version_$MANAGER")" = "0.1.0-r$2" ]
+	[ "$("version_$MANAGER")" = "$VERSION-r$2" ]
 	until_so only_the_new_runs
 	until_so warren ctl status
 	[ "$(uci get warren.main.nick)" = mine ]
@@ -199,7 +201,7 @@ install_opkg() { opkg install "${1-warren}"; }
 upgrade_opkg() { opkg upgrade warren; }
 reinstall_opkg() { opkg install --force-reinstall warren; }
 # Its own choice would be the newest that it knows; only a file counts for more.
-downgrade_opkg() { opkg install --force-downgrade "$GIVEN/feed1/warren_0.1.0-r1_x86_64.ipk"; }
+downgrade_opkg() { opkg install --force-downgrade "$GIVEN/feed1/warren_$VERSION-r1_x86_64.ipk"; }
 remove_opkg() { opkg remove "${1-warren}"; }
 version_opkg() { opkg list-installed warren | sed 's/.* - //'; }
 
