@@ -40,6 +40,8 @@ main() {
     "start_$system"
     peer=$(peer_id)
     held
+    doing='the page for browsers is in the prefix of the program'
+    cmp "$(dirname "$(readlink -f "$(command -v warren)")")/../share/warren/peer.html" "$HERE/first/peer.html"
     doing='installed once more'
     one_line
     held

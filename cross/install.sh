@@ -214,12 +214,16 @@ apk_forget() { run rm -f $APK_SOURCE $APK_KEYRING; }
 
 # ---- Other Linux
 
+# The program looks for it in its own prefix.
+PAGE=/usr/local/share/warren/peer.html
+
 plain_install() {
     find_program
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
     files=$program
-    ! has_systemd || files="$program $(systemd_files)"
+    [ $bundle = minimal ] || files="$files peer.html"
+    ! has_systemd || files="$files $(systemd_files)"
     for file in $files; do fetch "$file"; done
     for file in $files; do place "$file"; done
     start='/usr/local/bin/warren run --room home'
@@ -278,6 +282,7 @@ fetch() {
 place() {
     case $1 in
         warren-*) write /usr/local/bin/warren 755 <"$work/$1" ;;
+        peer.html) write $PAGE <"$work/$1" ;;
         # Settings are the administrator's.
         systemd/etc/*) [ -e "${1#systemd}" ] || write "${1#systemd}" <"$work/$1" ;;
         *) write "${1#systemd}" <"$work/$1" ;;
@@ -285,7 +290,7 @@ place() {
 }
 
 plain_remove() {
-    placed=/usr/local/bin/warren
+    placed="/usr/local/bin/warren $PAGE"
     if has_systemd; then
         run systemctl disable --now warren warren-relay || true
         placed="$placed $(systemd_files | sed 's/^systemd//; /^.etc/d')"
