@@ -1,0 +1,64 @@
+# One command as the scripts of .ci expect it: in Debian, as root, with the right to make namespaces.
+name: debian
+
+on:
+  workflow_call:
+    inputs:
+      run: {type: string, required: true}
+      minutes: {type: number, required: true}
+      download: {type: boolean, default: false, description: Put what earlier jobs uploaded into target/publish}
+      upload: {type: string, default: '', description: A file or folder in target/publish for later jobs}
+    secrets:
+      RELEASE_KEYS: {required: false}
+
+permissions:
+  contents: read
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ inputs.minutes }}
+    container:
+      # The budgets of cross/sizes are those of this compiler.
+      image: rust:1.95.0-bookworm
+      options: --privileged --init --shm-size 1g
+      # podman's overlays cannot lie on the container's own.
+      volumes: ['podman:/var/lib/containers']
+    env:
+      # A runner's disk is small.
+      CARGO_INCREMENTAL: '0'
+      CARGO_PROFILE_DEV_DEBUG: '0'
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # bench/interop/older builds version 0.1 from its commit.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - name: Install tools
+        run: |
+          git config --global --add safe.directory "$PWD"
+          apt-get update -qq
+          apt-get install -y -qq --no-install-recommends procps python3-venv
+          WARREN_CI_STEP=tools .ci/run
+      - if: inputs.download
+        uses: actions/download-artifact@v7
+        with:
+          path: target/publish
+          pattern: '*.tar*'
+          merge-multiple: true
+      - name: ${{ inputs.run }}
+        run: bash -c "$COMMAND"
+        env:
+          COMMAND: ${{ inputs.run }}
+          RELEASE_KEYS: ${{ secrets.RELEASE_KEYS }}
+          RELEASE_URL: ${{ vars.RELEASE_URL }}
+      - if: inputs.upload != ''
+        uses: actions/upload-artifact@v6
+        with:
+          name: ${{ inputs.upload }}
+          path: target/publish/${{ inputs.upload }}
+          if-no-files-found: error
+          retention-days: 7

@@ -1,0 +1,60 @@
+# The steps of .ci/release. Jobs that compile get neither the keys nor the right to write.
+name: release
+
+on:
+  push:
+    tags: ['v*']
+
+permissions:
+  contents: read
+
+jobs:
+  notes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: .ci/release notes "$GITHUB_REF_NAME"
+
+  checks:
+    needs: notes
+    uses: ./.github/workflows/debian.yml
+    with: {run: .ci/run, minutes: 90}
+
+  binaries:
+    needs: notes
+    uses: ./.github/workflows/debian.yml
+    with: {run: .ci/release binaries, minutes: 300, upload: binaries.tar}
+
+  study:
+    needs: notes
+    uses: ./.github/workflows/debian.yml
+    with: {run: .ci/release study, minutes: 120, upload: study.tar.gz}
+
+  assets:
+    needs: [checks, binaries, study]
+    uses: ./.github/workflows/debian.yml
+    with: {run: .ci/release assets, minutes: 90, download: true, upload: assets}
+    secrets:
+      RELEASE_KEYS: ${{ secrets.RELEASE_KEYS }}
+
+  publish:
+    needs: assets
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+      packages: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v7
+        with:
+          name: assets
+          path: target/publish/assets
+      - run: .ci/release publish "$GITHUB_REF_NAME"
+        env:
+          GH_TOKEN: ${{ github.token }}
