@@ -81,6 +81,8 @@ pub struct Checked {
     pub peer: PeerId,
     pub connection: ConnectionId,
     pub is_alive: bool,
+    /// The ping came back. An error is no such proof: the end of the connection causes one, too.
+    pub is_echoed: bool,
 }
 
 impl Checks {
@@ -122,7 +124,12 @@ impl Checks {
             self.protocol.spawn(async move {
                 // Any answer will do, also that the peer does not support pings.
                 let answer = timeout(time, async { ping(stream.await?).await }).await;
-                Checked { peer, connection, is_alive: answer.is_some() }
+                Checked {
+                    peer,
+                    connection,
+                    is_alive: answer.is_some(),
+                    is_echoed: matches!(answer, Some(Ok(()))),
+                }
             });
         }
     }

@@ -448,22 +448,23 @@ impl Connections {
         }
     }
 
-    fn on_checked(&mut self, Checked { peer, connection: id, is_alive }: Checked, network: &mut dyn Network) {
+    fn on_checked(&mut self, checked: Checked, network: &mut dyn Network) {
+        let Checked { peer, connection: id, is_alive, is_echoed } = checked;
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
         let is_alive = is_alive || entry.may_sleep();
-        // The end of a connection ends its other checks with an error, which looks like an answer.
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
         // A ping waits behind what fills a slow link. While that moves, the link is not dead.
         if !is_alive && network.is_taking(&peer, id) {
             return self.checks.request(peer, id, entry.rtt);
         }
         connection.is_alive = is_alive;
-        if is_alive {
-            return self.find_same_key(peer);
+        if is_echoed {
+            self.find_same_key(peer);
+        } else if !is_alive {
+            log::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
+            connection.is_closing = true;
+            network.close(id);
         }
-        log::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
-        connection.is_closing = true;
-        network.close(id);
     }
 
     fn find_same_key(&mut self, peer: PeerId) {
