@@ -168,7 +168,7 @@ impl Behaviour {
         let Some(known) = self.peers.get_mut(&peer) else { return };
         let ip = known.connections.get(&connection).copied().flatten();
         let origin = ip.filter(|ip| !self.networks.is_neighbour(*ip));
-        let allowed = self.quota.admit(&request, &mut known.buckets, origin, now);
+        let allowed = self.quota.admit((&peer, &request), &mut known.buckets, origin, now);
         let response = match request {
             HopRequest::Reserve => {
                 allowed.and_then(|()| self.quota.reserve((peer, connection), origin, now)).map(|()| {

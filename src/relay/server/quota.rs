@@ -113,14 +113,18 @@ impl Quota {
     /// those that have left, and this refusal costs no more than that of the rate limit.
     pub(super) fn admit(
         &mut self,
-        request: &HopRequest,
+        (peer, request): (&PeerId, &HopRequest),
         buckets: &mut PeerBuckets,
         origin: Origin,
         now: Instant,
     ) -> Result<(), QuotaRefusal> {
-        let bucket = match request {
-            HopRequest::Reserve => &mut buckets.reserve,
-            HopRequest::Connect(target) if self.reservations.contains_key(target) => &mut buckets.connect,
+        let (bucket, origin) = match request {
+            // Others in its network cannot make a peer lose its reservation.
+            HopRequest::Reserve if self.reservations.contains_key(peer) => (&mut buckets.reserve, None),
+            HopRequest::Reserve => (&mut buckets.reserve, origin),
+            HopRequest::Connect(target) if self.reservations.contains_key(target) => {
+                (&mut buckets.connect, origin)
+            }
             HopRequest::Connect(_) => return Err(QuotaRefusal::NoReservation),
         };
         self.allows_request(bucket, origin, now).then_some(()).ok_or(QuotaRefusal::RateLimited)
