@@ -112,12 +112,13 @@ impl EventBus {
     }
 
     /// Whether a client other than this one shows the messages of a room to its user.
-    pub fn has_other_listener(&self, client: u32, room: &Room) -> bool {
+    /// `is_visited`: the node is there only for visitors, so its other clients have not asked for that room.
+    pub fn has_other_listener(&self, client: u32, room: &Room, is_visited: bool) -> bool {
         let readers = lock(&self.0);
         let is_other = |queue: &Arc<Mutex<ReaderQueue>>| {
             let has_reader = Arc::strong_count(queue) > 1;
             let queue = lock(queue);
-            let is_here = queue.room.as_ref().is_none_or(|visited| visited == room);
+            let is_here = queue.room.as_ref().map_or(!is_visited, |visited| visited == room);
             has_reader && queue.is_listening && is_here && queue.client != client
         };
         readers.queues.iter().any(is_other)

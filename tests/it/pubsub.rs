@@ -30,6 +30,8 @@ fn clients_of_one_node_receive_what_the_others_send_and_not_their_own() {
     assert_eq!((sent.code, sent.stderr.as_str()), (Some(0), ""));
     let said = node.event("said");
     assert_eq!((said.text("text"), said.text("peerId")), ("hello", node.peer.as_str()));
+    let unread = finish(&dir, &["pub", "--control", &control, "--wait", "0", "attic", "hello"]);
+    assert_eq!(unread.code, Some(1), "that program is no receiver in a room that it has not joined");
 
     let mut own = Program::start("own", &dir, &["ctl", "--control", &control, "listen", "--own"]);
     let mut others = Program::start("others", &dir, &["ctl", "--control", &control, "listen"]);

@@ -130,10 +130,7 @@ impl Rooms {
                 self.outgoing = Some(outgoing);
                 return;
             }
-            Err(SendError::NoPeers | SendError::Away)
-                if self.event_bus.has_other_listener(outgoing.client, &outgoing.room)
-                    || outgoing.body.retained() != 0 && !self.is_visited(&outgoing.room) =>
-            {
+            Err(SendError::NoPeers | SendError::Away) if self.is_wanted_here(&outgoing) => {
                 // Members that come later get it, too.
                 let id = message_id(&outgoing.sealed.data);
                 self.store_own(&outgoing.room, &outgoing.sealed, &outgoing.body, id);
@@ -151,6 +148,12 @@ impl Rooms {
         });
         // Nothing may wait for the answer any more.
         let _ = answer.try_send(answered);
+    }
+
+    /// Whether a message needs no peer: another client of this node reads it, or the node stays and retains it.
+    fn is_wanted_here(&self, Outgoing { client, room, body, .. }: &Outgoing) -> bool {
+        let is_visited = self.is_visited(room);
+        self.event_bus.has_other_listener(*client, room, is_visited) || body.retained() != 0 && !is_visited
     }
 
     /// Whether a message that was not published is only remembered.
