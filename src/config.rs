@@ -29,7 +29,7 @@ pub use self::{
     relay::{RELAY_PORT, RelayLimits},
     reload::{ConfigSource, OptionChanges},
     server_name::{NameError as ServerNameError, ServerName},
-    service::{ControlSocket, runtime_dir},
+    service::{ControlSocket, control_dirs},
     state::Kept,
     tunnels::{Port, Service, TunnelConfig},
 };
@@ -323,6 +323,7 @@ fn check_node(
         rooms,
         secrets,
         nick: options.nick.as_deref().map(str::parse).transpose()?,
+        control: control(options.control, &identity)?,
         identity,
         identity_out: path("identity-out", options.identity_out)?,
         publish: options.publish,
@@ -337,7 +338,6 @@ fn check_node(
         web,
         mqtt,
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format)? },
-        control: control(options.control)?,
         source: ConfigSource::default(),
     })
 }

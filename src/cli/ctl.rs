@@ -7,7 +7,7 @@ use argh::{ArgsInfo, FromArgs};
 #[argh(subcommand, name = "ctl", help_triggers("-h", "--help", "help"))]
 pub struct Ctl {
     /// the node's socket (default: $WARREN_CONTROL, or the first existing file `control` in $RUNTIME_DIRECTORY,
-    /// $XDG_RUNTIME_DIR/warren, /run/warren and /var/run/warren)
+    /// $XDG_RUNTIME_DIR/warren, ~/.local/state/warren, /run/warren and /var/run/warren)
     #[argh(option, arg_name = "path")]
     pub control: Option<String>,
 

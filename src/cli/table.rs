@@ -125,7 +125,7 @@ options! {
     publish: Vec<String> = value("text").only(Mode::Run);
 
     /// path of the Unix socket for `warren ctl` and other programs that control this node, or off (default:
-    /// $RUNTIME_DIRECTORY/control under systemd, or $XDG_RUNTIME_DIR/warren/control)
+    /// $RUNTIME_DIRECTORY/control under systemd, $XDG_RUNTIME_DIR/warren/control, or ~/.local/state/warren/control)
     control: Option<String> = value("path").needs(features::CONTROL);
 
     /// IP address and port at which to serve metrics for Prometheus, as 127.0.0.1:9464 (default: none)

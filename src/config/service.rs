@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use super::{ConfigError, path};
+use super::{ConfigError, IdentitySource, path, state::usual_state_dir};
 use crate::{features, logs::Format};
 
 /// Where the control socket is.
@@ -16,21 +16,41 @@ pub enum ControlSocket {
     Off,
 }
 
-/// The default is a socket in the runtime directory, if there is one.
-pub(super) fn control(value: Option<String>) -> Result<ControlSocket, ConfigError> {
+/// The default is a socket in the runtime directory. Without one, the node that has the user's key has it beside that key.
+pub(super) fn control(
+    value: Option<String>,
+    identity: &IdentitySource,
+) -> Result<ControlSocket, ConfigError> {
     if !features::CONTROL.is_built {
         return Ok(ControlSocket::Off);
     }
     Ok(match path("control", value)? {
         Some(value) if value.as_os_str() == "off" => ControlSocket::Off,
         Some(path) => ControlSocket::At(path),
-        None => runtime_dir().map_or(ControlSocket::Off, |dir| ControlSocket::Usual(dir.join("control"))),
+        None => {
+            let has_key =
+                |dir: &PathBuf| matches!(identity, IdentitySource::State(key) if key.parent() == Some(dir));
+            let dir = runtime_dir().or_else(|| usual_state_dir().filter(has_key));
+            dir.map_or(ControlSocket::Off, |dir| ControlSocket::Usual(dir.join("control")))
+        }
     })
+}
+
+/// The directories in which a client looks for a socket, in this order.
+pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
+    // cron and sudo do not pass the variable on.
+    let of_login = std::env::var_os("XDG_RUNTIME_DIR")
+        .is_none()
+        .then(|| format!("/run/user/{}/warren", rustix::process::getuid().as_raw()).into());
+    let of_state = usual_state_dir().filter(|dir| dir.is_dir());
+    [runtime_dir(), of_login, of_state, Some("/run/warren".into()), Some("/var/run/warren".into())]
+        .into_iter()
+        .flatten()
 }
 
 /// The runtime directory that systemd made for this service, the first one if there are several, or else one in that of the
 /// user.
-pub fn runtime_dir() -> Option<PathBuf> {
+fn runtime_dir() -> Option<PathBuf> {
     let absolute = |dir: &PathBuf| dir.is_absolute();
     let of_service = std::env::var_os("RUNTIME_DIRECTORY")
         .and_then(|dirs| std::env::split_paths(&dirs).next().filter(absolute));

@@ -304,9 +304,8 @@ fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
     if let Some(path) = word.map(PathBuf::from).or_else(|| of("WARREN_CONTROL")) {
         return Ok(vec![path]);
     }
-    let places = [config::runtime_dir(), Some("/run/warren".into()), Some("/var/run/warren".into())];
     let mut found = Vec::new();
-    for dir in places.into_iter().flatten() {
+    for dir in config::control_dirs() {
         let path = dir.join("control");
         match fs::symlink_metadata(&path) {
             Ok(_) => found.push(path),

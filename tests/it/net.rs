@@ -72,18 +72,13 @@ impl Drop for Dir {
 /// The program, with an environment that says nothing and a state directory of its own.
 pub(crate) fn warren(dir: &Dir) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_warren"));
-    let foreign = [
-        "RUST_LOG",
-        "NO_COLOR",
-        "RUST_BACKTRACE",
-        "JOURNAL_STREAM",
-        "RUNTIME_DIRECTORY",
-        "WARREN_CONTROL",
-        "XDG_RUNTIME_DIR",
-    ];
+    let foreign =
+        ["RUST_LOG", "NO_COLOR", "RUST_BACKTRACE", "JOURNAL_STREAM", "RUNTIME_DIRECTORY", "WARREN_CONTROL"];
     for name in foreign {
         command.env_remove(name);
     }
+    // Without the variable, a client would find the node of the user who runs the tests.
+    command.env("XDG_RUNTIME_DIR", "");
     command.env("HOME", &dir.0).env("XDG_STATE_HOME", dir.0.join("state")).stdin(Stdio::null());
     command
 }

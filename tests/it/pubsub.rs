@@ -67,6 +67,14 @@ fn messages_go_through_the_node_that_runs_which_joins_for_as_long_as_it_takes() 
 }
 
 #[test]
+fn clients_find_the_node_of_their_user_without_a_runtime_directory() {
+    let dir = Arc::new(Dir::new());
+    let node = Node::start_in(dir.clone(), "node", &["run", "--listen", LOOPBACK, "--no-discovery"]);
+    let status = finish(&dir, &["ctl", "status"]);
+    assert!(status.stdout.contains(&node.peer), "{status:?}");
+}
+
+#[test]
 fn nobody_there_is_an_error_that_counts_what_was_not_sent() {
     let dir = Dir::new();
     let (_node, control, _) = service(&dir);
