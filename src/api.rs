@@ -215,7 +215,9 @@ pub enum Refusal {
     NameTaken(Room),
     #[error("'{0}' is not a private room")]
     NotPrivate(Room),
-    #[error("'{0}' is not open yet: no member was reached")]
+    #[error(
+        "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
+    )]
     Closed(Room),
     #[error("only an owner of '{0}' can do that")]
     NotOwner(Room),

@@ -344,7 +344,7 @@ fn find_key(config: &Config) -> Result<(Keypair, Option<fs::File>), Failure> {
                 Ok(lock) => Ok((key, lock)),
                 Err(InUse) => {
                     log::warn!(
-                        "another warren uses '{}'; this one uses a temporary identity (--identity sets a permanent one)",
+                        "another warren uses '{}'; this one uses a temporary identity (--state-dir sets a permanent one)",
                         path.display()
                     );
                     Ok((identity::generate(), None))
