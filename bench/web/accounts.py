@@ -4,6 +4,7 @@ import time
 from collections import Counter, defaultdict
 
 MOST_GROWTH = 2_000_000  # bytes
+MOST_NEW_FILES = 20  # visitors come and go, each with a few sockets
 
 
 class Ledger:
@@ -68,7 +69,7 @@ class Memory:
         print("seconds,node,anonymous_bytes,history_bytes,open_files", file=file)
 
     def record(self, seconds, name, anonymous, history, files):
-        self.samples[name].append((seconds, anonymous - history, history))
+        self.samples[name].append((seconds, anonymous - history, history, files))
         print(f"{seconds:.0f},{name},{anonymous},{history},{files}", file=self.file, flush=True)
 
     def report(self, warm_up):
@@ -77,9 +78,12 @@ class Memory:
         print(f"| node | kB without history, after {warm_up / 60:.3g} min | at the end | slope, kB/h | history, kB |\n"
               "|---|---:|---:|---:|---:|")
         for name, samples in self.samples.items():
-            seconds, rest, history = zip(*(sample for sample in samples if sample[0] >= samples[0][0] + warm_up))
+            seconds, rest, history, files = zip(*(sample for sample in samples if sample[0] >= samples[0][0] + warm_up))
             slope = statistics.linear_regression(seconds, rest).slope * 3600
             print(f"| {name} | {rest[0] / 1e3:,.0f} | {rest[-1] / 1e3:,.0f} | {slope / 1e3:+,.0f} | {history[-1] / 1e3:,.0f} |")
             if rest[-1] - rest[0] > MOST_GROWTH:
                 faults.append(f"{name} has grown by {rest[-1] - rest[0]:,} bytes")
+            # A hole punch opens hundreds for a moment.
+            if min(files[len(files) // 2:]) > min(files) + MOST_NEW_FILES:
+                faults.append(f"{name} had {min(files)} open files, and has {files[-1]}")
         return faults
