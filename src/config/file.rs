@@ -36,7 +36,11 @@ pub(super) fn read(mode: Mode, file: &Path) -> Result<NodeOptions, ConfigError> 
         let options = cli::parse_line(mode, line).map_err(at)?;
         // A later line takes precedence, as a later argument does.
         from_file.merge(&options);
-        check(*options).map_err(|e| at(e.to_string()))?;
+        match check(*options) {
+            // It needs other lines, and is checked with all of them.
+            Ok(_) | Err(ConfigError::Mqtt(_)) => {}
+            Err(e) => return Err(at(e.to_string())),
+        }
     }
     Ok(from_file)
 }

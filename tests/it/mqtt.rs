@@ -126,3 +126,16 @@ fn only_users_with_their_passwords_connect() {
         );
     }
 }
+
+#[test]
+fn the_options_may_be_lines_of_a_file() {
+    let dir = Dir::new();
+    let (config, users) = (dir.path("config"), dir.path("users"));
+    std::fs::write(&users, ADA).expect("a file");
+    let all = format!("mqtt 0.0.0.0:1883\nmqtt-room den\nmqtt-users {users}\n");
+    for (text, code) in [(all.as_str(), 0), ("mqtt 0.0.0.0:1883\nmqtt-room den\n", 2)] {
+        std::fs::write(&config, text).expect("a file");
+        let checked = finish(&dir, &["run", "--check", "--config", &config]);
+        assert_eq!(checked.code, Some(code), "{text}: {checked:?}");
+    }
+}
