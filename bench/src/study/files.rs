@@ -54,10 +54,11 @@ pub(super) fn record(dir: &Path, record: &Record, kinds: &[Kind], all: bool) -> 
     if record.samples.metrics.is_empty() || !all {
         return Ok(());
     }
-    // Labels have commas, so the name goes last.
     let mut metrics = Lines::new(dir, "metrics.csv", "at_s,node,value,name")?;
     for metric in &record.samples.metrics {
-        metrics.line(&format!("{:.3},{},{},{}", metric.at, metric.node, metric.value, metric.name))?;
+        // Labels have commas and quotes.
+        let name = metric.name.replace('"', "\"\"");
+        metrics.line(&format!("{:.3},{},{},\"{name}\"", metric.at, metric.node, metric.value))?;
     }
     metrics.end()
 }
