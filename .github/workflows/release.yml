@@ -46,7 +46,6 @@ jobs:
     timeout-minutes: 30
     permissions:
       contents: write
-      packages: write
     steps:
       - uses: actions/checkout@v5
         with:
