@@ -150,7 +150,11 @@ fn dials_of_absent_peers_are_free_and_no_dial_costs_the_reservation() {
     while quota.allows_request(&mut None, at(2, 2), now) {}
     let mut reserve =
         |n| quota.admit((&end(n).0, &HopRequest::Reserve), &mut PeerBuckets::default(), at(2, 1), now);
-    assert_eq!([reserve(1), reserve(3)], [Ok(()), Err(Refusal::RateLimited)], "a renewal, and a new one");
+    assert_eq!(
+        [reserve(1), reserve(3)],
+        [Ok(()), Err(QuotaRefusal::RateLimited)],
+        "a renewal, and a new one"
+    );
 }
 
 #[test]
