@@ -42,7 +42,7 @@ pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
     let of_login = std::env::var_os("XDG_RUNTIME_DIR")
         .is_none()
         .then(|| format!("/run/user/{}/warren", rustix::process::getuid().as_raw()).into());
-    let of_state = usual_state_dir().filter(|dir| dir.is_dir());
+    let of_state = usual_state_dir().filter(|dir| dir.join("control").exists());
     [runtime_dir(), of_login, of_state, Some("/run/warren".into()), Some("/var/run/warren".into())]
         .into_iter()
         .flatten()
