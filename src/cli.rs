@@ -154,7 +154,8 @@ pub fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
     };
     let name = format!("--{}", name.trim_start_matches("--"));
     let args: Vec<&str> = std::iter::once(name.as_str()).chain(value).collect();
-    node::parse(mode, &args).map_err(|exit| match self::exit("warren", &args, exit) {
+    let subcommand = if mode == Mode::Relay { "relay" } else { "run" };
+    node::parse(mode, &args).map_err(|exit| match self::exit("warren", &[subcommand], exit) {
         Exit::Usage(message) => message,
         Exit::Help(_) => "'help' is not an option in a file".into(),
     })

@@ -35,7 +35,9 @@ pub(super) fn read(mode: Mode, file: &Path) -> Result<NodeOptions, ConfigError> 
         }
         let options = cli::parse_line(mode, line).map_err(at)?;
         // A later line takes precedence, as a later argument does.
+        let verbose = from_file.verbose.saturating_add(options.verbose);
         from_file.merge(&options);
+        from_file.verbose = verbose;
         match check(*options) {
             // It needs other lines, and is checked with all of them.
             Ok(_) | Err(ConfigError::Mqtt(_)) => {}
