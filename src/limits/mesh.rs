@@ -151,3 +151,6 @@ pub const IDONTWANT_BYTES: usize = 1000;
 
 /// Streams to a peer that may fail in a row before it counts as one without gossipsub.
 pub const STREAM_TRIES: u8 = 5;
+
+/// For a peer to notice that one of its connections has ended, and to open a stream on the other one. Unit: time.
+pub const STREAM_EXPECTED: Duration = Duration::from_secs(1);

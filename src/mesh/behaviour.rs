@@ -25,13 +25,15 @@ use super::{
 pub struct Behaviour {
     router: Router,
     timer: Delay,
+    /// Peers that had several connections a moment ago, and have one now.
+    narrowed: Vec<PeerId>,
 }
 
 impl Behaviour {
     /// `is_signed`: see [`Router::with_signatures`].
     pub fn new(is_signed: bool) -> Self {
         let router = Router::new(fastrand::u64(..), Instant::now()).with_signatures(is_signed);
-        Behaviour { router, timer: Delay::never() }
+        Behaviour { router, timer: Delay::never(), narrowed: Vec::new() }
     }
 }
 
@@ -86,8 +88,16 @@ impl NetworkBehaviour for Behaviour {
             }) => {
                 self.router.on_connected(peer_id, connection_id, endpoint.is_dialer(), now);
             }
-            FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, .. }) => {
+            FromSwarm::ConnectionClosed(ConnectionClosed {
+                peer_id,
+                connection_id,
+                remaining_established,
+                ..
+            }) => {
                 self.router.on_disconnected(&peer_id, connection_id, now);
+                if remaining_established == 1 {
+                    self.narrowed.push(peer_id);
+                }
             }
             _ => {}
         }
@@ -107,6 +117,10 @@ impl NetworkBehaviour for Behaviour {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, HandlerCommand>> {
+        if let Some(peer_id) = self.narrowed.pop() {
+            let (handler, event) = (NotifyHandler::Any, HandlerCommand::ExpectStream);
+            return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event });
+        }
         loop {
             let (peer_id, connection, event) = match self.router.poll(Instant::now()) {
                 Some(Action::Send { peer, connection, bytes }) => {

@@ -19,6 +19,7 @@ use libp2p::{
         handler::{ConnectionEvent, FullyNegotiatedInbound, FullyNegotiatedOutbound},
     },
 };
+use warren_timer::Delay;
 
 use super::wire::{self, TooLong};
 use crate::limits;
@@ -44,6 +45,8 @@ pub struct Handler {
     sent: usize,
     /// Outbound streams that failed soon after they were opened, in a row.
     failures: u8,
+    /// When the peer should have a stream here, see [`HandlerCommand::ExpectStream`].
+    expected: Option<Delay>,
     events: VecDeque<HandlerEvent>,
     waker: Option<Waker>,
 }
@@ -60,6 +63,9 @@ pub enum HandlerCommand {
     Send(Vec<u8>),
     /// Read from the peer's stream, or stop reading.
     Read(bool),
+    /// The peer has lost its other connections. If it opens no stream on this one, replace the outbound stream: js-libp2p opens
+    /// one only in answer to a new stream or connection, and would stay silent.
+    ExpectStream,
 }
 
 /// What the handler reports.
@@ -88,6 +94,7 @@ impl Handler {
             offset: 0,
             sent: 0,
             failures: 0,
+            expected: None,
             events: VecDeque::new(),
             waker: None,
         }
@@ -201,6 +208,12 @@ impl ConnectionHandler for Handler {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionHandlerEvent<Meshsub, (), HandlerEvent>> {
+        if self.expected.take_if(|due| Pin::new(due).poll(cx).is_ready()).is_some()
+            && self.inbound.is_none()
+            && matches!(self.outbound, Outbound::Open(..))
+        {
+            self.close_outbound(HandlerEvent::Lost);
+        }
         if self.events.is_empty() {
             self.write(cx);
             self.read(cx);
@@ -221,6 +234,7 @@ impl ConnectionHandler for Handler {
         match command {
             HandlerCommand::Send(bytes) => self.pending.push_back(bytes),
             HandlerCommand::Read(is_reading) => self.is_reading = is_reading,
+            HandlerCommand::ExpectStream => self.expected = Some(Delay::new(limits::STREAM_EXPECTED)),
         }
         self.waker.take().into_iter().for_each(Waker::wake);
     }

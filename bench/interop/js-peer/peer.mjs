@@ -193,6 +193,15 @@ async function connect (addr) {
   return {}
 }
 
+// Makes a second connection to its only peer, and a little later closes the first, as after a hole punch.
+async function replace () {
+  const [first] = node.getConnections()
+  await node.dial(first.remoteAddr, { force: true })
+  await new Promise((resolve) => setTimeout(resolve, 500))
+  await first.close()
+  return {}
+}
+
 async function send (text, room = options.room[0]) {
   const data = Buffer.from(text, 'utf8')
   await pubsub.publish(room, data)
@@ -213,6 +222,7 @@ async function answer (line) {
     switch (cmd) {
       case 'send': return emit({ event: 'ok', cmd, id, ...await send(text, room) })
       case 'connect': return emit({ event: 'ok', cmd, id, ...await connect(addr) })
+      case 'replace': return emit({ event: 'ok', cmd, id, ...await replace() })
       case 'quit': emit({ event: 'ok', cmd, id }); return await stop()
       default: throw new Error(`unknown command \`${cmd}\``)
     }

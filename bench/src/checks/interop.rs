@@ -15,6 +15,7 @@ use argh::FromArgs;
 use warren_lab::node::{Node, PROMPTLY};
 use warren_lab::{Lab, Scratch, home};
 
+use crate::measure::gossip::warm_up;
 use crate::program::{self, Carrier, Data, Gossip, Key, Kind, Profile, Program, Setup};
 
 /// A message between two implementations may have to wait for a mesh to form.
@@ -180,6 +181,16 @@ fn meet(dialer: &Program, listener: &Program, carrier: Carrier, scratch: &Scratc
             Ok(()) => println!("ok    {what}"),
             Err(error) => {
                 println!("FAIL  {what}: {error:#}");
+                failures += 1;
+            }
+        }
+    }
+    if dialer.kind == Kind::Js {
+        let replaced = left.command(serde_json::json!({"cmd": "replace"}));
+        match replaced.and_then(|_| warm_up(&mut left, &mut [&mut right])) {
+            Ok(()) => println!("ok    {title}: it is heard after it has replaced its connection"),
+            Err(error) => {
+                println!("FAIL  {title}, and replaces its connection: {error:#}");
                 failures += 1;
             }
         }
