@@ -28,7 +28,7 @@ impl PortMapping {
         PortMapping { mapper, wanted: Vec::new(), router: None }
     }
 
-    /// Waits for the next event, which is for [`on_event`].
+    /// Waits for the next event.
     pub async fn next(&mut self) -> Event {
         if let Some(mapper) = &self.mapper
             && let Some(event) = mapper.next().await
