@@ -10,6 +10,9 @@
 # floating point unit and no atomic instructions, an ARM1176 (Pi Zero) no Thumb-2, a 4Kc only the first MIPS32 and no
 # floating point unit.
 MIPS='-Ctarget-cpu=mips32 -Ctarget-feature=-mips32r2 -Cllvm-args=-pre-RA-sched=source -Cllvm-args=-mips-tail-calls'
+# rustix 1.1 does not know that musl's functions take 32-bit times on MIPS. Without this it hands them 64 bits, and they read
+# the padding as a timeout.
+MIPS+=' --cfg=fix_y2038'
 TARGETS="
 armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode|qemu-arm-static -cpu cortex-a7|32-bit ARM routers, Raspberry Pi 2
 aarch64-unknown-linux-musl||qemu-aarch64-static -cpu cortex-a53|64-bit ARM routers, Raspberry Pi 3

@@ -20,6 +20,11 @@ include $(INCLUDE_DIR)/package.mk
 # In the feed of packages it is at ../../lang/rust/rust-package.mk; a feed beside that one finds it there.
 include $(firstword $(wildcard ../../lang/rust/rust-package.mk) $(TOPDIR)/feeds/packages/lang/rust/rust-package.mk)
 
+# Without it, rustix hands 64-bit times to functions of musl that take 32 bits.
+ifneq ($(filter mips mipsel powerpc,$(ARCH)),)
+  CARGO_RUSTFLAGS+=--cfg=fix_y2038
+endif
+
 define Package/warren/Default
   SECTION:=net
   CATEGORY:=Network
