@@ -64,6 +64,7 @@ RUN = {
     "udp_port": ("0004001", ["udp-port 4001"]),
 }
 MQTT = {
+    **{name: RUN[name] for name in QUIET},
     "mqtt": ("127.0.0.1:1883", ["mqtt 127.0.0.1:1883"]),
     "mqtt_room": ("den", ["mqtt-room den"]),
     "mqtt_public": ("1", ["mqtt-public"]),
