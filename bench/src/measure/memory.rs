@@ -240,16 +240,21 @@ impl Report {
             self.aims.push((what, slowest.as_secs_f64(), " s", aim));
         }
         let faults = outcome.describe_faults();
-        self.failures += usize::from(!faults.is_empty());
-        for fault in faults {
-            println!("FAIL  {case}, {name}: {fault}");
+        if !faults.is_empty() {
+            self.fault(case, name, &faults.join("; "));
         }
     }
 
     fn fail(&mut self, case: Case, name: &str, error: &anyhow::Error) {
-        println!("FAIL  {case}, {name}: {error:#}");
+        self.fault(case, name, &format!("{error:#}"));
         self.table.row(&[case.to_string(), name.to_owned(), "failed".to_owned()]);
-        self.failures += 1;
+    }
+
+    /// That the reference peer does not live in a small machine is a result, and no failure of the run.
+    fn fault(&mut self, case: Case, name: &str, what: &str) {
+        let is_warren = name != Kind::Reference.to_string();
+        println!("{}  {case}, {name}: {what}", if is_warren { "FAIL" } else { "note" });
+        self.failures += usize::from(is_warren);
     }
 
     fn print(&self) {
