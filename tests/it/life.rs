@@ -281,7 +281,7 @@ fn verbose_logs_more() {
     assert!(all.stderr.contains("DEBUG"), "{all:?}");
     let dir = Dir::new();
     std::fs::write(dir.path("config"), "verbose\nverbose\n").expect("a file");
-    let all = finish(&dir, &["run", "--listen", LOOPBACK, "--config", &dir.path("config")]);
+    let all = finish(&Dir::new(), &["run", "--listen", LOOPBACK, "--config", &dir.path("config")]);
     assert!(all.stderr.contains("DEBUG"), "{all:?}");
     let mut command = warren(&dir);
     command.args(["run", "--no-mdns", "--no-portmap", "--listen", LOOPBACK]).env("RUST_LOG", "info");
