@@ -160,6 +160,10 @@ impl Node {
                     bail!(self.complaint(&format!("did not say {what} within {limit:?}")))
                 }
                 Err(RecvTimeoutError::Disconnected) => {
+                    // The thread that reads its last words holds the other reference.
+                    while Arc::strong_count(&self.stderr) > 1 && Instant::now() < deadline {
+                        std::thread::sleep(Duration::from_millis(5));
+                    }
                     bail!(self.complaint(&format!("ended before it said {what}")))
                 }
             }
