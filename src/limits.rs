@@ -99,9 +99,15 @@ pub const CLOCK_NETWORKS: usize = 3;
 /// The longest time between two runs of a node after which its system clock is plausible without a neighbour that agrees.
 pub const CLOCK_PAUSE: Duration = Duration::from_secs(2 * 365 * 24 * 60 * 60);
 
-/// How far ahead of its clock a node persists the upper bound of its timestamps. After a power cut on a machine without
-/// a clock chip its messages are at most this much ahead; after a clean shutdown they are not.
+/// How far ahead of its clock a node persists the upper bound of its timestamps. After a power cut its messages are
+/// at most this much ahead, if it sends one before it knows the time.
 pub const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// How far ahead of the time a node continues after a crash: the first of these that its timestamps kept to before.
+pub const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), CLOCK_FOLLOWED];
+
+/// How long the first announcement after a power cut waits for a neighbour's, or for NTP: more than [`PRESENCE_INTERVAL`].
+pub const CLOCK_WAIT: Duration = Duration::from_secs(12);
 
 /// The next upper bound is persisted when this much of the last one is left.
 pub const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
@@ -117,7 +123,8 @@ pub const CLOCK_STEP: Duration = Duration::from_secs(60);
 /// clock that is set during boot takes two or three. Unit: writes.
 pub const CLOCK_SAVES: u32 = 3;
 
-/// One more write is allowed after this. Unit: time. So flash sees five small writes a day, whatever peers send.
+/// One more write is allowed after this. Unit: time. So flash sees five small writes a day, and at most 15 whatever peers
+/// send: timestamps that outgrow one of [`CLOCK_LEADS`] cost one more.
 pub const CLOCK_SAVE_EVERY: Duration = Duration::from_secs(5 * 60 * 60);
 
 /// Bytes of the file that holds the upper bound.

@@ -10,7 +10,8 @@
 //!
 //! A [`Timestamp`] of this node is also later than all earlier ones, and than the messages that it answers. For that it runs
 //! ahead of the time by at most [`limits::CLOCK_FOLLOWED`], or by hours if most networks do, as after a power cut. An upper bound
-//! of the timestamps is persisted, because the machine may lose its clock again: `reserve`.
+//! of the timestamps is persisted, because the machine may lose its clock again: `reserve`. After a crash the node continues from the
+//! time rather than from that bound if the machine was not rebooted, or its clock is set, or a neighbour agrees with it.
 
 mod neighbours;
 mod persistent;
@@ -28,7 +29,10 @@ use std::{
 
 use libp2p::PeerId;
 
-use self::{neighbours::Neighbours, reserve::UpperBound};
+use self::{
+    neighbours::Neighbours,
+    reserve::{Bound, Lead, Renewal, UpperBound},
+};
 use crate::limits;
 
 /// A time: 48 bits of milliseconds since 1970, and 16 bits that count within one millisecond.
@@ -45,6 +49,10 @@ pub struct Clock {
     start: (Timestamp, Instant),
     /// The system clock contradicts the persisted upper bound: it lost its time while the machine was off, or it is far ahead.
     is_doubtful: bool,
+    /// Of the last run, until this one knows the time or issues a timestamp.
+    earlier_lead: Option<Lead>,
+    /// A neighbour has disagreed with the system clock, so none can confirm it any more: an attacker has one guess.
+    is_disputed: bool,
 }
 
 /// What time it is.
@@ -104,6 +112,10 @@ impl Timestamp {
         Self(self.0.saturating_sub((by.as_millis() as u64) << 16))
     }
 
+    fn is_near(self, other: Self, within: Duration) -> bool {
+        self.max(other) <= self.min(other).ahead(within)
+    }
+
     fn is_plausible(self) -> bool {
         (PLAUSIBLE_MS..=LAST_PLAUSIBLE_MS).contains(&self.ms())
     }
@@ -117,8 +129,8 @@ impl fmt::Display for Timestamp {
 
 impl Clock {
     /// Continues from the persisted upper bound of an earlier run, if there is one.
-    pub fn new(persisted: Option<Timestamp>, wall: SystemTime, now: Instant) -> Self {
-        let wall = Timestamp::from_wall(wall);
+    pub fn new(bound: Option<Bound>, wall: SystemTime, now: Instant) -> Self {
+        let (persisted, wall) = (bound.map(|bound| bound.until), Timestamp::from_wall(wall));
         let is_doubtful = persisted.is_some_and(|until| {
             wall.ahead(limits::CLOCK_AHEAD) < until || wall > until.ahead(limits::CLOCK_PAUSE)
         });
@@ -129,6 +141,34 @@ impl Clock {
             upper_bound: UpperBound::new(persisted, wall, now),
             start: (wall, now),
             is_doubtful,
+            earlier_lead: bound.filter(|bound| bound.until > wall).and_then(|bound| bound.lead),
+            is_disputed: false,
+        }
+    }
+
+    /// The system clock is right: it has run since the last run, or NTP has set it.
+    pub fn trust(&mut self, wall: SystemTime) {
+        self.resume_at(Timestamp::from_wall(wall));
+    }
+
+    /// Whether the next timestamp would be hours ahead only because this node is not sure of the time yet.
+    pub fn is_unsure(&self) -> bool {
+        self.earlier_lead.is_some()
+    }
+
+    /// Looks whether the system clock was set since the start.
+    pub fn check_step(&mut self, wall: SystemTime, now: Instant) {
+        let wall = Timestamp::from_wall(wall);
+        if self.is_unsure() && self.has_been_set(wall, now) {
+            // One that was fast is likely to have been so in the last run, too.
+            self.resume_at(wall.max(self.expected(now)));
+        }
+    }
+
+    /// It is `time`, so the last run did not use the timestamps that it had reserved beyond its lead.
+    fn resume_at(&mut self, time: Timestamp) {
+        if let Some(lead) = self.earlier_lead.take_if(|lead| time >= lead.since) {
+            self.latest = self.latest.min(time.ahead(lead.most));
         }
     }
 
@@ -145,6 +185,8 @@ impl Clock {
     /// Issues the next timestamp. It is later than all earlier ones, unless those were days ahead of a time that is certain: then
     /// peers treat this node as a restarted peer.
     pub fn tick(&mut self, wall: SystemTime, now: Instant) -> Timestamp {
+        self.check_step(wall, now);
+        self.earlier_lead = None;
         let reading = self.read(wall, &self.neighbours.clocks(now), now);
         if reading.is_certain && self.latest > reading.time.ahead(2 * limits::CLOCK_AHEAD) {
             self.latest = reading.time.previous();
@@ -154,9 +196,22 @@ impl Clock {
     }
 
     /// A neighbour at `ip` issued this timestamp and sent it just now.
-    pub fn on_neighbour(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp, now: Instant) {
-        if time.is_plausible() {
-            self.neighbours.on_message(peer, ip, time, now);
+    pub fn on_neighbour(
+        &mut self,
+        peer: PeerId,
+        ip: IpAddr,
+        time: Timestamp,
+        wall: SystemTime,
+        now: Instant,
+    ) {
+        if !time.is_plausible() {
+            return;
+        }
+        self.neighbours.on_message(peer, ip, time, now);
+        let wall = Timestamp::from_wall(wall);
+        self.is_disputed |= !time.is_near(wall, limits::CLOCK_FOLLOWED);
+        if !self.is_disputed {
+            self.resume_at(time.max(wall));
         }
     }
 
@@ -177,19 +232,27 @@ impl Clock {
         }
     }
 
-    /// The upper bound to persist before the first timestamp of this run.
-    pub fn begin(&mut self, wall: SystemTime, now: Instant) -> Timestamp {
-        self.upper_bound.begin(self.latest, self.time(wall, now))
+    /// The upper bound to persist before the first timestamp of this run. `None`: that of the last run holds until then.
+    pub fn begin(&mut self, wall: SystemTime, now: Instant) -> Option<Bound> {
+        (!self.is_unsure())
+            .then(|| self.upper_bound.begin(self.latest, self.time(wall, now), self.lead(wall)))
     }
 
     /// The upper bound to persist now, if it has to change. To be called whenever this clock may have advanced.
-    pub fn wanted_bound(&mut self, wall: SystemTime, now: Instant) -> Option<Timestamp> {
-        self.upper_bound.wanted(self.latest, self.time(wall, now), now)
+    pub fn wanted_bound(&mut self, wall: SystemTime, now: Instant) -> Option<Renewal> {
+        if self.is_unsure() {
+            return None;
+        }
+        self.upper_bound.wanted(self.latest, self.time(wall, now), self.lead(wall), now)
     }
 
     /// The upper bound to persist at a clean shutdown, after which only goodbyes are sent. `None`: the persisted one stays.
-    pub fn end(&mut self) -> Option<Timestamp> {
+    pub fn end(&mut self) -> Option<Bound> {
         self.upper_bound.end(self.latest)
+    }
+
+    fn lead(&self, wall: SystemTime) -> Option<Lead> {
+        Lead::of(self.latest, Timestamp::from_wall(wall))
     }
 
     /// `clocks`: those of the neighbours.
@@ -214,8 +277,12 @@ impl Clock {
 
     /// Whether the system clock was set since the start, forwards or backwards.
     fn has_been_set(&self, wall: Timestamp, now: Instant) -> bool {
+        !wall.is_near(self.expected(now), limits::CLOCK_STEP)
+    }
+
+    /// What the system clock shows if it was not set.
+    fn expected(&self, now: Instant) -> Timestamp {
         let (then, start) = self.start;
-        let expected = then.ahead(now.saturating_duration_since(start));
-        wall.max(expected) > wall.min(expected).ahead(limits::CLOCK_STEP)
+        then.ahead(now.saturating_duration_since(start))
     }
 }

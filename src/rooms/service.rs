@@ -457,18 +457,30 @@ impl Rooms {
         let due = |(room, state): (&Room, &JoinedRoom)| state.announcer.is_due(now).then(|| room.clone());
         let rooms: Vec<Room> = self.joined.iter().filter_map(due).collect();
         for room in rooms {
+            let Some(state) = self.joined.get_mut(&room) else { continue };
+            // The next newcomer makes it due again.
+            if state.topic.is_none_or(|topic| cx.mesh.subscribers(topic).next().is_none()) {
+                state.announcer.postpone(now);
+                continue;
+            }
+            if let Some(until) = self.clock.wait_for_time(now) {
+                state.announcer = Announcer::new(until);
+                continue;
+            }
             let published = self.publish(&room, &Body::Here(addrs.to_vec(), self.card.clone()), cx);
             let Some(state) = self.joined.get_mut(&room) else { continue };
             match published {
                 Ok(_) => state.announcer.done(now),
-                // No peer is there, or all queues are full: the next newcomer makes it due again.
+                // All queues are full.
                 Err(_) => state.announcer.postpone(now),
             }
+            self.publish_first(&room, cx);
         }
     }
 
     fn publish_gone(&mut self, room: &Room, cx: &mut Context<'_>) {
-        if self.plain.is_none() {
+        // While its clock is unsure, this node has not said that it is there.
+        if self.plain.is_none() && !self.clock.is_unsure() {
             // Without peers there is none to miss it.
             let _ = self.publish(room, &Body::Gone, cx);
         }

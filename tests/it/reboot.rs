@@ -105,3 +105,31 @@ fn on_the_first_boot_messages_are_forwarded_whatever_the_clock_says() {
         far.event_of("member_joined", &router.peer);
     }
 }
+
+#[test]
+fn after_a_crash_or_a_power_cut_messages_are_dated_by_a_clock_that_is_right() {
+    for is_rebooted in [false, true] {
+        let mut hub = Node::start("hub", &["--tcp-only"]);
+        let (dir, addr) = (Arc::new(Dir::new()), hub.addr.clone());
+        let state = dir.path("state");
+        let alone = ["run", "--listen", LOOPBACK, "--no-discovery", "--tcp-only", "--state-dir", &state];
+        // Dropping it kills it.
+        drop(Node::start_with(dir.clone(), "router", &alone, &[]));
+        if is_rebooted {
+            let file = dir.path("state/clock");
+            let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("a boot ID");
+            let text = fs::read_to_string(&file).expect("a bound");
+            assert!(text.contains(&boot_id), "{text}");
+            fs::write(&file, text.replace(&boot_id, "another\n")).expect("written");
+        }
+        let _router = Node::start_with(
+            dir,
+            "router",
+            &[&alone[..], &["--publish", "again", "--bootstrap", &addr]].concat(),
+            &[],
+        );
+        let shown = hub.hear("again").number("timeMs");
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("later").as_millis() as f64;
+        assert!(shown <= now + 1001.0, "{shown} at {now}");
+    }
+}

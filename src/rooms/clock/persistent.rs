@@ -6,18 +6,26 @@ use std::{
     time::{Instant, SystemTime},
 };
 
+use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::{
     Clock, Timestamp,
-    reserve::{load, save},
+    reserve::{Bound, Renewal, load, save},
 };
-use crate::{config::Config, on_thread::on_thread};
+use crate::{config::Config, limits, on_thread::on_thread};
+
+/// systemd-timesyncd(8) makes this file when it has set the system clock.
+const SYNCHRONIZED: &str = "/run/systemd/timesync/synchronized";
 
 /// A [`Clock`] and its file, if it has one.
 pub struct PersistentClock {
     clock: Clock,
     file: Option<PathBuf>,
+    /// See [`Self::wait_for_time`].
+    waits_until: Option<Instant>,
+    /// The end of the write that runs on a thread.
+    written: Option<Receiver<()>>,
 }
 
 impl PersistentClock {
@@ -32,22 +40,38 @@ impl PersistentClock {
                 None
             })
         });
-        PersistentClock { clock: Clock::new(persisted, SystemTime::now(), Instant::now()), file }
+        let mut clock = Clock::new(persisted.map(|(bound, _)| bound), SystemTime::now(), Instant::now());
+        if persisted.is_some_and(|(_, is_same_boot)| is_same_boot || Path::new(SYNCHRONIZED).exists()) {
+            clock.trust(SystemTime::now());
+        }
+        PersistentClock { clock, file, waits_until: None, written: None }
+    }
+
+    /// Until when a message that can wait should do so, because a neighbour or NTP may yet confirm the time. The wait begins
+    /// with the first call.
+    pub fn wait_for_time(&mut self, now: Instant) -> Option<Instant> {
+        self.clock.check_step(SystemTime::now(), now);
+        let until = *self.waits_until.get_or_insert(now + limits::CLOCK_WAIT);
+        (self.clock.is_unsure() && now < until).then_some(until)
     }
 
     /// Writes the first upper bound, and waits for it: this run has not sent anything yet.
     pub fn begin(&mut self) {
-        let until = self.clock.begin(SystemTime::now(), Instant::now());
-        if let Some(path) = &self.file {
-            write(path, until);
+        if let Some(bound) = self.clock.begin(SystemTime::now(), Instant::now()) {
+            self.persist(Renewal { bound, is_urgent: true });
         }
+    }
+
+    /// See [`Clock::is_unsure`].
+    pub fn is_unsure(&self) -> bool {
+        self.clock.is_unsure()
     }
 
     /// The timestamp of the next message.
     pub fn tick(&mut self) -> Timestamp {
         let before = self.clock.latest;
         let time = self.clock.tick(SystemTime::now(), Instant::now());
-        if time < before {
+        if time.ahead(limits::CLOCK_AHEAD) < before {
             log::warn!("the message clock is set back: it was days ahead of the time, which is known now");
         }
         self.persist_bound();
@@ -66,7 +90,7 @@ impl PersistentClock {
 
     /// A neighbour at `ip` issued this timestamp and sent it just now.
     pub fn on_neighbour(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp) {
-        self.clock.on_neighbour(peer, ip, time, Instant::now());
+        self.clock.on_neighbour(peer, ip, time, SystemTime::now(), Instant::now());
     }
 
     /// A neighbour disconnected.
@@ -82,26 +106,40 @@ impl PersistentClock {
 
     /// The clock has advanced: writes a higher bound if little is left of the last one.
     fn persist_bound(&mut self) {
-        let Some(path) = self.file.clone() else { return };
-        let Some(until) = self.clock.wanted_bound(SystemTime::now(), Instant::now()) else { return };
-        // Flash may take a second for it, and more than that is left. Nothing waits for the result.
-        if let Err(e) = on_thread(move || write(&path, until)) {
-            log::warn!("the upper bound of the clock cannot be written: {e}");
+        if self.file.is_some()
+            && let Some(renewal) = self.clock.wanted_bound(SystemTime::now(), Instant::now())
+        {
+            self.persist(renewal);
         }
     }
 
     /// Writes a bound that leaves room only for the goodbyes. Waits for the write; nothing is written after it.
     pub fn end(&mut self) {
-        if let Some(path) = self.file.take()
-            && let Some(until) = self.clock.end()
-        {
-            write(&path, until);
+        if let Some(bound) = self.clock.end() {
+            self.persist(Renewal { bound, is_urgent: true });
+        }
+        self.file = None;
+    }
+
+    /// Flash may take a second for it, so only an urgent one is waited for.
+    fn persist(&mut self, Renewal { bound, is_urgent }: Renewal) {
+        let Some(path) = self.file.clone() else { return };
+        // Two writes would share one temporary file.
+        if let Some(written) = self.written.take() {
+            let _ = written.recv_blocking();
+        }
+        if is_urgent {
+            return write(&path, bound);
+        }
+        match on_thread(move || write(&path, bound)) {
+            Ok(written) => self.written = Some(written),
+            Err(e) => log::warn!("the upper bound of the clock cannot be written: {e}"),
         }
     }
 }
 
-fn write(path: &Path, until: Timestamp) {
-    if let Err(e) = save(path, until) {
+fn write(path: &Path, bound: Bound) {
+    if let Err(e) = save(path, bound) {
         log::warn!("'{}' cannot be written, so a reboot may set this node's clock back: {e}", path.display());
     }
 }

@@ -10,7 +10,10 @@
 //! # warren clock 1
 //! # ...
 //! 1800000000000            milliseconds since 1970: all timestamps of this node are earlier
+//! 1799978400000 1000 ID    optional: a `Lead`, and the boot ID of the kernel
 //! ```
+//! After a crash or a power cut that bound is hours ahead. The last line lets the next run continue from the real time
+//! instead, if it learns that time before its first message.
 
 use std::{
     io,
@@ -27,14 +30,44 @@ const HEADER: &str = "# warren clock 1";
 
 const EXPLANATION: &str = "\
 # Upper bound of the timestamps of this node's messages, in milliseconds since 1970. The next start continues from it,
-# whatever the system clock says. Without this file the node uses only the system clock.
+# unless it knows the time. Without this file the node uses only the system clock.
 ";
+
+/// What a run promises about its timestamps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Bound {
+    /// All are earlier than this.
+    pub(super) until: Timestamp,
+    /// `None`: they do not go by a plausible system clock.
+    pub(super) lead: Option<Lead>,
+}
+
+/// A bound to persist.
+pub struct Renewal {
+    pub(super) bound: Bound,
+    /// The last one does not hold for the latest timestamp, which must not be sent before this one is written.
+    pub(super) is_urgent: bool,
+}
+
+/// From the time `since` on, no timestamp is further ahead of the system clock than `most`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Lead {
+    pub(super) since: Timestamp,
+    pub(super) most: Duration,
+}
+
+impl Lead {
+    /// Of the latest timestamp. It is rounded up, so that it seldom has to be written again.
+    pub(super) fn of(latest: Timestamp, wall: Timestamp) -> Option<Self> {
+        let most = limits::CLOCK_LEADS.into_iter().find(|most| latest.ms() <= wall.ahead(*most).ms())?;
+        wall.is_plausible().then_some(Lead { since: wall, most })
+    }
+}
 
 /// The persisted upper bound, and when to persist another one. Pure.
 #[derive(Debug)]
 pub(super) struct UpperBound {
-    /// The persisted bound: all timestamps issued so far are earlier.
-    until: Timestamp,
+    persisted: Bound,
     /// The first timestamp of this run, if the system clock was behind it. While the clock only counts up from there, it
     /// needs little of the bound.
     counting_from: Option<Timestamp>,
@@ -46,7 +79,7 @@ impl UpperBound {
     /// `persisted`: the bound of an earlier run. `wall`: the system clock.
     pub(super) fn new(persisted: Option<Timestamp>, wall: Timestamp, now: Instant) -> Self {
         UpperBound {
-            until: persisted.unwrap_or_default(),
+            persisted: Bound::default(),
             counting_from: persisted.filter(|until| *until > wall),
             allowed: (limits::CLOCK_SAVES, now),
         }
@@ -54,30 +87,37 @@ impl UpperBound {
 
     /// The bound to persist before the first timestamp of this run. `latest`: the latest timestamp of the clock. `time`: what
     /// time it is.
-    pub(super) fn begin(&mut self, latest: Timestamp, time: Timestamp) -> Timestamp {
-        self.until = self.next_bound(latest, time);
-        self.until
+    pub(super) fn begin(&mut self, latest: Timestamp, time: Timestamp, lead: Option<Lead>) -> Bound {
+        self.persisted = Bound { until: self.next_bound(latest, time), lead };
+        self.persisted
     }
 
     /// The bound to persist now, if it has to change. To be called whenever the clock has advanced.
-    pub(super) fn wanted(&mut self, latest: Timestamp, time: Timestamp, now: Instant) -> Option<Timestamp> {
-        let until = self.next_bound(latest, time);
+    pub(super) fn wanted(
+        &mut self,
+        latest: Timestamp,
+        time: Timestamp,
+        lead: Option<Lead>,
+        now: Instant,
+    ) -> Option<Renewal> {
+        let (old, until) = (self.persisted, self.next_bound(latest, time));
         let left = if self.is_counting(latest) { Duration::ZERO } else { limits::CLOCK_LEFT };
         // The clock may have been set back by days.
-        let is_far = self.until > until.ahead(limits::CLOCK_AHEAD);
-        if (latest.ahead(left) < self.until && !is_far) || !self.is_allowed(now) {
-            return None;
-        }
-        self.until = until;
-        Some(until)
+        let is_far = old.until > until.ahead(limits::CLOCK_AHEAD);
+        let is_due = latest.ahead(left) >= old.until || is_far || old.lead.is_none() && lead.is_some();
+        // Such a write cannot wait. There is at most one for each of the leads until the next allowed one.
+        let is_broken = old.lead.is_some_and(|old| lead.is_none_or(|new| new.most > old.most));
+        let is_urgent = is_broken || latest >= old.until;
+        (is_broken || is_due && self.is_allowed(now))
+            .then(|| Renewal { bound: self.begin(latest, time, lead), is_urgent })
     }
 
     /// The bound to persist at a clean shutdown, after which only goodbyes are sent. `None`: the persisted one stays.
-    pub(super) fn end(&mut self, latest: Timestamp) -> Option<Timestamp> {
+    pub(super) fn end(&mut self, latest: Timestamp) -> Option<Bound> {
         let until = latest.ahead(limits::CLOCK_COUNT);
-        (until.ahead(limits::CLOCK_STEP) < self.until).then(|| {
-            self.until = until;
-            until
+        (until.ahead(limits::CLOCK_STEP) < self.persisted.until).then(|| {
+            self.persisted = Bound { until, lead: None };
+            self.persisted
         })
     }
 
@@ -106,42 +146,57 @@ impl UpperBound {
     }
 }
 
-/// Reads the file. `None` if there is none, or if its time is not plausible.
+/// Reads the file: the bound, and whether the machine has been up since it was written. `None` if there is no file, or if its
+/// time is not plausible.
 ///
 /// # Errors
 /// Those of the file system.
-pub(super) fn load(path: &Path) -> io::Result<Option<Timestamp>> {
-    let file = match files::open(path) {
-        Ok(file) => file,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(e),
-    };
-    let mut bytes = Vec::new();
-    file.take(limits::CLOCK_FILE_BYTES).read_to_end(&mut bytes)?;
-    Ok(from_text(&String::from_utf8_lossy(&bytes)))
+pub(super) fn load(path: &Path) -> io::Result<Option<(Bound, bool)>> {
+    match read(path) {
+        Ok(text) => Ok(from_text(&text, &boot_id())),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(e),
+    }
 }
 
 /// Replaces the file atomically.
 ///
 /// # Errors
 /// Those of the file system. The node can run without the file, so the caller logs the error and continues.
-pub(super) fn save(path: &Path, until: Timestamp) -> io::Result<()> {
-    files::write_atomically(path, to_text(until).as_bytes())
+pub(super) fn save(path: &Path, bound: Bound) -> io::Result<()> {
+    files::write_atomically(path, to_text(bound, &boot_id()).as_bytes())
 }
 
-fn to_text(until: Timestamp) -> String {
+fn read(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    files::open(path)?.take(limits::CLOCK_FILE_BYTES).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).trim_end().to_owned())
+}
+
+/// Empty where there is no `/proc`.
+fn boot_id() -> String {
+    read(Path::new("/proc/sys/kernel/random/boot_id")).unwrap_or_default()
+}
+
+fn to_text(Bound { until, lead }: Bound, boot_id: &str) -> String {
+    let lead = lead.map(|lead| format!("{} {} {boot_id}\n", lead.since.ms(), lead.most.as_millis() as u64));
     // Rounded up.
-    format!("{HEADER}\n{EXPLANATION}{}\n", until.ms().saturating_add(1))
+    format!("{HEADER}\n{EXPLANATION}{}\n{}", until.ms().saturating_add(1), lead.unwrap_or_default())
 }
 
-fn from_text(text: &str) -> Option<Timestamp> {
+fn from_text(text: &str, boot_id: &str) -> Option<(Bound, bool)> {
     let mut lines = text.lines();
     if lines.next()?.trim_end() != HEADER {
         return None;
     }
-    let ms: u64 = lines.find(|line| !line.starts_with('#'))?.trim().parse().ok()?;
     let latest = LAST_PLAUSIBLE_MS + 2 * limits::CLOCK_AHEAD.as_millis() as u64;
-    (ms <= latest).then(|| Timestamp::from_ms(ms))
+    let ms = |word: Option<&str>| word?.trim().parse().ok().filter(|ms| *ms <= latest);
+    let until = Timestamp::from_ms(ms(lines.find(|line| !line.starts_with('#')))?);
+    let mut words = lines.next().unwrap_or_default().split_ascii_whitespace();
+    let lead = ms(words.next()).zip(ms(words.next()));
+    let lead = lead
+        .map(|(since, most)| Lead { since: Timestamp::from_ms(since), most: Duration::from_millis(most) });
+    Some((Bound { until, lead }, words.next() == Some(boot_id)))
 }
 
 #[cfg(test)]
@@ -155,22 +210,33 @@ mod tests {
     #[test]
     fn a_file_is_read_as_it_was_written_and_an_invalid_one_is_ignored() {
         let time = Timestamp::from_bits((NOON << 16) + 77);
-        let read = from_text(&to_text(time)).expect("a time");
-        assert!(read > time && read.ms() == NOON + 1);
+        let read = from_text(&to_text(Bound { until: time, lead: None }, "a"), "a");
+        assert_eq!(read, Some((Bound { until: Timestamp::from_ms(NOON + 1), lead: None }, false)));
         for text in ["", "1800000000000", "# warren clock 2\n1800000000000\n", "# warren clock 1\nsoon\n"] {
-            assert_eq!(from_text(text), None, "{text}");
+            assert_eq!(from_text(text, "a"), None, "{text}");
         }
         assert_eq!(
-            from_text(&format!("{HEADER}\n{}\n", u64::MAX >> 16)),
+            from_text(&format!("{HEADER}\n{}\n", u64::MAX >> 16), "a"),
             None,
             "no clock could return from there"
         );
     }
 
+    #[test]
+    fn a_boot_is_the_same_only_if_its_id_is_known() {
+        let time = Timestamp::from_ms(NOON);
+        let bound = Bound { until: time, lead: Lead::of(time, time) };
+        for (then, now, is_same) in [("a", "a", true), ("a", "b", false), ("", "", false)] {
+            let (read, is_same_boot) = from_text(&to_text(bound, then), now).expect("a bound");
+            assert_eq!((read.lead, is_same_boot), (bound.lead, is_same));
+        }
+    }
+
     proptest! {
         #[test]
         fn any_text_is_read(text: String) {
-            let _ = (from_text(&text), from_text(&format!("{HEADER}\n{text}")));
+            let _ = (from_text(&text, ""), from_text(&format!("{HEADER}\n{text}"), ""));
+            prop_assert!(from_text(&format!("{HEADER}\n1\n{text}"), "").is_some(), "the bound counts");
         }
     }
 }

@@ -15,7 +15,7 @@ struct Machine {
     wall: u64,
     start: Instant,
     up: u64,
-    file: Option<Timestamp>,
+    file: Option<Bound>,
     writes: usize,
     clock: Clock,
     /// Each in a network of its own.
@@ -23,10 +23,10 @@ struct Machine {
 }
 
 impl Machine {
-    fn boot(wall: u64, file: Option<Timestamp>) -> Self {
+    fn boot(wall: u64, file: Option<Bound>) -> Self {
         let start = Instant::now();
         let mut clock = Clock::new(file, at(wall), start);
-        let file = Some(clock.begin(at(wall), start));
+        let file = clock.begin(at(wall), start).or(file);
         let neighbours = std::array::from_fn(|_| PeerId::random());
         Machine { wall, start, up: 0, file, writes: 0, clock, neighbours }
     }
@@ -65,7 +65,13 @@ impl Machine {
     /// A message of one of the neighbours, from itself.
     fn on_neighbour(&mut self, which: usize, ms: u64) {
         let ip = Ipv4Addr::new(198, 18, which as u8, 1).into();
-        self.clock.on_neighbour(self.neighbours[which], ip, Timestamp::from_ms(ms), self.now());
+        self.clock.on_neighbour(
+            self.neighbours[which],
+            ip,
+            Timestamp::from_ms(ms),
+            at(self.wall),
+            self.now(),
+        );
         self.on_forwarded(ms);
     }
 
@@ -76,8 +82,8 @@ impl Machine {
     }
 
     fn persist(&mut self) {
-        if let Some(until) = self.clock.wanted_bound(at(self.wall), self.now()) {
-            self.file = Some(until);
+        if let Some(renewal) = self.clock.wanted_bound(at(self.wall), self.now()) {
+            self.file = Some(renewal.bound);
             self.writes += 1;
         }
     }
@@ -100,7 +106,98 @@ fn timestamps_rise_even_when_the_wall_clock_stands_still_or_falls() {
 #[test]
 fn the_last_timestamp_does_not_overflow() {
     let last = Timestamp::from_bits(u64::MAX);
-    assert_eq!(Clock::new(Some(last), at(0), Instant::now()).tick(at(0), Instant::now()), last);
+    assert_eq!(
+        Clock::new(Some(Bound { until: last, lead: None }), at(0), Instant::now())
+            .tick(at(0), Instant::now()),
+        last
+    );
+}
+
+/// A machine that has run for an hour, and whose last timestamp was `lead` milliseconds ahead.
+fn an_hour_later(lead: u64) -> (Machine, Timestamp) {
+    let mut machine = Machine::boot(NOON, None);
+    machine.pass(HOUR);
+    machine.on_forwarded(NOON + HOUR + lead);
+    let last = machine.send();
+    (machine, last)
+}
+
+#[test]
+fn after_a_crash_it_continues_from_the_time_and_behind_what_it_had_followed() {
+    for (lead, ahead) in [(0, 1000), (1000, 1000), (1001, MINUTE), (MINUTE, MINUTE)] {
+        let (mut machine, mut last) = an_hour_later(lead);
+        for wall in (1..5).map(|ms| NOON + HOUR + ms) {
+            machine = machine.reboot(wall);
+            machine.clock.trust(at(wall));
+            let next = machine.send();
+            assert!(next > last && next.ms() == wall + ahead, "{next} after {last}");
+            last = next;
+        }
+    }
+}
+
+#[test]
+fn after_a_power_cut_a_neighbour_or_ntp_confirms_the_time() {
+    let time = NOON + HOUR + MINUTE;
+    let mut machine = an_hour_later(0).0.reboot(time);
+    assert!(machine.clock.is_unsure());
+    machine.on_neighbour(0, time);
+    assert_eq!(machine.send().ms(), time + 1000);
+
+    // OpenWrt starts at the time of its latest file.
+    let mut machine = an_hour_later(0).0.reboot(NOON);
+    machine.on_neighbour(0, time);
+    assert!(machine.clock.is_unsure());
+    machine.wall = time;
+    assert_eq!(machine.send().ms(), time + 1000);
+}
+
+#[test]
+fn neither_a_neighbour_alone_nor_a_time_before_the_last_run_sets_it_back() {
+    for (wall, neighbour) in [(0, NOON + MINUTE), (NOON, NOON + 2 * MINUTE), (NOON - HOUR, NOON - HOUR)] {
+        let (machine, last) = an_hour_later(0);
+        let mut machine = machine.reboot(wall);
+        machine.on_neighbour(0, neighbour);
+        assert!(machine.send() > last);
+    }
+}
+
+#[test]
+fn a_neighbour_cannot_search_for_the_time_of_a_stale_clock() {
+    let (machine, last) = an_hour_later(0);
+    let mut machine = machine.reboot(NOON + 10 * MINUTE);
+    (0..60).for_each(|minute| machine.on_neighbour(0, NOON + minute * MINUTE));
+    assert!(machine.send() > last);
+}
+
+#[test]
+fn a_fast_clock_that_ntp_corrects_does_not_set_it_back() {
+    let (machine, last) = an_hour_later(0);
+    let mut machine = machine.reboot(NOON + HOUR + MINUTE);
+    machine.wall -= 30 * MINUTE;
+    assert!(machine.send() > last);
+}
+
+#[test]
+fn a_run_that_sends_nothing_leaves_the_file_to_the_next() {
+    let machine = an_hour_later(0).0;
+    let file = machine.file;
+    let mut machine = machine.reboot(NOON + HOUR);
+    machine.on_forwarded(NOON + HOUR);
+    machine.end();
+    assert_eq!(machine.file, file);
+}
+
+#[test]
+fn timestamps_that_were_issued_hours_ahead_are_not_taken_back() {
+    let time = NOON + HOUR + MINUTE;
+    let mut machine = an_hour_later(0).0.reboot(time);
+    let first = machine.send();
+    machine.on_neighbour(0, time);
+    let second = machine.send();
+    let mut machine = machine.reboot(time + MINUTE);
+    machine.clock.trust(at(time + MINUTE));
+    assert!(first < second && second < machine.send());
 }
 
 #[test]
@@ -155,10 +252,14 @@ fn a_clock_that_is_set_during_boot_is_persisted_at_once() {
     machine.send();
     machine.on_neighbour(0, NOON);
     let followed = machine.send();
-    assert!(machine.file > Some(followed), "a power cut may come at any time");
+    assert!(machine.file.map(|bound| bound.until) > Some(followed), "a power cut may come at any time");
     machine.wall = NOON + 20_000;
     let set = machine.send();
-    assert!(machine.file > Some(set) && machine.writes <= 2, "{} writes", machine.writes);
+    assert!(
+        machine.file.map(|bound| bound.until) > Some(set) && machine.writes <= 2,
+        "{} writes",
+        machine.writes
+    );
 }
 
 #[test]
@@ -178,7 +279,7 @@ fn a_clock_that_was_ahead_returns_when_it_is_set() {
     // It boots ten years ahead, and NTP comes later.
     let mut machine = Machine::boot(NOON + 10 * YEAR, None);
     let ahead = machine.send();
-    assert!(machine.file > Some(ahead));
+    assert!(machine.file.map(|bound| bound.until) > Some(ahead));
     machine.wall = NOON;
     assert_eq!(machine.send().ms(), NOON);
     let mut machine = machine.reboot(0);
@@ -189,7 +290,7 @@ fn a_clock_that_was_ahead_returns_when_it_is_set() {
 #[test]
 fn a_clock_that_was_ahead_returns_when_a_neighbour_confirms_the_wall_clock() {
     let ahead = Timestamp::from_ms(NOON + 10 * YEAR);
-    let mut machine = Machine::boot(NOON, Some(ahead));
+    let mut machine = Machine::boot(NOON, Some(Bound { until: ahead, lead: None }));
     assert!(machine.send() > ahead, "no neighbour has confirmed the wall clock");
     machine.on_neighbour(0, NOON - 60_000);
     assert_eq!(machine.send().ms(), NOON);
@@ -199,7 +300,7 @@ fn a_clock_that_was_ahead_returns_when_a_neighbour_confirms_the_wall_clock() {
 #[test]
 fn a_machine_that_starts_years_ahead_continues_where_it_was() {
     let last = Machine::boot(NOON, None).send();
-    let mut machine = Machine::boot(NOON + 10 * YEAR, Some(last));
+    let mut machine = Machine::boot(NOON + 10 * YEAR, Some(Bound { until: last, lead: None }));
     assert_eq!((machine.time(), machine.send().ms()), (NOON, NOON));
     machine.on_neighbour(0, NOON + HOUR);
     assert_eq!((machine.time(), machine.send().ms()), (NOON + HOUR, NOON + HOUR));
@@ -291,7 +392,13 @@ fn peers_in_one_network_count_as_one_and_silent_ones_do_not() {
     let mut machine = Machine::boot(NOON, None);
     for host in 1..50 {
         let ip = Ipv4Addr::new(198, 18, 0, host).into();
-        machine.clock.on_neighbour(PeerId::random(), ip, Timestamp::from_ms(NOON + YEAR), machine.now());
+        machine.clock.on_neighbour(
+            PeerId::random(),
+            ip,
+            Timestamp::from_ms(NOON + YEAR),
+            at(machine.wall),
+            machine.now(),
+        );
     }
     machine.on_neighbour(1, NOON + YEAR);
     assert_eq!(machine.time(), NOON);

@@ -207,7 +207,9 @@ impl Rooms {
     /// Publishes what the operator wants said in the first room, when a member is there.
     pub(super) fn publish_first(&mut self, room: &Room, cx: &mut Context<'_>) {
         let has_neighbour = self.members(room).is_some_and(Members::has_neighbour);
-        if self.order.first() == Some(room) && has_neighbour && self.private.is_confirmed(room) {
+        // The first announcement ends the wait for the time.
+        let is_ready = has_neighbour && self.private.is_confirmed(room) && !self.clock.is_unsure();
+        if self.order.first() == Some(room) && is_ready {
             for text in std::mem::take(&mut self.publish) {
                 match self.publish(room, &Body::text(text), cx) {
                     Ok(_) => cx.stats.sent = cx.stats.sent.wrapping_add(1),

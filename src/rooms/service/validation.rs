@@ -128,6 +128,10 @@ impl Rooms {
         if is_live {
             let time = self.clock.time();
             self.clock.on_neighbour(envelope.author, from, envelope.time);
+            // The clock has gone back from its persisted bound to the time, for which announcements have waited.
+            if self.clock.now().ahead(limits::CLOCK_STEP) < before {
+                self.announce_soon(Instant::now());
+            }
             let changed = self.clock.time();
             if changed.max(time) > changed.min(time).ahead(limits::STALE_AFTER) {
                 self.compare_all();
