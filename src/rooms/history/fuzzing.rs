@@ -85,7 +85,7 @@ fn entries(room: &Room, count: u64) -> Vec<Entry> {
             now,
         );
     }
-    history.entries(room, Timestamp::default()).to_vec()
+    history.entries(room, Timestamp::default()).cloned().collect()
 }
 
 /// Reads a file of the history. The first byte selects whether the beginning of one precedes the rest.

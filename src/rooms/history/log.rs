@@ -6,7 +6,11 @@
 //!
 //! The last value of a retained subject stays beside them for as long as it is the last one.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{VecDeque, vec_deque::Iter},
+    sync::Arc,
+    time::Duration,
+};
 
 use libp2p::PeerId;
 
@@ -86,7 +90,7 @@ pub struct Remembered {
 /// The messages of one room, by time and ID.
 #[derive(Debug, Default)]
 pub struct Log {
-    entries: Vec<Entry>,
+    entries: VecDeque<Entry>,
     /// Of all data.
     bytes: usize,
     authors: FlatMap<Author, Share>,
@@ -101,6 +105,15 @@ struct Share {
     bytes: usize,
     /// Its messages up to this time were removed to make room, and do not come back.
     removed: Timestamp,
+    /// Its messages before this time have no data, so the search for the oldest that has begins here.
+    data_since: Timestamp,
+}
+
+impl Entry {
+    /// Logs are ordered by this.
+    fn place(&self) -> (Timestamp, &MessageId) {
+        (self.time, &self.id)
+    }
 }
 
 impl<'a> Key<'a> {
@@ -125,7 +138,7 @@ impl History {
     /// Bytes of memory that the messages and retained values of all rooms take, with their entries.
     pub fn bytes(&self) -> usize {
         let logs = self.logs.values().chain(self.retained.values());
-        logs.map(|log| log.bytes + size_of_val(&log.entries[..])).sum()
+        logs.map(Log::allocated).sum()
     }
 
     /// Whether anything is remembered.
@@ -214,26 +227,25 @@ impl History {
 
     /// Whether a message of an author from a time is remembered.
     pub fn has_of(&self, room: &Room, time: Timestamp, author: &PeerId) -> bool {
-        let entries = self.entries(room, time).iter().take_while(|entry| entry.time == time);
-        entries.into_iter().any(|entry| entry.author & !0b11 == short(author))
+        let mut entries = self.entries(room, time).take_while(|entry| entry.time == time);
+        entries.any(|entry| entry.author & !0b11 == short(author))
     }
 
     /// The messages of a room since a time, the oldest first.
-    pub fn entries(&self, room: &Room, since: Timestamp) -> &[Entry] {
-        let entries = self.logs.get(room).map_or(&[][..], |log| &log.entries);
-        &entries[entries.partition_point(|entry| entry.time < since)..]
+    pub fn entries(&self, room: &Room, since: Timestamp) -> Iter<'_, Entry> {
+        self.logs.get(room).map(|log| log.entries.range(log.count_before(since)..)).unwrap_or_default()
     }
 
     /// The last values of the subjects of a room.
-    pub fn retained(&self, room: &Room) -> &[Entry] {
-        self.retained.get(room).map_or(&[], |log| &log.entries)
+    pub fn retained(&self, room: &Room) -> Iter<'_, Entry> {
+        self.retained.get(room).map(|log| log.entries.iter()).unwrap_or_default()
     }
 
     /// What to compare with another member that remembers a room, too.
     pub fn remembered(&self, room: &Room, since: Timestamp, has_last: bool) -> Remembered {
-        let retained = if has_last { self.retained(room) } else { &[] };
+        let retained = if has_last { self.retained(room) } else { Iter::default() };
         let messages = self.entries(room, since);
-        Remembered { messages: messages.to_vec(), retained: retained.to_vec(), has_last }
+        Remembered { messages: messages.cloned().collect(), retained: retained.cloned().collect(), has_last }
     }
 
     /// All messages that are remembered with their data.
@@ -274,14 +286,17 @@ impl Remembered {
         messages.drain(..messages.partition_point(|entry| entry.time < time));
         let mut others = Vec::new();
         for last in retained.into_iter().filter(|_| has_last) {
-            match find(&messages, last.time, &last.id) {
+            match messages.binary_search_by_key(&last.place(), Entry::place) {
                 // It may fit in only one of the two.
                 Ok(at) => messages[at].data = messages[at].data.take().or(last.data),
                 Err(_) => others.push(last),
             }
         }
-        messages.extend(others);
-        messages.sort_by(|one, other| (one.time, &one.id).cmp(&(other.time, &other.id)));
+        // A sort allocates as much again.
+        if !others.is_empty() {
+            messages.extend(others);
+            messages.sort_by(|one, other| one.place().cmp(&other.place()));
+        }
         messages
     }
 }
@@ -298,13 +313,19 @@ fn shrink(logs: &mut FlatMap<Room, Log>, most_bytes: usize) {
     }
 }
 
-fn find(entries: &[Entry], time: Timestamp, id: &MessageId) -> Result<usize, usize> {
-    entries.binary_search_by(|entry| (entry.time, &entry.id).cmp(&(time, id)))
-}
-
 impl Log {
     fn find(&self, time: Timestamp, id: &MessageId) -> Result<usize, usize> {
-        find(&self.entries, time, id)
+        self.entries.binary_search_by_key(&(time, id), Entry::place)
+    }
+
+    fn count_before(&self, time: Timestamp) -> usize {
+        self.entries.partition_point(|entry| entry.time < time)
+    }
+
+    /// Bytes that it has asked the allocator for. An `Arc` has two counters.
+    fn allocated(&self) -> usize {
+        let arcs = self.entries.iter().filter(|entry| entry.data.is_some()).count();
+        self.bytes + arcs * size_of::<[usize; 2]>() + self.entries.capacity() * size_of::<Entry>()
     }
 
     fn insert(&mut self, entry: Entry) -> bool {
@@ -316,14 +337,19 @@ impl Log {
         let size = size(&entry);
         share.entries += 1;
         share.bytes += size;
+        share.data_since = share.data_since.min(entry.time);
         self.bytes += size;
+        // A full log goes round through all of its capacity, so that is not doubled.
+        if self.entries.len() == self.entries.capacity() {
+            self.entries.reserve_exact(self.entries.len() / 8 + 1);
+        }
         self.entries.insert(at, entry);
         true
     }
 
     /// Removes messages from before a time.
     fn expire(&mut self, since: Timestamp) {
-        let count = self.entries.partition_point(|entry| entry.time < since);
+        let count = self.count_before(since);
         for entry in self.entries.drain(..count) {
             let size = size(&entry);
             self.bytes -= size;
@@ -337,13 +363,11 @@ impl Log {
         }
     }
 
-    fn remove(&mut self, at: usize) -> Entry {
+    fn remove(&mut self, at: usize) {
         self.drop_data(at);
-        let entry = self.entries.remove(at);
-        if let Some(share) = self.authors.get_mut(&entry.author) {
+        if let Some(share) = self.entries.remove(at).and_then(|entry| self.authors.get_mut(&entry.author)) {
             share.entries -= 1;
         }
-        entry
     }
 
     /// Removes what is too much, one message of the author with the most after the other.
@@ -351,21 +375,29 @@ impl Log {
         while self.entries.len() > most {
             let Some(author) = self.greediest(|share| share.entries) else { break };
             let Some(at) = self.entries.iter().position(|entry| entry.author == author) else { break };
-            let entry = self.remove(at);
             if let Some(share) = self.authors.get_mut(&author) {
-                share.removed = entry.time;
+                share.removed = self.entries[at].time;
             }
+            self.remove(at);
         }
-        // Each costs 32 bytes. What was removed of them may come back once.
+        // Each costs 40 bytes. What was removed of them may come back once.
         if self.authors.len() > 2 * limits::HISTORY_ENTRIES {
             self.authors.retain(|_, share| share.entries > 0);
         }
         while self.bytes > most_bytes {
             let Some(author) = self.greediest(|share| share.bytes) else { break };
-            let is_oldest = |entry: &Entry| entry.author == author && entry.data.is_some();
-            let Some(at) = self.entries.iter().position(is_oldest) else { break };
+            let Some(at) = self.oldest_data(author) else { break };
             self.drop_data(at);
         }
+    }
+
+    /// Where the oldest message of an author is that still has its data.
+    fn oldest_data(&mut self, author: Author) -> Option<usize> {
+        let from = self.count_before(self.authors.get(&author)?.data_since);
+        let has_data = |entry: &Entry| entry.author == author && entry.data.is_some();
+        let at = from + self.entries.range(from..).position(has_data)?;
+        self.authors.get_mut(&author)?.data_since = self.entries[at].time;
+        Some(at)
     }
 
     fn greediest(&self, share_of: impl Fn(&Share) -> usize) -> Option<Author> {

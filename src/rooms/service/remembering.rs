@@ -139,7 +139,7 @@ impl Memory {
     /// This node is in a room now.
     pub(super) fn on_joined(&mut self, room: &Room) {
         self.exchanges.on_alone(room);
-        if !self.history.entries(room, Timestamp::default()).is_empty() && !self.restored.contains(room) {
+        if self.history.entries(room, Timestamp::default()).len() > 0 && !self.restored.contains(room) {
             self.restored.push(room.clone());
         }
     }
@@ -432,15 +432,8 @@ impl Rooms {
             .filter(|message| self.is_shown(message.author.as_ref()))
             .map(|message| self.as_of_now(message))
             .partition(|message| message.content.data().is_some());
-        let is_last = |message: &Message| message.content.data().is_some_and(|data| data.is_retained);
         for mut messages in [chat, data] {
-            let mut bytes = 0;
-            messages.reverse();
-            messages.retain(|message| {
-                bytes += size_of_val(message) + message.content.size();
-                bytes <= limits::CONTROL_EVENT_BYTES / 4 || is_last(message)
-            });
-            messages.reverse();
+            keep_latest(&mut messages, limits::CONTROL_EVENT_BYTES / 4, self.clock.time());
             if !messages.is_empty() {
                 self.event_bus.publish(Event::History(messages));
             }
@@ -451,8 +444,7 @@ impl Rooms {
     fn as_of_now(&self, mut message: Message) -> Message {
         self.mark_author(&mut message);
         if let Content::Data(data) = &mut message.content {
-            let retained = self.memory.history.retained(&message.room);
-            let is_last = retained.iter().any(|entry| entry.id == message.id);
+            let is_last = self.memory.history.retained(&message.room).any(|entry| entry.id == message.id);
             // An empty one deletes the last.
             data.is_retained &= is_last && !data.bytes.is_empty();
         }
@@ -491,7 +483,7 @@ impl Rooms {
         };
         let is_earlier = |entry: &&Entry| before.is_none_or(|before| entry.time.ms() < before);
         let mut messages = Vec::new();
-        for entry in entries.iter().rev().filter(is_earlier) {
+        for entry in entries.rev().filter(is_earlier) {
             let count = messages.len();
             if count >= limit {
                 break;
@@ -516,9 +508,55 @@ impl Rooms {
     }
 }
 
+/// Keeps the latest messages within `most` bytes, and all last values. Those from the future leave half to the others.
+fn keep_latest(messages: &mut Vec<Message>, most: usize, now: Timestamp) {
+    let size = |message: &Message| size_of_val(message) + message.content.size();
+    let is_ahead = |message: &Message| message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
+    let past: usize = messages.iter().filter(|message| !is_ahead(message)).map(size).sum();
+    let most_ahead = most - past.min(most / 2);
+    let (mut ahead, mut past) = (0, 0);
+    messages.reverse();
+    messages.retain(|message| {
+        let fits = if is_ahead(message) {
+            ahead += size(message);
+            ahead <= most_ahead
+        } else {
+            past += size(message);
+            past + ahead.min(most_ahead) <= most
+        };
+        fits || message.content.data().is_some_and(|data| data.is_retained)
+    });
+    messages.reverse();
+}
+
 /// A message for display; `None` if users did not say it.
 fn message(envelope: Envelope, id: MessageId) -> Option<Message> {
     let Envelope { author, room, nick, time, body } = envelope;
     let Body::Said(content) = body else { return None };
     Some(Message { room, author: Some(author), nick: Some(nick), content, time_ms: time.ms(), id })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_from_the_future_do_not_hide_the_present() {
+        let shown = |hours: &[u64]| -> Vec<u64> {
+            let line = |hour: &u64| Message {
+                room: "den".parse().expect("a room"),
+                author: None,
+                nick: None,
+                content: Content::Text(String::new()),
+                time_ms: hour * 3_600_000,
+                id: MessageId::default(),
+            };
+            let mut messages = hours.iter().map(line).collect();
+            keep_latest(&mut messages, 4 * size_of::<Message>(), Timestamp::from_ms(line(&5).time_ms));
+            messages.iter().map(|message| message.time_ms / 3_600_000).collect()
+        };
+        assert_eq!(shown(&[1, 2, 3, 4, 5]), [2, 3, 4, 5]);
+        assert_eq!(shown(&[3, 4, 5, 6, 7, 8, 9]), [4, 5, 8, 9]);
+        assert_eq!(shown(&[5, 6, 7, 8, 9]), [5, 7, 8, 9]);
+    }
 }

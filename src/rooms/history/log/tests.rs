@@ -32,7 +32,7 @@ fn bytes(history: &History) -> usize {
 }
 
 fn ids(history: &History) -> Vec<MessageId> {
-    history.entries(&room(), Timestamp::default()).iter().map(|entry| entry.id).collect()
+    history.entries(&room(), Timestamp::default()).map(|entry| entry.id).collect()
 }
 
 #[test]
@@ -63,10 +63,18 @@ fn the_data_that_does_not_fit_leaves_its_id_and_a_quiet_author_keeps_all() {
     add(&mut history, &bob, 0, 100);
     (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
     let entries = history.entries(&room(), Timestamp::default());
-    let with_data: Vec<_> = entries.iter().filter(|entry| entry.data.is_some()).collect();
+    let with_data: Vec<_> = entries.clone().filter(|entry| entry.data.is_some()).collect();
     assert_eq!((entries.len(), with_data.len()), (100, 10), "a room has a quarter of all bytes");
     assert_eq!((with_data[0].id, with_data[9].id), (id(0), id(99)));
     assert!(!add(&mut history, &ada, 1, 1000), "its ID is known");
+}
+
+#[test]
+fn an_old_message_that_comes_late_loses_its_data_first() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    (2..100).chain([1]).for_each(|n| _ = add(&mut history, &ada, n, 1000));
+    let oldest = history.entries(&room(), at(0)).find(|entry| entry.data.is_some());
+    assert_eq!(oldest.map(|entry| entry.id), Some(id(90)));
 }
 
 #[test]
@@ -92,7 +100,7 @@ fn the_data_of_an_author_does_not_push_out_its_chat() {
     for n in 1..limits::HISTORY_ENTRIES + 10 {
         history.insert(&room(), Key { class: Class::Data, ..key(&ada, n) }, &[0; 100], at(100_000));
     }
-    let first = &history.entries(&room(), at(0))[0];
+    let first = history.entries(&room(), at(0)).next().expect("an entry");
     assert!(first.id == id(0) && first.data.is_some());
     assert!(history.has_of(&room(), at(100), &ada));
 }
@@ -105,7 +113,7 @@ fn deletions_do_not_push_out_a_retained_value() {
         let key = Key { subject: n as u64, class: Class::Deletion, ..key(&ada, n) };
         history.insert(&room(), key, &[0; 100], at(100_000));
     }
-    assert_eq!(size(&history.retained(&room())[0]), 2000);
+    assert_eq!(size(history.retained(&room()).next().expect("an entry")), 2000);
 }
 
 #[test]
@@ -134,7 +142,7 @@ fn the_last_value_of_a_subject_stays_however_old() {
         history.insert(&room(), Key { subject, ..key(author, n) }, &[n as u8], now)
     };
     let values = |history: &History| -> Vec<u8> {
-        history.retained(&room()).iter().filter_map(|entry| Some(entry.data.as_ref()?[0])).collect()
+        history.retained(&room()).filter_map(|entry| Some(entry.data.as_ref()?[0])).collect()
     };
     for (author, n, subject) in [(&ada, 1, 7), (&bob, 5, 7), (&ada, 3, 7), (&ada, 2, 8)] {
         assert!(set(&mut history, author, n, subject, at(100)));
@@ -169,7 +177,7 @@ fn a_retained_value_outlasts_the_data_that_follows_it() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     history.insert(&room(), Key { subject: 1, ..key(&ada, 0) }, b"x", at(100_000));
     (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
-    assert!(history.entries(&room(), at(0))[0].data.is_none());
+    assert!(history.entries(&room(), at(0)).next().expect("an entry").data.is_none());
     let compared = history.remembered(&room(), at(0), true).since(at(0), true);
     assert_eq!(compared[0].data.as_deref(), Some(&b"x"[..]));
     assert!(history.stored().any(|(_, data)| *data == *b"x"));
@@ -181,7 +189,7 @@ fn a_message_keeps_its_data_where_the_retained_values_have_no_room() {
     for n in 0..5 {
         history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[7; 1000], at(100_000));
     }
-    assert!(history.retained(&room())[0].data.is_none());
+    assert!(history.retained(&room()).next().expect("an entry").data.is_none());
     let compared = history.remembered(&room(), at(0), true).since(at(0), true);
     assert!(compared.len() == 5 && compared.iter().all(|entry| entry.data.is_some()));
 }
@@ -191,7 +199,7 @@ fn a_value_from_the_future_keeps_no_later_one_out() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     let ahead = Key { time: at(0).ahead(limits::CLOCK_RESERVE * 2), subject: 1, ..key(&ada, 0) };
     history.insert(&room(), ahead, b"x", at(0));
-    assert!(history.retained(&room()).is_empty());
+    assert!(history.retained(&room()).next().is_none());
     history.insert(&room(), Key { subject: 1, ..key(&ada, 1) }, b"y", at(1));
     assert_eq!(history.retained(&room()).len(), 1);
 }
@@ -203,8 +211,8 @@ fn retained_values_have_a_budget_of_their_own() {
     for n in 1..=limits::RETAINED_SUBJECTS + 10 {
         history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[0; 100], at(100_000));
     }
-    let retained = history.retained(&room());
-    let bytes: usize = retained.iter().map(size).sum();
+    let retained: Vec<_> = history.retained(&room()).collect();
+    let bytes: usize = retained.iter().copied().map(size).sum();
     assert_eq!((retained.len(), retained[0].id), (limits::RETAINED_SUBJECTS, id(0)));
     assert!(bytes <= KEEP.bytes / 16 && bytes > KEEP.bytes / 20, "{bytes}");
 }

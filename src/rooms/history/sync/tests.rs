@@ -147,7 +147,8 @@ fn a_peer_that_does_not_follow_the_protocol_is_left() {
         Hello::new(&den(), Timestamp::default(), true, &Pass::default()),
         Hello::new(&den(), Timestamp::default(), true, &Pass::default()),
     );
-    let mut responder = Responder::new(&mut answer, &hello, entries.to_vec()).expect("valid");
+    let mut responder =
+        Responder::new(&mut answer, &hello, entries.clone().cloned().collect()).expect("valid");
     let step = |ranges: &[u8], wanted: usize| Step {
         ranges: ranges.to_vec(),
         wanted: vec![7; wanted],
@@ -162,20 +163,24 @@ fn a_peer_that_does_not_follow_the_protocol_is_left() {
     assert!(endless.last().is_some_and(|last| last.is_err()));
     let message = |bytes: usize| [&(bytes as u16).to_be_bytes(), &vec![7; bytes][..]].concat();
     let received = |envelopes: Vec<u8>| {
-        let mut responder = Responder::new(&mut answer.clone(), &hello, entries.to_vec()).expect("valid");
+        let mut responder =
+            Responder::new(&mut answer.clone(), &hello, entries.clone().cloned().collect()).expect("valid");
         responder.respond(Step { envelopes, ..step(&[], 0) }).map(|(_, received)| received.len())
     };
     assert_eq!(received(message(9).repeat(3)), Ok(3));
     let bad = [message(0), vec![0], vec![0, 3, 7], message(1).repeat(limits::HISTORY_ENTRIES + 1)];
     assert!(bad.into_iter().all(|envelopes| received(envelopes).is_err()));
     assert!(received(message(50_000).repeat(10)).is_err(), "more than an initiator sends");
-    let mut responder = Responder::new(&mut answer, &hello, entries.to_vec()).expect("valid");
+    let mut responder =
+        Responder::new(&mut answer, &hello, entries.clone().cloned().collect()).expect("valid");
     // A range is a millisecond, and its fingerprint is wrong: each costs some work.
     let ranges =
         [&[0x61][..], &[2, 0, 1, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7].repeat(2000)].concat();
     assert!(responder.respond(step(&ranges, 0)).is_err(), "longer than those of honest peers");
     answer.digest.clear();
-    let mut initiator = Initiator::new(&hello, &answer, entries.to_vec()).expect("valid").expect("not equal");
+    let mut initiator = Initiator::new(&hello, &answer, entries.clone().cloned().collect())
+        .expect("valid")
+        .expect("not equal");
     initiator.next_step().expect("ranges");
     assert!(initiator.receive(Step { handled: 1, ..step(&[], 0) }).is_err());
 }
@@ -200,11 +205,11 @@ proptest! {
         let (history, _) = log(0..50, 20);
         let entries = history.entries(&den(), Timestamp::default());
         let (hello, mut answer) = (Hello::new(&den(), Timestamp::default(), true, &Pass::default()), Hello::new(&den(), Timestamp::default(), true, &Pass::default()));
-        let mut responder = Responder::new(&mut answer, &hello, entries.to_vec()).expect("valid");
+        let mut responder = Responder::new(&mut answer, &hello, entries.clone().cloned().collect()).expect("valid");
         let step = Step { ranges, wanted, envelopes: vec![], handled: 0 };
         let _ = responder.respond(step.clone());
         answer.digest.clear();
-        let mut initiator = Initiator::new(&hello, &answer, entries.to_vec()).expect("valid").expect("not equal");
+        let mut initiator = Initiator::new(&hello, &answer, entries.clone().cloned().collect()).expect("valid").expect("not equal");
         let _ = initiator.receive(step);
     }
 }
