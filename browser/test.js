@@ -84,6 +84,14 @@ test("a replay is not new, and a flood pushes out only its author", () => {
   assert.ok(log.entries.length < 200 && log.entries[0].author === "ada");
 });
 
+test("a line from the future stands where it arrived", () => {
+  const log = new Log(), now = Date.now();
+  for (const [text, dated, arrived] of [["first", 0, 0], ["ahead", 3_600_000, 1], ["last", 2, 2]]) {
+    log.add({ ...said, text, author: text, time: BigInt(now + dated) << 16n }, undefined, now + arrived);
+  }
+  assert.deepEqual(log.lines().map(({ text }) => text), ["first", "ahead", "last"]);
+});
+
 test("the key of a private room does not make a member, nor another owner a notice", () => {
   const { owner, invitation, noticeFor } = privateRoom(), { secret } = readInvitation(invitation(random(16)));
   const notice = (by) => noticeFor(secret.seed, 1, by);

@@ -1,6 +1,5 @@
 // Draws the state of the client.
-import * as limits from "../limits.js";
-import { ACTION, DATA, msOf } from "../rooms/envelope.js";
+import { ACTION, msOf } from "../rooms/envelope.js";
 import { $, el, linked, named, setChildren, setText, short } from "./dom.js";
 
 /** Lines of one author within so many milliseconds share a heading. */
@@ -8,7 +7,7 @@ const SAME_BREATH = 5 * 60_000;
 const DRAW_DELAY = 30;
 const TIME = new Intl.DateTimeFormat([], { weekday: "short", hour: "2-digit", minute: "2-digit" });
 
-const chatOf = (room) => room?.log.entries.filter(({ kind }) => kind !== DATA).slice(-limits.LINES) ?? [];
+const chatOf = (room) => room?.log.lines() ?? [];
 const badge = (count) => el("span", { className: "badge", hidden: !count }, count || "");
 const pathOf = ({ isRelayed, addr }) => (isRelayed ? "through a relay" : addr.includes("/webtransport") ? "WebTransport" : "WebSocket");
 

@@ -23,17 +23,23 @@ export class Log {
   }
 
   /** Returns whether a verified message is new. A member of a private room can wrap another one's in many frames. */
-  add({ author, nick, time, kind, text, seqno }, data) {
+  add({ author, nick, time, kind, text, seqno }, data, now = Date.now()) {
     const name = `${author} ${seqno ?? time}`, id = hash(data ?? name);
     if (this.#known.has(name)) return false;
     this.#known.add(name).add(hex(id));
     while (this.#known.size > 8 * limits.HISTORY_ENTRIES) this.#known.delete(this.#known.values().next().value);
     const share = kind === DATA ? `${author} data` : author, size = (data ?? utf8(text)).length;
     const before = this.entries.findLastIndex((other) => (Number(other.time - time) || compare(other.id, id)) < 0);
-    this.entries.splice(before + 1, 0, { author, nick, time, kind, text, id, share, size, data: data?.slice() });
+    const shownAt = msOf(time) > now + limits.CLOCK_FOLLOWED ? now : msOf(time);
+    this.entries.splice(before + 1, 0, { author, nick, time, shownAt, kind, text, id, share, size, data: data?.slice() });
     this.#count(share, size);
     while (this.entries.length > limits.HISTORY_ENTRIES || this.#bytes > limits.LOG_BYTES) this.#evict();
     return true;
+  }
+
+  /** The latest lines for the screen. One from the future stands where it arrived, or it would stay below all later ones. */
+  lines() {
+    return this.entries.filter(({ kind }) => kind !== DATA).sort((a, b) => a.shownAt - b.shownAt).slice(-limits.LINES);
   }
 
   /** The data of the latest chat, within so many bytes. */
