@@ -149,8 +149,6 @@ fn offers_outlast_restarts_and_are_accepted_declined_or_withdrawn() {
     dir.file("changed", "CHANGED", 0o600);
     let mut ada = node(&dir, "ada", &[]);
     let mut bob = node(&dir, "bob", &["--bootstrap", &ada.addr, "--allow-files", &rule]);
-    // The receiver is not told of a withdrawal before that.
-    reaches(&mut ada, 3, "offered");
     for (name, option, number) in [
         ("bob", "--accept", "1"),
         ("bob", "--cancel", "2"),

@@ -108,9 +108,8 @@ impl Slot {
     fn on_ended(&mut self) {
         self.cut();
         self.is_unsaved = true;
-        self.pause = Duration::ZERO;
         let is_withdrawn = !self.record.transfer.is_inbound && self.state() != State::Done;
-        self.wait = self.lease.take().filter(|_| is_withdrawn).map(|lease| self.offer(lease));
+        self.wait = self.lease.take().filter(|_| is_withdrawn).map(|lease| self.withdraw(lease));
     }
 
     /// Has the worker give up its stream.
@@ -247,26 +246,48 @@ impl Slot {
         lane
     }
 
-    /// Offers the file after the pause, or withdraws the offer of a transfer that has ended.
+    /// Offers the file after the pause.
     fn offer(&mut self, lease: Arc<Lease>) -> Wait {
-        let Record { transfer, token, .. } = &self.record;
-        let is_withdrawn = transfer.state.has_ended();
-        let offer =
-            Offer { is_withdrawn, token: *token, size: transfer.size, name: transfer.name.clone() }.encode();
-        let pause = self.pause;
-        self.pause = (pause * 2).max(limits::TRANSFER_RETRY_FIRST).min(limits::TRANSFER_RETRY_MOST);
-        let write = async move {
-            Delay::new(pause).await;
-            let mut stream = lease.open(PROTOCOL).await?;
-            // A receiver that refuses does not read the offer. Its reply says so, and any other error shows there, too.
-            let _ = stream.write_all(&offer).await;
-            let _ = stream.flush().await;
-            if is_withdrawn {
-                // The lease lasts until the receiver has closed the stream.
-                stream.read_exact(&mut [0]).await?;
-            }
-            Ok(StreamProgress::OfferWritten(stream))
-        };
-        wait(if is_withdrawn { limits::TRANSFER_STALL } else { limits::TRANSFER_PATIENCE }, Box::pin(write))
+        let (offer, pause) = (self.encode_offer(), self.pause);
+        self.pause = longer(pause);
+        let write = async move { send(&lease, &offer, pause).await.map(StreamProgress::OfferWritten) };
+        wait(limits::TRANSFER_PATIENCE, Box::pin(write))
     }
+
+    /// Withdraws the offer, again and again until the receiver has read that or the time is over.
+    fn withdraw(&self, lease: Arc<Lease>) -> Wait {
+        let withdrawal = self.encode_offer();
+        let write = async move {
+            let (mut pause, mut reply) = (Duration::ZERO, Reply::default());
+            loop {
+                if let Ok(mut stream) = send(&lease, &withdrawal, pause).await
+                    && stream.read_exact(&mut reply).await.is_ok()
+                    && OfferStatus::decode(&reply).0 != OfferStatus::Busy
+                {
+                    return Ok(StreamProgress::ReplyRead(stream, reply));
+                }
+                pause = longer(pause);
+            }
+        };
+        wait(limits::TRANSFER_STALL, Box::pin(write))
+    }
+
+    fn encode_offer(&self) -> Vec<u8> {
+        let Record { transfer: Transfer { state, size, name, .. }, token, .. } = &self.record;
+        Offer { is_withdrawn: state.has_ended(), token: *token, size: *size, name: name.clone() }.encode()
+    }
+}
+
+fn longer(pause: Duration) -> Duration {
+    (pause * 2).max(limits::TRANSFER_RETRY_FIRST).min(limits::TRANSFER_RETRY_MOST)
+}
+
+/// Writes an offer to a new stream, after a pause.
+async fn send(lease: &Lease, offer: &[u8], pause: Duration) -> io::Result<Stream> {
+    Delay::new(pause).await;
+    let mut stream = lease.open(PROTOCOL).await?;
+    // A receiver that refuses does not read the offer. Its reply says so, and any other error shows there, too.
+    let _ = stream.write_all(offer).await;
+    let _ = stream.flush().await;
+    Ok(stream)
 }
