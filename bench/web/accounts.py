@@ -1,4 +1,5 @@
 """The books of a long run: who has read which line how often, and how the memory of each node went."""
+import math
 import statistics
 import time
 from collections import Counter, defaultdict
@@ -30,7 +31,7 @@ class Ledger:
             rows[reader.name.split("#")[0], ", ".join(reader.channels)].update(
                 owed=len(reader.owed()), lost=len(lost), doubled=len(doubled))
             faults += [f"{reader.name} {what} {len(texts)}: {texts[:5]}"
-                       for what, texts in [("lost", lost), ("doubled", doubled)] if texts]
+                       for what, texts in [("lost", lost), ("doubled", doubled), ("got from the future", reader.ahead)] if texts]
         print("| reader | of | lines | lost | doubled |\n|---|---|---:|---:|---:|")
         for (name, channels), row in rows.items():
             print(f"| {name} | {channels} | {row['owed']:,} | {row['lost']} | {row['doubled']} |")
@@ -40,8 +41,8 @@ class Ledger:
 class Reader:
     def __init__(self, ledger, name, channels, since):
         self.ledger, self.name, self.channels = ledger, name, channels
-        self.since, self.until = since, float("inf")
-        self.ever, self.shown, self.doubled = set(), set(), []
+        self.since, self.until = since, math.inf
+        self.ever, self.shown, self.doubled, self.ahead = set(), set(), [], []
 
     def read(self, text):
         if text in self.shown:
@@ -53,12 +54,12 @@ class Reader:
         """A program that starts again, or a page that is drawn again, shows the history again."""
         self.shown = set()
 
-    def owed(self):
+    def owed(self, before=math.inf):
         return [text for channel in self.channels for at, author, text in self.ledger.lines[channel][:]
-                if author != self.name and self.since <= at <= self.until]
+                if author != self.name and self.since <= at <= min(self.until, before)]
 
-    def missing(self):
-        return [text for text in self.owed() if text not in self.ever]
+    def missing(self, before=math.inf):
+        return [text for text in self.owed(before) if text not in self.ever]
 
 
 class Memory:
