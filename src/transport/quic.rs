@@ -150,11 +150,6 @@ impl Transport {
         self.sockets.register(kind)
     }
 
-    /// Datagrams beside QUIC that were dropped, because no queue had room for them; wraps.
-    pub fn dropped_datagrams(&self) -> u32 {
-        self.sockets.dropped()
-    }
-
     fn listen(&mut self, id: ListenerId, addr: SocketAddr) -> io::Result<()> {
         self.former.retain(|endpoint| endpoint.strong_count() > 0);
         let former = self.former.iter().filter_map(Weak::upgrade).find(|former| former.local() == addr);

@@ -123,8 +123,6 @@ struct Table {
     punch: Option<async_channel::Sender<Datagram>>,
     /// Sockets that have punched a path through two NATs, and its remote address.
     punched: heapless::Vec<(SocketAddr, UdpSocket), { limits::PUNCH_QUEUED_SOCKETS }>,
-    /// Datagrams without a registered queue, or with a full one.
-    dropped: u32,
 }
 
 impl Sockets {
@@ -144,13 +142,12 @@ impl Sockets {
 
     /// Puts a datagram into the queue of its kind. It is copied only if there is room.
     pub(super) fn deliver(&self, kind: DatagramKind, meta: Meta, to: SocketAddr, bytes: &[u8]) {
-        let mut table = self.table();
-        let taken = bytes.len() <= limits::DATAGRAM_BYTES
-            && table.of_kind(kind).as_ref().is_some_and(|sender| {
-                !sender.is_full() && sender.try_send(Datagram::new(meta, to, bytes)).is_ok()
-            });
-        if !taken {
-            table.dropped = table.dropped.wrapping_add(1);
+        if let Some(sender) = self.table().of_kind(kind)
+            && bytes.len() <= limits::DATAGRAM_BYTES
+            && !sender.is_full()
+        {
+            // The receiver may be gone.
+            let _ = sender.try_send(Datagram::new(meta, to, bytes));
         }
     }
 
@@ -158,10 +155,6 @@ impl Sockets {
         let punched = &mut self.table().punched;
         let at = punched.iter().position(|(other, _)| *other == remote)?;
         Some(punched.remove(at).1)
-    }
-
-    pub(super) fn dropped(&self) -> u32 {
-        self.table().dropped
     }
 
     fn of_family(&self, addr: SocketAddr) -> Option<Arc<Socket>> {
@@ -220,14 +213,13 @@ mod tests {
         let meta = Meta { from: addr, local_ip: None, ecn: None };
         let deliver = || sockets.deliver(DatagramKind::Stun, meta, addr, &STUN);
         deliver();
-        assert_eq!(sockets.dropped(), 1, "no queue is registered");
         let datagrams = sockets.register(DatagramKind::Stun);
+        sockets.deliver(DatagramKind::Punch, meta, addr, &PUNCH_MAGIC);
+        assert!(datagrams.queue.is_empty(), "no queue was registered for either");
         for _ in 0..limits::DATAGRAM_QUEUE + 2 {
             deliver();
         }
-        assert_eq!((datagrams.queue.len(), sockets.dropped()), (limits::DATAGRAM_QUEUE, 3));
-        sockets.deliver(DatagramKind::Punch, meta, addr, &PUNCH_MAGIC);
-        assert_eq!(sockets.dropped(), 4, "no queue is registered for punches");
+        assert_eq!(datagrams.queue.len(), limits::DATAGRAM_QUEUE);
     }
 
     #[test]

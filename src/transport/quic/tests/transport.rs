@@ -465,7 +465,6 @@ fn a_listener_survives_garbage() {
         let mut client = Node::new(&executor);
         let (dialled, (_, mut accepted, ..)) = futures::join!(client.dial(&addr, NEW), server.accept());
         send(&mut dialled.expect("a connection").1, &mut accepted, "hello").await;
-        assert!(server.transport.dropped_datagrams() > 0);
     });
 }
 
