@@ -219,6 +219,8 @@ pub enum Refusal {
         "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
     )]
     Closed(Room),
+    #[error("{0}")]
+    NotAdmitted(String),
     #[error("only an owner of '{0}' can do that")]
     NotOwner(Room),
     #[error(

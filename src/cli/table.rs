@@ -198,6 +198,7 @@ options! {
     /// do not listen on IPv6, except at addresses given with --listen
     no_ipv6: bool = switch();
 
+    // It changes nothing, but command lines and files of 0.1 may have it.
     /// listen on IPv6, too (the default)
     ipv6: bool = switch().only(Mode::Relay).hidden();
 

@@ -72,7 +72,7 @@ pub enum CtlError {
     #[error("no node listens at '{}' ({why}); start one with --control, or name its socket with --control or $WARREN_CONTROL", .path.display())]
     NoNode { path: PathBuf, why: io::Error },
     #[error(
-        "no control socket is in the usual places; start a node with --control, or name its socket with --control or $WARREN_CONTROL"
+        "no control socket is in the usual places; start a node, as by 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL"
     )]
     Nowhere,
     #[error("a node of {owner} runs here, whose control socket '{}' is not for other users; use sudo", .path.display())]

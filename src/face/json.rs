@@ -497,7 +497,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Reload(_) => "reload",
         Refusal::NameTaken(_) => "name_taken",
         Refusal::NotPrivate(_) | Refusal::PlainOnly | Refusal::Private(_) => "private",
-        Refusal::Closed(_) => "closed",
+        Refusal::Closed(_) | Refusal::NotAdmitted(_) => "closed",
         Refusal::NotBuilt(_) => "not_built",
         Refusal::NotOwner(_) | Refusal::GrantsRights(_) => "not_owner",
         Refusal::Expired(_) | Refusal::TooManyInvitations => "invitation",

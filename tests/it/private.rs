@@ -86,7 +86,9 @@ fn an_invitation_opens_a_room_and_a_removal_closes_it() {
     eve.done("rooms", &[]);
     assert!(eve.other_messages().is_empty());
     // What she types there does not go to a public room of that name, and the old line opens nothing.
-    assert_eq!(eve.ask("send", &[("room", "den"), ("text", "hello?")]).text("error"), "closed");
+    let refusal = eve.ask("send", &[("room", "den"), ("text", "hello?")]);
+    assert_eq!(refusal.text("error"), "closed");
+    assert!(refusal.text("message").contains("ask for a new invitation"), "{refusal:?}");
     eve.done("join", &[("room", &line)]);
     let error = eve.wait("that it is refused", |event| event.text("error") == "trouble");
     assert!(error.text("message").contains("revoked"), "{error:?}");

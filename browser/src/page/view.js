@@ -90,7 +90,7 @@ export class View {
       const failed = [...book.values()].findLast(({ error }) => error);
       return failed ? `No node answers: ${failed.error}. The page keeps trying.` : "";
     }
-    if (!room) return "Join a room, or paste an invitation.";
+    if (!room) return "Join a public room by its name, or paste an invitation: a private room needs one.";
     if (room.access?.isRefused) return "You were removed from this room, or the invitation has ended. Ask an owner for a new one.";
     if (!room.topic) return "This room opens when one of its members is connected.";
     if (room.outOfTime) return `The messages of ${room.outOfTime} are not shown: its clock or this device's is wrong.`;

@@ -32,7 +32,9 @@ pub(in crate::face) fn answer(command: &Command, answer: &JsonValue) -> String {
             }
             others => {
                 let peer = answer.text("peerId");
-                format!("removed {peer}; the room has a new key; by the same invitation came {others}")
+                format!(
+                    "removed {peer}; the room has a new key; still members by the same invitation: {others}"
+                )
             }
         },
         Command::Nick(nick) => format!("called {nick} now"),

@@ -62,7 +62,10 @@ fn removed(peer: &PeerId, others: &[PeerId]) -> String {
         return format!("* removed {peer}; the room has a new key");
     }
     let others: Vec<String> = others.iter().map(ToString::to_string).collect();
-    format!("* removed {peer}; the room has a new key. By the same invitation came {}", others.join(", "))
+    format!(
+        "* removed {peer}; the room has a new key. Still members by the same invitation: {}",
+        others.join(", ")
+    )
 }
 
 /// Messages from before, with their times.
@@ -152,9 +155,8 @@ pub(super) fn render(event: &Event, style: Style) -> Option<String> {
         Event::PathChanged { peer, addr, is_relayed: true } => {
             format!("* connected to {} through a relay only, at {addr}", short(peer))
         }
-        Event::PeerDisconnected { peer, cause } => {
-            format!("* disconnected from {}: {}", short(peer), printable(cause))
-        }
+        // libp2p words even an orderly end as an error. The log has the cause.
+        Event::PeerDisconnected { peer, .. } => format!("* disconnected from {}", short(peer)),
         Event::Transfer { .. } => super::transfers::render(event)?,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
         Event::Reachability { verdict, .. } => format!("* {}", verdict.sentence()),

@@ -171,6 +171,10 @@ impl PrivateRooms {
         Err(Refusal::NotPrivate(room.clone()))
     }
 
+    pub fn why_refused(&self, _: &Room) -> Option<String> {
+        None
+    }
+
     pub fn on_joined(&mut self, _: &Room, _: Instant) {}
 
     pub fn on_left(&mut self, _: &Room) {}

@@ -62,7 +62,7 @@ impl Lock {
             0 => format!("this node is not a member of the private room '{name}' any more"),
             _ => format!("the invitation to '{name}' was revoked or has expired"),
         };
-        why + "; ask for a new one, or leave the room to forget it"
+        why + "; ask for a new invitation, or leave the room to forget it"
     }
 }
 

@@ -269,14 +269,18 @@ impl PrivateRooms {
         Ok(())
     }
 
+    /// Why a room does not admit this node, for people. `None`: it does, or no member was reached yet.
+    pub fn why_refused(&self, name: &Room) -> Option<String> {
+        let Entrance::Closed(lock) = &self.rooms.get(name)?.entrance else { return None };
+        lock.is_refused().then(|| lock.why(name))
+    }
+
     /// This node is in a room now.
     pub fn on_joined(&mut self, name: &Room, now: Instant) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
-        if let Entrance::Closed(lock) = &known.entrance
-            && lock.is_refused()
-        {
-            self.events.push_back((name.clone(), PrivateEvent::Closed(lock.why(name))));
+        if let Some(why) = self.why_refused(name) {
+            self.events.push_back((name.clone(), PrivateEvent::Closed(why)));
         }
         self.ask_all(name);
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);

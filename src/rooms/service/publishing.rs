@@ -78,7 +78,9 @@ impl Rooms {
     ) {
         let sealed = self.check(room, content).and_then(|(room, body)| {
             let sealed = self.seal(&room, &body).map_err(|e| Refusal::Publish(e.to_string()))?;
-            let sealed = sealed.ok_or_else(|| Refusal::Closed(room.clone()))?;
+            let sealed = sealed.ok_or_else(|| {
+                self.private.why_refused(&room).map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted)
+            })?;
             Ok((room, body, sealed))
         });
         match sealed {

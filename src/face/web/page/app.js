@@ -793,7 +793,7 @@ const invite = (room, role) => want("invite", { room, role }, async (answer) => 
   $("line").select();
 });
 const remove = (nick) => want("remove", { room: current || undefined, nick }, ({ others }) =>
-  tell(["removed", ...others.map((peer) => `by the same invitation came ${peer}`)].join("\n")));
+  tell(["removed", ...others.map((peer) => `still a member by the same invitation: ${peer}`)].join("\n")));
 const revoke = () => want("revoke", { room: current || undefined }, () => tell("earlier invitations have ended"));
 const tell = (text) => (rooms.has(current) ? note(rooms.get(current), text) : toast(text));
 const mute = (nick) => want("mute", { nick }, (peer) => tell(`${label(peer)} is muted: you do not see what it says; /unmute ends that`));
