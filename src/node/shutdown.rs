@@ -25,6 +25,8 @@ impl Node {
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
+        // Messages have arrived and were shown until now.
+        self.rooms.save().await;
         if let Some(request) = quit {
             reply(&request.answer, Ok(Answer::Done));
         }
