@@ -94,6 +94,8 @@ struct Exposure {
     is_relay: bool,
     /// It has external addresses.
     is_external: bool,
+    /// A peer at a public IPv4 address has dialled it.
+    was_dialled: bool,
     /// What to do for peers to reach this relay, as the log has it already.
     advice: Option<String>,
 }
@@ -196,6 +198,7 @@ impl Node {
             exposure: Exposure {
                 is_relay: config.is_relay,
                 is_external: !config.external.is_empty(),
+                was_dialled: false,
                 advice: None,
             },
             api: Api { inbox, event_bus, stats: Stats::default(), metrics: Metrics::default(), started: now },

@@ -60,7 +60,7 @@ impl Node {
         let found = match self.traversal.autonat.verdict() {
             _ if !self.exposure.is_relay => None,
             Reachability::Reachable => None,
-            Reachability::Unknown if self.exposure.is_external => None,
+            Reachability::Unknown if self.exposure.is_external || self.exposure.was_dialled => None,
             Reachability::Unknown => Forwarding::needed(router?),
             Reachability::Partly | Reachability::Unreachable => {
                 Some(router.map(Forwarding::at).unwrap_or_default())

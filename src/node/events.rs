@@ -159,6 +159,8 @@ impl Node {
             self.api.stats.dials = self.api.stats.dials.wrapping_add(1);
             self.api.metrics.dialled(DialOutcome::Connected);
         }
+        self.exposure.was_dialled |=
+            is_inbound && scope::ip_of(&addr).is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
         let was_relayed = self.connections.table.is_relayed(&peer);
         let is_requested = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
         let established = Established { peer, id, addr: addr.clone(), is_inbound };
