@@ -39,6 +39,7 @@ pub mod program;
 mod protocols;
 mod rate_limit;
 pub mod relay;
+mod resolved;
 pub mod rooms;
 mod shares;
 pub mod standard_streams;

@@ -144,7 +144,7 @@ pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildErro
     let unsecured = relayed.or_transport(tcp).map(|either, _| either.into_inner());
     let transport = secured(unsecured.boxed(), key, Arc::clone(&budget))?;
     let (transport, driver, side) = with_quic::add(key, transports, transport, (&handshakes, &budget))?;
-    let transport = with_quic::prefer(dns::Transport::system(transport));
+    let transport = with_quic::prefer(dns::Transport::system(transport, circuits.resolved_names()));
     let transport = Endable::new(transport.boxed(), handshakes.clone()).boxed();
     Ok(Built { transport, driver, circuits, side, handshakes, budget })
 }

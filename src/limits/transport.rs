@@ -189,6 +189,9 @@ pub const DNS_LOOKUPS_AT_ONCE: usize = 4;
 /// Connections tried for one dialled address. Unit: connections. Upstream libp2p has the same number.
 pub const DNS_DIALS: usize = 16;
 
+/// Dials by name of which the address that answered is remembered. Only the operator gives names. Unit: addresses.
+pub const DNS_RESOLVED: usize = 32;
+
 /// Head start of one connection attempt over the next. Unit: time.
 ///
 /// RFC 8305, section 5, recommends 250 ms: longer than most round trips, shorter than a user notices.

@@ -44,7 +44,7 @@ use self::{
     attempt::{Attempt, has_name},
     resolver::Resolver,
 };
-use crate::limits;
+use crate::{limits, resolved::ResolvedNames};
 
 /// Where names are looked up.
 #[derive(Clone, Debug)]
@@ -91,16 +91,21 @@ pub struct Transport<T> {
     /// Shared with the dials in progress, which know later what to dial. Locked for single calls only.
     inner: Arc<Mutex<T>>,
     resolver: Resolver,
+    resolved: ResolvedNames,
 }
 
 impl<T> Transport<T> {
-    /// Uses the settings of this machine.
-    pub fn system(inner: T) -> Self {
-        Transport::new(inner, Config::default())
+    /// Uses the settings of this machine, and notes in `resolved` where dials connect.
+    pub fn system(inner: T, resolved: ResolvedNames) -> Self {
+        Transport { resolved, ..Transport::new(inner, Config::default()) }
     }
 
     pub fn new(inner: T, config: Config) -> Self {
-        Transport { inner: Arc::new(Mutex::new(inner)), resolver: Resolver::new(config) }
+        Transport {
+            inner: Arc::new(Mutex::new(inner)),
+            resolver: Resolver::new(config),
+            resolved: ResolvedNames::default(),
+        }
     }
 
     fn with_inner<R>(&self, call: impl FnOnce(&mut T) -> R) -> R {
@@ -113,6 +118,7 @@ impl<T> libp2p::Transport for Transport<T>
 where
     T: libp2p::Transport + Send + Unpin + 'static,
     T::Dial: Send,
+    T::Output: Send,
     T::Error: Send,
 {
     type Output = T::Output;
@@ -131,7 +137,7 @@ where
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Self::Error>> {
         if has_name(&addr) {
             let attempt = Attempt::new(addr, opts, Arc::clone(&self.inner), self.resolver.clone());
-            return Ok(attempt.run().boxed());
+            return Ok(attempt.run(self.resolved.clone()).boxed());
         }
         match self.with_inner(|inner| inner.dial(addr, opts)) {
             Ok(dial) => Ok(dial.map_err(Error::Transport).boxed()),

@@ -99,3 +99,14 @@ fn an_address_that_a_node_prints_fits_each_option() {
         assert_eq!(ended.code, Some(0), "{option}: {ended:?}");
     }
 }
+
+#[cfg(all(feature = "dns", feature = "relay-server"))]
+#[test]
+fn the_circuit_at_a_relay_with_a_name_is_also_published_by_ip_address() {
+    let words = ["relay", "--listen", LOOPBACK];
+    let relay = Node::start_in(Arc::new(Dir::new()), "relay", &words);
+    let named = relay.addr.replace("/ip4/127.0.0.1/", "/dns4/localhost/");
+    let mut ada = Node::start("ada", &["--relay", &named]);
+    let circuit = format!("{}/p2p-circuit/p2p/{}", relay.addr, ada.peer);
+    until("the address", || ada.done("whoami", &[]).texts("external").contains(&circuit).then_some(()));
+}

@@ -37,6 +37,7 @@ use crate::{
     limits,
     metrics::DialOutcome,
     relay::reservations::{ReservationAction, Reservations},
+    resolved::ResolvedNames,
 };
 
 /// Makes reservations and circuits at relays. Needs its [`Transport`](super::Transport) in the same swarm.
@@ -50,6 +51,7 @@ pub struct Behaviour {
     dialing: Box<LinearMap<PeerId, (ConnectionId, Vec<HopRequest>), { limits::PENDING_OUTBOUND as usize }>>,
     listeners: LinearMap<ListenerId, RelayListener, { limits::CIRCUIT_LISTENERS }>,
     reservations: Reservations,
+    resolved: ResolvedNames,
     actions: VecDeque<Action>,
     /// Fires when a reservation is to be made or renewed.
     timer: Delay,
@@ -65,8 +67,8 @@ struct RelayListener {
     connection: Option<ConnectionId>,
     /// The relay made the reservation, over this connection.
     is_reserved: bool,
-    /// The node's address at the relay is published.
-    is_published: bool,
+    /// The node's addresses at the relay, once they are published.
+    published: Vec<Multiaddr>,
     to: mpsc::Sender<ListenerEvent>,
 }
 
@@ -85,10 +87,16 @@ impl Behaviour {
             dialing: Box::default(),
             listeners: LinearMap::new(),
             reservations: Reservations::default(),
+            resolved: ResolvedNames::default(),
             actions: VecDeque::new(),
             timer: Delay::never(),
             waker: None,
         }
+    }
+
+    /// For the transport that resolves the names of relays.
+    pub(crate) fn resolved_names(&self) -> ResolvedNames {
+        self.resolved.clone()
     }
 
     /// The known relays, and those at which this node has a reservation.
@@ -218,7 +226,7 @@ impl Behaviour {
                     relay: relay.clone(),
                     connection: None,
                     is_reserved: false,
-                    is_published: false,
+                    published: Vec::new(),
                     to,
                 };
                 // A full table drops the sender, which closes the listener.
@@ -280,10 +288,17 @@ impl Behaviour {
         let is_renewal = std::mem::replace(&mut entry.is_reserved, true);
         self.notify_handlers(peer, || HandlerCommand::AcceptCircuits);
         let Some(entry) = self.listeners.get_mut(&listener) else { return };
-        if !std::mem::replace(&mut entry.is_published, true) {
+        if entry.published.is_empty() {
             let addrs = addresses(&entry.relay, info.addrs);
             let _ = entry.to.clone().try_send(ListenerEvent::Reserved(addrs));
-            self.actions.push_back(ToSwarm::ExternalAddrConfirmed(external(&entry.relay, self.local)));
+            // Peers dial no name that others report, and a relay behind a NAT does not know its own public address.
+            for relay in
+                self.resolved.get(&entry.relay.addr, peer).into_iter().chain([entry.relay.addr.clone()])
+            {
+                let addr = relay.with(Protocol::P2pCircuit).with(Protocol::P2p(self.local));
+                entry.published.push(addr.clone());
+                self.actions.push_back(ToSwarm::ExternalAddrConfirmed(addr));
+            }
         }
         let lifetime = info.lifetime;
         self.reservations.on_accepted(&peer, lifetime, Instant::now());
@@ -296,8 +311,8 @@ impl Behaviour {
     /// Removes a listener. It closes when its sender is dropped.
     fn remove_listener(&mut self, listener: ListenerId) {
         let Some(entry) = self.listeners.remove(&listener) else { return };
-        if entry.is_published {
-            self.actions.push_back(ToSwarm::ExternalAddrExpired(external(&entry.relay, self.local)));
+        for addr in entry.published {
+            self.actions.push_back(ToSwarm::ExternalAddrExpired(addr));
         }
         self.notify_handlers(entry.relay.peer, || HandlerCommand::Release);
     }
@@ -364,11 +379,6 @@ impl Behaviour {
             }
         }
     }
-}
-
-/// The address at which peers reach `local` through a relay.
-fn external(relay: &Relay, local: PeerId) -> Multiaddr {
-    relay.circuit().with(Protocol::P2p(local))
 }
 
 /// The addresses that a relay reports, each as one to listen at; the known address if it reports none.

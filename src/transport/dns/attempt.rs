@@ -8,7 +8,7 @@ use std::{
 
 use futures::{
     FutureExt, StreamExt,
-    future::{BoxFuture, poll_fn},
+    future::{BoxFuture, Join, Ready, join, poll_fn, ready},
     stream::FuturesUnordered,
 };
 use libp2p::{
@@ -22,7 +22,7 @@ use super::{
     Error,
     resolver::{Family, Resolver},
 };
-use crate::limits;
+use crate::{limits, resolved::ResolvedNames};
 
 /// Resolves names and dials the results at the same time: an address is dialled as soon as it is known, and while one
 /// does not answer the next is dialled in parallel. The first connection wins.
@@ -37,7 +37,7 @@ pub(super) struct Attempt<T: Transport> {
     /// Addresses without a name, to be dialled.
     targets: VecDeque<Multiaddr>,
     lookups: FuturesUnordered<Lookup<T::Error>>,
-    dials: FuturesUnordered<T::Dial>,
+    dials: FuturesUnordered<Join<Ready<Multiaddr>, T::Dial>>,
     lookups_left: usize,
     dials_left: usize,
     /// Delays the next dial, so that the latest one has a head start.
@@ -50,7 +50,7 @@ type Lookup<E> = BoxFuture<'static, Result<Vec<Multiaddr>, Error<E>>>;
 
 enum Step<T: Transport> {
     LookedUp(Result<Vec<Multiaddr>, Error<T::Error>>),
-    Dialled(Result<T::Output, T::Error>),
+    Dialled(Multiaddr, Result<T::Output, T::Error>),
     /// The delay of the next dial has passed.
     NextDial,
     /// Nothing is in progress.
@@ -80,7 +80,7 @@ where
     }
 
     /// Dropping the future closes all sockets, also those of the slower dials.
-    pub(super) async fn run(mut self) -> Result<T::Output, Error<T::Error>> {
+    pub(super) async fn run(mut self, resolved: ResolvedNames) -> Result<T::Output, Error<T::Error>> {
         loop {
             self.start_lookups();
             self.start_dial();
@@ -93,8 +93,11 @@ where
                     self.targets.extend(targets);
                 }
                 Step::LookedUp(Err(cause)) => self.causes.push(cause),
-                Step::Dialled(Ok(connection)) => return Ok(connection),
-                Step::Dialled(Err(cause)) => {
+                Step::Dialled(target, Ok(connection)) => {
+                    resolved.insert(self.addr, target);
+                    return Ok(connection);
+                }
+                Step::Dialled(_, Err(cause)) => {
                     log::debug!("dialling {}: {cause}", self.addr);
                     self.causes.push(Error::Transport(cause));
                     self.head_start = None;
@@ -129,11 +132,12 @@ where
                 return;
             }
             // The lock is held for this call only; a panic in it leaves our own state consistent.
-            let dial = self.transport.lock().unwrap_or_else(PoisonError::into_inner).dial(addr, self.opts);
+            let dial =
+                self.transport.lock().unwrap_or_else(PoisonError::into_inner).dial(addr.clone(), self.opts);
             match dial {
                 Ok(dial) => {
                     self.dials_left -= 1;
-                    self.dials.push(dial);
+                    self.dials.push(join(ready(addr), dial));
                     self.head_start = Some(Delay::new(limits::DNS_DIAL_STAGGER));
                 }
                 Err(TransportError::MultiaddrNotSupported(addr)) => {
@@ -145,8 +149,8 @@ where
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Step<T>> {
-        if let Poll::Ready(Some(result)) = self.dials.poll_next_unpin(cx) {
-            return Poll::Ready(Step::Dialled(result));
+        if let Poll::Ready(Some((target, result))) = self.dials.poll_next_unpin(cx) {
+            return Poll::Ready(Step::Dialled(target, result));
         }
         if let Poll::Ready(Some(result)) = self.lookups.poll_next_unpin(cx) {
             return Poll::Ready(Step::LookedUp(result));

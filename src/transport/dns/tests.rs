@@ -502,7 +502,7 @@ fn cycles_of_names_end() {
 #[test]
 fn addresses_without_names_pass_unchanged() {
     let recorder = Recorder { outcome: |_| Outcome::Connects, dialled: Arc::default() };
-    let mut transport = Transport::system(recorder);
+    let mut transport = Transport::system(recorder, ResolvedNames::default());
     let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
     let addr: Multiaddr = "/ip4/192.0.2.1/tcp/1".parse().expect("a multiaddr");
     let dial = transport.dial(addr.clone(), opts).expect("a supported address");
@@ -527,7 +527,7 @@ fn it_works_with_tcp() {
         let addr = poll_fn(|cx| Pin::new(&mut server).poll(cx)).await.into_new_address().expect("an address");
         // There is no listener on `::1`: the second address has to be tried.
         let addr = addr.replace(0, |_| Some(libp2p::multiaddr::Protocol::Dns("localhost".into())));
-        let mut client = Transport::system(tcp::Transport::default()).boxed();
+        let mut client = Transport::system(tcp::Transport::default(), ResolvedNames::default()).boxed();
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::Reuse };
         client.dial(addr.expect("two components"), opts).expect("a name").await.expect("a connection");
     });

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use crate::resolved::ResolvedNames;
+
 #[derive(Clone, Debug, Default)]
 pub struct Config;
 
@@ -21,7 +23,7 @@ pub struct Transport;
 
 impl Transport {
     /// Returns the transport as it is.
-    pub fn system<T>(inner: T) -> T {
+    pub fn system<T>(inner: T, _: ResolvedNames) -> T {
         inner
     }
 }
