@@ -303,6 +303,12 @@ class Running(Case):
         (jail / "in/written").touch()
         ROUTER.sh("ls /mnt/usb/history/written /mnt/usb/in/written")
 
+    def test_no_mount_lies_in_a_directory_that_the_node_can_change(self):
+        ROUTER.sh("mkdir -p /mnt/usb/in; chown -R warren /mnt/usb")
+        self.addCleanup(ROUTER.sh, f"{SERVICE} stop; rm -r /mnt/usb")
+        self.start({**self.QUIETLY, "history": "/mnt/usb", "allow_files": [f"from {PEER} to /mnt/usb/in"]})
+        self.assertEqual(re.findall(r"# mount (.*)", (ROUTER.root / CONF).read_text()), ["rw /mnt/usb"])
+
     def test_the_node_runs_while_the_disk_for_its_history_is_missing(self):
         self.assertIn("cannot see '/mnt/none'", self.start({**self.QUIETLY, "history": "/mnt/none"})[0])
         ROUTER.until(lambda: "first" in self.ctl("rooms"), "an answer")
