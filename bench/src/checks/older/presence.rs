@@ -34,7 +34,9 @@ fn is_called(member: &mut Member, peer: &str, nick: &str) -> Result<()> {
             && event.str("peerId") == peer
             && event.str("nick") == nick
     };
-    member.node.wait(&format!("that {peer} is called {nick}"), PROMPTLY, tells_name).map(drop)
+    // A member that has just announced itself does so again only after an interval.
+    let patience = warren::limits::PRESENCE_INTERVAL + PROMPTLY;
+    member.node.wait(&format!("that {peer} is called {nick}"), patience, tells_name).map(drop)
 }
 
 /// The first one does something, which is no text, and the others see that.
