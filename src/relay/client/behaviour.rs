@@ -34,6 +34,7 @@ use super::{
 };
 use crate::{
     api::HostError,
+    discovery::scope,
     limits,
     metrics::DialOutcome,
     relay::reservations::{ReservationAction, Reservations},
@@ -288,16 +289,19 @@ impl Behaviour {
         let is_renewal = std::mem::replace(&mut entry.is_reserved, true);
         self.notify_handlers(peer, || HandlerCommand::AcceptCircuits);
         let Some(entry) = self.listeners.get_mut(&listener) else { return };
+        // The name may lead elsewhere at a renewal.
+        let resolved = self.resolved.get(&entry.relay.addr, peer);
+        let wanted = external(&entry.relay, resolved, &info.addrs, self.local);
         if entry.published.is_empty() {
             let addrs = addresses(&entry.relay, info.addrs);
             let _ = entry.to.clone().try_send(ListenerEvent::Reserved(addrs));
-            // Peers dial no name that others report, and a relay behind a NAT does not know its own public address.
-            for relay in
-                self.resolved.get(&entry.relay.addr, peer).into_iter().chain([entry.relay.addr.clone()])
-            {
-                let addr = relay.with(Protocol::P2pCircuit).with(Protocol::P2p(self.local));
-                entry.published.push(addr.clone());
-                self.actions.push_back(ToSwarm::ExternalAddrConfirmed(addr));
+        }
+        if entry.published != wanted {
+            for addr in std::mem::replace(&mut entry.published, wanted) {
+                self.actions.push_back(ToSwarm::ExternalAddrExpired(addr));
+            }
+            for addr in &entry.published {
+                self.actions.push_back(ToSwarm::ExternalAddrConfirmed(addr.clone()));
             }
         }
         let lifetime = info.lifetime;
@@ -379,6 +383,20 @@ impl Behaviour {
             }
         }
     }
+}
+
+/// The addresses at which peers reach `local` through a relay. Peers dial no name that others report, and a relay behind a NAT
+/// reports no public address, so `resolved` counts, too: unless it is private and would displace a public one.
+fn external(
+    relay: &Relay,
+    resolved: Option<Multiaddr>,
+    reported: &[Multiaddr],
+    local: PeerId,
+) -> Vec<Multiaddr> {
+    let is_public = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
+    let resolved = resolved.filter(|addr| is_public(addr) || !reported.iter().any(is_public));
+    let relays = resolved.into_iter().chain([relay.addr.clone()]);
+    relays.map(|addr| addr.with(Protocol::P2pCircuit).with(Protocol::P2p(local))).collect()
 }
 
 /// The addresses that a relay reports, each as one to listen at; the known address if it reports none.
