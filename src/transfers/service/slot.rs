@@ -260,7 +260,11 @@ impl Slot {
         let write = async move {
             let (mut pause, mut reply) = (Duration::ZERO, Reply::default());
             loop {
-                if let Ok(mut stream) = send(&lease, &withdrawal, pause).await
+                let sent = match send(&lease, &withdrawal, pause).await {
+                    Err(e) if e.kind() == io::ErrorKind::Unsupported => return Err(e),
+                    sent => sent,
+                };
+                if let Ok(mut stream) = sent
                     && stream.read_exact(&mut reply).await.is_ok()
                     && OfferStatus::decode(&reply).0 != OfferStatus::Busy
                 {
