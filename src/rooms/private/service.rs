@@ -450,7 +450,7 @@ impl PrivateRooms {
             Some(saving) => !matches!(saving.recv().await, Ok(Ok(()))),
             None => false,
         };
-        if (has_failed || self.save.is_some())
+        if (self.save.take().is_some() || has_failed)
             && let Some(write) = self.write()
             && let Err(e) = write()
         {

@@ -237,8 +237,8 @@ impl Rooms {
 
     /// The data that gossipsub carries. `None`: the room is closed.
     fn seal(&mut self, room: &Room, body: &Body) -> Result<Option<SealedMessage>, SendError> {
-        let time = self.clock.tick();
         let Some(topic) = self.topic(room) else { return Ok(None) };
+        let time = self.clock.tick();
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
             _ => envelope::seal(&self.key, &topic, &self.nick, time, body)?,
