@@ -71,7 +71,7 @@ main() {
 
     doing='removed; key and settings are left, and nothing else'
     one_line --remove
-    [ "$system" = plain ] || ! pidof warren || false
+    [ "$system" = plain ] || has_ended
     is_left "$STATE"
     echo "$system: $doing" >&3
     doing='installed again'
@@ -102,6 +102,15 @@ held() {
 runs_installed() {
     for process in $(pidof warren); do
         ! cmp "/proc/$process/exe" "$(command -v warren)" || return 0
+    done
+    return 1
+}
+
+# procd does not wait for the end of a service that it stops, and kills it after 10 s.
+has_ended() {
+    for _ in $(seq 12); do
+        pidof warren || return 0
+        sleep 1
     done
     return 1
 }
