@@ -129,10 +129,6 @@ impl RoomLink {
                 broker.room = RoomState::Open;
             }
             Ok(Answer::History(_, messages)) => {
-                if broker.room == RoomState::Closed {
-                    // At the level of the refusal.
-                    log::warn!("MQTT: the room is open, and clients are accepted now");
-                }
                 broker.on_retained(messages);
                 (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
             }
