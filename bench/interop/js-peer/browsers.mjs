@@ -62,9 +62,13 @@ class Peer extends Events {
   }
 }
 
+// Each process that is killed under libfaketime leaves a semaphore named by its process ID. The library accepts one of an earlier
+// process with the same ID, and the command `faketime` does not. The dynamic linker expands $LIB.
+const LIBFAKETIME = '/usr/$LIB/faketime/libfaketimeMT.so.1'
+
 // A warren, and its address for a transport. `days`: how far its clock is off.
 async function warren (transport, days) {
-  const clock = days ? ['faketime', '-m', '--exclude-monotonic', '-f', `${days}d`] : []
+  const clock = days ? ['env', `LD_PRELOAD=${LIBFAKETIME}`, 'DONT_FAKE_MONOTONIC=1', `FAKETIME=${days}d`] : []
   const listen = transport === 'ws' ? '/ip4/127.0.0.1/tcp/0' : '/ip4/127.0.0.1/udp/0/quic-v1'
   const node = new Peer(...clock, options.warren, 'run', '--json', '--plain', '--no-discovery', '--control', 'off',
     '--secret-key-seed', '1', '--state-dir', directory(), '--listen', listen)
