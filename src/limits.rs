@@ -406,6 +406,9 @@ pub const CONTROL_LOCK: Duration = Duration::from_millis(50);
 /// ... this many times.
 pub const CONTROL_LOCK_TRIES: usize = 20;
 
+/// How often a node that is built with glibc gives freed memory back to the system.
+pub const HEAP_TRIM: Duration = Duration::from_secs(30);
+
 /// `warren ctl` gives up on a node that is silent for this long. A publisher may wait for [`PUBLISH_PATIENCE`].
 pub const CONTROL_TIMEOUT: Duration = Duration::from_secs(30);
 

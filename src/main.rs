@@ -1,6 +1,7 @@
 //! Arguments, configuration, run, exit code; nothing else.
 
 mod crash;
+mod heap;
 mod hidden_arguments;
 #[cfg(all(target_env = "musl", target_feature = "crt-static"))]
 mod libc_shims;
@@ -41,7 +42,7 @@ fn main() -> ExitCode {
             print(concat!("warren ", env!("CARGO_PKG_VERSION"), "\n")).map_err(Failure::Stdio)
         }
         Some(Subcommand::Run(NodeCommand(args)) | Subcommand::Relay(NodeCommand(args))) => {
-            program::run(*args)
+            program::run(*args, heap::TRIM)
         }
         Some(Subcommand::Id(args)) => program::id(args),
         Some(Subcommand::Nat(args)) => program::nat(args),

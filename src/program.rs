@@ -17,6 +17,7 @@ use futures::StreamExt;
 use libp2p::identity::Keypair;
 use rustix::fs::FlockOperation;
 use smol::{Executor, Task, future};
+use warren_timer::Delay;
 
 pub use self::clients::{ask, ctl, forward, invite, page, publish, serve, ssh, subscribe};
 use self::named::Named;
@@ -89,11 +90,11 @@ impl Failure {
     }
 }
 
-/// `warren run` and `warren relay`.
-pub fn run(args: cli::NodeOptions) -> Result<(), Failure> {
+/// `warren run` and `warren relay`. `trim` gives freed memory back to the system.
+pub fn run(args: cli::NodeOptions, trim: Option<fn()>) -> Result<(), Failure> {
     let is_check = args.check;
     let config = Config::new(args)?;
-    if is_check { Ok(()) } else { node(config) }
+    if is_check { Ok(()) } else { node(config, trim) }
 }
 
 /// `warren id`.
@@ -138,7 +139,7 @@ pub fn completions(args: cli::Completions) -> Result<(), Failure> {
     print(args.script()?).map_err(Failure::Stdio)
 }
 
-fn node(mut config: Config) -> Result<(), Failure> {
+fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Failure> {
     logs::set(config.log);
     on_thread::start_reactor().map_err(Failure::Threads)?;
     // Held until the end, so that no second node runs with the same peer ID.
@@ -155,11 +156,11 @@ fn node(mut config: Config) -> Result<(), Failure> {
     if let Some(path) = &config.identity_out {
         identity::save(&key, path)?;
     }
-    run_node(config, key)
+    run_node(config, key, trim)
 }
 
 /// Runs a node with its faces and servers until it ends.
-fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
+fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), Failure> {
     let executor = Arc::new(Executor::new());
     // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
     let hup = (config.source.has_file() || io::stdin().is_terminal()).then_some(Signal::Hup);
@@ -185,6 +186,9 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
     }
     if features::FLEET.is_built {
         task::spawn(&executor, fleet::serve(handle.clone(), executor.clone())).detach();
+    }
+    if let Some(trim) = trim {
+        task::spawn(&executor, keep_trimming(trim)).detach();
     }
     let events = handle.subscribe();
     if input.is_some() {
@@ -217,6 +221,13 @@ fn run_node(mut config: Config, key: Keypair) -> Result<(), Failure> {
         Ok(())
     });
     warren_timer::block_on(executor.run(run))
+}
+
+async fn keep_trimming(trim: fn()) {
+    loop {
+        Delay::new(limits::HEAP_TRIM).await;
+        trim();
+    }
 }
 
 /// Runs a server as soon as it is open, unless the node has ended before.
