@@ -10,12 +10,14 @@ use std::{
     os::fd::AsFd,
     path::Path,
     sync::Arc,
+    thread,
+    time::{Duration, Instant},
 };
 
 use async_signal::{Signal, Signals};
 use futures::StreamExt;
 use libp2p::identity::Keypair;
-use rustix::fs::FlockOperation;
+use rustix::{fs::FlockOperation, io::Errno};
 use smol::{Executor, Task, future};
 use warren_timer::Delay;
 
@@ -143,7 +145,7 @@ fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Failure> {
     logs::set(config.log);
     on_thread::start_reactor().map_err(Failure::Threads)?;
     // Held until the end, so that no second node runs with the same peer ID.
-    let (key, lock) = find_key(&config)?;
+    let (key, lock) = find_key(&config, limits::KEY_LOCK)?;
     // Without the lock this node has another identity than the one that the stored files belong to.
     if lock.is_none() && matches!(config.identity, IdentitySource::State(_)) {
         config.kept = None;
@@ -337,7 +339,8 @@ async fn handle_signals(
     }
 }
 
-fn find_key(config: &Config) -> Result<(Keypair, Option<fs::File>), Failure> {
+/// The key and its lock. `patience`: how long another node may take to release that.
+fn find_key(config: &Config, patience: Duration) -> Result<(Keypair, Option<fs::File>), Failure> {
     match &config.identity {
         IdentitySource::Seed(seed) => {
             log::warn!(
@@ -347,11 +350,11 @@ fn find_key(config: &Config) -> Result<(Keypair, Option<fs::File>), Failure> {
         }
         IdentitySource::File(path) => {
             let key = identity::load_or_create(path, identity::generate)?;
-            let lock = lock(path).map_err(|InUse| Failure::InUse(path.display().to_string()))?;
+            let lock = lock(path, patience).map_err(|InUse| Failure::InUse(path.display().to_string()))?;
             Ok((key, lock))
         }
         IdentitySource::State(path) => match identity::load_or_create(path, identity::generate) {
-            Ok(key) => match lock(path) {
+            Ok(key) => match lock(path, patience) {
                 Ok(lock) => Ok((key, lock)),
                 Err(InUse) => {
                     log::warn!(
@@ -379,10 +382,15 @@ struct InUse;
 
 /// Keeps a second node from using the same identity: each of them would lose half of its peers to the other. A file
 /// system without locks is not an error.
-fn lock(path: &Path) -> Result<Option<fs::File>, InUse> {
+fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
     let Ok(file) = fs::File::open(path) else { return Ok(None) };
-    match rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) {
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(InUse),
-        Ok(()) | Err(_) => Ok(Some(file)),
+    let began = Instant::now();
+    while rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
+    {
+        if began.elapsed() >= patience {
+            return Err(InUse);
+        }
+        thread::sleep(limits::CONTROL_LOCK);
     }
+    Ok(Some(file))
 }

@@ -6,7 +6,6 @@ use std::{
     os::unix::net::UnixStream,
     sync::{Arc, Mutex},
     thread::{self, JoinHandle},
-    time::Instant,
 };
 
 use async_signal::{Signal, Signals};
@@ -148,18 +147,10 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
 
 /// The node of the command before may still be saying goodbye: ssh does not wait for its `ProxyCommand`.
 fn user_key(config: &Config, is_user: bool) -> Result<(Keypair, Option<File>), String> {
-    let deadline = Instant::now() + 4 * limits::GOODBYE;
-    loop {
-        match find_key(config) {
-            Err(Failure::InUse(_)) if is_user && Instant::now() < deadline => {
-                thread::sleep(limits::CONTROL_LOCK)
-            }
-            Err(Failure::InUse(path)) if is_user => {
-                return Err(format!(
-                    "another warren uses '{path}'; several commands at once need 'warren run' with its control socket"
-                ));
-            }
-            key => return key.map_err(|e| e.to_string()),
-        }
-    }
+    find_key(config, limits::KEY_LOCK_OF_CLIENT).map_err(|failure| match failure {
+        Failure::InUse(path) if is_user => format!(
+            "another warren uses '{path}'; several commands at once need 'warren run' with its control socket"
+        ),
+        failure => failure.to_string(),
+    })
 }

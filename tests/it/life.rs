@@ -225,6 +225,21 @@ fn a_named_identity_belongs_to_one_running_node() {
 }
 
 #[test]
+fn a_node_waits_for_the_key_of_one_that_is_ending() {
+    let dir = Arc::new(Dir::new());
+    let state = dir.path("own");
+    let words = ["run", "--listen", LOOPBACK, "--state-dir", &state];
+    let peer = Node::start_in(dir.clone(), "first", &words).peer.clone();
+    let key = std::fs::File::open(format!("{state}/identity.key")).expect("a key");
+    key.lock().expect("the first node has ended");
+    std::thread::spawn(move || {
+        std::thread::sleep(Duration::from_millis(200));
+        drop(key);
+    });
+    assert_eq!(Node::start_in(dir, "second", &words).peer, peer);
+}
+
+#[test]
 fn only_a_node_that_nobody_counts_on_runs_without_a_file_for_its_key() {
     let dir = Dir::new();
     // Not a directory: even root cannot make a file in it.
