@@ -263,6 +263,8 @@ pub enum Event {
     PathChanged { peer: PeerId, addr: Multiaddr, is_relayed: bool },
     /// The last connection to a peer is closed.
     PeerDisconnected { peer: PeerId, cause: String },
+    /// Another client of this node has founded a private room, and the node is in it.
+    RoomFounded(Room),
     /// A private room can be read from now on: a member was reached.
     RoomOpened(Room),
     /// A peer is a new member of a room.

@@ -346,7 +346,7 @@ impl Node {
             }
             Command::Join(room) => self.join(room.clone()).map(|()| self.joined(room)),
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
-            Command::Invite { room, role } => self.invite(room, role).map(Answer::Invitation),
+            Command::Invite { room, role } => self.invite(room, role, client).map(Answer::Invitation),
             Command::Revoke { room, keepers } => {
                 self.room(room).and_then(|room| self.rooms.revoke(&room, keepers)).map(|()| Answer::Done)
             }

@@ -61,13 +61,22 @@ impl Node {
         }
     }
 
-    pub(super) fn invite(&mut self, room: Option<Room>, role: Option<Role>) -> Result<Invitation, Refusal> {
+    pub(super) fn invite(
+        &mut self,
+        room: Option<Room>,
+        role: Option<Role>,
+        client: u32,
+    ) -> Result<Invitation, Refusal> {
         let room = match room {
             // It need not exist.
             Some(room) if role.is_some() => room,
             room => self.room(room)?,
         };
+        let was_private = self.rooms.is_private(&room);
         let secret = self.in_rooms(|rooms, cx| rooms.invite(&room, role, cx))?;
+        if secret.is_some() && !was_private {
+            self.api.event_bus.publish_except(Some(client), Event::RoomFounded(room.clone()));
+        }
         // A keeper does not even learn its name.
         let room = if role == Some(Role::Keeper) { self.rooms.kept_name(&room) } else { room };
         let local = *self.swarm.local_peer_id();

@@ -20,6 +20,23 @@ fn person(dir: &Dir, nick: &str, options: &[&str]) -> (Program, String) {
 }
 
 #[test]
+#[cfg(all(feature = "private", feature = "control"))]
+fn a_terminal_is_told_of_a_room_that_a_shell_founds() {
+    let dir = Dir::new();
+    let control = dir.path("control");
+    let (mut ada, _) = person(&dir, "ada", &["--control", &control]);
+    ada.write("/private own\n");
+    ada.line_with("warren:own");
+    for room in ["own", "family"] {
+        assert_eq!(
+            crate::net::finish(&dir, &["invite", "--control", &control, "--private", room]).code,
+            Some(0)
+        );
+    }
+    assert!(ada.line_with("founded").ends_with("/join family"));
+}
+
+#[test]
 fn people_talk() {
     let (dir, other) = (Dir::new(), Dir::new());
     let (mut ada, addr) = person(&dir, "ada", &[]);

@@ -237,6 +237,7 @@ impl Interactive {
                 self.room = me.rooms.first().cloned();
                 me.rooms.iter().for_each(|room| self.words.learn_room(room));
             }
+            Event::RoomFounded(room) => self.words.learn_room(room),
             Event::MemberJoined { room, peer, nick } => {
                 self.words.learn_room(room);
                 self.words.learn_nick(peer, nick.as_ref());

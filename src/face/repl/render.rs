@@ -160,6 +160,9 @@ pub(super) fn render(event: &Event, style: Style) -> Option<String> {
         Event::Transfer { .. } => super::transfers::render(event)?,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
         Event::Reachability { verdict, .. } => format!("* {}", verdict.sentence()),
+        Event::RoomFounded(room) => {
+            format!("* you founded the private room {room}; to type there: /join {room}")
+        }
         Event::RoomOpened(room) => format!("* a member was reached: {room} is open"),
         Event::MemberJoined { room, peer, nick } => {
             format!("* {} is in {room}", label(peer, nick.as_ref(), style))

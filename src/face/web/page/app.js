@@ -170,6 +170,7 @@ const handlers = {
   typing: (event) => setTyping(rooms.get(keyOf(event)), true),
   file: onFile,
   file_progress: drawFile,
+  room_founded: soon,
   room_opened: soon,
   member_joined: (event) => here(event, "is here"),
   member_left: (event) => here(event, "left"),
