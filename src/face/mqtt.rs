@@ -32,12 +32,7 @@ use std::{
 
 use warren_timer::Delay;
 
-use self::{
-    broker::{Broker, RoomState},
-    connection::Connection,
-    packet::Reason,
-    room::RoomLink,
-};
+use self::{broker::Broker, connection::Connection, packet::Reason, room::RoomLink};
 use crate::{api::Handle, config::MqttConfig, limits, transport::readiness::PolledSocket};
 
 /// A socket at which clients can connect.
@@ -135,10 +130,7 @@ impl Server {
             self.broker.report(format_args!("clients are refused for now: {e}"));
             self.pause = Some(now.after(limits::MQTT_RETRY));
         }
-        // It may have been opened since.
-        if self.broker.room == RoomState::Closed {
-            self.broker.room = RoomState::Unknown;
-        }
+        self.broker.check_room_again();
         // The oldest connection without a session makes way, which may be the new one.
         if self.clients.len() > limits::MQTT_CONNECTIONS
             && let Some(at) = self.clients.iter().position(|client| client.connection.session.is_none())

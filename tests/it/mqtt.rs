@@ -99,6 +99,7 @@ fn the_room_is_never_a_public_one_by_accident() {
     assert_eq!(ada.login(None).err().as_deref(), Some("refused with code 3"));
     assert_eq!(ada.node.ask("join", &[("room", "den")]).text("event"), "error");
     ada.invitation();
+    ada.node.program.until_logged("clients are accepted now");
     ada.client();
 }
 

@@ -226,6 +226,13 @@ impl Broker {
         log::log!(level, "MQTT: {text}");
     }
 
+    /// A room that was closed may have been opened since.
+    pub(super) fn check_room_again(&mut self) {
+        if self.room == RoomState::Closed {
+            self.room = RoomState::Unknown;
+        }
+    }
+
     fn must_wait(&self, first: u8, from: &Connection) -> bool {
         let is_tired = self.work >= limits::MQTT_TURN_BYTES;
         match first {

@@ -27,6 +27,8 @@ pub(super) struct RoomLink {
     request: Option<Request>,
     /// When to repeat what the node has refused, if an envelope waits.
     retry: Uptime,
+    /// The log says that clients are refused.
+    has_warned: bool,
 }
 
 /// What to ask of the node next.
@@ -49,6 +51,7 @@ impl RoomLink {
             step: NextCommand::Listen,
             request: None,
             retry: Uptime(0),
+            has_warned: false,
         }
     }
 
@@ -67,6 +70,10 @@ impl RoomLink {
             let (messages, is_history) = match &*event {
                 Event::Data(message) => (std::slice::from_ref(message), false),
                 Event::History(messages) => (&messages[..], true),
+                Event::RoomFounded(_) | Event::RoomOpened(_) => {
+                    broker.check_room_again();
+                    continue;
+                }
                 _ => continue,
             };
             for message in messages.iter().filter(|message| message.room == self.room) {
@@ -144,7 +151,12 @@ impl RoomLink {
                 };
                 broker.report(format_args!("clients are refused for now: {refusal}{advice}"));
                 (self.retry, broker.room) = (broker.now.after(limits::MQTT_RETRY), RoomState::Closed);
+                self.has_warned = true;
             }
+        }
+        if broker.room == RoomState::Open && std::mem::take(&mut self.has_warned) {
+            // At the level of the refusal.
+            log::warn!("MQTT: '{}' is open, and clients are accepted now", self.room);
         }
     }
 }

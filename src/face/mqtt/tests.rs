@@ -2,7 +2,7 @@
 
 use proptest::{collection::vec, prelude::*, sample::Index};
 
-use super::{Broker, Connection, Reason, RoomState, Uptime};
+use super::{Broker, Connection, Reason, Uptime, broker::RoomState};
 use crate::{api::Message, limits, rooms::Content};
 
 const RETAIN: u8 = 1;
