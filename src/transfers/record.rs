@@ -132,7 +132,7 @@ impl Record {
             // What has arrived is not given up for a mistake in the receiver's configuration.
             OfferStatus::NotAllowed => (
                 if self.has_begun { State::Waiting } else { State::Failed },
-                "the peer has not named this node in --allow-files, or has muted it",
+                "the peer has muted this node, or needs --allow-files 'from YOU'; 'warren id --short' prints YOU",
             ),
             OfferStatus::TooLarge => (State::Failed, "the peer allows only smaller files"),
             OfferStatus::Busy => (State::Waiting, "the peer has too many transfers"),
