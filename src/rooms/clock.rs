@@ -112,7 +112,8 @@ impl Timestamp {
         Self(self.0.saturating_sub((by.as_millis() as u64) << 16))
     }
 
-    fn is_near(self, other: Self, within: Duration) -> bool {
+    /// Whether the two are at most `within` apart.
+    pub fn is_near(self, other: Self, within: Duration) -> bool {
         self.max(other) <= self.min(other).ahead(within)
     }
 

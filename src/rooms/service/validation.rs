@@ -126,14 +126,13 @@ impl Rooms {
         }
         let before = self.clock.now();
         if is_live {
-            let time = self.clock.time();
+            let (time, was_unsure) = (self.clock.time(), self.clock.is_unsure());
             self.clock.on_neighbour(envelope.author, from, envelope.time);
-            // The clock has gone back from its persisted bound to the time, for which announcements have waited.
-            if self.clock.now().ahead(limits::CLOCK_STEP) < before {
+            // Announcements have waited for the time.
+            if was_unsure && !self.clock.is_unsure() {
                 self.announce_soon(Instant::now());
             }
-            let changed = self.clock.time();
-            if changed.max(time) > changed.min(time).ahead(limits::STALE_AFTER) {
+            if !self.clock.time().is_near(time, limits::STALE_AFTER) {
                 self.compare_all();
             }
         }
