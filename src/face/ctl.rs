@@ -69,10 +69,10 @@ pub enum CtlError {
     PeerName(#[from] PeerNameError),
     #[error("--undo needs the peer that is to be heard again; 'warren ctl mute' lists the muted ones")]
     NobodyToUnmute,
-    #[error("no node listens at '{}' ({why}); start one with --control, or name its socket with --control or $WARREN_CONTROL", .path.display())]
+    #[error("no node listens at '{}' ({why}); start one with --control, or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)", .path.display())]
     NoNode { path: PathBuf, why: io::Error },
     #[error(
-        "no control socket is in the usual places; start a node, as by 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL"
+        "no control socket is in the usual places; start a node, as by 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)"
     )]
     Nowhere,
     #[error("a node of {owner} runs here, whose control socket '{}' is not for other users; use sudo", .path.display())]
