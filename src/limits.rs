@@ -170,6 +170,9 @@ pub const SURPLUS_GRACE: Duration = Duration::from_secs(5);
 /// cannot be asked for the messages lost by that: longer than any message is in flight.
 pub const SURPLUS_QUIET: Duration = Duration::from_secs(2);
 
+/// A second connection that carries circuits stays. This is how often a node looks whether they have ended.
+pub const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
+
 /// Inbound connections still in their handshake. For one more, the youngest of the network with most makes way.
 pub const PENDING_INBOUND: u32 = 32;
 

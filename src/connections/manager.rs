@@ -58,6 +58,8 @@ pub trait Network {
     fn is_served(&self, peer: &PeerId) -> bool;
     /// The number of such peers.
     fn served(&self) -> usize;
+    /// Whether a circuit of this relay leads over a connection.
+    fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool;
     /// How many connections there are above the limit.
     fn excess(&self) -> usize;
 }
@@ -386,7 +388,8 @@ impl Connections {
         // One of the two ends decides, or each might close the connection that the other one keeps.
         if entry.connections.len() > 1 && self.local > peer {
             let due = now + limits::SURPLUS_GRACE;
-            self.table.surplus.get_or_insert(Surplus { due, messages: None });
+            let surplus = self.table.surplus.get_or_insert(Surplus { due, messages: None });
+            surplus.due = surplus.due.min(due);
         }
         self.dialing.remove(&id);
         self.hearsay.on_connected(&addr, now);

@@ -214,6 +214,11 @@ impl ConnectedPeer {
         self.addresses().all(scope::is_circuit)
     }
 
+    /// Whether one of its connections leads through no relay.
+    pub(crate) fn is_direct(&self, id: ConnectionId) -> bool {
+        self.connections.get(&id).is_some_and(|connection| !scope::is_circuit(&connection.addr))
+    }
+
     /// Whether it need not answer pings: a browser stops the scripts of a hidden page. The transport still detects a dead
     /// link, and a second connection shows that the page is awake.
     pub(crate) fn may_sleep(&self) -> bool {

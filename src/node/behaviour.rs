@@ -4,7 +4,12 @@ use std::sync::Arc;
 
 #[cfg(any(feature = "kad", feature = "mdns", feature = "relay-server"))]
 use libp2p::swarm::behaviour::toggle::Toggle;
-use libp2p::{Multiaddr, PeerId, identify, identity::Keypair, ping, swarm::NetworkBehaviour};
+use libp2p::{
+    Multiaddr, PeerId, identify,
+    identity::Keypair,
+    ping,
+    swarm::{ConnectionId, NetworkBehaviour},
+};
 
 #[cfg(feature = "kad")]
 use crate::discovery::kad;
@@ -125,6 +130,11 @@ impl Behaviour {
     /// Whether there is a circuit between two peers.
     pub(super) fn joins(&self, one: PeerId, other: PeerId) -> bool {
         self.relay_server().is_some_and(|relay| relay.joins(one, other))
+    }
+
+    /// Whether a circuit of this relay leads over a connection.
+    pub(super) fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool {
+        self.relay_server().is_some_and(|relay| relay.has_circuit_over(peer, connection))
     }
 
     /// The relay carries more for a connected peer in a room of this node.

@@ -497,6 +497,10 @@ impl Network for Swarm<Behaviour> {
         self.behaviour().is_served(peer)
     }
 
+    fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool {
+        self.behaviour().has_circuit_over(peer, connection)
+    }
+
     fn served(&self) -> usize {
         self.behaviour().served()
     }

@@ -152,6 +152,11 @@ impl Behaviour {
         self.quota.has_circuit(one, other)
     }
 
+    /// Whether a circuit leads over a connection.
+    pub fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool {
+        !self.quota.circuits_over((peer, connection)).is_empty()
+    }
+
     /// The numbers of reservations and circuits.
     pub fn given(&self) -> [u32; 2] {
         [self.quota.reservations() as u32, self.quota.circuits() as u32]

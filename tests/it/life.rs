@@ -232,8 +232,8 @@ fn a_node_waits_for_the_key_of_one_that_is_ending() {
     let peer = Node::start_in(dir.clone(), "first", &words).peer.clone();
     let key = std::fs::File::open(format!("{state}/identity.key")).expect("a key");
     key.lock().expect("the first node has ended");
-    std::thread::spawn(move || {
-        std::thread::sleep(Duration::from_millis(200));
+    thread::spawn(move || {
+        thread::sleep(Duration::from_millis(200));
         drop(key);
     });
     assert_eq!(Node::start_in(dir, "second", &words).peer, peer);

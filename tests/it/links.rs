@@ -203,3 +203,45 @@ fn a_node_is_not_its_own_bootstrap_peer() {
     node.until_stat("dialFailures", 1);
     assert!(node.peers().is_empty());
 }
+
+/// The peer with the greater ID closes a second connection, so each of the two has each key once.
+#[test]
+#[cfg(all(feature = "quic", feature = "relay-server"))]
+fn a_second_connection_to_a_relay_does_not_cut_its_circuits() {
+    const QUIC: &str = "/ip4/127.0.0.1/udp/0/quic-v1";
+    let start = |name, words: &[&str]| {
+        Node::start_in(Arc::new(Dir::new()), name, &[words, &["--no-discovery"]].concat())
+    };
+    let scenes = [["1", "2"], ["2", "1"]].map(|[one, other]| {
+        let mut relay =
+            start("relay", &["relay", "--listen", LOOPBACK, "--listen", QUIC, "--secret-key-seed", one]);
+        let [tcp, quic] = ["/tcp/", "/udp/"].map(|part| {
+            until("the address", || {
+                relay.done("whoami", &[]).texts("listening").into_iter().find(|addr| addr.contains(part))
+            })
+        });
+        let named = format!("{tcp}/p2p/{}", relay.peer);
+        // Without a common transport the two stay relayed.
+        let mut ada = start(
+            "ada",
+            &["run", "--tcp-only", "--listen", LOOPBACK, "--relay", &named, "--secret-key-seed", other],
+        );
+        ada.wait("a reservation", |event| {
+            event.text("event") == "listening" && event.text("addr").contains("circuit")
+        });
+        let circuit = format!("{quic}/p2p/{}/p2p-circuit/p2p/{}", relay.peer, ada.peer);
+        let bob = start("bob", &["run", "--quic-only", "--listen", QUIC, "--bootstrap", &circuit]);
+        ada.meets(&bob);
+        ada.done("connect", &[("addr", &tcp)]);
+        let has_two = |peer: &Json| peer.text("peerId") == relay.peer && peer.texts("addrs").len() > 1;
+        until("a second connection", || ada.done("peers", &[]).list("peers").into_iter().find(has_two));
+        (relay, ada, bob)
+    });
+    std::thread::sleep(limits::SURPLUS_GRACE + 2 * limits::SURPLUS_QUIET);
+    for (_relay, mut ada, mut bob) in scenes {
+        bob.say("still there");
+        let next =
+            ada.wait("a message", |event| ["message", "peer_disconnected"].contains(&event.text("event")));
+        assert_eq!(next.text("event"), "message", "{next:?}");
+    }
+}

@@ -112,15 +112,23 @@ impl Connections {
     /// Closes the connections to a peer that has a better one. Messages in transit on a closed connection are lost, and
     /// gossip does not always repeat them: the peers compare what they remember ([`crate::rooms::history`]). A peer
     /// without that protocol, which is another program or version 0.1, keeps both connections until no message was sent or received for a
-    /// while.
+    /// while. A connection that may carry a circuit stays: the relayed connection would end with it.
     pub(super) fn close_surplus(&mut self, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         let Some(surplus) = self.table.surplus.as_mut().filter(|surplus| surplus.due <= now) else { return };
         let messages = Some(messages);
         let is_quiet = surplus.messages == messages;
         *surplus = Surplus { due: now + limits::SURPLUS_QUIET, messages };
-        let mut is_left = false;
+        let (mut is_left, mut has_circuits) = (false, false);
+        let relays = self.table.relays();
         for (peer, entry) in self.table.peers.iter().filter(|(peer, _)| self.local > **peer) {
-            let surplus = entry.surplus();
+            let mut surplus = entry.surplus();
+            surplus.retain(|id| {
+                // Only the relay chooses the connection of an inbound circuit.
+                let is_to_relay = relays.contains(peer) && entry.is_direct(*id);
+                let is_used = is_to_relay || network.has_circuit_over(*peer, *id);
+                has_circuits |= is_used;
+                !is_used
+            });
             // A better connection that died unnoticed must not replace one that works.
             let is_settled = now >= entry.latest + limits::SURPLUS_GRACE && entry.is_checked();
             if !is_settled || !(is_quiet || entry.recalls) {
@@ -133,7 +141,8 @@ impl Connections {
             }
         }
         if !is_left {
-            self.table.surplus = None;
+            self.table.surplus =
+                has_circuits.then_some(Surplus { due: now + limits::SURPLUS_CIRCUIT, messages });
         }
     }
 
