@@ -159,8 +159,6 @@ impl Node {
             self.api.stats.dials = self.api.stats.dials.wrapping_add(1);
             self.api.metrics.dialled(DialOutcome::Connected);
         }
-        self.exposure.was_dialled |=
-            is_inbound && scope::ip_of(&addr).is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
         let was_relayed = self.connections.table.is_relayed(&peer);
         let is_requested = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
         let established = Established { peer, id, addr: addr.clone(), is_inbound };
@@ -168,6 +166,9 @@ impl Node {
         let is_relayed = scope::is_circuit(&addr);
         // A peer that comes through a relay or a punched path could not dial this node.
         let is_unaided = is_inbound && !is_relayed && !was_relayed && !is_requested;
+        self.exposure.was_dialled |= is_inbound
+            && !was_relayed
+            && scope::ip_of(&addr).is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
         let is_private =
             self.traversal.autonat.is_private() && !self.exposure.is_relay && !self.exposure.is_external;
         if is_unaided && !is_private {
