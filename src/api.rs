@@ -263,7 +263,7 @@ pub enum Event {
     PathChanged { peer: PeerId, addr: Multiaddr, is_relayed: bool },
     /// The last connection to a peer is closed.
     PeerDisconnected { peer: PeerId, cause: String },
-    /// Another client of this node has founded a private room, and the node is in it.
+    /// A client has founded a private room, and the node is in it. The same clients receive it as [`Event::Said`].
     RoomFounded(Room),
     /// A private room can be read from now on: a member was reached.
     RoomOpened(Room),

@@ -220,10 +220,15 @@ impl Broker {
     /// Logs a warning, or an info if there was a warning a moment ago.
     pub(super) fn report(&mut self, text: fmt::Arguments<'_>) {
         let mut level = log::Level::Info;
-        if self.quiet <= self.now {
+        if self.may_warn() {
             (level, self.quiet) = (log::Level::Warn, self.now.after(limits::MQTT_REPORT));
         }
         log::log!(level, "MQTT: {text}");
+    }
+
+    /// Whether the next report is a warning.
+    pub(super) fn may_warn(&self) -> bool {
+        self.quiet <= self.now
     }
 
     /// A room that was closed may have been opened since.

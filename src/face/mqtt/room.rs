@@ -70,7 +70,7 @@ impl RoomLink {
             let (messages, is_history) = match &*event {
                 Event::Data(message) => (std::slice::from_ref(message), false),
                 Event::History(messages) => (&messages[..], true),
-                Event::RoomFounded(_) | Event::RoomOpened(_) => {
+                Event::RoomFounded(room) | Event::RoomOpened(room) if *room == self.room => {
                     broker.check_room_again();
                     continue;
                 }
@@ -149,9 +149,9 @@ impl RoomLink {
                     }
                     _ => "",
                 };
+                self.has_warned |= broker.may_warn();
                 broker.report(format_args!("clients are refused for now: {refusal}{advice}"));
                 (self.retry, broker.room) = (broker.now.after(limits::MQTT_RETRY), RoomState::Closed);
-                self.has_warned = true;
             }
         }
         if broker.room == RoomState::Open && std::mem::take(&mut self.has_warned) {
