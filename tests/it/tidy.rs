@@ -123,6 +123,10 @@ fn nothing_prints_or_starts_threads_without_a_result() {
 #[test]
 fn files_and_functions_stay_short() {
     for (path, code) in sources(&["src", "tests", "bench"]) {
+        // The items of a release are a list that a program wrote, one a line.
+        if path.starts_with("tests/released/rust/") && read(&path).starts_with("//! @generated") {
+            continue;
+        }
         let lines = code.lines().count();
         assert!(lines <= FILE_LINES, "{path} has {lines} lines; split it");
         for (name, lines) in functions(&code) {

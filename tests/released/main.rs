@@ -1,0 +1,15 @@
+//! Programs that were written against a release still compile. The test is that this crate compiles: its modules use
+//! every documented item of a release by the path, the signature, the fields and the traits that it had then.
+#![cfg(feature = "default")]
+// A program may use what is deprecated, and may be written in any style.
+#![allow(warnings, clippy::all)]
+
+#[rustfmt::skip]
+#[path = "rust/v0_2.rs"]
+mod v0_2;
+
+fn any<T>() -> T {
+    unreachable!("nothing here is run")
+}
+
+fn is_send(_: impl Send) {}

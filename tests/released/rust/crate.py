@@ -1,0 +1,233 @@
+"""The documented items of the library, read from rustdoc's JSON, and their types as Rust source."""
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+Json = Any
+
+# rustdoc names a foreign type by the module that defines it, which is often private. These are the public ones.
+FOREIGN_MODULES = {
+    "alloc::collections::vec_deque::iter": "std::collections::vec_deque",
+    "std::os::fd": "std::os::fd",
+    "std::os::unix::net": "std::os::unix::net",
+    "libp2p_core::connection": "libp2p::core",
+    "libp2p_core::muxing": "libp2p::core::muxing",
+    "libp2p_core::transport": "libp2p::core::transport",
+    "libp2p_core::upgrade": "libp2p::core::upgrade",
+    "libp2p_core": "libp2p::core",
+    "libp2p_identify": "libp2p::identify",
+    "libp2p_identity": "libp2p::identity",
+    "libp2p_kad::record::store": "libp2p::kad::store",
+    "libp2p_kad": "libp2p::kad",
+    "libp2p_ping": "libp2p::ping",
+    "libp2p_noise": "libp2p::noise",
+    "libp2p_swarm::behaviour": "libp2p::swarm::behaviour",
+    "libp2p_swarm::dial_opts": "libp2p::swarm::dial_opts",
+    "libp2p_swarm::dummy": "libp2p::swarm::dummy",
+    "libp2p_swarm::handler": "libp2p::swarm::handler",
+    "libp2p_swarm": "libp2p::swarm",
+    "multiaddr": "libp2p::multiaddr",
+    "multihash": "libp2p::multihash",
+    "async_executor": "smol",
+    "futures_core::future": "futures::future",
+    "futures_core": "futures",
+    "futures_util::future": "futures::future",
+    "futures_io": "futures",
+    "rustix::pid": "rustix::process",
+    "rustls::server": "rustls::server",
+    "rustls_pki_types": "rustls::pki_types",
+}
+PRELUDE = {"Box", "Clone", "Copy", "Default", "Eq", "From", "Future", "Iterator", "Option", "Ord", "PartialEq"}
+PRELUDE |= {"PartialOrd", "Send", "String", "Sync", "Unpin", "Vec"}
+
+
+class Unnameable(Exception):
+    """A type that a program can hold but cannot write down."""
+
+
+def document(checkout: Path) -> Json:
+    """Runs rustdoc with the default features. Items with `#[doc(hidden)]` are left out."""
+    cargo = os.environ.get("CARGO", "cargo")
+    subprocess.run(
+        [cargo, "rustdoc", "--quiet", "--locked", "--lib", "--", "-Zunstable-options", "--output-format=json"],
+        cwd=checkout,
+        env={**os.environ, "RUSTDOC": str(Path(__file__).resolve().with_name("rustdoc"))},
+        check=True,
+    )
+    metadata = subprocess.check_output([cargo, "metadata", "--no-deps", "--format-version=1"], cwd=checkout)
+    return json.loads(Path(json.loads(metadata)["target_directory"], "doc/warren.json").read_text())
+
+
+def tagged(value: Json) -> tuple[str, Json]:
+    """The variant and the content of one of rustdoc's enums."""
+    return (value, None) if isinstance(value, str) else next(iter(value.items()))
+
+
+class Crate:
+    """Items by their public paths. A path has no `warren::` in front."""
+
+    def __init__(self, document: Json) -> None:
+        self.index: dict[str, Json] = document["index"]
+        self.definitions: dict[str, Json] = document["paths"]
+        self.items: dict[str, Json] = dict(sorted(self._walk(self.item(document["root"]), "")))
+        self.paths: dict[int, str] = {}
+        for path in sorted(self.items, key=lambda path: path.count("::")):
+            self.paths.setdefault(self.items[path]["id"], path)
+
+    def item(self, number: int) -> Json:
+        return self.index[str(number)]
+
+    def impls(self, item: Json) -> list[Json]:
+        """The `impl` blocks of a type or trait, without those that hold for every type."""
+        blocks = [self.item(number)["inner"]["impl"] for number in tagged(item["inner"])[1].get("impls", [])]
+        return [block for block in blocks if not block["blanket_impl"] and not block["is_negative"]]
+
+    def fields(self, shape: Json) -> tuple[list[Json], bool]:
+        """The public fields of a struct or variant, and whether it has no others."""
+        content = tagged(shape)[1] or []
+        if isinstance(content, dict):
+            return [self.item(number) for number in content["fields"]], not content["has_stripped_fields"]
+        return [self.item(number) for number in content if number is not None], None not in content
+
+    def members(self, item: Json) -> list[str]:
+        """The names of an item's fields, variants, methods and constants."""
+        kind, inner = tagged(item["inner"])
+        if kind == "trait":
+            return [self.item(number)["name"] for number in inner["items"]]
+        if kind not in ("struct", "enum"):
+            return []
+        parts = self.fields(inner["kind"])[0] if kind == "struct" else [self.item(n) for n in inner["variants"]]
+        parts += [self.item(n) for block in self.impls(item) if not block["trait"] for n in block["items"]]
+        return [part["name"] for part in parts]
+
+    def names(self) -> set[str]:
+        """The path of every item and of every member."""
+        members = {f"{path}::{name}" for path, item in self.items.items() for name in self.members(item)}
+        return members | set(self.items)
+
+    def _walk(self, module: Json, prefix: str) -> Iterator[tuple[str, Json]]:
+        for number in module["inner"]["module"]["items"]:
+            item = self.item(number)
+            name = item["name"]
+            if use := item["inner"].get("use"):
+                item, name = self.index.get(str(use["id"]), item), use["name"]
+                if use["is_glob"] and "module" in item["inner"]:
+                    yield from self._walk(item, prefix)
+                    continue
+            yield prefix + name, item
+            if "module" in item["inner"]:
+                yield from self._walk(item, f"{prefix}{name}::")
+
+
+class Writer:
+    """Writes types. `own` stands for `Self`, and `elided` for each lifetime that the source leaves out."""
+
+    def __init__(self, crate: Crate, own: str = "Self", elided: str = "'_") -> None:
+        self.crate, self.own, self.elided = crate, own, elided
+
+    def type(self, value: Json) -> str:
+        kind, inner = tagged(value)
+        match kind:
+            case "primitive":
+                return "!" if inner == "never" else str(inner)
+            case "generic":
+                return self.own if inner == "Self" else str(inner)
+            case "resolved_path":
+                return self.path(inner)
+            case "tuple":
+                return f"({', '.join(map(self.type, inner))}{',' * (len(inner) == 1)})"
+            case "slice":
+                return f"[{self.type(inner)}]"
+            case "array":
+                if not inner["len"].isalnum():
+                    raise Unnameable(inner["len"])
+                return f"[{self.type(inner['type'])}; {inner['len']}]"
+            case "borrowed_ref":
+                lifetime = f"{self.lifetime(inner['lifetime'])} ".removeprefix("'_ ")
+                target = self.type(inner["type"])
+                is_sum = " + " in target and target.startswith(("impl ", "dyn "))
+                return f"&{lifetime}{'mut ' * inner['is_mutable']}{f'({target})' if is_sum else target}"
+            case "impl_trait":
+                return f"impl {self.bounds(inner)}"
+            case "dyn_trait":
+                return f"dyn {' + '.join(self.path(bound['trait']) for bound in inner['traits'])}"
+            case "function_pointer":
+                return "fn" + self.call([t for _, t in inner["sig"]["inputs"]], inner["sig"]["output"])
+            case "qualified_path":
+                trait = f" as {self.path(inner['trait'])}" if inner["trait"] else ""
+                return f"<{self.type(inner['self_type'])}{trait}>::{inner['name']}"
+        raise ValueError(f"a type of the kind '{kind}' cannot be written yet")
+
+    def lifetime(self, name: str | None) -> str:
+        return self.elided if name in (None, "'_") else str(name)
+
+    def path(self, path: Json) -> str:
+        return self.name(path["id"]) + self.arguments(path["args"])
+
+    def name(self, number: int) -> str:
+        if number in self.crate.paths:
+            return self.crate.paths[number]
+        definition = self.crate.definitions.get(str(number))
+        if not definition or definition["crate_id"] == 0:
+            raise Unnameable(definition["path"][-1] if definition else number)
+        *modules, name = definition["path"]
+        for length in range(len(modules), 0, -1):
+            if module := FOREIGN_MODULES.get("::".join(modules[:length])):
+                return f"{module}::{name}"
+        if modules[0] not in ("core", "alloc", "std"):
+            return f"{modules[0]}::{name}"
+        return str(name) if name in PRELUDE or modules[1] == "result" else f"std::{modules[1]}::{name}"
+
+    def arguments(self, arguments: Json, more: list[str] | None = None) -> str:
+        kind, inner = tagged(arguments or {"angle_bracketed": {"args": [], "constraints": []}})
+        if kind == "parenthesized":
+            return self.call(inner["inputs"], inner["output"])
+        words = []
+        for sort, value in map(tagged, inner["args"]):
+            words.append({"lifetime": self.lifetime, "type": self.type, "const": lambda c: c["expr"]}[sort](value))
+        for constraint in inner["constraints"]:
+            sort, value = tagged(constraint["binding"])
+            words.append(
+                constraint["name"]
+                + (f" = {self.type(value['type'])}" if sort == "equality" else f": {self.bounds(value)}")
+            )
+        words += more or []
+        return f"<{', '.join(words)}>" if words else ""
+
+    def call(self, inputs: list[Json], output: Json) -> str:
+        """What follows `fn` or `Fn`, where left-out lifetimes begin anew."""
+        inside = Writer(self.crate, self.own)
+        return f"({', '.join(map(inside.type, inputs))})" + (f" -> {inside.type(output)}" if output else "")
+
+    def bounds(self, bounds: list[Json]) -> str:
+        words = []
+        for kind, inner in map(tagged, bounds):
+            if kind == "trait_bound":
+                words.append("?" * (inner["modifier"] == "maybe") + self.path(inner["trait"]))
+            elif kind == "outlives":
+                words.append(self.lifetime(inner))
+            else:
+                words.append(f"use<{', '.join(tagged(captured)[1] for captured in inner)}>")
+        return " + ".join(words)
+
+    def generics(self, *scopes: Json, lifetime: str = "") -> tuple[str, str]:
+        """The parameters in angle brackets and the `where` clause of an `impl` block and a function together."""
+        parameters, conditions = [lifetime] if lifetime else [], []
+        for scope in scopes:
+            for parameter in scope["params"]:
+                name, (kind, inner) = parameter["name"], tagged(parameter["kind"])
+                if kind == "const":
+                    parameters.append(f"const {name}: {self.type(inner['type'])}")
+                elif not inner.get("is_synthetic") and name != "'_":
+                    parameters.append(name)
+                    if inner.get("bounds"):
+                        conditions.append(f"{name}: {self.bounds(inner['bounds'])}")
+            for kind, inner in map(tagged, scope["where_predicates"]):
+                if kind == "bound_predicate" and inner["bounds"]:
+                    conditions.append(f"{self.type(inner['type'])}: {self.bounds(inner['bounds'])}")
+        parameters.sort(key=lambda parameter: not parameter.startswith("'"))
+        return f"<{', '.join(parameters)}>" * bool(parameters), f" where {', '.join(conditions)}" * bool(conditions)
