@@ -1,4 +1,4 @@
-//! The JSON schema. Only this module knows the form of commands and events in JSON; README documents it.
+//! The JSON schema. Only this module knows the form of commands and events in JSON; docs/json.md has it.
 //!
 //! A command is one object on one line, `{"cmd":"send","text":"hi","id":1}`, or one of the bare words
 //! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.

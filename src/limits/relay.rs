@@ -50,7 +50,7 @@ pub const RELAY_RETRY_FIRST: Duration = Duration::from_secs(1);
 pub const RELAY_RETRY_MOST: Duration = Duration::from_secs(15 * 60);
 
 // The defaults of `warren relay` suit a machine with 64 MB of RAM. `warren-bench relay-load` measures what each of
-// these costs: bench/README.md has the figures.
+// these costs: docs/performance.md has the figures.
 
 /// Peers that can be reached through `warren relay`. Unit: reservations, each a connection.
 pub const RELAY_RESERVATIONS: u64 = 256;

@@ -18,7 +18,7 @@ use crate::{
 /// The fields of a command.
 pub(super) struct Fields(pub(super) JsonValue);
 
-/// All commands, in the order of README.
+/// All commands, in the order of docs/json.md.
 const COMMANDS: &[&str] = &[
     "send",
     "join",

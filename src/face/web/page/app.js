@@ -1,4 +1,4 @@
-// The web page of a node: receives events and sends commands over a WebSocket, in the JSON of README. Received text is
+// The web page of a node: receives events and sends commands over a WebSocket, in the JSON of docs/json.md. Received text is
 // inserted by textContent only, and the constants below limit how much of it is kept.
 "use strict";
 
