@@ -1,0 +1,275 @@
+#!/usr/bin/env python3
+"""Runs the shell examples of the manual as they stand, in network namespaces, and checks their outcome.
+
+    docs/examples.py --warren PATH [PAGE...]      all Markdown files, if no page is given
+
+      ada's PC ─┬─ NAT ─┬─ the Internet ─ the server, relay.example.net
+        the Pi ─┘       └─ NAT ─ bob's PC
+
+Each page gets a new lab, from which nothing leads out, and its `sh` blocks run in order, line by line. The server
+runs `warren relay` unless the page has commands for the server. The Pi runs sshd. In a page:
+
+    # On bob's PC:          the following commands run on that machine; a block begins on ada's PC
+    COMMAND                 must exit with 0
+    COMMAND  # prints: TEXT must also print TEXT; it is repeated for a while, as a reader would do
+    <!-- not run: WHY -->   on the line above a block that this lab cannot run
+
+A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
+ends, and must still run when the page ends. A `conf` block is saved under the name in its first line. $ADA, $BOB and
+$PI are peer IDs, and $INVITATION is the latest invitation that a command printed. `cargo run --release --` starts the
+program of --warren instead of building one.
+
+Needs root, ip, nft, curl, OpenSSH and mosquitto's tools. Without namespaces it prints "skipped: ...". Exit code 0 or 1.
+"""
+
+import argparse
+import contextlib
+import os
+import pty
+import re
+import subprocess
+import sys
+import tempfile
+import termios
+import threading
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+MACHINES = {"ada's PC": "ada", "bob's PC": "bob", "the Pi": "pi", "the server": "server"}
+PATIENCE_SECONDS = 45
+NODE = re.compile(r"(warren|cargo run --release --) (run|relay)\b(?!.* --check)")
+CLIENT_THAT_STAYS = re.compile(r"warren (sub|serve|forward)\b|mosquitto_sub\b")
+
+# When the first process in these namespaces ends, the kernel ends all others and removes the network.
+UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+
+# Runs in the lab's folder. The namespace that it begins in is the Internet.
+SETUP = r"""
+mount -t tmpfs tmpfs /run
+printf '127.0.0.1 localhost\n11.0.1.2 relay.example.net\n' >hosts
+mount --bind hosts /etc/hosts
+echo 1 >/proc/sys/net/ipv4/ip_forward
+for name in server home2 home3 ada pi bob; do
+    ip netns add $name
+    ip -n $name link set lo up
+    mkdir -m 700 $name $name/run
+done
+address() { ip -n $1 addr add $2.$3/24 dev up0; ip -n $1 link set up0 up; ip -n $1 route add default via $2.1; }
+online() {
+    ip link add $1 up type veth peer name up0 netns $1
+    ip addr add $2.1/24 dev $1
+    address $1 $2 2
+}
+at_home() { ip -n home$2 link add name to-$1 up master lan type veth peer name up0 netns $1; address $1 192.168.$2 $3; }
+online server 11.0.1
+for n in 2 3; do
+    online home$n 11.0.$n
+    ip -n home$n link add lan up type bridge mcast_snooping 0
+    ip -n home$n addr add 192.168.$n.1/24 dev lan
+    ip netns exec home$n sh -ec 'echo 1 >/proc/sys/net/ipv4/ip_forward; nft -f -' <<END
+table ip home {
+    chain out { type nat hook postrouting priority 100; oifname "up0" masquerade; }
+    chain in { type filter hook input priority 0; iifname "up0" ct state new drop; }
+    chain through { type filter hook forward priority 0; iifname "up0" ct state new drop; }
+}
+END
+done
+at_home ada 2 2
+at_home pi 2 3
+at_home bob 3 2
+
+mkdir bin /run/sshd
+ln -s "$WARREN" bin/warren
+printf '#!/bin/sh\n[ "$1 $2 $3" = "run --release --" ] && shift 3 && exec warren "$@"\n' >bin/cargo
+# ssh ignores $HOME, so this keeps it away from the user's own files.
+printf '#!/bin/sh\nexec %s -F %s/ssh_config "$@"\n' "$(command -v ssh)" "$PWD" >bin/ssh
+chmod +x bin/cargo bin/ssh
+ssh-keygen -q -t ed25519 -N '' -f key
+printf '%s\n' "IdentityFile $PWD/key" 'UserKnownHostsFile /dev/null' 'StrictHostKeyChecking no' >ssh_config
+printf '%s\n' "HostKey $PWD/key" "AuthorizedKeysFile $PWD/key.pub" 'StrictModes no' >sshd_config
+ip netns exec pi /usr/sbin/sshd -f "$PWD/sshd_config"
+"""
+
+
+class Failed(Exception):
+    """An example did not do what its page says."""
+
+
+@dataclass(frozen=True)
+class Command:
+    place: str
+    machine: str
+    text: str
+    prints: str = ""
+
+    def failed(self, why: str, output: str) -> Failed:
+        return Failed(f"{self.place}: on {self.machine}, `{self.text}` {why}. Its output:\n{output}")
+
+
+def blocks(page: Path) -> Iterator[list[Command]]:
+    """The commands of each block that is to be run."""
+    text = page.read_text()
+    pattern = r"^(?:<!-- not run: ([^\n]+) -->\n)?```(sh|bash|shell|console|conf)\n(.*?)^```$"
+    for block in re.finditer(pattern, text, re.MULTILINE | re.DOTALL):
+        excuse, language, body = block.groups()
+        first = text.count("\n", 0, block.start(3)) + 1
+        name = os.path.relpath(page, ROOT)
+        if excuse:
+            print(f"not run  {name}:{first}: {excuse}")
+        elif language == "conf":
+            file = body.splitlines()[0].removeprefix("# ")
+            yield [Command(f"{name}:{first}", "ada", f"cat >{file} <<'END'\n{body}END")]
+        else:
+            yield list(commands(name, first, body))
+
+
+def commands(name: str, first: int, body: str) -> Iterator[Command]:
+    machine, begun = "ada", ""
+    for number, line in enumerate(body.splitlines(), first):
+        if heading := re.fullmatch(r"# On (.+):", line):
+            if heading[1] not in MACHINES:
+                raise Failed(f"{name}:{number}: '{heading[1]}' is none of: {', '.join(MACHINES)}")
+            machine = MACHINES[heading[1]]
+        elif line.endswith("\\"):
+            begun += line + "\n"
+        elif line and not line.startswith("#"):
+            text, _, prints = (begun + line).partition(" # prints: ")
+            yield Command(f"{name}:{number}", machine, text.strip(), prints)
+            begun = ""
+
+
+def soon(condition: Callable[[], bool]) -> bool:
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while not condition():
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(0.3)
+    return True
+
+
+class Terminal:
+    """A command that keeps running, and what it has printed."""
+
+    def __init__(self, lab: "Lab", command: Command) -> None:
+        self.command, self.output = command, ""
+        ours, theirs = pty.openpty()
+        termios.tcsetwinsize(ours, (50, 200))
+        self.process = lab.start(command.machine, command.text, theirs, theirs)
+        os.close(theirs)
+        threading.Thread(target=self.read, args=[ours], daemon=True).start()
+
+    def read(self, terminal: int) -> None:
+        with contextlib.suppress(OSError):  # EIO is how a terminal ends.
+            while data := os.read(terminal, 4096):
+                self.output += data.decode(errors="replace")
+
+    def expect(self, what: str, condition: Callable[[], bool]) -> None:
+        is_met = soon(lambda: self.process.poll() is not None or condition())
+        if self.process.poll() is not None:
+            raise self.command.failed(f"ended with {self.process.returncode}", self.output)
+        if not is_met:
+            raise self.command.failed(f"did not {what}", self.output)
+
+    def check(self) -> None:
+        self.expect(f"print '{self.command.prints}'", lambda: self.command.prints in self.output)
+
+
+class Lab:
+    """The machines of one page."""
+
+    def __init__(self, folder: Path, warren: Path) -> None:
+        self.folder = folder
+        self.terminals: list[Terminal] = []
+        self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
+        self.variables["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
+        subprocess.run(["sh", "-ec", SETUP], cwd=folder, env=self.variables | {"WARREN": str(warren)}, check=True)
+        for machine in MACHINES.values():
+            self.variables[machine.upper()] = self.call(machine, "warren id --short")[1].split()[-1]
+
+    def start(self, machine: str, text: str, stdin: int, stdout: int) -> subprocess.Popen[bytes]:
+        home = self.folder / machine
+        return subprocess.Popen(
+            ["ip", "netns", "exec", machine, "bash", "-uo", "pipefail", "-c", text],
+            stdin=stdin,
+            stdout=stdout,
+            stderr=subprocess.STDOUT,
+            cwd=home,
+            env=self.variables | {"HOME": str(home), "XDG_RUNTIME_DIR": f"{home}/run"},
+            start_new_session=True,
+        )
+
+    def call(self, machine: str, text: str) -> tuple[bool, str]:
+        """Whether a command succeeded, and its output."""
+        process = self.start(machine, text, subprocess.DEVNULL, subprocess.PIPE)
+        try:
+            output = process.communicate(timeout=PATIENCE_SECONDS)[0]
+        except subprocess.TimeoutExpired as late:
+            return False, (late.output or b"").decode(errors="replace") + "(it did not end)"
+        return process.returncode == 0, output.decode(errors="replace")
+
+    def run(self, command: Command) -> None:
+        if NODE.match(command.text):
+            self.terminals.append(Terminal(self, command))
+            self.terminals[-1].expect("start a node", lambda: self.call(command.machine, "warren ctl status")[0])
+        elif CLIENT_THAT_STAYS.match(command.text):
+            self.terminals.append(Terminal(self, command))
+        else:
+            self.finish(command)
+
+    def finish(self, command: Command) -> None:
+        output = ""
+
+        def succeeds() -> bool:
+            nonlocal output
+            is_done, output = self.call(command.machine, command.text)
+            return is_done and command.prints in output
+
+        if not (soon(succeeds) if command.prints else succeeds()):
+            raise command.failed(f"did not succeed with '{command.prints}'" if command.prints else "failed", output)
+        if invitation := re.search(r"^warren:\S+$", output, re.MULTILINE):
+            self.variables["INVITATION"] = invitation[0]
+
+
+def run_page(page: Path, warren: Path) -> None:
+    examples = list(blocks(page))
+    if not examples:
+        return
+    with tempfile.TemporaryDirectory(prefix="warren-examples-", ignore_cleanup_errors=True) as folder:
+        lab = Lab(Path(folder), warren)
+        if not any(command.machine == "server" for block in examples for command in block):
+            lab.run(Command("the lab", "server", "warren relay --no-stdin"))
+        for block in examples:
+            for command in block:
+                lab.run(command)
+            for terminal in lab.terminals:
+                terminal.check()
+    print(f"ok       {os.path.relpath(page, ROOT)}: {sum(map(len, examples))} commands")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--warren", type=Path, required=True)
+    parser.add_argument("pages", type=Path, nargs="*")
+    options = parser.parse_args()
+    warren = options.warren.resolve()
+    if os.getpid() == 1 and os.environ.get("WARREN_EXAMPLES_LAB"):
+        try:
+            run_page(options.pages[0], warren)
+        except Failed as failure:
+            print(f"FAILED   {failure}")
+            return 1
+        return 0
+    if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
+        print("skipped: the manual's examples, since this user can make no namespaces")
+        return 0
+    pages = options.pages or [*sorted(ROOT.glob("*.md")), *sorted(ROOT.glob("*/*.md"))]
+    inside = [*UNSHARE, "env", "WARREN_EXAMPLES_LAB=1", sys.executable, __file__, "--warren", str(warren)]
+    codes = [subprocess.run([*inside, str(page)], check=False).returncode for page in pages]
+    return int(any(codes))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
