@@ -25,7 +25,7 @@ x86_64-unknown-linux-musl|||PCs, virtual machines, containers
 BUNDLES='minimal full'
 
 # Passes of LLVM that shuffle what could stand as it was written, or keep a value in several places. Without them
-# code is no larger and packs 6 % better; what README.md here measured of its speed is within the noise.
+# code is no larger, packs 6 % better, and is as fast within the noise.
 LLVM_ARGS='disable-machine-licm disable-machine-cse disable-lsr disable-post-ra grow-region-complexity-budget=0
 split-spill-mode=size disable-constant-hoisting'
 # A function with a large frame is not inlined: the instructions that reach far into a frame are long, and all differ.

@@ -1,6 +1,6 @@
 //! `sim`: rooms larger than any lab here, as a simulation of discrete events. The same seed gives the same run.
 //!
-//! `sim/world.rs` says what is as in warren and what is left out, `bench/SCALE.md` what came of it.
+//! `sim/world.rs` says what is as in warren and what is left out, `docs/performance.md` what came of it.
 
 mod calibrate;
 mod candidates;

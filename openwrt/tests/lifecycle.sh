@@ -124,7 +124,7 @@ page_has_its_rights() {
 	"remove_$MANAGER" luci-app-warren
 }
 
-# The table of state files, cross/state.md, has each file that there is, and says of it what sysupgrade does.
+# The table of state files, docs/state.md, has each file that there is, and says of it what sysupgrade does.
 every_file_has_its_row() {
 	DONE='the table of state files'
 	sysupgrade -l >/tmp/kept
@@ -140,7 +140,15 @@ every_file_has_its_row() {
 	done
 }
 
-row_of() { grep -F -e "| OpenWrt | \`$1\`" -e "| OpenWrt | \`${1%/*}/\`" "$GIVEN/state.md"; }
+# A file of the state directory needs a row of its own there, and then has OpenWrt's row for that directory.
+row_of() {
+	local name="${1#/etc/warren/}"
+	if [ "$name" != "$1" ]; then
+		grep -qF -e "| \`$name\` |" -e "| \`${name%%/*}/\` |" "$GIVEN/state.md" || return
+		set -- /etc/warren/
+	fi
+	grep -F -e "| OpenWrt | \`$1\`" -e "| OpenWrt | \`${1%/*}/\`" "$GIVEN/state.md"
+}
 
 # Removal leaves what the table says, and a new installation finds it.
 removal() {

@@ -11,6 +11,7 @@ mod chat;
 mod control;
 mod dead_link;
 mod discovery;
+mod docs;
 mod history;
 mod hostile;
 mod id;

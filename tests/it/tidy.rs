@@ -60,7 +60,7 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
 /// `src/face/json.rs` is the one module that knows the schema, so it knows all the names.
 #[test]
 fn the_readme_names_all_of_the_json_schema() {
-    let readme = read("src/face/README.md") + &read("src/config/README.md");
+    let readme = read("docs/json.md");
     let source = read("src/face/json/mail.rs") + &read("src/face/json.rs");
     let source = source.split("#[cfg(test)]").next().expect("what comes before the tests");
     let mut names = Vec::new();
@@ -82,7 +82,7 @@ fn the_readme_names_all_of_the_json_schema() {
     names.extend(commands.map(|(name, _)| name));
     assert!(names.len() > 60, "this test has lost its way into json.rs: {names:?}");
     for name in names {
-        assert!(readme.contains(&format!("`{name}`")), "src/face/README.md says nothing of '{name}'");
+        assert!(readme.contains(&format!("`{name}`")), "docs/json.md says nothing of '{name}'");
     }
 }
 

@@ -1,5 +1,5 @@
 # 16 nodes on one machine: one that the others know by name, and 15 that know nothing else. Prometheus and Grafana.
-# bench/cluster/README.md says how to start it.
+# bench/README.md says how to start it.
 name: warren-study
 
 x-node: &node

@@ -14,7 +14,7 @@ use crate::checks::metrics::{prometheus::Prometheus, until};
 const NODES: u16 = 30;
 const BEHIND_NATS: u16 = 20;
 
-/// As README has it, at another pace.
+/// As docs/monitoring.md has it, at another pace.
 const PROMETHEUS: &str = "
 global: {scrape_interval: 3s}
 scrape_configs:
