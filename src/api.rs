@@ -2,6 +2,7 @@
 //! Faces depend on this module and on nothing else of the node.
 
 mod advice;
+pub(crate) mod current;
 mod event_bus;
 mod mail;
 mod named;
@@ -24,84 +25,22 @@ use libp2p::{Multiaddr, PeerId};
 
 pub use self::{
     advice::{Forwarding, Picture},
-    event_bus::{EventBus, EventReader, Item},
+    event_bus::{EventBus, EventReader},
     mail::{Direct, MailCommand, MailEvent, MailState},
     named::{Health, HostError, HostKind, HostState, NamedHost},
     nat::{NatInfo, NatSummary, Reachability, RouterReport, StunCounts, Support, quic_addr},
-    requests::{Request, Requests},
+    requests::Requests,
     snapshot::*,
     transfers::{FileCommand, Transfer, TransferState},
     tunnels::{Call, OpenChannel, TunnelCommand},
     uplinks::{UplinkInfo, UplinkState},
 };
+#[cfg(not(test))]
+pub use crate::v0_2::api::{Answer, Command, Event, Item, Refusal, Request};
 use crate::{
-    config::OptionChanges,
     limits,
-    rooms::{Content, Invitation, MuteError, Nick, Pattern, PeerName, PeerNameError, Role, Room},
+    rooms::{Content, Nick, Pattern, Room},
 };
-
-/// A command that a face sends to the node.
-#[derive(Clone, Debug)]
-pub enum Command {
-    /// Send a message to a room, or to the first room joined.
-    Send { room: Option<Room>, content: Content },
-    /// Join a room.
-    Join(Room),
-    /// Join the room of an invitation, and dial the members that it names.
-    Accept(Invitation),
-    /// Return an invitation to a room, or to the first one joined. With a role to a private one, which is made if there is none
-    /// of that name.
-    Invite { room: Option<Room>, role: Option<Role> },
-    /// End all open invitations to a private room, or have no keeper keep it any more.
-    Revoke { room: Option<Room>, keepers: bool },
-    /// Remove a member of a private room.
-    Remove { room: Option<Room>, peer: PeerName },
-    /// Leave a room.
-    Leave(Room),
-    /// Be in a room until the client that asks for it disconnects.
-    Visit(Room),
-    /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
-    /// it sends itself, as [`Event::Said`], in the order of all messages.
-    Listen { own: bool },
-    /// The client has disconnected. Not a command of users.
-    Disconnected,
-    /// Dial an address once.
-    Connect(Multiaddr),
-    /// Close all connections to a peer.
-    Disconnect(PeerId),
-    /// Do not show the messages of a peer any more.
-    Mute(PeerName),
-    /// Show them from now on.
-    Unmute(PeerName),
-    /// List the muted peers.
-    Muted,
-    /// Write to one peer, or list such messages.
-    Mail(MailCommand),
-    /// Send, accept or list files.
-    File(FileCommand),
-    /// Use a service of a peer, or offer one.
-    Tunnel(TunnelCommand),
-    /// Change the nickname.
-    Nick(Nick),
-    /// List the connected peers.
-    Peers,
-    /// List the joined rooms and their members.
-    Rooms,
-    /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
-    History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier },
-    /// Return the node's peer ID, nickname, addresses and rooms.
-    WhoAmI,
-    /// Return the counters.
-    Stats,
-    /// [`Command::WhoAmI`] and [`Command::Stats`] in one, and what works and what does not.
-    Status,
-    /// Return the type of the node's NAT, and whether peers can dial the node.
-    Nat,
-    /// Read the configuration file again.
-    Reload,
-    /// Stop the node.
-    Quit,
-}
 
 /// Which messages from before a face wants.
 #[derive(Clone, Debug)]
@@ -128,173 +67,8 @@ impl Earlier {
     }
 }
 
-/// The answer to a command that succeeded.
-#[derive(Clone, Debug)]
-pub enum Answer {
-    /// The command is done, or in progress.
-    Done,
-    /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
-    /// of the gossip data.
-    Sent { room: Room, id: MessageId },
-    /// To [`Command::Peers`].
-    Peers(Vec<PeerInfo>),
-    /// To [`Command::Rooms`].
-    Rooms(Vec<RoomInfo>),
-    /// To [`Command::History`], the oldest first.
-    History(Room, Vec<Message>),
-    /// To [`Command::WhoAmI`].
-    WhoAmI(WhoAmI),
-    /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
-    Transfers(Vec<Transfer>),
-    /// To [`Command::Stats`].
-    Stats(Box<Stats>),
-    /// To [`Command::Status`].
-    Status(WhoAmI, Box<Stats>, Diagnosis),
-    /// To [`Command::Nat`].
-    Nat(NatInfo),
-    /// To [`Command::Invite`].
-    Invitation(Invitation),
-    /// To [`Command::Join`] and [`Command::Accept`]: the name that the room has here.
-    Joined { room: Room, is_private: bool },
-    /// To [`Command::Remove`]: the peer, and the others that came by the same invitation.
-    Removed(PeerId, Vec<PeerId>),
-    /// To [`Command::Mute`] and [`Command::Unmute`]: the peer that was meant.
-    Peer(PeerId, Option<Nick>),
-    /// To [`MailCommand::Send`].
-    Direct(Box<Direct>),
-    /// To [`MailCommand::Inbox`], the oldest first.
-    Inbox(Vec<Direct>),
-    /// To [`TunnelCommand::Fleet`].
-    Fleet(Vec<(PeerId, Option<Nick>)>),
-    /// To [`Command::Muted`].
-    Muted(Vec<(PeerId, Option<Nick>)>),
-    /// To [`Command::Reload`].
-    Reloaded(OptionChanges),
-}
-
-/// Why a command failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    #[error("nobody else is in room '{0}' yet; the message was not sent")]
-    NoPeers(Room),
-    #[error("not in room '{0}'; join it first")]
-    NotInRoom(Room),
-    #[error("in no room; join one first")]
-    NoRoom,
-    #[error("already in {most} rooms; leave one first", most = limits::ROOMS)]
-    TooManyRooms,
-    #[error("{0} bytes are too many; at most {most} fit in a message", most = limits::TEXT_BYTES)]
-    TooLong(usize),
-    #[error("a message cannot be empty")]
-    EmptyText,
-    #[error("a plain room takes text only: no actions, and no subjects")]
-    TextOnly,
-    #[error("cannot dial '{addr}': {why}")]
-    Dial { addr: Multiaddr, why: String },
-    #[error("not connected to {0}")]
-    NotConnected(PeerId),
-    #[error("{0}")]
-    PeerName(PeerNameError),
-    #[error("{0} is this node itself; name another peer")]
-    Itself(PeerId),
-    #[error("{0}")]
-    Tunnel(String),
-    #[error("{0}")]
-    Mute(#[from] MuteError),
-    #[error("{0}")]
-    Mail(String),
-    #[error("{0}")]
-    File(String),
-    #[error("the message could not be published: {0}")]
-    Publish(String),
-    #[error("not reloaded, and nothing has changed: {0}")]
-    Reload(String),
-    #[error(
-        "'{0}' is another room here already; choose another name, which an invitation has behind 'warren:'"
-    )]
-    NameTaken(Room),
-    #[error("'{0}' is not a private room")]
-    NotPrivate(Room),
-    #[error(
-        "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
-    )]
-    Closed(Room),
-    #[error("{0}")]
-    NotAdmitted(String),
-    #[error("only an owner of '{0}' can do that")]
-    NotOwner(Room),
-    #[error(
-        "members of '{0}' have rights on the node's machine; do this there, with 'warren invite' or 'warren ctl join'"
-    )]
-    GrantsRights(Room),
-    #[error("the invitation to '{0}' has expired; ask for a new one")]
-    Expired(Room),
-    #[error("the room has {most} open invitations; revoke them first", most = limits::PRIVATE_INVITATIONS)]
-    TooManyInvitations,
-    #[error("{0} is no member of the room, or this node itself")]
-    NotAMember(PeerId),
-    #[error("{0} is an owner, whom nobody can remove; found a new room without it")]
-    IsOwner(PeerId),
-    #[error("this warren was built without {0}")]
-    NotBuilt(&'static str),
-    #[error("there are no private rooms with --plain")]
-    PlainOnly,
-    #[error("the private room cannot be changed: {0}")]
-    Private(String),
-    #[error("the node is shutting down")]
-    Ended,
-}
-
 /// SHA-256 of a message's gossip data.
 pub type MessageId = [u8; 32];
-
-/// An event of the node.
-#[derive(Clone, Debug)]
-pub enum Event {
-    /// The node has started. This is the first event.
-    Started(WhoAmI),
-    /// The node listens on this address, which ends with its peer ID.
-    Listening(Multiaddr),
-    /// The node no longer listens on this address.
-    ListeningStopped(Multiaddr),
-    /// The first connection to a peer is established.
-    PeerConnected { peer: PeerId, addr: Multiaddr, inbound: bool, is_relayed: bool },
-    /// The best connection to a peer was relayed and is direct now, or the other way round.
-    PathChanged { peer: PeerId, addr: Multiaddr, is_relayed: bool },
-    /// The last connection to a peer is closed.
-    PeerDisconnected { peer: PeerId, cause: String },
-    /// A client has founded a private room, and the node is in it. The same clients receive it as [`Event::Said`].
-    RoomFounded(Room),
-    /// A private room can be read from now on: a member was reached.
-    RoomOpened(Room),
-    /// A peer is a new member of a room.
-    MemberJoined { room: Room, peer: PeerId, nick: Option<Nick> },
-    /// A member of a room has a new nickname, or its first known one.
-    MemberRenamed { room: Room, peer: PeerId, nick: Nick },
-    /// A member left a room.
-    MemberLeft { room: Room, peer: PeerId, nick: Option<Nick> },
-    /// A chat message was received.
-    Message(Message),
-    /// Data was received, or another client of this node sent it.
-    Data(Message),
-    /// Messages of one room, either chat or data, from before this node joined it, or from while it had no connection; the
-    /// oldest first. A reader that is too slow for them does not get them, and can ask for them ([`Command::History`]).
-    History(Vec<Message>),
-    /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
-    Said(Message),
-    /// An event about messages to one peer.
-    Mail(Box<MailEvent>),
-    /// A transfer is in a new state. `is_progress`: only its offset is new.
-    Transfer { transfer: Box<Transfer>, is_progress: bool },
-    /// The type of the node's NAT, as far as it is known now.
-    Nat(NatSummary),
-    /// Whether peers can dial this node, and at which addresses, according to peers that have tried.
-    Reachability { verdict: Reachability, addrs: Vec<Multiaddr> },
-    /// A command failed after its answer, or there is a problem that the operator should know.
-    Problem(String),
-    /// The node has ended. This is the last event.
-    Stopped,
-}
 
 /// A message for display.
 #[derive(Clone, Debug)]
@@ -450,33 +224,6 @@ impl Handle {
         let (snapshots, snapshots_in) = snapshot_channel();
         let inbox = Inbox { requests: requests_in, stop: stop_in, snapshots: snapshots_in };
         (Self { requests, stop, snapshots, event_bus }, inbox)
-    }
-
-    /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
-    /// paces a publisher.
-    pub async fn ask(&self, command: Command) -> Result<Answer, Refusal> {
-        let answer = self.submit(command).await?;
-        answer.recv().await.unwrap_or(Err(Refusal::Ended))
-    }
-
-    /// Sends a command and returns the receiver of its answer, so that a face can send the next command earlier.
-    /// Answers arrive in the order of the commands.
-    pub fn submit(
-        &self,
-        command: Command,
-    ) -> impl Future<Output = Result<Receiver<Result<Answer, Refusal>>, Refusal>> {
-        self.submit_as(command, false)
-    }
-
-    /// The same for a face whose users may be on other machines: see [`Request::is_remote`].
-    pub async fn submit_as(
-        &self,
-        command: Command,
-        is_remote: bool,
-    ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
-        let (answer, receiver) = async_channel::bounded(1);
-        self.requests.send(command, answer, is_remote).await?;
-        Ok(receiver)
     }
 
     /// Stops the node now. [`Command::Quit`] waits until earlier commands are done.

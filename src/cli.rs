@@ -4,6 +4,7 @@
 mod client;
 mod completions;
 mod ctl;
+pub(crate) mod current;
 mod node;
 mod options;
 mod pubsub;
@@ -18,54 +19,17 @@ pub use self::{
         Ctl, CtlCommand, Files as CtlFiles, Inbox as CtlInbox, Listen as CtlListen, Msg as CtlMsg,
         Send as CtlSend, SendFile as CtlSendFile,
     },
-    node::NodeCommand,
     options::NotBuilt,
     pubsub::{Invite, Page, Publish, Subscribe},
     spec::{Mode, Needs},
-    table::NodeOptions,
     tunnels::{Ask, Forward, Serve, Ssh},
 };
 
 use argh::{ArgsInfo, EarlyExit, FromArgs};
 
 use self::table::TABLE;
-
-/// Rooms between machines behind home routers, without a server.
-#[derive(ArgsInfo, FromArgs, Debug)]
-#[argh(
-    help_triggers("-h", "--help", "help"),
-    example = "warren run --room demo                       (prints addresses)\nwarren run --room demo --bootstrap ADDRESS   (on another machine)"
-)]
-pub struct Warren {
-    /// print the version and exit
-    #[argh(switch)]
-    pub version: bool,
-
-    #[argh(subcommand)]
-    pub command: Option<Subcommand>,
-}
-
-/// The subcommands.
-#[derive(ArgsInfo, FromArgs, Debug)]
-#[argh(subcommand)]
-// argh uses these types in expressions, where they need the `::` that rustfmt removes.
-#[rustfmt::skip]
-pub enum Subcommand {
-    Run(NodeCommand::<false>),
-    Relay(NodeCommand::<true>),
-    Id(Id),
-    Nat(Nat),
-    Ctl(Client::<Ctl>),
-    Invite(Client::<Invite>),
-    Page(Client::<Page>),
-    Publish(Client::<Publish>),
-    Subscribe(Client::<Subscribe>),
-    Ssh(Client::<Ssh>),
-    Forward(Client::<Forward>),
-    Serve(Client::<Serve>),
-    Ask(Client::<Ask>),
-    Completions(Completions),
-}
+#[cfg(not(test))]
+pub use crate::v0_2::cli::{NodeCommand, NodeOptions, Subcommand, Warren, parse, parse_line};
 
 /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
 #[derive(ArgsInfo, FromArgs, Clone, Debug, Default)]
@@ -135,30 +99,10 @@ pub enum Exit {
 }
 
 /// Parses the whole command line, without the program's name.
-pub fn parse(args: &[String]) -> Result<Warren, Exit> {
+pub(crate) fn parse_as<T: FromArgs>(args: &[String]) -> Result<T, Exit> {
     let args = split(args);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    Warren::from_args(&["warren"], &args).map_err(|exit| self::exit("warren", &args, exit))
-}
-
-/// Parses one line of a configuration file as the options of a subcommand.
-pub fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
-    let line = line.trim();
-    let (name, value) = match line.find(|c: char| c.is_whitespace() || c == '=') {
-        // `name value`, `name=value` and `name = value`.
-        Some(end) => {
-            let value = line[end..].trim_start();
-            (&line[..end], unquote(value.strip_prefix('=').unwrap_or(value).trim()))
-        }
-        None => (line, None),
-    };
-    let name = format!("--{}", name.trim_start_matches("--"));
-    let args: Vec<&str> = std::iter::once(name.as_str()).chain(value).collect();
-    let subcommand = if mode == Mode::Relay { "relay" } else { "run" };
-    node::parse(mode, &args).map_err(|exit| match self::exit("warren", &[subcommand], exit) {
-        Exit::Usage(message) => message,
-        Exit::Help(_) => "'help' is not an option in a file".into(),
-    })
+    T::from_args(&["warren"], &args).map_err(|exit| self::exit("warren", &args, exit))
 }
 
 /// The value without the quotes around it, or without the comment behind it: a `#` between white space. `None`: there is only

@@ -3,6 +3,7 @@
 
 mod access;
 mod addresses;
+pub(crate) mod current;
 mod error;
 mod file;
 mod file_rule;
@@ -34,12 +35,9 @@ pub use self::{
     tunnels::{Port, Service, TunnelConfig},
 };
 
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-use libp2p::{Multiaddr, PeerId, identity::Keypair};
+use libp2p::{Multiaddr, identity::Keypair};
 
 use self::{
     addresses::{addresses, external, is_loopback, listenable, relays, without_peer},
@@ -48,101 +46,16 @@ use self::{
     state::usual_state_dir,
     transports::{everywhere, transports},
 };
+#[cfg(not(test))]
+pub use crate::v0_2::config::Config;
 use crate::{
-    cli,
+    cli::{self, current::NodeOptions},
     discovery::scope::Prefix,
     files, identity, limits,
     logs::LogConfig,
-    rooms::{Invitation, Keep, Nick, Room, private::Secret},
+    rooms::{Invitation, Room, private::Secret},
     transport::TransportSet,
 };
-
-/// A node's configuration.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Addresses to listen on.
-    pub listen: Vec<Multiaddr>,
-    /// The operator named them. Otherwise they are all interfaces, and a machine without IPv6 is fine.
-    pub is_listen_named: bool,
-    /// The transports to use.
-    pub transports: TransportSet,
-    /// Peers to connect and reconnect to.
-    pub bootstrap: Vec<Multiaddr>,
-    /// STUN servers to use besides the relays and bootstrap peers.
-    pub stun_servers: Vec<ServerName>,
-    /// Relays at which to reserve a slot, with their addresses.
-    pub relays: Vec<(PeerId, Multiaddr)>,
-    /// External addresses that the operator named.
-    pub external: Vec<Multiaddr>,
-    /// Rooms to join. A message without a room goes to the first.
-    pub rooms: Vec<Room>,
-    /// What opens the private ones among them.
-    pub secrets: Vec<(Room, Secret)>,
-    /// The nickname. The default is the end of the peer ID.
-    pub nick: Option<Nick>,
-    /// Local networks in addition to those of the interfaces.
-    pub lan: Vec<Prefix>,
-    /// The DHT in which to find the members of rooms, if any.
-    pub dht: Option<DhtNetwork>,
-    /// Request port mappings from the router.
-    pub portmap: bool,
-    /// Dial only the peers that the operator named.
-    pub no_discovery: bool,
-    /// If there are some, only these peers may connect, and those that the operator named.
-    pub allow: Vec<PeerId>,
-    /// Peers that may not connect, and whose messages are ignored.
-    pub deny: Vec<PeerId>,
-    /// Messages a second that are accepted from each author.
-    pub author_rate: Option<u32>,
-    /// Messages to one peer.
-    pub mail: MailConfig,
-    /// The peers that may send files.
-    pub file_rules: Vec<FileRule>,
-    /// What peers may use through tunnels, and the fleet.
-    pub tunnels: TunnelConfig,
-    /// Run as a relay.
-    pub is_relay: bool,
-    /// Limits on what a relay gives to its peers.
-    pub relay_limits: RelayLimits,
-    /// The files beside the key; none for a temporary identity.
-    pub kept: Option<Kept>,
-    /// Where the private rooms are that this user has, also if another node uses the files.
-    pub private_rooms: Option<PathBuf>,
-    /// Where the key comes from.
-    pub identity: IdentitySource,
-    /// The node does not start without a file for its key: others have its address, or its directory was named.
-    pub needs_key_file: bool,
-    /// Where to write a copy of the key.
-    pub identity_out: Option<PathBuf>,
-    /// Texts to send to the first room as soon as another member is there.
-    pub publish: Vec<String>,
-    /// Whether to read commands from standard input.
-    pub stdin: bool,
-    /// Use JSON lines instead of the chat.
-    pub json: bool,
-    /// Send bare text in StrictSign messages instead of envelopes.
-    pub plain: bool,
-    /// How much of what is said in its rooms the node remembers.
-    pub keep: Keep,
-    /// Where it also writes that. `None`: to memory only.
-    pub history: Option<PathBuf>,
-    /// Use mDNS, in a build that has it.
-    pub mdns: bool,
-    /// The verbosity and the format of the log.
-    pub log: LogConfig,
-    /// Where the control socket is.
-    pub control: ControlSocket,
-    /// The options that this was made of.
-    pub source: ConfigSource,
-    /// Where to serve metrics, if anywhere.
-    pub metrics: Option<SocketAddr>,
-    /// Where to serve the web page, if anywhere.
-    pub web: Option<SocketAddr>,
-    /// Sites whose pages may open a WebSocket, as browsers write them in `Origin`.
-    pub web_origins: Vec<String>,
-    /// The MQTT server, if there is one.
-    pub mqtt: Option<MqttConfig>,
-}
 
 /// Which DHT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -195,19 +108,6 @@ pub struct NatConfig {
     pub json: bool,
 }
 
-impl Config {
-    /// Checks the options of a command line, and those of the configuration file that it names.
-    pub fn new(given: cli::NodeOptions) -> Result<Self, ConfigError> {
-        let mut all = match &given.config {
-            Some(path) => file::read(given.mode, Path::new(path))?,
-            None => cli::NodeOptions::new(given.mode),
-        };
-        all.merge(&given);
-        let config = check(all.clone())?;
-        Ok(Config { source: ConfigSource::new(given, all), ..config })
-    }
-}
-
 impl IdConfig {
     /// `warren id`.
     pub fn new(options: cli::Id) -> Result<Self, ConfigError> {
@@ -253,7 +153,7 @@ impl NatConfig {
     }
 }
 
-fn check(options: cli::NodeOptions) -> Result<Config, ConfigError> {
+fn check(options: NodeOptions) -> Result<current::Config, ConfigError> {
     options.check_built()?;
     match options.mode {
         cli::Mode::Run => check_node(options, &["lobby"], None),
@@ -263,10 +163,10 @@ fn check(options: cli::NodeOptions) -> Result<Config, ConfigError> {
 
 /// `relay_port`: the node is a relay, at this port.
 fn check_node(
-    options: cli::NodeOptions,
+    options: NodeOptions,
     default_rooms: &[&str],
     relay_port: Option<u16>,
-) -> Result<Config, ConfigError> {
+) -> Result<current::Config, ConfigError> {
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mail = MailConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
@@ -292,7 +192,7 @@ fn check_node(
     // Peers on the network cannot dial a node that listens on the loopback interface only.
     let mdns = !options.no_mdns && !options.no_discovery && !listen.iter().all(is_loopback);
     let portmap = !options.no_portmap && !listen.iter().all(is_loopback);
-    Ok(Config {
+    Ok(current::Config {
         listen,
         is_listen_named: !options.listen.is_empty(),
         transports,
@@ -368,7 +268,7 @@ fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
 }
 
 /// The UDP port to listen at, if it is chosen.
-fn udp_port(options: &cli::NodeOptions, transports: TransportSet) -> Result<Option<u16>, ConfigError> {
+fn udp_port(options: &NodeOptions, transports: TransportSet) -> Result<Option<u16>, ConfigError> {
     let Some(value) = &options.udp_port else { return Ok(None) };
     let without = if options.tcp_only { "tcp-only" } else { "disable-udp" };
     match (transports.has_quic(), options.listen.is_empty()) {

@@ -17,6 +17,8 @@ pub mod cli;
 pub mod config;
 pub mod connections;
 pub mod discovery;
+#[doc(hidden)]
+pub mod entry;
 pub mod face;
 pub mod features;
 pub mod files;
@@ -52,3 +54,6 @@ mod tunnels;
 #[cfg(not(any(feature = "fleet", feature = "forward", feature = "requests")))]
 #[path = "tunnels/inert.rs"]
 mod tunnels;
+// The unit tests are built without it, which proves that no other module depends on it.
+#[cfg(not(test))]
+mod v0_2;

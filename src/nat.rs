@@ -33,7 +33,7 @@ use self::{
 };
 use crate::{
     api::{NatSummary, Reachability},
-    config::Config,
+    config::current::Config,
     connections::table::ConnectionTable,
     discovery::{
         own_addresses,
@@ -99,14 +99,14 @@ pub enum Event {
 
 impl Traversal {
     /// `side`: what arrives at the sockets of QUIC beside QUIC, if this node has such.
-    pub fn new(config: &Config, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
+    pub(crate) fn from_config(config: &Config, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
         let (stun, punch) = Side::split(side);
         Traversal {
-            stun: StunService::new(config, stun, streams),
-            port_mapping: PortMapping::new(config, streams),
-            autonat: AutoNat::new(config, key, streams),
+            stun: StunService::from_config(config, stun, streams),
+            port_mapping: PortMapping::from_config(config, streams),
+            autonat: AutoNat::from_config(config, key, streams),
             hole_punch: HolePunch::new(streams, punch),
-            uplinks: Uplinks::of_node(config),
+            uplinks: Uplinks::from_config(config),
         }
     }
 

@@ -45,12 +45,16 @@ use self::{
     listening::Listening,
     reload::Reloads,
 };
+#[cfg(not(test))]
+pub use crate::v0_2::node::StartError;
 use crate::{
     api::{
-        self, Answer, Command, Event, EventBus, Handle, Inbox, Refusal, Request, SnapshotRequest, Stats,
-        WhoAmI,
+        self,
+        current::{
+            Answer, Command, Event, EventBus, Handle, Inbox, Refusal, Request, SnapshotRequest, Stats, WhoAmI,
+        },
     },
-    config::{self, Config},
+    config::{self, current::Config},
     connections::{
         Connections,
         dial_error::{detail, is_missing_family, is_permanent},
@@ -69,7 +73,7 @@ use crate::{
     tunnels::Tunnels,
 };
 
-/// A node. Made by [`Node::new`], consumed by [`Node::run`].
+/// A node. Made by [`Node::from_config`], consumed by [`Node::run`].
 pub struct Node {
     swarm: Swarm<Behaviour>,
     listening: Listening,
@@ -132,7 +136,7 @@ impl Timer {
 
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub(crate) enum StartFault {
     #[error("cannot listen on {addr}: {why}")]
     Listen { addr: Multiaddr, why: String },
     #[error("cannot set up the transport: {0}")]
@@ -161,15 +165,15 @@ impl Node {
     /// A node that listens, and is in its rooms. Connections run as tasks on `executor`.
     ///
     /// # Errors
-    /// See [`StartError`].
-    pub fn new(
+    /// See [`StartFault`].
+    pub(crate) fn from_config(
         config: &Config,
         key: Keypair,
         executor: Arc<Executor<'static>>,
-    ) -> Result<(Self, Handle), StartError> {
+    ) -> Result<(Self, Handle), StartFault> {
         let local = key.public().to_peer_id();
         let built =
-            transport::build(&key, config.transports).map_err(|e| StartError::Transport(e.to_string()))?;
+            transport::build(&key, config.transports).map_err(|e| StartFault::Transport(e.to_string()))?;
         let Built { transport, driver, circuits: mut relay_client, side, handshakes, budget } = built;
         task::spawn(&executor, driver).detach();
         relay_client.set_named(config.relays.iter().cloned());
@@ -186,10 +190,16 @@ impl Node {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
             browsers,
-            connections: Connections::new(config, local, others(&config.bootstrap, local), &streams, now),
-            rooms: Rooms::new(config, &key, nick, &streams, event_bus.clone()),
+            connections: Connections::from_config(
+                config,
+                local,
+                others(&config.bootstrap, local),
+                &streams,
+                now,
+            ),
+            rooms: Rooms::from_config(config, &key, nick, &streams, event_bus.clone()),
             mail: Mail::new(config, &key, &streams, &event_bus),
-            traversal: Traversal::new(config, &key, side, &streams),
+            traversal: Traversal::from_config(config, &key, side, &streams),
             transfers: Transfers::new(config, &streams, &event_bus),
             dht: Dht::new(),
             attestor: Attestor::new(&streams, config.is_relay),
@@ -213,13 +223,13 @@ impl Node {
         Ok((node, handle))
     }
 
-    fn begin(&mut self, config: &Config) -> Result<(), StartError> {
+    fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
         dht::set_hearsay(&mut self.swarm, self.connections.hearsay.clone());
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
         for room in &config.rooms {
-            self.join_configured(room, config).map_err(|why| StartError::Room { room: room.clone(), why })?;
+            self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
         self.transfers.configure(config, &self.rooms);
         Ok(())
@@ -227,7 +237,7 @@ impl Node {
 
     /// Runs until [`Command::Quit`], [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
-        self.api.event_bus.publish(Event::Started(self.who_am_i()));
+        self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.begin(&mut self.rooms);
         let mut handled = 0;
         loop {
@@ -274,7 +284,7 @@ impl Node {
         let is_blocked = self.rooms.is_blocked();
         let inbox = &mut api.inbox;
         let swarm = async { Some(Task::Swarm(Box::new(swarm.select_next_some().await))) };
-        let request = async { inbox.requests.next(is_blocked).await.map(Task::Request) };
+        let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
         let mut others: [Pin<&mut dyn Future<Output = Task>>; _] = [
             pin!((&mut timer.delay).map(|()| Task::Timer)),
             pin!(self.connections.next().map(Task::Connection)),
@@ -342,21 +352,20 @@ impl Node {
                 Err(Refusal::NotBuilt(features::MODERATION.noun))
             }
             Command::Send { room, content } => {
-                return self.in_rooms(|rooms, cx| rooms.send(room, content, (client, answer), cx));
+                return self.in_rooms(|rooms, cx| rooms.send_message(room, content, (client, answer), cx));
             }
             Command::Join(room) => self.join(room.clone()).map(|()| self.joined(room)),
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
             Command::Invite { room, role } => self.invite(room, role, client).map(Answer::Invitation),
-            Command::Revoke { room, keepers } => {
-                self.room(room).and_then(|room| self.rooms.revoke(&room, keepers)).map(|()| Answer::Done)
-            }
-            Command::Remove { room, peer } => {
-                self.room(room).and_then(|room| self.rooms.remove(&room, &peer))
-            }
+            Command::Revoke { room, keepers } => self
+                .room(room)
+                .and_then(|room| self.rooms.revoke_invitations(&room, keepers))
+                .map(|()| Answer::Done),
+            Command::Remove { room, peer } => self.room(room).and_then(|room| self.rooms.expel(&room, &peer)),
             Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
             Command::Visit(room) => {
                 self.api.event_bus.visit(client, &room);
-                self.in_rooms(|rooms, cx| rooms.visit(room, client, cx)).map(|()| Answer::Done)
+                self.in_rooms(|rooms, cx| rooms.visit_room(room, client, cx)).map(|()| Answer::Done)
             }
             Command::Listen { own } => {
                 self.api.event_bus.listen(client, own);
@@ -373,7 +382,7 @@ impl Node {
             },
             Command::Mail(command) => return self.mail.on_command(command, answer, &mut self.rooms),
             Command::Mute(peer) => self.mute(&peer),
-            Command::Unmute(peer) => self.rooms.unmute(&peer),
+            Command::Unmute(peer) => self.rooms.unmute_peer(&peer),
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Tunnel(command) => return self.tunnels.on_command(command, &answer, &self.rooms),
             Command::Nick(nick) => {
@@ -384,7 +393,7 @@ impl Node {
                 Ok(Answer::Peers(self.connections.table.infos(|peer| self.rooms.nick_of(peer))))
             }
             Command::History { room, before, limit, wanted } => {
-                self.rooms.history(room, before, limit, &wanted)
+                self.rooms.list_history(room, before, limit, &wanted)
             }
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
             Command::File(command) => return self.transfers.on_command(command, answer, &self.rooms),
@@ -418,7 +427,7 @@ impl Node {
         result
     }
 
-    fn listen(&mut self, config: &Config) -> Result<(), StartError> {
+    fn listen(&mut self, config: &Config) -> Result<(), StartFault> {
         let now = Instant::now();
         for (place, addr) in self.listening.due(now) {
             match self.swarm.listen_on(addr.clone()) {
@@ -428,7 +437,7 @@ impl Node {
                     log::info!("not listening on {addr}: {}", detail(&e));
                     self.listening.omit(place);
                 }
-                Err(e) if is_permanent(&e) => return Err(StartError::Listen { addr, why: detail(&e) }),
+                Err(e) if is_permanent(&e) => return Err(StartFault::Listen { addr, why: detail(&e) }),
                 Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
             }
         }

@@ -1,6 +1,6 @@
 //! The subcommands: each runs with a valid configuration until it ends.
 
-mod clients;
+pub(crate) mod clients;
 mod named;
 
 use std::{
@@ -21,12 +21,16 @@ use rustix::{fs::FlockOperation, io::Errno};
 use smol::{Executor, Task, future};
 use warren_timer::Delay;
 
-pub use self::clients::{ask, ctl, forward, invite, page, publish, serve, ssh, subscribe};
 use self::named::Named;
+#[cfg(not(test))]
+pub use crate::v0_2::program::*;
 use crate::{
-    api::{Command, Handle},
+    api::current::{Command, Handle},
     cli,
-    config::{self, Config, ConfigError, IdConfig, IdentitySource, Kept, NatConfig},
+    config::{
+        self,
+        current::{Config, ConfigError, IdConfig, IdentitySource, Kept, NatConfig},
+    },
     face::{
         control::{Control, ControlError},
         ctl, fleet, json,
@@ -42,7 +46,7 @@ use crate::{
     limits,
     logs::{self, LogConfig},
     nat_report,
-    node::{Node, StartError},
+    node::{Node, StartFault},
     on_thread,
     standard_streams::print,
     task,
@@ -51,7 +55,7 @@ use crate::{
 
 /// Why the program ends without success.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub(crate) enum Fault {
     /// The command line or a configuration file is wrong.
     #[error("{0}")]
     Usage(#[from] ConfigError),
@@ -62,7 +66,7 @@ pub enum Failure {
     #[error("another warren uses the identity file '{0}'; give this one its own with --identity")]
     InUse(String),
     #[error("{0}")]
-    Start(#[from] StartError),
+    Start(#[from] StartFault),
     #[error("--{option} '{addr}' cannot be used: {why}; give --{option} another address")]
     Bind { option: &'static str, addr: SocketAddr, why: io::Error },
     #[error("standard input or output failed: {0}")]
@@ -81,26 +85,26 @@ pub enum Failure {
     Ctl { code: u8, why: String },
 }
 
-impl Failure {
+impl Fault {
     /// The exit code. docs/configuration.md lists them.
-    pub fn code(&self) -> u8 {
+    pub(crate) fn code(&self) -> u8 {
         match self {
-            Failure::Usage(_) | Failure::Completions(_) => 2,
-            Failure::Ctl { code, .. } => *code,
+            Fault::Usage(_) | Fault::Completions(_) => 2,
+            Fault::Ctl { code, .. } => *code,
             _ => 1,
         }
     }
 }
 
 /// `warren run` and `warren relay`. `trim` gives freed memory back to the system.
-pub fn run(args: cli::NodeOptions, trim: Option<fn()>) -> Result<(), Failure> {
+pub(crate) fn check_and_run(args: cli::current::NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
     let config = Config::new(args)?;
     if is_check { Ok(()) } else { node(config, trim) }
 }
 
 /// `warren id`.
-pub fn id(args: cli::Id) -> Result<(), Failure> {
+pub(crate) fn show_id(args: cli::Id) -> Result<(), Fault> {
     let config = IdConfig::new(args)?;
     logs::set(LogConfig::default());
     let key = match &config.identity {
@@ -121,29 +125,29 @@ pub fn id(args: cli::Id) -> Result<(), Failure> {
         false if config.is_short => format!("{peer}\n"),
         false => format!("peer ID     {peer}\npublic key  {kind} {}\n", json::hex(&encoded)),
     };
-    print(&text).map_err(Failure::Stdio)
+    print(&text).map_err(Fault::Stdio)
 }
 
 /// `warren nat`.
-pub fn nat(args: cli::Nat) -> Result<(), Failure> {
+pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
     let config = NatConfig::new(args)?;
     logs::set(LogConfig::default());
-    on_thread::start_reactor().map_err(Failure::Threads)?;
-    let mut found = nat_report::run(&config).map_err(Failure::Nat)?;
+    on_thread::start_reactor().map_err(Fault::Threads)?;
+    let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
     let running = features::CONTROL.is_built.then(ctl::advice).flatten();
     found.advice = running.or_else(|| found.relay_advice());
     let text = if config.json { json::nat_report(&found) + "\n" } else { found.to_string() };
-    print(&text).map_err(Failure::Stdio)
+    print(&text).map_err(Fault::Stdio)
 }
 
 /// `warren completions`.
-pub fn completions(args: cli::Completions) -> Result<(), Failure> {
-    print(args.script()?).map_err(Failure::Stdio)
+pub(crate) fn show_completions(args: cli::Completions) -> Result<(), Fault> {
+    print(args.script()?).map_err(Fault::Stdio)
 }
 
-fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Failure> {
+fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Fault> {
     logs::set(config.log);
-    on_thread::start_reactor().map_err(Failure::Threads)?;
+    on_thread::start_reactor().map_err(Fault::Threads)?;
     // Held until the end, so that no second node runs with the same peer ID.
     let (key, lock) = find_key(&config, limits::KEY_LOCK)?;
     // Without the lock this node has another identity than the one that the stored files belong to.
@@ -162,19 +166,18 @@ fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Failure> {
 }
 
 /// Runs a node with its faces and servers until it ends.
-fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), Failure> {
+fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), Fault> {
     let executor = Arc::new(Executor::new());
     // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
     let hup = (config.source.has_file() || io::stdin().is_terminal()).then_some(Signal::Hup);
-    let signals =
-        Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup)).map_err(Failure::Signals)?;
+    let signals = Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup)).map_err(Fault::Signals)?;
     let control = open_control(&config.control)?;
-    let input = config.stdin.then(Lines::stdin).transpose().map_err(Failure::Stdio)?;
-    let output = Output::stdout().map_err(Failure::Stdio)?;
+    let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
+    let output = Output::stdout().map_err(Fault::Stdio)?;
     let metrics = bind("metrics", config.metrics, MetricsServer::bind)?;
     let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
     let web = bind("web", config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
-    let (node, handle) = Node::new(&config, key, executor.clone())?;
+    let (node, handle) = Node::from_config(&config, key, executor.clone())?;
     if features::MQTT.is_built
         && let Some(mqtt) = config.mqtt.take()
         && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
@@ -252,23 +255,23 @@ fn bind<T: Send + 'static>(
     option: &'static str,
     addr: Option<SocketAddr>,
     listen: impl Fn(SocketAddr) -> io::Result<T> + Send + 'static,
-) -> Result<Option<Named<T>>, Failure> {
+) -> Result<Option<Named<T>>, Fault> {
     let Some(addr) = addr else { return Ok(None) };
     let is_permanent = |e: &io::Error| e.kind() == io::ErrorKind::PermissionDenied;
     Named::open(format!("--{option} {addr}"), move || listen(addr), is_permanent)
         .map(Some)
-        .map_err(|why| Failure::Bind { option, addr, why })
+        .map_err(|why| Fault::Bind { option, addr, why })
 }
 
 /// Opens the control socket. A failure that does not pass is fatal only if the operator named the path.
-fn open_control(wanted: &config::ControlSocket) -> Result<Option<Named<Control>>, Failure> {
+fn open_control(wanted: &config::ControlSocket) -> Result<Option<Named<Control>>, Fault> {
     match wanted {
         _ if !features::CONTROL.is_built => Ok(None),
         config::ControlSocket::At(path) => {
             let (option, path) = (format!("--control {}", path.display()), path.clone());
             Named::open(option, move || Control::new(&path), ControlError::is_permanent)
                 .map(Some)
-                .map_err(|e| Failure::Control(e.to_string()))
+                .map_err(|e| Fault::Control(e.to_string()))
         }
         config::ControlSocket::Usual(path) => Ok(Control::new(path)
             .inspect_err(|e| log::warn!("{e}; this node runs without a control socket"))
@@ -286,7 +289,7 @@ async fn run_to_end(
     handle: &Handle,
     face: impl Future<Output = io::Result<()>>,
     stop: impl Future<Output = ()>,
-) -> Result<bool, Failure> {
+) -> Result<bool, Fault> {
     let mut face = std::pin::pin!(face);
     let (ended, has_node_ended) = {
         let node = async {
@@ -308,7 +311,7 @@ async fn run_to_end(
         }
     };
     match ended {
-        Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(Failure::Stdio(e)),
+        Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(Fault::Stdio(e)),
         _ => Ok(has_node_ended),
     }
 }
@@ -327,7 +330,7 @@ async fn handle_signals(
             Ok(Signal::Hup) if has_file => {
                 let handle = handle.clone();
                 // The node logs the result. A newer request replaces one that still waits: both read the same file.
-                let request = async move { drop(handle.ask(Command::Reload).await) };
+                let request = async move { drop(handle.request(Command::Reload).await) };
                 reload.replace(task::spawn(&executor, request));
             }
             _ if is_stopping => break,
@@ -340,7 +343,7 @@ async fn handle_signals(
 }
 
 /// The key and its lock. `patience`: how long another node may take to release that.
-fn find_key(config: &Config, patience: Duration) -> Result<(Keypair, Option<fs::File>), Failure> {
+fn find_key(config: &Config, patience: Duration) -> Result<(Keypair, Option<fs::File>), Fault> {
     match &config.identity {
         IdentitySource::Seed(seed) => {
             log::warn!(
@@ -350,7 +353,7 @@ fn find_key(config: &Config, patience: Duration) -> Result<(Keypair, Option<fs::
         }
         IdentitySource::File(path) => {
             let key = identity::load_or_create(path, identity::generate)?;
-            let lock = lock(path, patience).map_err(|InUse| Failure::InUse(path.display().to_string()))?;
+            let lock = lock(path, patience).map_err(|InUse| Fault::InUse(path.display().to_string()))?;
             Ok((key, lock))
         }
         IdentitySource::State(path) => match identity::load_or_create(path, identity::generate) {

@@ -10,7 +10,7 @@ use std::{
     task::{Poll, Waker},
 };
 
-use super::{Event, MailEvent};
+use super::current::{Event, MailEvent};
 use crate::{limits, rooms::Room};
 
 /// The node's side.
@@ -29,7 +29,7 @@ pub struct EventReader(Arc<Mutex<ReaderQueue>>);
 
 /// What a reader receives.
 #[derive(Clone, Debug)]
-pub enum Item {
+pub(crate) enum Item {
     /// An event, shared by all readers.
     Event(Arc<Event>),
     /// The number of events that were dropped here, because the reader was too slow.
@@ -60,12 +60,12 @@ struct ReaderQueue {
 
 impl EventBus {
     /// Sends an event to every reader.
-    pub fn publish(&self, event: Event) {
-        self.publish_except(None, event);
+    pub(crate) fn emit(&self, event: Event) {
+        self.emit_except(None, event);
     }
 
     /// Sends an event to the readers of all clients but one, unless that one wants its own messages, too.
-    pub fn publish_except(&self, client: Option<u32>, event: Event) {
+    pub(crate) fn emit_except(&self, client: Option<u32>, event: Event) {
         let mut readers = lock(&self.0);
         // A queue without another reference has lost its reader.
         readers.queues.retain(|queue| Arc::strong_count(queue) > 1);
@@ -139,7 +139,7 @@ impl EventReader {
     }
 
     /// Returns the next event; `None` when the node has ended and all events are read.
-    pub async fn next(&self) -> Option<Item> {
+    pub(crate) async fn recv(&self) -> Option<Item> {
         poll_fn(|cx| {
             let mut queue = lock(&self.0);
             match queue.pop() {
@@ -155,7 +155,7 @@ impl EventReader {
     }
 
     /// Returns the next event if there is one now.
-    pub fn try_next(&self) -> Option<Item> {
+    pub(crate) fn try_recv(&self) -> Option<Item> {
         lock(&self.0).pop()
     }
 }
@@ -244,13 +244,13 @@ mod tests {
     fn every_reader_gets_every_event_from_its_start_on() {
         let bus = EventBus::default();
         let early = bus.subscribe(limits::EVENT_BYTES, 0);
-        bus.publish(trouble("one"));
+        bus.emit(trouble("one"));
         let late = bus.subscribe(limits::EVENT_BYTES, 0);
-        bus.publish(trouble("two"));
-        assert_eq!(text(early.try_next()), "one");
-        assert_eq!(text(early.try_next()), "two");
-        assert_eq!(text(late.try_next()), "two");
-        assert!(late.try_next().is_none());
+        bus.emit(trouble("two"));
+        assert_eq!(text(early.try_recv()), "one");
+        assert_eq!(text(early.try_recv()), "two");
+        assert_eq!(text(late.try_recv()), "two");
+        assert!(late.try_recv().is_none());
     }
 
     #[test]
@@ -258,15 +258,15 @@ mod tests {
         let bus = EventBus::default();
         let reader = bus.subscribe(limits::EVENT_BYTES, 0);
         for i in 0..limits::EVENTS + 3 {
-            bus.publish(trouble(&i.to_string()));
+            bus.emit(trouble(&i.to_string()));
         }
         for i in 0..limits::EVENTS {
-            assert_eq!(text(reader.try_next()), i.to_string());
+            assert_eq!(text(reader.try_recv()), i.to_string());
         }
-        assert!(matches!(reader.try_next(), Some(Item::Missed(3))));
+        assert!(matches!(reader.try_recv(), Some(Item::Missed(3))));
         assert_eq!(bus.missed(), 3);
-        bus.publish(trouble("again"));
-        assert_eq!(text(reader.try_next()), "again");
+        bus.emit(trouble("again"));
+        assert_eq!(text(reader.try_recv()), "again");
     }
 
     #[test]
@@ -276,36 +276,36 @@ mod tests {
         let long = "x".repeat(limits::TEXT_BYTES);
         let fits = limits::EVENT_BYTES / (limits::TEXT_BYTES + size_of::<Event>());
         for _ in 0..fits + 5 {
-            bus.publish(trouble(&long));
+            bus.emit(trouble(&long));
         }
         for _ in 0..fits {
-            assert!(matches!(reader.try_next(), Some(Item::Event(_))));
+            assert!(matches!(reader.try_recv(), Some(Item::Event(_))));
         }
-        assert!(matches!(reader.try_next(), Some(Item::Missed(5))));
+        assert!(matches!(reader.try_recv(), Some(Item::Missed(5))));
     }
 
     #[test]
     fn a_client_receives_its_own_messages_only_if_it_wants_them() {
         let bus = EventBus::default();
         let (one, other) = (bus.subscribe(limits::EVENT_BYTES, 1), bus.subscribe(limits::EVENT_BYTES, 2));
-        bus.publish_except(Some(1), trouble("first"));
+        bus.emit_except(Some(1), trouble("first"));
         bus.listen(1, true);
-        bus.publish_except(Some(1), trouble("second"));
-        bus.publish_except(Some(2), trouble("third"));
-        assert_eq!([text(one.try_next()), text(one.try_next())], ["second", "third"]);
-        assert_eq!([text(other.try_next()), text(other.try_next())], ["first", "second"]);
-        assert!(one.try_next().is_none() && other.try_next().is_none());
+        bus.emit_except(Some(1), trouble("second"));
+        bus.emit_except(Some(2), trouble("third"));
+        assert_eq!([text(one.try_recv()), text(one.try_recv())], ["second", "third"]);
+        assert_eq!([text(other.try_recv()), text(other.try_recv())], ["first", "second"]);
+        assert!(one.try_recv().is_none() && other.try_recv().is_none());
     }
 
     #[test]
     fn a_closed_bus_ends_after_what_was_queued() {
         let bus = EventBus::default();
         let reader = bus.subscribe(limits::EVENT_BYTES, 0);
-        bus.publish(trouble("last"));
+        bus.emit(trouble("last"));
         bus.close();
         smol::block_on(async {
-            assert_eq!(text(reader.next().await), "last");
-            assert!(reader.next().await.is_none());
+            assert_eq!(text(reader.recv().await), "last");
+            assert!(reader.recv().await.is_none());
         });
     }
 
@@ -313,7 +313,7 @@ mod tests {
     fn the_queue_of_a_dropped_reader_is_removed() {
         let bus = EventBus::default();
         drop(bus.subscribe(limits::EVENT_BYTES, 0));
-        bus.publish(trouble("x"));
+        bus.emit(trouble("x"));
         assert!(lock(&bus.0).queues.is_empty());
     }
 }

@@ -11,17 +11,17 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 
-use super::{Answer, Command, Refusal};
+use super::current::{Answer, Command, Refusal};
 
 /// A command with the channel for its answer.
 #[derive(Debug)]
-pub struct Request {
-    pub command: Command,
+pub(crate) struct Request {
+    pub(crate) command: Command,
     /// The receiver may be gone.
-    pub answer: Sender<Result<Answer, Refusal>>,
-    pub client: u32,
+    pub(crate) answer: Sender<Result<Answer, Refusal>>,
+    pub(crate) client: u32,
     /// From the page or an operator. These can neither name a path of this machine nor grant a right.
-    pub is_remote: bool,
+    pub(crate) is_remote: bool,
 }
 
 /// The client's side of the queue. A clone is another client.
@@ -78,7 +78,7 @@ impl RequestSender {
 
 impl Requests {
     /// The next request; `None` if there are no clients any more. `is_blocked`: a message waits for a slow peer.
-    pub async fn next(&mut self, is_blocked: bool) -> Option<Request> {
+    pub(crate) async fn recv(&mut self, is_blocked: bool) -> Option<Request> {
         if !is_blocked && let Some(request) = self.waiting.pop_front() {
             return Some(self.note(request));
         }
@@ -101,7 +101,7 @@ impl Requests {
     }
 
     /// Accepts no more requests, and returns those that are left.
-    pub fn close(&mut self) -> impl Iterator<Item = Request> {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Request> {
         self.requests.close();
         let waiting = std::mem::take(&mut self.waiting);
         waiting.into_iter().chain(std::iter::from_fn(|| self.requests.try_recv().ok()))
@@ -125,7 +125,7 @@ mod tests {
     }
 
     fn next(requests: &mut Requests, is_blocked: bool) -> Option<String> {
-        let request = block_on(poll_once(requests.next(is_blocked)))??;
+        let request = block_on(poll_once(requests.recv(is_blocked)))??;
         Some(match request.command {
             Command::Send { content, .. } => content.text().0.to_owned(),
             other => format!("{other:?}"),
@@ -149,6 +149,6 @@ mod tests {
             assert_eq!(next(&mut requests, false).as_deref(), Some(expected));
         }
         drop((ada, bob));
-        assert!(block_on(requests.next(false)).is_none());
+        assert!(block_on(requests.recv(false)).is_none());
     }
 }

@@ -6,7 +6,10 @@ use argh::{
     SubCommand,
 };
 
-use super::{Mode, NodeOptions, table::TABLE};
+use super::{
+    Mode,
+    table::{NodeOptions, TABLE},
+};
 
 /// The column at which descriptions begin.
 const INDENT: usize = 26;
@@ -16,7 +19,7 @@ const WIDTH: usize = 80;
 
 /// The options of `warren run` or `warren relay`.
 #[derive(Debug)]
-pub struct NodeCommand<const IS_RELAY: bool>(pub Box<NodeOptions>);
+pub(crate) struct NodeCommand<const IS_RELAY: bool>(pub(crate) Box<NodeOptions>);
 
 impl<const IS_RELAY: bool> NodeCommand<IS_RELAY> {
     const MODE: Mode = if IS_RELAY { Mode::Relay } else { Mode::Run };

@@ -17,7 +17,7 @@ pub struct NotBuilt {
 
 impl NodeOptions {
     /// No option is given.
-    pub fn new(mode: Mode) -> Self {
+    pub(crate) fn new(mode: Mode) -> Self {
         Self { mode, ..Self::default() }
     }
 
@@ -48,14 +48,14 @@ impl NodeOptions {
     }
 
     /// Puts `later` options over these. The values of an option that may be repeated add up.
-    pub fn merge(&mut self, later: &Self) {
+    pub(crate) fn merge(&mut self, later: &Self) {
         for (field, later) in self.fields_mut().iter_mut().zip(&later.fields()) {
             field.merge(later.values());
         }
     }
 
     /// Returns the names of the options that differ from `before`, and need this to have an effect.
-    pub fn differences(&self, before: &Self, needs: Needs) -> Vec<String> {
+    pub(crate) fn differences(&self, before: &Self, needs: Needs) -> Vec<String> {
         let (new, old) = (self.fields(), before.fields());
         let mut names = Vec::new();
         for (at, spec) in TABLE.iter().enumerate() {
@@ -67,7 +67,7 @@ impl NodeOptions {
     }
 
     /// Refuses the first given option that this build cannot serve.
-    pub fn check_built(&self) -> Result<(), NotBuilt> {
+    pub(crate) fn check_built(&self) -> Result<(), NotBuilt> {
         for (spec, field) in TABLE.iter().zip(&self.fields()) {
             let Some(noun) = spec.missing else { continue };
             let option = match field.values().first().map(String::as_str) {

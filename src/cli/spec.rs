@@ -187,9 +187,9 @@ macro_rules! options {
     ($($([$heading:literal])? $(#[doc = $help:literal])+ $field:ident: $type:ty = $spec:expr;)*) => {
         /// The options of a node, as they were given.
         #[derive(Debug, Default)]
-        pub struct NodeOptions {
-            pub mode: Mode,
-            $($(#[doc = $help])+ pub $field: $type,)*
+        pub(crate) struct NodeOptions {
+            pub(crate) mode: Mode,
+            $($(#[doc = $help])+ pub(crate) $field: $type,)*
         }
 
         const ROWS: usize = [$(stringify!($field)),*].len();

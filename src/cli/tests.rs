@@ -1,8 +1,8 @@
-use super::*;
+use super::{current::*, node};
 
 fn usage(line: &str) -> String {
     let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-    match parse(&args) {
+    match parse_as::<Warren>(&args) {
         Err(Exit::Usage(message)) => message,
         other => panic!("{line}: {other:?}"),
     }
@@ -23,7 +23,9 @@ fn a_mistyped_word_gets_the_nearest_right_one() {
 #[test]
 fn options_of_the_forerunners_and_their_places_work() {
     let args = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    match parse(&args("peer -l /ip4/127.0.0.1/tcp/1 -b x -r y -c den")).map(|warren| warren.command) {
+    match parse_as::<Warren>(&args("peer -l /ip4/127.0.0.1/tcp/1 -b x -r y -c den"))
+        .map(|warren| warren.command)
+    {
         Ok(Some(Subcommand::Run(NodeCommand(run)))) => {
             assert_eq!(
                 (&run.bootstrap[0], &run.relay[0], &run.room[0]),
@@ -32,7 +34,7 @@ fn options_of_the_forerunners_and_their_places_work() {
         }
         other => panic!("{other:?}"),
     }
-    match parse(&args("ctl status --json")).map(|warren| warren.command) {
+    match parse_as::<Warren>(&args("ctl status --json")).map(|warren| warren.command) {
         Ok(Some(Subcommand::Ctl(ctl))) => assert!(ctl.0.json),
         other => panic!("{other:?}"),
     }

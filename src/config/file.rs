@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{ConfigError, check};
 use crate::{
-    cli::{self, Mode, NodeOptions},
+    cli::current::{Mode, NodeOptions, parse_line},
     files, limits,
 };
 
@@ -33,7 +33,7 @@ pub(super) fn read(mode: Mode, file: &Path) -> Result<NodeOptions, ConfigError> 
             }
             _ => {}
         }
-        let options = cli::parse_line(mode, line).map_err(at)?;
+        let options = parse_line(mode, line).map_err(at)?;
         // A later line takes precedence, as a later argument does.
         let verbose = from_file.verbose.saturating_add(options.verbose);
         from_file.merge(&options);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Config, ConfigError, check_node, number};
+use super::{ConfigError, check_node, current::Config, number};
 use crate::{cli, limits};
 
 /// The default port of `warren relay`, as of most libp2p programs.
@@ -45,7 +45,7 @@ impl RelayLimits {
     }
 }
 
-pub(super) fn check_relay(options: cli::NodeOptions) -> Result<Config, ConfigError> {
+pub(super) fn check_relay(options: cli::current::NodeOptions) -> Result<Config, ConfigError> {
     if options.port.is_some() && !options.listen.is_empty() {
         return Err(ConfigError::Conflict("port", "listen"));
     }
@@ -62,7 +62,7 @@ pub(super) fn check_relay(options: cli::NodeOptions) -> Result<Config, ConfigErr
     Ok(Config { relay_limits, ..config })
 }
 
-fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
+fn relay_limits(options: &cli::current::NodeOptions) -> Result<RelayLimits, ConfigError> {
     let given = |option, value: &Option<String>, default: u64, most: u64| {
         value.as_ref().map_or(Ok(default), |value| number(option, value, 1, most))
     };

@@ -2,8 +2,8 @@
 
 use std::{fs, path::Path};
 
-use super::{Config, ConfigError};
-use crate::cli::{Needs, NodeOptions};
+use super::current::{Config, ConfigError};
+use crate::cli::current::{Needs, NodeOptions};
 
 /// The options that a [`Config`] was made of.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +47,7 @@ impl ConfigSource {
     ///
     /// # Errors
     /// Those of a start; and there is no file, or it is not a regular one, which may never end.
-    pub fn reread(&self) -> Result<Config, ConfigError> {
+    pub(crate) fn read_again(&self) -> Result<Config, ConfigError> {
         let file = Path::new(self.file().ok_or(ConfigError::NoFile)?);
         if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
             return Err(ConfigError::Unrepeatable(file.into()));
@@ -103,9 +103,9 @@ mod tests {
 
     #[test]
     fn without_a_file_there_is_nothing_to_read_again() {
-        assert!(matches!(source(&[], None).reread(), Err(ConfigError::NoFile)));
+        assert!(matches!(source(&[], None).read_again(), Err(ConfigError::NoFile)));
         let given = NodeOptions { config: Some("/dev/null".into()), ..NodeOptions::default() };
         let source = ConfigSource::new(given.clone(), given);
-        assert!(matches!(source.reread(), Err(ConfigError::Unrepeatable(_))));
+        assert!(matches!(source.read_again(), Err(ConfigError::Unrepeatable(_))));
     }
 }

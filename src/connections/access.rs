@@ -3,7 +3,7 @@
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::peer_of;
-use crate::{config::Config, features, flat::FlatSet};
+use crate::{config::current::Config, features, flat::FlatSet};
 
 /// The lists of the operator. Without any, every peer may connect.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ pub struct AccessLists {
 }
 
 impl AccessLists {
-    pub fn new(config: &Config) -> Self {
+    pub(crate) fn from_config(config: &Config) -> Self {
         if !features::MODERATION.is_built {
             return AccessLists::default();
         }
@@ -72,7 +72,7 @@ mod tests {
     use crate::cli;
 
     fn access(options: &[(&str, String)]) -> AccessLists {
-        let mut run = cli::NodeOptions::default();
+        let mut run = cli::current::NodeOptions::default();
         for (name, value) in options {
             let list = match *name {
                 "allow" => &mut run.allow,
@@ -82,7 +82,7 @@ mod tests {
             };
             list.push(value.clone());
         }
-        AccessLists::new(&Config::new(run).expect("valid"))
+        AccessLists::from_config(&Config::new(run).expect("valid"))
     }
 
     #[test]

@@ -28,7 +28,7 @@ use super::{
     table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
 };
 use crate::{
-    config::Config,
+    config::current::Config,
     discovery::{
         hearsay::Hearsay,
         scope::{self, Networks, Prefix},
@@ -199,7 +199,7 @@ impl ConnectionView for View<'_> {
 
 impl Connections {
     /// Begins with the address book of an earlier run. `bootstrap`: the operator's peers, without this node.
-    pub fn new(
+    pub(crate) fn from_config(
         config: &Config,
         local: PeerId,
         bootstrap: impl Iterator<Item = Multiaddr>,
@@ -207,8 +207,8 @@ impl Connections {
         now: Instant,
     ) -> Self {
         let mut book = Book::new(local);
-        book.set_access(AccessLists::new(config));
-        let (store, peers) = Store::open(config, &mut book, now);
+        book.set_access(AccessLists::from_config(config));
+        let (store, peers) = Store::from_config(config, &mut book, now);
         Connections {
             local,
             table: ConnectionTable::default(),

@@ -34,7 +34,7 @@ use super::{
     stdio::{Line, Lines, Output},
 };
 use crate::{
-    api::{Command, Handle},
+    api::current::{Command, Handle},
     features, files, limits,
     timeout::timeout,
 };
@@ -274,7 +274,7 @@ async fn serve_lines(
         Some(Ok(())) => {}
     }
     // The node may have ended.
-    let _ = handle.ask(Command::Disconnected).await;
+    let _ = handle.request(Command::Disconnected).await;
     Some(Upgraded(upgrade?, stream, handle))
 }
 

@@ -35,7 +35,7 @@ use self::{
     input::InputLines,
 };
 use crate::{
-    api::{Command, Earlier},
+    api::current::{Command, Earlier},
     cli::{self, CtlCommand},
     config::{self, AddressError},
     face::{

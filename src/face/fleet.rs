@@ -6,7 +6,7 @@ use smol::{Executor, Task, future};
 
 use super::{control, metrics};
 use crate::{
-    api::{Call, Command, Handle, TunnelCommand},
+    api::current::{Call, Command, Handle, TunnelCommand},
     config::Service,
     limits,
 };
@@ -17,7 +17,7 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
     for service in [Service::Control, Service::Metrics] {
         let serve = TunnelCommand::Serve { service, from: Vec::new(), calls: calls.clone() };
         // The node may have ended.
-        let _ = handle.submit(Command::Tunnel(serve)).await;
+        let _ = handle.enqueue(Command::Tunnel(serve)).await;
     }
     let mut clients: Vec<Task<()>> = Vec::new();
     while let Ok(Call { peer, service, socket }) = queue.recv().await {

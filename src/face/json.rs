@@ -24,9 +24,10 @@ pub use self::{
     reading::{Reading, read},
     upgrade::{Upgrade, fleet_answer, scrape_target, upgraded},
 };
-
+#[cfg(not(test))]
+pub use crate::v0_2::json::{ParsedCommand, answer, command, event, parse};
 use crate::{
-    api::{
+    api::current::{
         Answer, Command, Diagnosis, Earlier, Event, Message, NamedHost, NatInfo, NatSummary, PeerInfo,
         Refusal, RoomInfo, RouterReport, Stats, Support, UplinkInfo, WhoAmI,
     },
@@ -37,13 +38,13 @@ use crate::{
 
 /// A parsed command, with what its answer repeats.
 #[derive(Debug)]
-pub struct ParsedCommand {
+pub(crate) struct Parsed {
     /// The command.
-    pub command: Command,
+    pub(crate) command: Command,
     /// The command's name, repeated in the answer.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The command's `id`, as JSON, repeated in the answer.
-    pub id: Option<String>,
+    pub(crate) id: Option<String>,
 }
 
 /// Why a line is not a command.
@@ -67,13 +68,13 @@ impl BadLine {
 }
 
 /// Parses one line.
-pub fn parse(line: &str) -> Result<ParsedCommand, BadLine> {
+pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
     let line = line.trim();
     if line.starts_with('{') { parse_object(line) } else { parse_words(line) }
 }
 
 /// Encodes an event as one line, or as one for each of its messages.
-pub fn event(event: &Event) -> String {
+pub(crate) fn event_line(event: &Event) -> String {
     match event {
         Event::Started(me) => who_am_i(Object::event("started"), me).text("version", VERSION).line(),
         Event::Listening(addr) => Object::event("listening").show("addr", addr).line(),
@@ -133,7 +134,7 @@ pub fn lagged(missed: usize) -> String {
 }
 
 /// Encodes the answer to a command as one line.
-pub fn answer(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) -> String {
+pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) -> String {
     let answer = match result {
         Ok(answer) => answer,
         Err(refusal) => return error(Some(name), id, code(refusal), &refusal.to_string()),
@@ -192,8 +193,8 @@ pub fn identity(peer: &PeerId, kind: &str, public_key: &[u8]) -> String {
     Object::new().show("peerId", peer).text("keyType", kind).text("publicKey", &hex(public_key)).line()
 }
 
-/// Encodes a command as one line: the inverse of [`parse`].
-pub fn command(command: &Command, id: u32) -> String {
+/// Encodes a command as one line: the inverse of [`parse_line`].
+pub(crate) fn command_line(command: &Command, id: u32) -> String {
     let cmd = |name| Object::new().text("cmd", name).number("id", id);
     match command {
         Command::Send { room, content } => self::content(cmd("send").maybe("room", room.as_ref()), content),
@@ -298,7 +299,7 @@ pub fn hex(bytes: &[u8]) -> String {
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-fn parse_words(line: &str) -> Result<ParsedCommand, BadLine> {
+fn parse_words(line: &str) -> Result<Parsed, BadLine> {
     let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     let (name, command) = match word {
         "send" => ("send", Command::Send { room: None, content: Content::Text(rest.into()) }),
@@ -312,16 +313,16 @@ fn parse_words(line: &str) -> Result<ParsedCommand, BadLine> {
             return Err(BadLine::new("bad_json", message));
         }
     };
-    Ok(ParsedCommand { command, name, id: None })
+    Ok(Parsed { command, name, id: None })
 }
 
-fn parse_object(line: &str) -> Result<ParsedCommand, BadLine> {
+fn parse_object(line: &str) -> Result<Parsed, BadLine> {
     let fields = value::parse_command(line)
         .map(Fields)
         .map_err(|(code, why)| BadLine::new(code, format!("'{}' {}", quote(line), quote(&why))))?;
     let id = fields.id().map_err(|bad| BadLine { name: fields.name(), ..bad })?;
     match fields.command() {
-        Ok((name, command)) => Ok(ParsedCommand { command, name, id }),
+        Ok((name, command)) => Ok(Parsed { command, name, id }),
         Err(bad) => Err(BadLine { name: fields.name(), id, ..bad }),
     }
 }

@@ -10,7 +10,7 @@ use super::{
     stdio::{Line, Lines, Output},
 };
 use crate::{
-    api::{Answer, Command, EventReader, Handle, Item, Refusal},
+    api::current::{Answer, Command, EventReader, Handle, Item, Refusal},
     limits,
 };
 
@@ -99,17 +99,16 @@ async fn read(
     while let Some(line) = input.next().await? {
         let parsed = match line {
             Line::Text(line) if line.trim().is_empty() => continue,
-            Line::Text(line) => json::parse(&line),
+            Line::Text(line) => json::parse_line(&line),
             Line::TooLong => {
                 Err(bad_line("bad_json", format!("a line has more than {} bytes", limits::LINE_BYTES)))
             }
             Line::NotText => Err(bad_line("bad_json", "a line is not UTF-8".into())),
         };
         let answer = match parsed {
-            Ok(json::ParsedCommand { command, name, id }) => match handle.submit_as(command, is_remote).await
-            {
+            Ok(json::Parsed { command, name, id }) => match handle.enqueue_as(command, is_remote).await {
                 Ok(answer) => QueuedAnswer::Awaited { name, id, answer },
-                Err(refusal) => QueuedAnswer::Ready(json::answer(name, id.as_deref(), &Err(refusal))),
+                Err(refusal) => QueuedAnswer::Ready(json::answer_line(name, id.as_deref(), &Err(refusal))),
             },
             Err(bad) => QueuedAnswer::Ready(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
         };
@@ -120,7 +119,7 @@ async fn read(
     }
     match carrier {
         // End of input. No client waits for the answer.
-        Carrier::Stdio => drop(handle.submit(Command::Quit).await),
+        Carrier::Stdio => drop(handle.enqueue(Command::Quit).await),
         Carrier::Socket | Carrier::Remote => drop(answers),
     }
     future::pending().await
@@ -135,7 +134,7 @@ async fn write(
     let mut answers = QueuedAnswers { incoming: answers, first: None };
     let mut lines = String::new();
     loop {
-        let event = async { events.next().await.map(Next::Event) };
+        let event = async { events.recv().await.map(Next::Event) };
         let answer = async {
             match (answers.next().await, carrier) {
                 (Some(line), _) => Some(Next::Answer(line)),
@@ -151,7 +150,7 @@ async fn write(
         }
         // Whatever is ready is written together.
         while lines.len() < WRITE_TOGETHER {
-            if let Some(item) = events.try_next() {
+            if let Some(item) = events.try_recv() {
                 push(&mut lines, &item);
             } else if let Some(line) = answers.try_next() {
                 push_line(&mut lines, &line);
@@ -190,7 +189,7 @@ impl QueuedAnswers {
         let line = match &self.first {
             Some(QueuedAnswer::Awaited { name, id, answer }) => {
                 let result = answer.recv().await.unwrap_or(Err(Refusal::Ended));
-                json::answer(name, id.as_deref(), &result)
+                json::answer_line(name, id.as_deref(), &result)
             }
             Some(QueuedAnswer::Ready(line)) => line.clone(),
             None => return None,
@@ -206,7 +205,7 @@ impl QueuedAnswers {
         }
         let line = match self.first.as_ref()? {
             QueuedAnswer::Awaited { name, id, answer } => {
-                json::answer(name, id.as_deref(), &answer.try_recv().ok()?)
+                json::answer_line(name, id.as_deref(), &answer.try_recv().ok()?)
             }
             QueuedAnswer::Ready(line) => line.clone(),
         };
@@ -222,7 +221,7 @@ fn push_line(lines: &mut String, line: &str) {
 
 fn push(lines: &mut String, item: &Item) {
     let line = match item {
-        Item::Event(event) => json::event(event),
+        Item::Event(event) => json::event_line(event),
         Item::Missed(missed) => json::lagged(*missed),
     };
     push_line(lines, &line);

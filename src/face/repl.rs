@@ -30,7 +30,7 @@ use super::{
     stdio::{Line, Lines, Output},
 };
 use crate::{
-    api::{Answer, Command, EventReader, Handle, Item, Refusal, RoomInfo},
+    api::current::{Answer, Command, EventReader, Handle, Item, Refusal, RoomInfo},
     limits,
     rooms::{Invitation, Room},
 };
@@ -116,7 +116,7 @@ async fn read(handle: Handle, mut input: impl LineSource, replies: Sender<Shown>
             ParsedLine::Join(room) => join(&handle, Command::Join(room), &mut current).await,
             ParsedLine::Accept(invitation) => join(&handle, Command::Accept(invitation), &mut current).await,
             ParsedLine::Command(Command::Leave(room)) => leave(&handle, room, &mut current).await,
-            ParsedLine::Command(command) => match handle.ask(command.clone()).await {
+            ParsedLine::Command(command) => match handle.request(command.clone()).await {
                 Ok(answer) => {
                     if let Command::Invite { room: room @ Some(_), role: Some(_) } = &command {
                         current.clone_from(room);
@@ -138,7 +138,7 @@ async fn read(handle: Handle, mut input: impl LineSource, replies: Sender<Shown>
         }
     }
     // End of input. Nothing waits for the answer.
-    let _ = handle.submit(Command::Quit).await;
+    let _ = handle.enqueue(Command::Quit).await;
     future::pending().await
 }
 
@@ -154,19 +154,19 @@ async fn notice_solitude(handle: Handle, replies: Sender<Shown>) -> io::Result<(
 
 /// The status of the node as `warren ctl status` shows it, and what to do if no peer is in its rooms.
 async fn status(handle: &Handle) -> (String, Option<String>) {
-    let answer = handle.ask(Command::Status).await;
+    let answer = handle.request(Command::Status).await;
     let advice = match &answer {
         Ok(Answer::Status(.., diagnosis)) if diagnosis.members == 0 => Some(diagnosis.advice.clone()),
         Ok(_) => None,
         Err(refusal) => return (format!("! {refusal}"), None),
     };
-    let status = json::read(&json::answer("status", None, &answer));
+    let status = json::read(&json::answer_line("status", None, &answer));
     let text = status.map(|status| display::answer(&Command::Status, &status)).unwrap_or_default();
     (format!("* {text}"), advice)
 }
 
 async fn join(handle: &Handle, command: Command, current: &mut Option<Room>) -> String {
-    let (room, kind) = match handle.ask(command).await {
+    let (room, kind) = match handle.request(command).await {
         Ok(Answer::Joined { room, is_private }) => (room, if is_private { "the private room " } else { "" }),
         Ok(_) => return String::new(),
         Err(refusal) => return format!("! {refusal}"),
@@ -178,10 +178,10 @@ async fn join(handle: &Handle, command: Command, current: &mut Option<Room>) -> 
 
 /// Leaves a room, and says where typed lines go now.
 async fn leave(handle: &Handle, room: Room, current: &mut Option<Room>) -> String {
-    if let Err(refusal) = handle.ask(Command::Leave(room.clone())).await {
+    if let Err(refusal) = handle.request(Command::Leave(room.clone())).await {
         return format!("! {refusal}");
     }
-    let Ok(Answer::WhoAmI(me)) = handle.ask(Command::WhoAmI).await else {
+    let Ok(Answer::WhoAmI(me)) = handle.request(Command::WhoAmI).await else {
         return format!("* you left {room}");
     };
     if current.as_ref().is_none_or(|current| *current == room) {
@@ -195,7 +195,7 @@ async fn leave(handle: &Handle, room: Room, current: &mut Option<Room>) -> Strin
 
 /// The members of the room that typed lines go to.
 async fn names(handle: &Handle, current: Option<&Room>) -> String {
-    match handle.ask(Command::Rooms).await {
+    match handle.request(Command::Rooms).await {
         Ok(Answer::Rooms(rooms)) => {
             let is_current = |info: &&RoomInfo| current.is_none_or(|room| info.room == *room);
             room_list(rooms.iter().find(is_current).map_or(&[], std::slice::from_ref))
@@ -229,7 +229,7 @@ async fn next(events: &EventReader, replies: &Receiver<Shown>, style: Style) -> 
             Err(_) => future::pending().await,
         }
     };
-    let event = async { Some(Shown::Text(shown(&events.next().await?, style))) };
+    let event = async { Some(Shown::Text(shown(&events.recv().await?, style))) };
     future::or(reply, event).await
 }
 

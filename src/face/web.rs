@@ -29,7 +29,7 @@ use super::{
     peer_page::PeerPage,
 };
 use crate::{
-    api::{Answer, Command, Handle},
+    api::current::{Answer, Command, Handle},
     base64, features, limits, task, transport,
 };
 
@@ -94,7 +94,7 @@ impl WebServer {
             async move {
                 match answer {
                     Ok(outcome) => outcome,
-                    Err(node) => peer_page(node.ask(Command::WhoAmI).await.ok()),
+                    Err(node) => peer_page(node.request(Command::WhoAmI).await.ok()),
                 }
             }
         };

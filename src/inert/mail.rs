@@ -6,8 +6,8 @@ use async_channel::Sender;
 use libp2p::{PeerId, identity::Keypair};
 
 use crate::{
-    api::{Answer, Command, EventBus, MailCommand, Refusal},
-    config::Config,
+    api::current::{Answer, Command, EventBus, MailCommand, Refusal},
+    config::current::Config,
     connections::Connections,
     features,
     protocols::Streams,

@@ -18,11 +18,11 @@ use super::{
     wire::{self, Card, Request, Verdict},
 };
 use crate::{
-    api::{
+    api::current::{
         Answer, Command, Direct, Event, EventBus, FileCommand, MailCommand, MailEvent, MailState, Refusal,
         TunnelCommand,
     },
-    config::{Config, MailConfig},
+    config::current::{Config, MailConfig},
     connections::Connections,
     flat::FlatMap,
     limits,
@@ -401,7 +401,7 @@ impl Mail {
     }
 
     fn publish(&self, event: MailEvent) {
-        self.event_bus.publish(Event::Mail(Box::new(event)));
+        self.event_bus.emit(Event::Mail(Box::new(event)));
     }
 
     fn report(&self, problem: String) {
@@ -409,7 +409,7 @@ impl Mail {
         if !self.is_attended {
             log::warn!("{problem}");
         }
-        self.event_bus.publish(Event::Problem(problem));
+        self.event_bus.emit(Event::Problem(problem));
     }
 }
 

@@ -20,7 +20,7 @@ use warren_timer::Delay;
 use self::probe::{Examination, ProbeTarget};
 use crate::{
     api::{UplinkInfo, UplinkState, quic_addr},
-    config::Config,
+    config::current::Config,
     discovery::scope,
     limits,
     transport::{
@@ -78,10 +78,10 @@ pub struct UplinkChange {
 
 impl Uplinks {
     /// `None`: the operator has chosen the addresses of the node, and with them its egress.
-    pub fn of_node(config: &Config) -> Option<Self> {
+    pub(crate) fn from_config(config: &Config) -> Option<Self> {
         let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
         let mut uplinks = (egress::IS_BUILT && config.listen.iter().any(is_any)).then(Self::start)?;
-        uplinks.set_named(config);
+        uplinks.reconfigure(config);
         Some(uplinks)
     }
 
@@ -108,7 +108,7 @@ impl Uplinks {
         uplinks
     }
 
-    pub fn set_named(&mut self, config: &Config) {
+    pub(crate) fn reconfigure(&mut self, config: &Config) {
         let mut named: Vec<_> = config.relays.iter().map(|(_, addr)| addr.clone()).collect();
         named.extend_from_slice(&config.bootstrap);
         if named != self.named {

@@ -16,7 +16,7 @@ use crate::discovery::kad;
 #[cfg(feature = "mdns")]
 use crate::discovery::mdns;
 use crate::{
-    config::Config,
+    config::current::Config,
     connections::{self, access::AccessLists, admission::Admission, table::AGENT},
     discovery::scope::Networks,
     features, limits, mesh,
@@ -73,7 +73,7 @@ impl Behaviour {
             handshakes.set_web_origins(&config.web_origins);
         }
         let mut admission = Admission::new(handshakes.clone(), most_connections(config));
-        admission.set_access(AccessLists::new(config));
+        admission.set_access(AccessLists::from_config(config));
         Self {
             admission,
             mesh: mesh::Behaviour::new(config.plain),

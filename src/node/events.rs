@@ -15,7 +15,7 @@ use super::{
     dht,
 };
 use crate::{
-    api::{Event, NatInfo, Reachability},
+    api::current::{Event, NatInfo, Reachability},
     config::Grantee,
     connections::{
         dial_error,
@@ -43,7 +43,7 @@ impl Node {
                 self.publish_as_relay(&address);
                 let addr = self.with_peer_id(address);
                 log::info!("listening on {addr}");
-                self.api.event_bus.publish(Event::Listening(addr));
+                self.api.event_bus.emit(Event::Listening(addr));
                 self.on_listeners_changed(now);
             }
             SwarmEvent::ExpiredListenAddr { address, listener_id } => {
@@ -52,7 +52,7 @@ impl Node {
                 }
                 let addr = self.with_peer_id(address);
                 log::info!("no longer listening on {addr}");
-                self.api.event_bus.publish(Event::ListeningStopped(addr));
+                self.api.event_bus.emit(Event::ListeningStopped(addr));
                 if self.listening.on_expired(listener_id, now) {
                     self.swarm.remove_listener(listener_id);
                 }
@@ -100,10 +100,10 @@ impl Node {
         let is_own = addrs.iter().any(|addr| !scope::is_circuit(addr));
         for addr in addrs {
             let addr = self.with_peer_id(addr);
-            self.api.event_bus.publish(Event::ListeningStopped(addr));
+            self.api.event_bus.emit(Event::ListeningStopped(addr));
         }
         if is_own && let Err(e) = reason {
-            self.api.event_bus.publish(Event::Problem(format!("a listener closed: {e}")));
+            self.api.event_bus.emit(Event::Problem(format!("a listener closed: {e}")));
         }
     }
 
@@ -189,12 +189,12 @@ impl Node {
         match change {
             Change::Direct => {
                 log::info!("the connection to {peer} is direct now: {addr}");
-                self.api.event_bus.publish(Event::PathChanged { peer, addr, is_relayed });
+                self.api.event_bus.emit(Event::PathChanged { peer, addr, is_relayed });
             }
             Change::Connected => {
                 log::info!("connected to {peer} at {addr}");
                 let inbound = is_inbound;
-                self.api.event_bus.publish(Event::PeerConnected { peer, addr, inbound, is_relayed });
+                self.api.event_bus.emit(Event::PeerConnected { peer, addr, inbound, is_relayed });
             }
             Change::None => {}
         }
@@ -207,7 +207,7 @@ impl Node {
         }
         if let Some(addr) = self.connections.on_closed(peer, id) {
             log::info!("the connection to {peer} goes through a relay now: {addr}");
-            self.api.event_bus.publish(Event::PathChanged { peer, addr, is_relayed: true });
+            self.api.event_bus.emit(Event::PathChanged { peer, addr, is_relayed: true });
             self.traversal.hole_punch.on_direct_closed(peer, now);
         }
     }
@@ -217,7 +217,7 @@ impl Node {
         self.connections.on_disconnected(peer, now);
         self.rooms.on_disconnected(&peer);
         self.traversal.on_disconnected(&peer);
-        self.api.event_bus.publish(Event::PeerDisconnected { peer, cause });
+        self.api.event_bus.emit(Event::PeerDisconnected { peer, cause });
     }
 
     fn on_dial_failure(&mut self, peer: Option<PeerId>, id: ConnectionId, error: &DialError, now: Instant) {
@@ -231,7 +231,7 @@ impl Node {
             self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &cause, now);
         }
         if let Some((addr, why)) = self.connections.on_dial_failure(peer, id, error, &self.rooms, now) {
-            event_bus.publish(Event::Problem(format!("no connection to {addr}: {why}")));
+            event_bus.emit(Event::Problem(format!("no connection to {addr}: {why}")));
         }
     }
 
@@ -386,7 +386,7 @@ impl Node {
             }
             nat::Action::Uplink(_) => {}
             nat::Action::Router => self.warn_of_hidden_relay(),
-            nat::Action::Nat(summary) => self.api.event_bus.publish(Event::Nat(summary)),
+            nat::Action::Nat(summary) => self.api.event_bus.emit(Event::Nat(summary)),
             nat::Action::Reachability { verdict, addrs } => {
                 if !self.exposure.is_relay && verdict != Reachability::Unknown {
                     dht::set_server(
@@ -394,7 +394,7 @@ impl Node {
                         self.exposure.is_external || verdict == Reachability::Reachable,
                     );
                 }
-                self.api.event_bus.publish(Event::Reachability { verdict, addrs });
+                self.api.event_bus.emit(Event::Reachability { verdict, addrs });
                 self.warn_of_hidden_relay();
             }
         }

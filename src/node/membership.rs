@@ -4,8 +4,8 @@ use libp2p::Multiaddr;
 
 use super::Node;
 use crate::{
-    api::{Answer, Command, Event, FileCommand, Refusal},
-    config::{Config, Grantee},
+    api::current::{Answer, Command, Event, FileCommand, Refusal},
+    config::current::{Config, Grantee},
     connections::peer_of,
     features, limits,
     rooms::{Invitation, PeerName, Role, Room},
@@ -16,10 +16,10 @@ impl Node {
     pub(super) fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
         let secret = config.secrets.iter().find(|(other, _)| other == room).map(|(_, secret)| secret);
         let Some(secret) = secret else { return self.join(room.clone()) };
-        match self.in_rooms(|rooms, cx| rooms.accept(room, secret, cx)) {
+        match self.in_rooms(|rooms, cx| rooms.accept_secret(room, secret, cx)) {
             Err(refusal @ (Refusal::Expired(_) | Refusal::NameTaken(_))) => {
                 log::warn!("{refusal}");
-                self.api.event_bus.publish(Event::Problem(refusal.to_string()));
+                self.api.event_bus.emit(Event::Problem(refusal.to_string()));
                 Ok(())
             }
             result => result.map(drop),
@@ -27,7 +27,7 @@ impl Node {
     }
 
     pub(super) fn join(&mut self, room: Room) -> Result<(), Refusal> {
-        self.in_rooms(|rooms, cx| rooms.join(room, cx))
+        self.in_rooms(|rooms, cx| rooms.join_room(room, cx))
     }
 
     pub(super) fn joined(&self, room: Room) -> Answer {
@@ -37,7 +37,7 @@ impl Node {
     /// Joins the room of an invitation, and returns the name that it has here.
     pub(super) fn accept(&mut self, Invitation { room, addrs, secret }: Invitation) -> Result<Room, Refusal> {
         let room = match secret {
-            Some(secret) => self.in_rooms(|rooms, cx| rooms.accept(&room, &secret, cx))?,
+            Some(secret) => self.in_rooms(|rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
             None => {
                 self.join(room.clone())?;
                 room
@@ -73,9 +73,9 @@ impl Node {
             room => self.room(room)?,
         };
         let was_private = self.rooms.is_private(&room);
-        let secret = self.in_rooms(|rooms, cx| rooms.invite(&room, role, cx))?;
+        let secret = self.in_rooms(|rooms, cx| rooms.invite_to(&room, role, cx))?;
         if secret.is_some() && !was_private {
-            self.api.event_bus.publish_except(Some(client), Event::RoomFounded(room.clone()));
+            self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
         // A keeper does not even learn its name.
         let room = if role == Some(Role::Keeper) { self.rooms.kept_name(&room) } else { room };
@@ -87,9 +87,9 @@ impl Node {
 
     /// Mutes a peer, which may be known only from a direct message.
     pub(super) fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        self.rooms.mute(name).or_else(|refusal| {
+        self.rooms.mute_peer(name).or_else(|refusal| {
             let peer = self.mail.resolve(name, &self.rooms).map_err(|_| refusal)?;
-            self.rooms.mute(&PeerName::Id(peer))
+            self.rooms.mute_peer(&PeerName::Id(peer))
         })
     }
 
@@ -114,6 +114,6 @@ impl Node {
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
-        self.in_rooms(|rooms, cx| rooms.leave(room, cx))
+        self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
     }
 }

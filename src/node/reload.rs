@@ -8,8 +8,8 @@ use smol::future;
 
 use super::{Node, nick_of, others, reply};
 use crate::{
-    api::{Answer, Event, Refusal},
-    config::{Config, ConfigError, ConfigSource, OptionChanges},
+    api::current::{Answer, Event, Refusal},
+    config::current::{Config, ConfigError, ConfigSource, OptionChanges},
     connections::access::AccessLists,
     limits, logs,
     on_thread::on_thread,
@@ -55,7 +55,7 @@ impl Node {
             return reply(&answer, Err(Refusal::Reload("it is being read already".into())));
         }
         let source = self.reloads.now.source.clone();
-        match on_thread(move || Box::new(source.reread())) {
+        match on_thread(move || Box::new(source.read_again())) {
             Ok(reading) => {
                 self.reloads.reading = Some(reading);
                 self.reloads.asker = Some(answer);
@@ -131,7 +131,7 @@ impl Node {
         }
         for room in join {
             if let Err(why) = self.join_configured(&room, new) {
-                self.api.event_bus.publish(Event::Problem(format!("room '{room}' was not joined: {why}")));
+                self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")));
             }
         }
         self.rooms.sort(&new.rooms);
@@ -139,9 +139,9 @@ impl Node {
 
     /// Applies changes of the lists of peers that may connect.
     fn change_access(&mut self, new: &Config) {
-        self.connections.book.set_access(AccessLists::new(new));
-        self.rooms.set_authors(new);
-        self.swarm.behaviour_mut().admission.set_access(AccessLists::new(new));
+        self.connections.book.set_access(AccessLists::from_config(new));
+        self.rooms.configure_authors(new);
+        self.swarm.behaviour_mut().admission.set_access(AccessLists::from_config(new));
         let admission = &self.swarm.behaviour().admission;
         let refused: Vec<PeerId> =
             self.swarm.connected_peers().filter(|peer| !admission.admits(peer)).copied().collect();
@@ -166,9 +166,9 @@ impl Node {
         if old.relays != new.relays {
             self.swarm.behaviour_mut().relay_client.set_named(new.relays.iter().cloned());
         }
-        self.traversal.stun.set_named_servers(new);
+        self.traversal.stun.reconfigure(new);
         if let Some(uplinks) = self.traversal.uplinks() {
-            uplinks.set_named(new);
+            uplinks.reconfigure(new);
         }
         self.ask_peers_for_stun();
     }

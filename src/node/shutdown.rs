@@ -9,7 +9,7 @@ use warren_timer::Delay;
 
 use super::{Node, Task, reply};
 use crate::{
-    api::{Answer, Event, Refusal, Request},
+    api::current::{Answer, Event, Refusal, Request},
     limits,
 };
 
@@ -31,10 +31,10 @@ impl Node {
             reply(&request.answer, Ok(Answer::Done));
         }
         // Commands that are still queued are refused rather than forgotten.
-        for request in self.api.inbox.requests.close() {
+        for request in self.api.inbox.requests.drain() {
             reply(&request.answer, Err(Refusal::Ended));
         }
-        self.api.event_bus.publish(Event::Stopped);
+        self.api.event_bus.emit(Event::Stopped);
         self.api.event_bus.close();
     }
 

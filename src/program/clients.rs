@@ -12,11 +12,11 @@ use async_signal::{Signal, Signals};
 use libp2p::identity::Keypair;
 use smol::{Executor, future};
 
-use super::{Failure, find_key, handle_signals};
+use super::{Fault, find_key, handle_signals};
 use crate::{
     api::Handle,
     cli,
-    config::{Config, IdentitySource},
+    config::current::{Config, IdentitySource},
     face::{
         control,
         ctl::{self, CtlError, OwnNode},
@@ -30,37 +30,37 @@ use crate::{
 static OWN_NODE: Mutex<Option<(Handle, JoinHandle<()>)>> = Mutex::new(None);
 
 /// `warren ctl`.
-pub fn ctl(args: cli::Ctl) -> Result<(), Failure> {
+pub(crate) fn ctl(args: cli::Ctl) -> Result<(), Fault> {
     client(features::CONTROL, || ctl::run(args))
 }
 
 /// `warren invite`.
-pub fn invite(args: cli::Invite) -> Result<(), Failure> {
+pub(crate) fn invite(args: cli::Invite) -> Result<(), Fault> {
     client(features::CONTROL, || ctl::invite(args))
 }
 
 /// `warren page`.
-pub fn page(args: cli::Page) -> Result<(), Failure> {
+pub(crate) fn page(args: cli::Page) -> Result<(), Fault> {
     client(if features::HAS_BROWSERS { features::CONTROL } else { features::WEBSOCKET }, || ctl::page(args))
 }
 
 /// `warren pub`.
-pub fn publish(args: cli::Publish) -> Result<(), Failure> {
+pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
     client(features::CONTROL, || ctl::publish(args, own_node))
 }
 
 /// `warren sub`.
-pub fn subscribe(args: cli::Subscribe) -> Result<(), Failure> {
+pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
     client(features::CONTROL, || ctl::subscribe(args, own_node))
 }
 
 /// `warren forward`.
-pub fn forward(args: cli::Forward) -> Result<(), Failure> {
+pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
     client(features::FORWARD, || ctl::forward(args, own_node))
 }
 
 /// `warren ssh`. `execute` replaces this process by `ssh` with these arguments, or returns why it cannot.
-pub fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Failure> {
+pub(crate) fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Fault> {
     client(features::FORWARD, || {
         let error = execute(&ctl::ssh_command(args)?);
         Err(CtlError::Failed(format!("cannot run 'ssh': {error}; install OpenSSH, or use 'warren forward'")))
@@ -68,33 +68,31 @@ pub fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Fa
 }
 
 /// `warren serve`.
-pub fn serve(args: cli::Serve, spawn: ctl::Spawn) -> Result<(), Failure> {
+pub(crate) fn serve(args: cli::Serve, spawn: ctl::Spawn) -> Result<(), Fault> {
     client(features::REQUESTS, || ctl::serve(args, spawn))
 }
 
 /// `warren ask`.
-pub fn ask(args: cli::Ask) -> Result<(), Failure> {
+pub(crate) fn ask(args: cli::Ask) -> Result<(), Fault> {
     client(features::REQUESTS, || ctl::request(args, own_node))
 }
 
 /// Inlined, so that a build without the feature has none of `run`.
 #[inline(always)]
-fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Failure> {
+fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Fault> {
     match feature.is_built {
         true => finish(run()),
-        false => {
-            Err(Failure::Ctl { code: 1, why: format!("this warren was built without {}", feature.noun) })
-        }
+        false => Err(Fault::Ctl { code: 1, why: format!("this warren was built without {}", feature.noun) }),
     }
 }
 
-fn finish(result: Result<(), CtlError>) -> Result<(), Failure> {
+fn finish(result: Result<(), CtlError>) -> Result<(), Fault> {
     if let Some((handle, thread)) = OWN_NODE.lock().ok().and_then(|mut node| node.take()) {
         handle.stop();
         // It fails only after a panic, which was reported.
         let _ = thread.join();
     }
-    ctl::unless_closed(result).map_err(|e| Failure::Ctl { code: e.code(), why: e.to_string() })
+    ctl::unless_closed(result).map_err(|e| Fault::Ctl { code: e.code(), why: e.to_string() })
 }
 
 /// Runs a node for one client, whose end of the connection is returned. It ends with the program.
@@ -102,8 +100,12 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    let args =
-        cli::NodeOptions { bootstrap, identity, control: Some("off".into()), ..cli::NodeOptions::default() };
+    let args = cli::current::NodeOptions {
+        bootstrap,
+        identity,
+        control: Some("off".into()),
+        ..cli::current::NodeOptions::default()
+    };
     let mut config = Config { rooms: Vec::new(), ..Config::new(args).map_err(|e| e.to_string())? };
     logs::set(config.log);
     // A temporary identity would have no rights.
@@ -119,7 +121,7 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
     config.kept.take_if(|_| !has_identity);
     config.mail.is_off = true;
     let executor = Arc::new(Executor::new());
-    let (node, handle) = Node::new(&config, key, executor.clone()).map_err(|e| e.to_string())?;
+    let (node, handle) = Node::from_config(&config, key, executor.clone()).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
     // So that an interrupted command says goodbye, too. ssh ends its ProxyCommand by SIGHUP.
     let hup = is_user.then_some(Signal::Hup);
@@ -148,7 +150,7 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
 /// The node of the command before may still be saying goodbye: ssh does not wait for its `ProxyCommand`.
 fn user_key(config: &Config, is_user: bool) -> Result<(Keypair, Option<File>), String> {
     find_key(config, limits::KEY_LOCK_OF_CLIENT).map_err(|failure| match failure {
-        Failure::InUse(path) if is_user => format!(
+        Fault::InUse(path) if is_user => format!(
             "another warren uses '{path}'; several commands at once need 'warren run' with its control socket"
         ),
         failure => failure.to_string(),

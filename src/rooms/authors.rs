@@ -9,7 +9,7 @@ use libp2p::PeerId;
 
 use super::clock::Timestamp;
 use crate::{
-    config::Config,
+    config::current::Config,
     features,
     flat::{FlatMap, FlatSet},
     limits,
@@ -97,7 +97,10 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn authors(rate: Option<&str>) -> Authors {
-        let run = cli::NodeOptions { author_rate: rate.map(Into::into), ..cli::NodeOptions::default() };
+        let run = cli::current::NodeOptions {
+            author_rate: rate.map(Into::into),
+            ..cli::current::NodeOptions::default()
+        };
         Authors::new(&Config::new(run).expect("valid"))
     }
 

@@ -34,8 +34,8 @@ use super::{
     replay::{Replay, Seen},
 };
 use crate::{
-    api::{Event, EventBus, Refusal, RoomInfo, Stats},
-    config::Config,
+    api::current::{Event, EventBus, Refusal, RoomInfo, Stats},
+    config::current::Config,
     features, limits,
     mesh::{self, Router, TopicId},
     metrics::Metrics,
@@ -138,9 +138,15 @@ pub enum RoomEvent {
 }
 
 impl Rooms {
-    pub fn new(config: &Config, key: &Keypair, nick: Nick, streams: &Streams, event_bus: EventBus) -> Self {
-        let clock = PersistentClock::new(config);
-        let private = PrivateRooms::new(config, key, streams);
+    pub(crate) fn from_config(
+        config: &Config,
+        key: &Keypair,
+        nick: Nick,
+        streams: &Streams,
+        event_bus: EventBus,
+    ) -> Self {
+        let clock = PersistentClock::from_config(config);
+        let private = PrivateRooms::from_config(config, key, streams);
         let memory = Memory::new(config, streams, &private, clock.time());
         Rooms {
             key: key.clone(),
@@ -202,7 +208,7 @@ impl Rooms {
         self.outgoing.is_some()
     }
 
-    pub fn join(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.visits.retain(|(visited, _)| *visited != room);
         if self.joined.contains_key(&room) {
             self.want_history(&room);
@@ -249,7 +255,7 @@ impl Rooms {
         for peer in neighbours {
             self.memory.on_neighbour(&room, &self.local, peer, now);
             self.events.push_back(RoomEvent::Neighbour(room.clone(), peer));
-            self.event_bus.publish(Event::MemberJoined { room: room.clone(), peer, nick: None });
+            self.event_bus.emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
         }
         Ok(())
     }
@@ -409,7 +415,7 @@ impl Rooms {
             self.private.tidy(self.clock.time());
             for (room, state) in self.joined.iter_mut() {
                 for peer in state.members.expire(now) {
-                    self.event_bus.publish(Event::MemberLeft { room: room.clone(), peer, nick: None });
+                    self.event_bus.emit(Event::MemberLeft { room: room.clone(), peer, nick: None });
                 }
             }
         }
@@ -507,7 +513,7 @@ impl Rooms {
             let is_new = state.members.subscribed(peer, now) == MemberChange::Joined;
             if is_new {
                 let evicted = state.members.take_evicted();
-                self.event_bus.publish(Event::MemberJoined { room: room.clone(), peer, nick: None });
+                self.event_bus.emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
                 on_evicted(&self.event_bus, &room, evicted);
             }
             // A new neighbour gets an announcement at once: no other peer may be there to send one. One that was a
@@ -531,12 +537,12 @@ impl Rooms {
                 let evicted = state.members.take_evicted();
                 self.answer_newcomer(room, now);
                 let nick = self.shown_name(room, &peer, Some(nick));
-                self.event_bus.publish(Event::MemberJoined { room: room.clone(), peer, nick });
+                self.event_bus.emit(Event::MemberJoined { room: room.clone(), peer, nick });
                 on_evicted(&self.event_bus, room, evicted);
             }
             MemberChange::Renamed => {
                 if let Some(nick) = self.shown_name(room, &peer, Some(nick)) {
-                    self.event_bus.publish(Event::MemberRenamed { room: room.clone(), peer, nick });
+                    self.event_bus.emit(Event::MemberRenamed { room: room.clone(), peer, nick });
                 }
             }
             MemberChange::None => {}
@@ -562,7 +568,7 @@ impl Rooms {
             if had_neighbour && !state.members.has_neighbour() {
                 self.private.on_alone(&room, Instant::now());
             }
-            self.event_bus.publish(Event::MemberLeft { room, peer, nick });
+            self.event_bus.emit(Event::MemberLeft { room, peer, nick });
         }
     }
 
@@ -583,6 +589,6 @@ impl Rooms {
 /// A member had to make room for another one. Faces show both.
 fn on_evicted(event_bus: &EventBus, room: &Room, evicted: Option<(PeerId, Option<Nick>)>) {
     if let Some((peer, nick)) = evicted {
-        event_bus.publish(Event::MemberLeft { room: room.clone(), peer, nick });
+        event_bus.emit(Event::MemberLeft { room: room.clone(), peer, nick });
     }
 }

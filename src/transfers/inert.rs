@@ -3,8 +3,8 @@
 use async_channel::Sender;
 
 use crate::{
-    api::{Answer, EventBus, FileCommand, Refusal},
-    config::Config,
+    api::current::{Answer, EventBus, FileCommand, Refusal},
+    config::current::Config,
     features,
     protocols::Streams,
     rooms::Rooms,

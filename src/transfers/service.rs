@@ -15,8 +15,11 @@ use super::{
     worker::{Job, Report, Worker},
 };
 use crate::{
-    api::{self, Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State},
-    config::{Config, FileRule},
+    api::{
+        self,
+        current::{Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State},
+    },
+    config::current::{Config, FileRule},
     flat::FlatMap,
     limits,
     on_thread::on_thread,
@@ -299,7 +302,7 @@ impl Transfers {
             }
         };
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name };
-        let index = self.add(rooms.resolve(&peer)?, false, offer, path);
+        let index = self.add(rooms.resolve_peer(&peer)?, false, offer, path);
         let index = index.ok_or_else(|| refuse("too many transfers are open; wait for one, or cancel it"))?;
         let slot = &mut self.slots[index];
         slot.job = Some(Job::Prepare(Vec::new()));
@@ -371,7 +374,7 @@ impl Transfers {
                     transfer.cause
                 );
             }
-            self.event_bus.publish(api::Event::Transfer { transfer, is_progress });
+            self.event_bus.emit(api::current::Event::Transfer { transfer, is_progress });
         }
     }
 }

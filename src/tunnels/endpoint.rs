@@ -15,7 +15,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::session::{Channel, Log, Reason};
 use crate::{
-    api::{Answer, Call, OpenChannel, Refusal},
+    api::current::{Answer, Call, OpenChannel, Refusal},
     config::{Port, Service},
     limits,
     transport::readiness::PolledSocket,

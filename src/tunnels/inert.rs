@@ -6,8 +6,8 @@ use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 
 use crate::{
-    api::{Answer, Refusal, TunnelCommand},
-    config::{Config, Grantee},
+    api::current::{Answer, Refusal, TunnelCommand},
+    config::current::{Config, Grantee},
     protocols::{Caller, Streams},
     rooms::Rooms,
 };

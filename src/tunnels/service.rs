@@ -19,8 +19,8 @@ use super::{
     session::{REFUSAL, Reason},
 };
 use crate::{
-    api::{Answer, Call, OpenChannel, Refusal, TunnelCommand},
-    config::{Config, Grantee, Service, TunnelConfig},
+    api::current::{Answer, Call, OpenChannel, Refusal, TunnelCommand},
+    config::current::{Config, Grantee, Service, TunnelConfig},
     limits,
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rooms::Rooms,
@@ -93,7 +93,7 @@ impl Tunnels {
                 self.serve(Served { service, from, calls }, rooms)
             }
             TunnelCommand::Resolve(name) => {
-                rooms.resolve(&name).map(|peer| Answer::Peer(peer, rooms.nick_of(&peer)))
+                rooms.resolve_peer(&name).map(|peer| Answer::Peer(peer, rooms.nick_of(&peer)))
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms),
         };

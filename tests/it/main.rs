@@ -12,6 +12,7 @@ mod control;
 mod dead_link;
 mod discovery;
 mod docs;
+mod embedded;
 mod history;
 mod hostile;
 mod id;

@@ -120,6 +120,24 @@ fn nothing_prints_or_starts_threads_without_a_result() {
     }
 }
 
+/// The unit tests are built without `src/v0_2`, so the compiler finds any use of it in the library. The binary is another
+/// crate, and could reach it by the public paths.
+#[test]
+fn the_program_does_not_use_the_interface_of_0_2() {
+    let mut exports = 0;
+    for (path, code) in sources(&["src"]).into_iter().filter(|(path, _)| !path.starts_with("src/v0_2")) {
+        let guarded = ["pub use crate::v0_2::", "mod v0_2;"]
+            .map(|line| code.matches(&format!("#[cfg(not(test))]\n{line}")).count());
+        assert_eq!(code.matches("v0_2").count(), guarded[0] + guarded[1], "{path} uses src/v0_2");
+        exports += guarded[0];
+    }
+    assert!(exports > 5, "this test has lost its way into the exports");
+    let main = blank(&read("src/main.rs"));
+    for module in ["api", "cli", "config", "json", "node", "program"] {
+        assert!(!words(&main).any(|word| word == module), "src/main.rs uses {module}; go through entry");
+    }
+}
+
 #[test]
 fn files_and_functions_stay_short() {
     for (path, code) in sources(&["src", "tests", "bench"]) {

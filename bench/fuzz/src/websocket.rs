@@ -62,7 +62,7 @@ pub(crate) fn feed(script: &[u8]) {
         match socket.read() {
             Ok(Next::Line(Line::Text(text))) => {
                 assert!(text.len() <= limits::LINE_BYTES);
-                let reply = json::parse(&text).map_or_else(|bad| bad.message, |ask| ask.name.into());
+                let reply = json::error(None, None, "bad_json", &text);
                 if socket.push(&reply).and_then(|()| socket.flush()).is_err() {
                     return;
                 }

@@ -1,7 +1,7 @@
 //! warren's commands and options as its own parser declares them, with what shells want to know beyond that: what a
 //! value may be.
 
-use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, Optionality};
+use argh::{CommandInfoWithArgs, FlagInfoKind, Optionality};
 
 /// A command: `warren` itself, `warren run`, `warren ctl send`, ...
 #[derive(Debug)]
@@ -58,7 +58,7 @@ const WORDS: [(&str, &str, &[&str]); 5] = [
 impl Command {
     /// warren with all that it can do.
     pub(crate) fn warren() -> Self {
-        Self::new(String::new(), &warren::cli::Warren::get_args_info())
+        Self::new(String::new(), &warren::entry::args_info())
     }
 
     /// This command and all below it, from the top down.

@@ -9,7 +9,7 @@ use super::{
     Book,
     file::{self, SaveSchedule},
 };
-use crate::{config::Config, on_thread::on_thread};
+use crate::{config::current::Config, on_thread::on_thread};
 
 /// The file of the book, and when to write it.
 pub struct Store {
@@ -22,7 +22,7 @@ pub struct Store {
 
 impl Store {
     /// Fills the book from the file of an earlier run. Returns its peers, the best first.
-    pub fn open(config: &Config, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
+    pub(crate) fn from_config(config: &Config, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
         let path = config.kept.as_ref().filter(|_| !config.no_discovery).map(|kept| kept.peers.clone());
         let contents = path.as_deref().map(file::load).transpose().unwrap_or_else(|e| {
             log::warn!("cannot read the address book, so this node starts without one: {e}");

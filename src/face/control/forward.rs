@@ -16,7 +16,7 @@ use socket2::{Domain, Socket, Type};
 use warren_timer::Delay;
 
 use crate::{
-    api::{Answer, Refusal},
+    api::current::{Answer, Refusal},
     config::Port,
     limits,
     transport::readiness::PolledSocket,

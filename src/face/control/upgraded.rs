@@ -15,7 +15,7 @@ use socket2::Socket;
 
 use super::forward::{Accepted, Listener};
 use crate::{
-    api::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
+    api::current::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
     config::{Grantee, Port, Service},
     face::json::{self, BadLine, Upgrade},
     features, limits,
@@ -84,7 +84,8 @@ impl UpgradedClient {
                         socket: Arc::new(socket),
                         greeting: String::new(),
                     };
-                    listener.add(self.handle.submit(Command::Tunnel(TunnelCommand::Open(open))).await?, flow);
+                    listener
+                        .add(self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?, flow);
                 }
                 Some(Err(refusal)) => self.answer(&Err(refusal)),
                 None => return Ok(()),
@@ -136,7 +137,7 @@ impl UpgradedClient {
     }
 
     fn ask(&self, command: TunnelCommand) -> impl Future<Output = Result<Answer, Refusal>> {
-        self.handle.ask(Command::Tunnel(command))
+        self.handle.request(Command::Tunnel(command))
     }
 
     fn watch(&self) -> Result<PolledSocket, Refusal> {
@@ -144,7 +145,7 @@ impl UpgradedClient {
     }
 
     fn answer(&self, result: &Result<Answer, Refusal>) {
-        self.write(json::answer("upgrade", Some("0"), result));
+        self.write(json::answer_line("upgrade", Some("0"), result));
     }
 
     fn write(&self, line: String) {

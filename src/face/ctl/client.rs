@@ -20,7 +20,7 @@ use tinyjson::JsonValue;
 
 use super::{CtlError, RefusedCommand};
 use crate::{
-    api::Command,
+    api::current::Command,
     face::json::{self, Reading, Upgrade},
     limits,
 };
@@ -75,7 +75,7 @@ impl ControlClient {
     /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.
     pub(super) fn ask(&mut self, command: &Command) -> Result<ReceivedLine, CtlError> {
         self.asked += 1;
-        self.exchange(json::command(command, self.asked), self.asked)
+        self.exchange(json::command_line(command, self.asked), self.asked)
     }
 
     /// The same for an upgrade.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use tinyjson::JsonValue;
 
 use crate::{
-    api::{Command, Reachability, quic_addr},
+    api::current::{Command, Reachability, quic_addr},
     face::{json::Reading, local_time, text},
     features,
 };
@@ -235,7 +235,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        api::{Answer, Diagnosis, Health, HostError, HostKind, NatInfo, Stats, WhoAmI},
+        api::current::{Answer, Diagnosis, Health, HostError, HostKind, NatInfo, Stats, WhoAmI},
         config::OptionChanges,
         face::json,
         metrics::DialOutcome,
@@ -243,7 +243,7 @@ mod tests {
 
     /// Formats an answer by way of the JSON that the node writes.
     fn formatted(command: Command, sent: Answer) -> String {
-        let line = json::answer("cmd", Some("1"), &Ok(sent));
+        let line = json::answer_line("cmd", Some("1"), &Ok(sent));
         answer(&command, &json::read(&line).expect("an object"))
     }
 

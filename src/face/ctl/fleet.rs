@@ -9,7 +9,7 @@ use super::{
     requests::seconds,
 };
 use crate::{
-    api::Command,
+    api::current::Command,
     cli,
     config::Service,
     face::{

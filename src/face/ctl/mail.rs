@@ -10,7 +10,7 @@ use super::{
     CtlError, RefusedCommand, ask, client::ReceivedLine, fleet::Addressee, print, print_json, pubsub::number,
 };
 use crate::{
-    api::{Command, MailCommand, Refusal},
+    api::current::{Command, MailCommand, Refusal},
     cli,
     face::json::Reading,
     features,

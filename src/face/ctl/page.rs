@@ -2,7 +2,7 @@
 
 use super::{CtlError, connect, print};
 use crate::{
-    api::Command,
+    api::current::Command,
     cli,
     face::{json::Reading, peer_page::PeerPage},
     rooms::Role,

@@ -16,7 +16,7 @@ use super::{
     display, existing_sockets, print, print_json,
 };
 use crate::{
-    api::{Command, Earlier},
+    api::current::{Command, Earlier},
     base64,
     cli::{Publish, Subscribe},
     config,

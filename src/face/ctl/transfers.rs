@@ -10,7 +10,7 @@ use tinyjson::JsonValue;
 
 use super::{CtlError, display, fleet::Addressee, print, pubsub};
 use crate::{
-    api::{Command, FileCommand},
+    api::current::{Command, FileCommand},
     cli,
     face::{json::Reading, text::one_line},
     files, limits,

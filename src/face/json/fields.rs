@@ -8,7 +8,7 @@ use super::{
     value::{brief, field},
 };
 use crate::{
-    api::{Command, Earlier},
+    api::current::{Command, Earlier},
     base64,
     config::{Grantee, Port, Service},
     limits,

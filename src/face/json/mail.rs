@@ -2,7 +2,7 @@
 
 use super::{BadLine, Object, fields::Fields, hex, named, nicknamed};
 use crate::{
-    api::{Command, Direct, MailCommand, MailEvent, Refusal},
+    api::current::{Command, Direct, MailCommand, MailEvent, Refusal},
     features,
 };
 

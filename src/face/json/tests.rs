@@ -10,12 +10,12 @@ use crate::{
 };
 
 fn parsed(line: &str) -> (Command, Option<String>) {
-    let parsed_command = parse(line).unwrap_or_else(|e| panic!("{line}: {}", e.message));
+    let parsed_command = parse_line(line).unwrap_or_else(|e| panic!("{line}: {}", e.message));
     (parsed_command.command, parsed_command.id)
 }
 
 fn bad(line: &str) -> BadLine {
-    parse(line).expect_err(line)
+    parse_line(line).expect_err(line)
 }
 
 #[test]
@@ -121,7 +121,10 @@ fn a_line_of_brackets_does_not_use_up_the_stack() {
     let line = format!("{{\"cmd\":{}", "[".repeat(limits::LINE_BYTES - 10));
     assert_eq!(bad(&line).code, "bad_json");
     let text = "[".repeat(1000);
-    assert!(parse(&format!(r#"{{"cmd":"send","text":"{text}"}}"#)).is_ok(), "brackets in a string are text");
+    assert!(
+        parse_line(&format!(r#"{{"cmd":"send","text":"{text}"}}"#)).is_ok(),
+        "brackets in a string are text"
+    );
 }
 
 #[test]
@@ -134,7 +137,7 @@ fn events_are_one_line_whatever_is_in_them() {
         time_ms: 1_790_000_000_123,
         id: [0xab; 32],
     });
-    let line = super::event(&event);
+    let line = event_line(&event);
     assert!(!line.contains('\n'));
     let event = value::parse(&line).expect("JSON");
     let text = JsonValue::String("a\n\"b\"\u{0}\u{2028}</script>".into());
@@ -159,12 +162,12 @@ proptest! {
 
     #[test]
     fn any_line_is_a_command_or_an_error(line in ".{0,300}") {
-        let _ = parse(&line);
+        let _ = parse_line(&line);
     }
 
     #[test]
     fn any_object_is_a_command_or_an_error(body in r#"[{}\[\]",:a-z0-9\\ ]{0,200}"#) {
-        let _ = parse(&format!("{{{body}"));
+        let _ = parse_line(&format!("{{{body}"));
     }
 }
 
@@ -205,8 +208,8 @@ fn a_command_is_parsed_as_it_was_encoded() {
         Command::Quit,
     ];
     for (n, command) in commands.iter().enumerate() {
-        let line = super::command(command, n as u32);
-        let parsed_command = parse(&line).expect("our own words");
+        let line = command_line(command, n as u32);
+        let parsed_command = parse_line(&line).expect("our own words");
         assert_eq!(format!("{:?}", parsed_command.command), format!("{command:?}"), "{line}");
         assert_eq!(parsed_command.id, Some(n.to_string()));
         assert!(!line.contains('\n'));

@@ -8,7 +8,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::{in_format, own_metrics};
 use crate::{
-    api::{Answer, Command, Handle, OpenChannel, TunnelCommand},
+    api::current::{Answer, Command, Handle, OpenChannel, TunnelCommand},
     config::Service,
     face::{
         http::{Request, Response},
@@ -22,7 +22,7 @@ use crate::{
 /// `path`: what follows `/fleet`.
 pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> Response {
     let Ok(Answer::Fleet(nodes)) =
-        handle.ask(Command::Tunnel(TunnelCommand::Fleet { or_members: true })).await
+        handle.request(Command::Tunnel(TunnelCommand::Fleet { or_members: true })).await
     else {
         return in_format(request, None);
     };
@@ -52,7 +52,10 @@ async fn fetch(peer: PeerId, handle: &Handle) -> Result<String, String> {
     let (ours, socket) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|e| e.to_string())?;
     let open =
         OpenChannel { peer, service: Service::Metrics, socket: Arc::new(socket), greeting: String::new() };
-    handle.ask(Command::Tunnel(TunnelCommand::Open(open))).await.map_err(|refusal| refusal.to_string())?;
+    handle
+        .request(Command::Tunnel(TunnelCommand::Open(open)))
+        .await
+        .map_err(|refusal| refusal.to_string())?;
     let (mut input, mut text) = (Lines::new(ours.into()), Vec::new());
     while let Ok(bytes) = input.bytes().await
         && !bytes.is_empty()

@@ -11,7 +11,7 @@ use super::{
     broker::{Broker, RoomState},
 };
 use crate::{
-    api::{Answer, Command, Earlier, Event, EventReader, Handle, Item, Refusal},
+    api::current::{Answer, Command, Earlier, Event, EventReader, Handle, Item, Refusal},
     limits,
     rooms::{Content, Room},
 };
@@ -58,7 +58,7 @@ impl RoomLink {
     /// Hands the broker the room's messages. Ready: the node has ended.
     pub(super) fn poll_events(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> Poll<()> {
         while broker.is_ready() {
-            let event = match std::task::ready!(pin!(self.events.next()).poll(cx)) {
+            let event = match std::task::ready!(pin!(self.events.recv()).poll(cx)) {
                 Some(Item::Event(event)) => event,
                 Some(Item::Missed(count)) => {
                     broker.report(format_args!("clients are too slow: {count} envelopes were dropped"));
@@ -97,7 +97,7 @@ impl RoomLink {
             }
             let Some(command) = self.next_command(broker) else { return };
             let node = self.node.clone();
-            self.request = Some(Box::pin(async move { node.ask(command).await }));
+            self.request = Some(Box::pin(async move { node.request(command).await }));
         }
     }
 

@@ -20,7 +20,7 @@ use self::{
 };
 use super::{Shown, Style, shown};
 use crate::{
-    api::{Command, Event, EventReader, Handle, Item, MailCommand, MailEvent},
+    api::current::{Command, Event, EventReader, Handle, Item, MailCommand, MailEvent},
     face::{
         local_time,
         stdio::{Lines, Output},
@@ -146,7 +146,7 @@ impl Interactive {
                     Err(_) => future::pending().await,
                 }
             };
-            let event = async { Ok(events.next().await.map_or(Input::End, Input::Event)) };
+            let event = async { Ok(events.recv().await.map_or(Input::End, Input::Event)) };
             match future::or(future::or(keys, reply), future::or(log, event)).await? {
                 Input::Keys(bytes) if bytes.is_empty() => typed = None,
                 Input::Keys(bytes) => {
@@ -155,7 +155,7 @@ impl Interactive {
                     line = self.press(&mut typed).await?;
                     if let Some(mark) = self.typing() {
                         // A mark is not worth a wait, or an error.
-                        future::poll_once(handle.submit(mark)).await;
+                        future::poll_once(handle.enqueue(mark)).await;
                     }
                 }
                 Input::Taken => line = self.press(&mut typed).await?,

@@ -1,7 +1,7 @@
 //! Parses a typed line. Pure.
 
 use crate::{
-    api::{Command, Earlier, MailCommand, Refusal},
+    api::current::{Command, Earlier, MailCommand, Refusal},
     config::AddressError,
     features, limits,
     rooms::{Content, Invitation, Role, Room},

@@ -6,7 +6,7 @@ use libp2p::PeerId;
 
 use super::Style;
 use crate::{
-    api::{Answer, Command, Event, MailEvent, Message, PeerInfo, RoomInfo, WhoAmI},
+    api::current::{Answer, Command, Event, MailEvent, Message, PeerInfo, RoomInfo, WhoAmI},
     face::{
         ctl::display,
         json, local_time, qr,
@@ -38,7 +38,7 @@ pub(super) fn answer(command: &Command, answer: &Answer) -> Option<String> {
             })
         }
         (Answer::Inbox(messages), _) if features::MAIL.is_built => {
-            let inbox = json::read(&json::answer("inbox", None, &Ok(Answer::Inbox(messages.clone()))))?;
+            let inbox = json::read(&json::answer_line("inbox", None, &Ok(Answer::Inbox(messages.clone()))))?;
             Some(format!("* {}", display::answer(command, &inbox)))
         }
         // An event shows it.

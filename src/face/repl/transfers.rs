@@ -1,7 +1,7 @@
 //! `/send`, `/accept`, `/cancel` and `/files`, and what a terminal shows of transfers.
 
 use crate::{
-    api::{Answer, Command, Event, FileCommand, TransferState},
+    api::current::{Answer, Command, Event, FileCommand, TransferState},
     face::{ctl::transfers, json},
     features,
     rooms::PeerNameError,
@@ -39,7 +39,7 @@ pub(super) fn list(command: &Command, answer: &Answer) -> Option<String> {
     else {
         return None;
     };
-    let answer = json::read(&json::answer("files", None, &Ok(Answer::Transfers(all.clone()))))?;
+    let answer = json::read(&json::answer_line("files", None, &Ok(Answer::Transfers(all.clone()))))?;
     Some(format!("* {}", transfers::list(&answer)))
 }
 
@@ -49,7 +49,7 @@ pub(super) fn render(event: &Event) -> Option<String> {
     else {
         return None;
     };
-    let (line, number) = (transfers::line(&json::read(&json::event(event))?), transfer.number);
+    let (line, number) = (transfers::line(&json::read(&json::event_line(event))?), transfer.number);
     Some(match transfer.state {
         TransferState::Offered if transfer.is_inbound => {
             format!("* {line}; /accept {number} or /cancel {number}")

@@ -23,7 +23,7 @@ use tungstenite::{
 use warren_timer::Delay;
 
 use crate::{
-    api::{Command, Handle},
+    api::current::{Command, Handle},
     face::{
         json_lines::{self, Carrier, LineSource, Sink},
         stdio::Line,
@@ -54,7 +54,7 @@ pub(super) async fn serve(
         log::debug!("a WebSocket has failed: {e}");
     }
     // The node may have ended.
-    let _ = handle.ask(Command::Disconnected).await;
+    let _ = handle.request(Command::Disconnected).await;
     // The client may be gone, or may not read it.
     timeout(limits::WEB_CLOSE, socket.close(close_frame(&run))).await;
     drop(slot);

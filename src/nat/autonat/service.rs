@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     api::Reachability,
-    config::Config,
+    config::current::Config,
     discovery::scope::{self, Networks},
     flat::FlatSet,
     limits,
@@ -125,7 +125,7 @@ pub enum Event {
 }
 
 impl AutoNat {
-    pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
+    pub(crate) fn from_config(config: &Config, key: &Keypair, streams: &Streams) -> Self {
         AutoNat {
             streams: streams.clone(),
             key: key.clone(),

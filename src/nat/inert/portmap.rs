@@ -6,14 +6,14 @@ use libp2p::Multiaddr;
 use smol::Executor;
 
 use super::Action;
-use crate::{api::RouterReport, config::Config, protocols::Streams};
+use crate::{api::RouterReport, config::current::Config, protocols::Streams};
 
 pub struct PortMapping;
 
 pub enum Event {}
 
 impl PortMapping {
-    pub fn new(_: &Config, _: &Streams) -> Self {
+    pub(crate) fn from_config(_: &Config, _: &Streams) -> Self {
         PortMapping
     }
 

@@ -8,7 +8,7 @@ use libp2p::{Multiaddr, core::ConnectedPoint, swarm::ConnectionId};
 use super::{Action, View, hole_punch::HolePunch};
 use crate::{
     api::{NamedHost, NatSummary, StunCounts},
-    config::Config,
+    config::current::Config,
     protocols::Streams,
     transport::Datagrams,
 };
@@ -18,7 +18,7 @@ pub struct StunService;
 pub enum Event {}
 
 impl StunService {
-    pub fn new(_: &Config, _: Option<Datagrams>, _: &Streams) -> Self {
+    pub(crate) fn from_config(_: &Config, _: Option<Datagrams>, _: &Streams) -> Self {
         StunService
     }
 
@@ -52,7 +52,7 @@ impl StunService {
 
     pub fn on_listeners_changed(&self) {}
 
-    pub fn set_named_servers(&mut self, _: &Config) {}
+    pub(crate) fn reconfigure(&mut self, _: &Config) {}
 
     pub fn ask_peers<'a>(&mut self, _: impl Iterator<Item = &'a Multiaddr>) {}
 }

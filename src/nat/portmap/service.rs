@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use libp2p::{Multiaddr, multiaddr::Protocol as Part};
 
 use super::{Doubt, Event, PortMapper, Protocol, RequestedMapping};
-use crate::{api::RouterReport, config::Config, discovery::scope, nat::Action, protocols::Streams};
+use crate::{api::RouterReport, config::current::Config, discovery::scope, nat::Action, protocols::Streams};
 
 /// The mappings at the router.
 pub struct PortMapping {
@@ -17,7 +17,7 @@ pub struct PortMapping {
 }
 
 impl PortMapping {
-    pub fn new(config: &Config, streams: &Streams) -> Self {
+    pub(crate) fn from_config(config: &Config, streams: &Streams) -> Self {
         let mapper = config.portmap.then(|| {
             let pinholes =
                 config.listen.iter().filter_map(scope::ip_of).any(|ip| ip.is_ipv6() && !ip.is_loopback());

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     api::{Health, HostKind, HostState, NamedHost, NatSummary, StunCounts, quic_addr},
-    config::Config,
+    config::current::Config,
     discovery::scope,
     limits,
     nat::{Action, View, hole_punch::HolePunch},
@@ -39,7 +39,7 @@ pub struct StunService {
 
 impl StunService {
     /// `datagrams`: those of STUN at the sockets of QUIC.
-    pub fn new(config: &Config, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
+    pub(crate) fn from_config(config: &Config, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
         let named = config.stun_servers.clone();
         let driver = datagrams.and_then(|datagrams| start(config, datagrams, streams));
         StunService { driver, current: named.clone(), named, verdicts: LinearMap::new() }
@@ -106,7 +106,7 @@ impl StunService {
     }
 
     /// The operator names other servers.
-    pub fn set_named_servers(&mut self, config: &Config) {
+    pub(crate) fn reconfigure(&mut self, config: &Config) {
         self.named = config.stun_servers.clone();
     }
 

@@ -13,7 +13,7 @@ use super::{
     Clock, Timestamp,
     reserve::{Bound, Renewal, load, save},
 };
-use crate::{config::Config, limits, on_thread::on_thread};
+use crate::{config::current::Config, limits, on_thread::on_thread};
 
 /// systemd-timesyncd(8) makes this file when it has set the system clock.
 const SYNCHRONIZED: &str = "/run/systemd/timesync/synchronized";
@@ -30,7 +30,7 @@ pub struct PersistentClock {
 
 impl PersistentClock {
     /// Continues from the latest timestamp that an earlier run may have issued.
-    pub fn new(config: &Config) -> Self {
+    pub(crate) fn from_config(config: &Config) -> Self {
         // Messages of plain rooms have no timestamp.
         let file = config.kept.as_ref().filter(|_| !config.plain).map(|kept| kept.clock.clone());
         let persisted = file.as_ref().and_then(|path| {

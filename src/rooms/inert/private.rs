@@ -5,8 +5,8 @@ use std::{convert::Infallible, fmt, str::FromStr, time::Instant};
 use libp2p::{PeerId, StreamProtocol, identity::Keypair};
 
 use crate::{
-    api::Refusal,
-    config::Config,
+    api::current::Refusal,
+    config::current::Config,
     protocols::Streams,
     rooms::{
         InvitationError, Role, Room,
@@ -111,7 +111,7 @@ impl Access {
 }
 
 impl PrivateRooms {
-    pub fn new(_: &Config, _: &Keypair, _: &Streams) -> Self {
+    pub(crate) fn from_config(_: &Config, _: &Keypair, _: &Streams) -> Self {
         PrivateRooms
     }
 
@@ -155,19 +155,19 @@ impl PrivateRooms {
         true
     }
 
-    pub fn accept(&mut self, _: &Room, secret: &Secret, _: Timestamp) -> Result<Room, Refusal> {
+    pub(crate) fn redeem(&mut self, _: &Room, secret: &Secret, _: Timestamp) -> Result<Room, Refusal> {
         match secret.0 {}
     }
 
-    pub fn found(&mut self, _: &Room, _: Timestamp) -> Result<(), Refusal> {
+    pub(crate) fn found_room(&mut self, _: &Room, _: Timestamp) -> Result<(), Refusal> {
         Err(Refusal::Private(InvitationError::NotBuilt.to_string()))
     }
 
-    pub fn invite(&mut self, room: &Room, _: Role, _: Timestamp) -> Result<Secret, Refusal> {
+    pub(crate) fn invite_to(&mut self, room: &Room, _: Role, _: Timestamp) -> Result<Secret, Refusal> {
         Err(Refusal::NotPrivate(room.clone()))
     }
 
-    pub fn change(&mut self, room: &Room, _: &Change, _: Timestamp) -> Result<(), Refusal> {
+    pub(crate) fn amend(&mut self, room: &Room, _: &Change, _: Timestamp) -> Result<(), Refusal> {
         Err(Refusal::NotPrivate(room.clone()))
     }
 

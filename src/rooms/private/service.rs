@@ -33,9 +33,9 @@ use super::{
     stored,
 };
 use crate::{
-    api::Refusal,
+    api::current::Refusal,
     base64,
-    config::Config,
+    config::current::Config,
     files,
     flat::{FlatMap, FlatSet},
     limits,
@@ -91,7 +91,7 @@ pub enum PrivateEvent {
 }
 
 impl PrivateRooms {
-    pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
+    pub(crate) fn from_config(config: &Config, key: &Keypair, streams: &Streams) -> Self {
         let own = Identity { key: key.clone(), peer: key.public().to_peer_id() };
         let file = config.kept.as_ref().filter(|_| !config.plain).map(|kept| kept.private_rooms.clone());
         // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
@@ -199,7 +199,7 @@ impl PrivateRooms {
     }
 
     /// Takes an invitation. Returns the name under which this node knows the room.
-    pub fn accept(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
+    pub(crate) fn redeem(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
         let same = self.rooms.iter_mut().find(|(_, known)| *known.id() == secret.room);
         let is_expired = secret.expires() != 0 && secret.expires() <= seconds(time);
         if let Some((name, known)) = same {
@@ -231,7 +231,7 @@ impl PrivateRooms {
     }
 
     /// Founds a room.
-    pub fn found(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
+    pub(crate) fn found_room(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
         let access = Access::found(name, &self.own, time).map_err(|e| Refusal::Private(e.to_string()))?;
         self.insert(name, Known { is_confirmed: true, ..Known::new(Entrance::Open(Box::new(access))) })
     }
@@ -246,13 +246,13 @@ impl PrivateRooms {
     }
 
     /// Makes an invitation.
-    pub fn invite(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
+    pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
         let access = self.owned(name)?;
         if !access.may_invite() {
             return Err(Refusal::TooManyInvitations);
         }
         let secret = access.invitation(role, time).map_err(|e| Refusal::Private(e.to_string()))?;
-        self.change(name, &Change::Invite(secret.clone()), time)?;
+        self.amend(name, &Change::Invite(secret.clone()), time)?;
         Ok(secret)
     }
 
@@ -261,7 +261,7 @@ impl PrivateRooms {
     }
 
     /// Changes a room as an owner, unless there is nothing to change.
-    pub fn change(&mut self, name: &Room, change: &Change, time: Timestamp) -> Result<(), Refusal> {
+    pub(crate) fn amend(&mut self, name: &Room, change: &Change, time: Timestamp) -> Result<(), Refusal> {
         let changed = self.owned(name)?.change(change, &self.own, time);
         if let Some(notice) = changed.map_err(|e| Refusal::Private(e.to_string()))? {
             self.receive(name, &notice);
@@ -414,7 +414,7 @@ impl PrivateRooms {
             .map(|(name, known)| (name.clone(), is_due(known)))
             .collect();
         for (name, is_due) in joined {
-            if is_due && let Err(refusal) = self.change(&name, &Change::Tidy, time) {
+            if is_due && let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
                 log::warn!("the members of '{name}' cannot be listed: {refusal}");
             }
             let any = fastrand::usize(..self.peers.iter().count().max(1));

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 
 use super::{Context, Rooms, publishing::SendError, validation::reject};
 use crate::{
-    api::{Answer, Event, MessageId, Refusal, Stats},
+    api::current::{Answer, Event, MessageId, Refusal, Stats},
     limits,
     mesh::{PublishError, Router, TopicId, message_id},
     metrics::Validation,
@@ -218,7 +218,7 @@ impl Rooms {
 
     /// Leaves a room. A private one that is closed is forgotten with that, and any that this node does not own when it is left
     /// once more.
-    pub fn leave(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let left = self.part(room, cx);
         if self.private.forget(room, left.is_ok()) { Ok(()) } else { left }
     }
@@ -231,10 +231,15 @@ impl Rooms {
     /// Joins the private room of an invitation.
     ///
     /// Returns the name that it has here.
-    pub fn accept(&mut self, name: &Room, secret: &Secret, cx: &mut Context<'_>) -> Result<Room, Refusal> {
+    pub(crate) fn accept_secret(
+        &mut self,
+        name: &Room,
+        secret: &Secret,
+        cx: &mut Context<'_>,
+    ) -> Result<Room, Refusal> {
         self.check_private(name)?;
-        let name = self.private.accept(name, secret, self.clock.time())?;
-        self.join(name.clone(), cx)?;
+        let name = self.private.redeem(name, secret, self.clock.time())?;
+        self.join_room(name.clone(), cx)?;
         Ok(name)
     }
 
@@ -244,7 +249,7 @@ impl Rooms {
     }
 
     /// The secret of a new invitation to a room. `None`: the room is public. `role`: make it private, if it is new.
-    pub fn invite(
+    pub(crate) fn invite_to(
         &mut self,
         name: &Room,
         role: Option<Role>,
@@ -255,15 +260,15 @@ impl Rooms {
                 return Ok(None);
             }
             self.check_private(name)?;
-            self.private.found(name, self.clock.tick())?;
+            self.private.found_room(name, self.clock.tick())?;
         }
-        self.join(name.clone(), cx)?;
+        self.join_room(name.clone(), cx)?;
         let time = self.clock.tick();
-        self.private.invite(name, role.unwrap_or(Role::Member), time).map(Some)
+        self.private.invite_to(name, role.unwrap_or(Role::Member), time).map(Some)
     }
 
     /// Removes a member of a private room.
-    pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
+    pub(crate) fn expel(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
         let access = self.private.get(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
         let members = self.members(name).into_iter().flat_map(Members::iter);
         let members = members.map(|(peer, member)| (peer, member.nick.as_ref()));
@@ -277,17 +282,17 @@ impl Rooms {
             return Err(Refusal::IsOwner(*peer));
         }
         let time = self.clock.tick();
-        self.private.change(name, &Change::Remove(*peer), time)?;
+        self.private.amend(name, &Change::Remove(*peer), time)?;
         Ok(Answer::Removed(*peer, companions))
     }
 
     /// Ends all open invitations to a private room, or has no keeper keep it any more.
-    pub fn revoke(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
+    pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
         if !self.private.has(name) {
             return Err(Refusal::NotPrivate(name.clone()));
         }
         let time = self.clock.tick();
-        self.private.change(name, &Change::Revoke { keepers }, time)
+        self.private.amend(name, &Change::Revoke { keepers }, time)
     }
 
     /// A private room cannot have the name of a public one that this node is in.
@@ -304,7 +309,7 @@ impl Rooms {
         while let Some((room, event)) = self.private.next_event() {
             match event {
                 PrivateEvent::Opened => {
-                    self.event_bus.publish(Event::RoomOpened(room.clone()));
+                    self.event_bus.emit(Event::RoomOpened(room.clone()));
                     self.on_key(&room, now, cx);
                 }
                 PrivateEvent::NewKey => self.on_key(&room, now, cx),
@@ -317,7 +322,7 @@ impl Rooms {
                     self.retry(cx);
                 }
                 PrivateEvent::Closed(why) => {
-                    self.event_bus.publish(Event::Problem(why));
+                    self.event_bus.emit(Event::Problem(why));
                     self.on_closed(&room, now, cx);
                 }
             }

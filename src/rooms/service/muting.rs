@@ -7,8 +7,8 @@ use libp2p::PeerId;
 
 use super::{Rooms, confidential::recall};
 use crate::{
-    api::{Answer, Earlier, Event, Message, MessageId, Refusal, Stats},
-    config::Config,
+    api::current::{Answer, Earlier, Event, Message, MessageId, Refusal, Stats},
+    config::current::Config,
     features, limits,
     rooms::{
         Nick, Room,
@@ -22,7 +22,7 @@ use crate::{
 
 impl Rooms {
     /// Mutes a peer: one with this peer ID, or a member with this name, or else an author that spoke lately.
-    pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
+    pub(crate) fn mute_peer(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
         let found = self.resolve_member(name).or_else(|error| match error {
             PeerNameError::Unknown(_) => self.resolve_author(name),
             error => Err(error),
@@ -37,7 +37,7 @@ impl Rooms {
     }
 
     /// Shows the messages of a muted peer from now on.
-    pub fn unmute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
+    pub(crate) fn unmute_peer(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
         let muted = self.muted_peers();
         let found = name.resolve(&mut muted.iter().map(|(peer, nick)| (peer, nick.as_ref())));
         let peer = found.map_err(|error| match error {
@@ -57,7 +57,7 @@ impl Rooms {
     }
 
     /// The operator may have changed whose messages this node accepts. What it remembers of others, it forgets.
-    pub fn set_authors(&mut self, config: &Config) {
+    pub(crate) fn configure_authors(&mut self, config: &Config) {
         if !features::MODERATION.is_built {
             return;
         }
@@ -127,7 +127,7 @@ impl Rooms {
     pub(super) fn on_muted_saved(&mut self, result: io::Result<()>) {
         if let Some(problem) = self.muted.on_saved(result) {
             log::warn!("{problem}");
-            self.event_bus.publish(Event::Problem(problem));
+            self.event_bus.emit(Event::Problem(problem));
         }
     }
 

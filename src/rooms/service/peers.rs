@@ -4,7 +4,7 @@ use libp2p::PeerId;
 
 use super::Rooms;
 use crate::{
-    api::Refusal,
+    api::current::Refusal,
     config::Grantee,
     rooms::{Nick, PeerName, PeerNameError},
 };
@@ -14,7 +14,7 @@ impl Rooms {
     ///
     /// # Errors
     /// [`Refusal::PeerName`], [`Refusal::Itself`].
-    pub fn resolve(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+    pub(crate) fn resolve_peer(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         let peer = self.resolve_member(name).map_err(Refusal::PeerName)?;
         if peer == self.local { Err(Refusal::Itself(peer)) } else { Ok(peer) }
     }

@@ -7,7 +7,7 @@ use libp2p::identity::SigningError;
 
 use super::{Context, Rooms};
 use crate::{
-    api::{Answer, Event, Message, MessageId, Refusal},
+    api::current::{Answer, Event, Message, MessageId, Refusal},
     limits,
     mesh::{PublishError, RawMessage, message_id},
     rooms::{
@@ -69,7 +69,7 @@ impl From<PublishError> for SendError {
 
 impl Rooms {
     /// Publishes what a user says, and answers when it is on its way, which may be later. `client` sends it.
-    pub fn send(
+    pub(crate) fn send_message(
         &mut self,
         room: Option<Room>,
         content: Content,
@@ -182,7 +182,7 @@ impl Rooms {
             Content::Data(_) => Event::Data(message),
             _ => Event::Said(message),
         };
-        self.event_bus.publish_except(Some(client), event);
+        self.event_bus.emit_except(Some(client), event);
     }
 
     /// Remembers a message of this node.
@@ -217,7 +217,7 @@ impl Rooms {
                     Ok(_) => cx.stats.sent = cx.stats.sent.wrapping_add(1),
                     Err(e) => {
                         let trouble = format!("--publish failed in '{room}': {e}");
-                        self.event_bus.publish(Event::Problem(trouble));
+                        self.event_bus.emit(Event::Problem(trouble));
                     }
                 }
             }

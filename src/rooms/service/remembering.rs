@@ -11,8 +11,8 @@ use smol::future;
 
 use super::{Context, Rooms, StreamResult, confidential::recall};
 use crate::{
-    api::{Answer, Earlier, Event, Message, MessageId, Refusal},
-    config::Config,
+    api::current::{Answer, Earlier, Event, Message, MessageId, Refusal},
+    config::current::Config,
     features, limits,
     mesh::message_id,
     metrics::Recall,
@@ -435,7 +435,7 @@ impl Rooms {
         for mut messages in [chat, data] {
             keep_latest(&mut messages, limits::CONTROL_EVENT_BYTES / 4, self.clock.time());
             if !messages.is_empty() {
-                self.event_bus.publish(Event::History(messages));
+                self.event_bus.emit(Event::History(messages));
             }
         }
     }
@@ -452,7 +452,7 @@ impl Rooms {
     }
 
     /// The latest messages of a room from before a time, at most `limit` of them.
-    pub fn history(
+    pub(crate) fn list_history(
         &mut self,
         room: Option<Room>,
         before: Option<u64>,

@@ -6,7 +6,7 @@ use libp2p::PeerId;
 
 use super::{Context, RoomEvent, Rooms};
 use crate::{
-    api::{Event, Message, MessageId, Stats},
+    api::current::{Event, Message, MessageId, Stats},
     features, limits,
     mesh::RawMessage,
     metrics::Validation,
@@ -191,7 +191,7 @@ impl Rooms {
         }
         self.mark_author(&mut message);
         stats.delivered = stats.delivered.wrapping_add(1);
-        self.event_bus.publish(match message.content {
+        self.event_bus.emit(match message.content {
             Content::Data(_) => Event::Data(message),
             _ => Event::Message(message),
         });

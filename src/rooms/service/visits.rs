@@ -1,15 +1,20 @@
 //! Rooms that this node is in only for as long as a client is connected.
 
 use super::{Context, Rooms};
-use crate::{api::Refusal, rooms::Room};
+use crate::{api::current::Refusal, rooms::Room};
 
 impl Rooms {
     /// Joins a room for as long as a client is connected.
-    pub fn visit(&mut self, room: Room, client: u32, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub(crate) fn visit_room(
+        &mut self,
+        room: Room,
+        client: u32,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
         let is_joined = self.joined.contains_key(&room);
         let is_visited = self.visits.iter().any(|(other, _)| *other == room);
         if !is_joined {
-            self.join(room.clone(), cx)?;
+            self.join_room(room.clone(), cx)?;
             if let Some(state) = self.joined.get_mut(&room) {
                 state.has_history = false;
             }

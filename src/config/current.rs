@@ -1,0 +1,118 @@
+//! The configuration as the program uses it. [`Config`] may grow, because no other crate sees it. It hides its namesake
+//! of 0.2 among the other items of [`config`](super), which this module has, too.
+
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use libp2p::{Multiaddr, PeerId};
+
+pub(crate) use super::*;
+use crate::{
+    cli::current::NodeOptions,
+    discovery::scope::Prefix,
+    logs::LogConfig,
+    rooms::{Keep, Nick, Room, private::Secret},
+    transport::TransportSet,
+};
+
+/// A node's configuration.
+#[derive(Clone, Debug)]
+pub(crate) struct Config {
+    /// Addresses to listen on.
+    pub(crate) listen: Vec<Multiaddr>,
+    /// The operator named them. Otherwise they are all interfaces, and a machine without IPv6 is fine.
+    pub(crate) is_listen_named: bool,
+    /// The transports to use.
+    pub(crate) transports: TransportSet,
+    /// Peers to connect and reconnect to.
+    pub(crate) bootstrap: Vec<Multiaddr>,
+    /// STUN servers to use besides the relays and bootstrap peers.
+    pub(crate) stun_servers: Vec<ServerName>,
+    /// Relays at which to reserve a slot, with their addresses.
+    pub(crate) relays: Vec<(PeerId, Multiaddr)>,
+    /// External addresses that the operator named.
+    pub(crate) external: Vec<Multiaddr>,
+    /// Rooms to join. A message without a room goes to the first.
+    pub(crate) rooms: Vec<Room>,
+    /// What opens the private ones among them.
+    pub(crate) secrets: Vec<(Room, Secret)>,
+    /// The nickname. The default is the end of the peer ID.
+    pub(crate) nick: Option<Nick>,
+    /// Local networks in addition to those of the interfaces.
+    pub(crate) lan: Vec<Prefix>,
+    /// The DHT in which to find the members of rooms, if any.
+    pub(crate) dht: Option<DhtNetwork>,
+    /// Request port mappings from the router.
+    pub(crate) portmap: bool,
+    /// Dial only the peers that the operator named.
+    pub(crate) no_discovery: bool,
+    /// If there are some, only these peers may connect, and those that the operator named.
+    pub(crate) allow: Vec<PeerId>,
+    /// Peers that may not connect, and whose messages are ignored.
+    pub(crate) deny: Vec<PeerId>,
+    /// Messages a second that are accepted from each author.
+    pub(crate) author_rate: Option<u32>,
+    /// Messages to one peer.
+    pub(crate) mail: MailConfig,
+    /// The peers that may send files.
+    pub(crate) file_rules: Vec<FileRule>,
+    /// What peers may use through tunnels, and the fleet.
+    pub(crate) tunnels: TunnelConfig,
+    /// Run as a relay.
+    pub(crate) is_relay: bool,
+    /// Limits on what a relay gives to its peers.
+    pub(crate) relay_limits: RelayLimits,
+    /// The files beside the key; none for a temporary identity.
+    pub(crate) kept: Option<Kept>,
+    /// Where the private rooms are that this user has, also if another node uses the files.
+    pub(crate) private_rooms: Option<PathBuf>,
+    /// Where the key comes from.
+    pub(crate) identity: IdentitySource,
+    /// The node does not start without a file for its key: others have its address, or its directory was named.
+    pub(crate) needs_key_file: bool,
+    /// Where to write a copy of the key.
+    pub(crate) identity_out: Option<PathBuf>,
+    /// Texts to send to the first room as soon as another member is there.
+    pub(crate) publish: Vec<String>,
+    /// Whether to read commands from standard input.
+    pub(crate) stdin: bool,
+    /// Use JSON lines instead of the chat.
+    pub(crate) json: bool,
+    /// Send bare text in StrictSign messages instead of envelopes.
+    pub(crate) plain: bool,
+    /// How much of what is said in its rooms the node remembers.
+    pub(crate) keep: Keep,
+    /// Where it also writes that. `None`: to memory only.
+    pub(crate) history: Option<PathBuf>,
+    /// Use mDNS, in a build that has it.
+    pub(crate) mdns: bool,
+    /// The verbosity and the format of the log.
+    pub(crate) log: LogConfig,
+    /// Where the control socket is.
+    pub(crate) control: ControlSocket,
+    /// The options that this was made of.
+    pub(crate) source: ConfigSource,
+    /// Where to serve metrics, if anywhere.
+    pub(crate) metrics: Option<SocketAddr>,
+    /// Where to serve the web page, if anywhere.
+    pub(crate) web: Option<SocketAddr>,
+    /// Sites whose pages may open a WebSocket, as browsers write them in `Origin`.
+    pub(crate) web_origins: Vec<String>,
+    /// The MQTT server, if there is one.
+    pub(crate) mqtt: Option<MqttConfig>,
+}
+
+impl Config {
+    /// Checks the options of a command line, and those of the configuration file that it names.
+    pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
+        let mut all = match &given.config {
+            Some(path) => file::read(given.mode, Path::new(path))?,
+            None => NodeOptions::new(given.mode),
+        };
+        all.merge(&given);
+        let config = check(all.clone())?;
+        Ok(Config { source: ConfigSource::new(given, all), ..config })
+    }
+}
