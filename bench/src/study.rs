@@ -9,6 +9,22 @@
 //! ```
 //! Each cell is one program with one transport on an Internet that is impaired or not. `plan.rs` decides what is said,
 //! `trial.rs` runs a cell, `figures.rs` makes numbers of what it recorded, and `report.rs` sentences of those.
+//!
+//! - First, UDP probes confirm that delay, jitter and loss are as requested.
+//! - All nodes start at once and talk. The measurement begins 10 s after all have heard all, or after 60 s.
+//! - Each node then sends at moments that the seed decides, and `/metrics` is scraped every 15 s.
+//! - A message that has not arrived 10 s after the last one was sent is missing.
+//!
+//! Members of warren know one fixed point and find each other. Reference peers have no discovery and no history: each
+//! dials four earlier ones. warren has no options for fan-out or validation, so the sweeps vary those in the reference
+//! peer.
+//!
+//! The same seed gives the same workload, but not the same meshes or figures. Nodes that wait for a core have latencies
+//! of minutes, so the default rate is what half of the machine's cores can carry. The report says how busy the machine
+//! was.
+//!
+//! The run fails if a cell of warren loses a message on a clean network or more than 0.1 % on an impaired one, shows a
+//! message twice, refuses one, falls behind, or leaves a scrape unanswered.
 
 mod figures;
 mod files;

@@ -5,6 +5,9 @@
 //! run either program. As a relay, or as one who reserves a place at a relay and punches by DCUtR, it is upstream's
 //! too. Two things go beyond a first draft by such a user, and both favour it: output is
 //! buffered while there is more to do, and publishing is lossless (see [`Peer::publish`]).
+//!
+//! It is a workspace of its own, so that neither warren's replaced crates nor its size profile reach it. One setting
+//! differs from upstream's: connections outside the mesh stay open for an hour instead of 10 s.
 
 mod gossip;
 mod key;

@@ -8,6 +8,10 @@
 //!     relay 1  relay 2          in no room, always there
 //! ```
 //! Some are killed, some are cut off, some leave. Two come back to an empty disk the last time.
+//!
+//! The run fails if a member lacks a message that another one remembers, or if one run of a program shows a message
+//! twice. A message that existed only in the memory of programs that ended is named, and fails nothing. `--seed`
+//! repeats a run.
 
 mod account;
 mod plan;

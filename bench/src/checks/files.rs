@@ -7,6 +7,9 @@
 //! ```
 //! The faults come at equal distances in the file. What was sent is what the kernel counts as read by the sender's processes: that
 //! includes pieces which never left the machine.
+//!
+//! The run fails unless the file arrives unchanged, at most 1 % is sent twice, and each node stays within 12 MB of its
+//! idle memory.
 
 use std::fs::{self, File};
 use std::io::Write;

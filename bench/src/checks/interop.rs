@@ -1,5 +1,9 @@
 //! `interop`: warren in a plain room with another implementation, over loopback TCP or QUIC, on a local network
 //! where they find each other by mDNS, or behind NATs and through relays.
+//!
+//! Each side dials once. Both must see the other join, and hear its message exactly once, from the right author and
+//! under the sender's message ID. js-libp2p punches only over QUIC, and closes the relayed connection at once, so the
+//! lines that it loses then are counted and fail nothing.
 
 pub(crate) mod circuits;
 mod lan;

@@ -7,6 +7,9 @@
 //!        │
 //!      relay          in no room; in the last case bob's mailbox
 //! ```
+//!
+//! The recipient is killed, and the sender writes to it. The sender then stays, restarts, or ends once the mailbox has
+//! the message. Time counts from the recipient's next start. The run fails if the message is lost or doubled.
 
 use std::path::PathBuf;
 use std::time::Duration;

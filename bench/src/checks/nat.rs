@@ -15,6 +15,11 @@
 //! Everything is a network namespace (`bench/lab/src/network.rs`), and each uplink has networks of its own, IPv4 and
 //! IPv6. Only `public`, `nat64` and the `ipv6-` kinds have IPv6. Before any experiment a plain UDP reflector,
 //! which has two addresses, checks that each NAT does what its name says.
+//!
+//! Each meeting has its own networks and relay. Both nodes say ten lines a second, and each line must be heard once.
+//! The time to a direct connection counts from the first connection of any kind until both nodes call it direct. The
+//! run fails if a pair is direct less often than `nat/kinds.rs` expects, or more often than is possible. Pairs that
+//! guess ports may miss in 5 % of their meetings.
 
 mod household;
 mod kinds;

@@ -6,6 +6,9 @@
 //! So every kill is aimed at a write. A temporary file that is left behind proves that it hit: the file was made, and not
 //! yet renamed. A process that is killed loses nothing that the kernel has; what a disk loses is for `fsync`, which is
 //! part of each write.
+//!
+//! After each kill, the file must be the old or the new one, and the node must have its peer ID. The run fails if fewer
+//! than a tenth of the kills hit a write. As root, a full and a read-only disk are tried too.
 
 mod history;
 mod watch;

@@ -7,6 +7,10 @@
 //!        │          │
 //!     a relay    a keeper   neither can read the room
 //! ```
+//!
+//! The relay's memory and the keeper's files are searched for the room's name, the nicknames and a text. In the large
+//! room, three members in ten are away when the owner removes one. The run fails if a word is found, if the removed
+//! member receives a message, or if a returning member misses a message or sends one under the old key.
 
 mod memory;
 

@@ -7,6 +7,10 @@
 //!   203.0.113.0/24   the hostile network: hundreds of identities, half-open handshakes, reservations, circuits to
 //!                    honest peers and to each other, floods that nobody reads, streams on which nothing is said
 //! ```
+//!
+//! The run fails unless each honest circuit keeps half of its messages, each reservation stays, newcomers from other
+//! networks are served, the hostile network holds at most half of what others left, and the relay grows by at most 48
+//! MB.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -9,6 +9,14 @@
 //! ```
 //! Every host is a network namespace (`bench/lab/src/network.rs`) with public addresses in networks of its own, IPv4 and
 //! IPv6.
+//!
+//! - A: all members start at once, and know only the fixed point.
+//! - B: the fixed point ends and some members leave. Newcomers have only a copy of another member's address book.
+//! - C: a member is killed, and starts again from its state directory.
+//! - D: nobody speaks. Traffic is what crosses a member's cable in both directions.
+//!
+//! In A to C, time counts from the first start until one member hears another, for each ordered pair. The run fails if
+//! a line is lost or doubled, or if a pair has not heard each other within 60 s. The network adds no delay.
 
 mod observer;
 mod world;

@@ -7,6 +7,11 @@
 //! ```
 //! `siege/site.rs` draws their networks, `siege/rows.rs` has the attacks on connections and services, and
 //! `siege/members.rs` and `siege/history.rs` those by members of the room.
+//!
+//! Each row has new nodes, and each machine a public /24 of its own, so that none is exempt as a neighbour. The run
+//! fails if a row misses its own aim, if a line is lost or doubled, or if the slowest line is 100 ms later than without
+//! an attack. It also fails if the machine is too busy for a verdict: when lines take more than 50 ms (p99) without an
+//! attack.
 
 mod history;
 mod members;

@@ -1,4 +1,8 @@
 //! `compare`: warren beside an older version and what its users could pick instead, in one run.
+//!
+//! All programs are ordinary release builds. CPU is that of sender and receiver together, with secp256k1 keys. A
+//! connection of libp2p is direct when both ends say so, and one of Nebula when the first datagram has crossed its
+//! tunnel. Nebula is an overlay network, so it has no messages to compare.
 
 mod direct;
 

@@ -1,4 +1,10 @@
 //! `footprint`: what a node weighs when nothing happens, warren beside the reference peer.
+//!
+//! - The start counts from before the spawn to the first `listening` line. The programs alternate, after one unmeasured
+//!   start each.
+//! - Memory is `Rss` and `Anonymous` of `/proc/PID/smaps_rollup` after the idle time. Anonymous memory is heap and
+//!   stacks. The rest is pages of files, which the kernel can drop and share.
+//! - Threads, context switches and CPU time are summed over `/proc/PID/task`. A voluntary switch is one wake-up.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -5,6 +5,12 @@
 //! ```
 //! The driver writes as fast as the publisher reads, so the publisher's own back-pressure sets the pace. Runs of
 //! the programs alternate, so that whatever else the machine does hits all of them alike.
+//!
+//! - Messages a second count from the first line written to the last message read. Each must be shown exactly once.
+//! - CPU is the user and system time of both nodes, without the driver's. RSS is that of the larger node at the end.
+//! - A ratio divides medians. `warren --plain` puts the same bytes on the wire as the reference peer.
+//! - In the mesh, every node is connected to every other and one publishes at a steady pace. It shows what duplicates
+//!   cost: CPU per delivery is the time of all nodes, divided by messages times receivers.
 
 mod mesh;
 pub(crate) mod tally;

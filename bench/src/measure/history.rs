@@ -4,6 +4,10 @@
 //!   full ── uplink, counted ── the Internet, 45 ms each way ── uplink ── behind
 //! ```
 //! Both are connected when `behind` joins the room. Its disk lacks the last message, or all of them.
+//!
+//! Time counts from the `join` command to the last line shown, and includes a node's random wait of up to 1 s. Bytes on
+//! the wire are the IP packets of one uplink in both directions, until 3 s after the last line. Round trips and the
+//! protocol's own bytes come from the nodes' logs. "Send me all IDs" (`history/naive.rs`) checks and stores nothing.
 
 mod naive;
 

@@ -5,6 +5,10 @@
 //! ```
 //! First over a link that has the delay and nothing else, where a duration is a count of round trips; then over
 //! the lossy one.
+//!
+//! A handshake with its first byte and back takes 2 round trips by QUIC, and 3 by TCP, Noise and yamux. A node's first
+//! message takes at least 2 more: gossipsub's stream, the subscription, and the message. Latency counts from the `send`
+//! command to the other node's `message` event.
 
 mod proxy;
 

@@ -2,6 +2,12 @@
 //! lives on a small machine.
 //!
 //! Each case has new nodes, connected each to each. Their greatest resident memory counts, from the first line on.
+//!
+//! Idle is the resident memory 3 s after the room is complete. Growth is the peak since then (`VmHWM`) less idle, of
+//! the node that grew most. Status is the slowest answer to `warren ctl status`, asked twice a second. A small machine
+//! is a limit of 24 MB, by a control group or by `RLIMIT_DATA` as on OpenWrt.
+//!
+//! A program that is linked against glibc keeps more of what it has freed than a static one, so compare like with like.
 
 mod load;
 mod status;

@@ -1,6 +1,6 @@
 //! The simulation beside what was measured with real nodes.
 //!
-//! Reads `summary.csv` of a study (bench/README.md has its columns) and simulates each cell of warrens that are all in one
+//! Reads `summary.csv` of a study (`study/files.rs` has its columns) and simulates each cell of warrens that are all in one
 //! network. How many they are, how much they say, for how long and after what warm-up is in the file; the network and the
 //! size of a text are those of the command line, without delay, jitter and loss where the cell's name ends in `-clean`.
 //! Everybody talks, and all have started together, as in a study.

@@ -1,4 +1,4 @@
-//! What a cell's record comes to. Columns and their units are explained in bench/README.md.
+//! What a cell's record comes to. `files.rs` explains the columns and their units.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;

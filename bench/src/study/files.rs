@@ -1,4 +1,17 @@
-//! What a study leaves behind, as CSV files. bench/README.md explains the columns.
+//! What a study leaves behind, as CSV files.
+//!
+//! `summary.csv` has a line for each cell, with the fields of `Figures`. Messages and deliveries count only among nodes
+//! that were never away. Bytes and packets are counted on all cables, so what one node sends to another counts twice.
+//!
+//! Each cell's folder has these files. Times are seconds since the measurement began, unless noted.
+//!
+//! - `messages.csv`: when each measured message was sent.
+//! - `deliveries.csv`: the latency from writing the command to reading the event, by one clock.
+//! - `nodes.csv`: each node's kind of NAT, what it used during the measurement, and its peers. A broker is node 0.
+//! - `samples.csv`: CPU time since a node's start, and its memory.
+//! - `metrics.csv`: all of `/metrics` except the buckets of histograms.
+//! - `peers.csv`: each change in the number of members or connections, in seconds since the first start.
+//! - `edges.csv`: the connections at the end, each once.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
