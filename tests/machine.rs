@@ -24,6 +24,7 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 const TCP: &str = "/ip4/10.9.0.1/tcp/4001";
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn an_address_that_comes_after_the_start_is_listened_on() -> Result {
     with_a_visitor(|lab, home, visitor| {
         let six = "/ip6/fd09::1/tcp/4001";
@@ -43,6 +44,7 @@ fn an_address_that_comes_after_the_start_is_listened_on() -> Result {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn an_address_that_is_lost_is_no_longer_announced_until_it_is_back() -> Result {
     with_a_visitor(|lab, home, visitor| {
         lab.lab.ip(home, &["addr add 10.9.0.1/24 dev eth0"])?;
@@ -61,6 +63,7 @@ fn an_address_that_is_lost_is_no_longer_announced_until_it_is_back() -> Result {
 
 /// A link-local address is bound to the number of the interface, which a new one of the same name does not have.
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_link_local_address_is_named_with_its_interface_even_if_that_is_replaced() -> Result {
     with_a_visitor(|lab, home, visitor| {
         let zone = |port: &str| format!("/ip6zone/eth1/ip6/fe80::9:1/{port}");
@@ -81,6 +84,7 @@ fn a_link_local_address_is_named_with_its_interface_even_if_that_is_replaced() -
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_port_in_use_is_listened_on_when_it_is_free() -> Result {
     with_a_visitor(|lab, home, _| {
         lab.lab.ip(home, &["addr add 10.9.0.1/24 dev eth0"])?;
@@ -94,6 +98,7 @@ fn a_port_in_use_is_listened_on_when_it_is_free() -> Result {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn only_preferred_ipv6_addresses_are_announced() -> Result {
     with_a_visitor(|lab, home, _| {
         lab.lab.ip(
@@ -120,6 +125,7 @@ fn only_preferred_ipv6_addresses_are_announced() -> Result {
 /// A NAT or a client drops a response from another address than the one that it has asked.
 #[cfg(feature = "stun")]
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_stun_response_comes_from_the_address_that_was_asked() -> Result {
     with_a_visitor(|lab, home, visitor| {
         let addrs = [1, 2].map(|n| format!("addr add 10.9.0.{n}/24 dev eth0"));
@@ -144,6 +150,7 @@ fn a_stun_response_comes_from_the_address_that_was_asked() -> Result {
 
 /// Docker gives 172.17.0.1 to the bridge of every machine, and the ports may be equal, too.
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_node_does_not_dial_itself_at_the_address_of_another_bridge() -> Result {
     with_a_visitor(|lab, home, visitor| {
         lab.lab.ip(home, &["addr add 10.9.0.1/24 dev eth0"])?;
@@ -176,10 +183,7 @@ struct Machines {
 
 /// Runs a test with two machines. The first one has no address yet.
 fn with_a_visitor(test: impl FnOnce(&Machines, &Host, &Host) -> Result) -> Result {
-    if let Some(obstacle) = Lab::obstacle() {
-        println!("skipped: {obstacle}");
-        return Ok(());
-    }
+    assert_eq!(Lab::obstacle(), None);
     let machines = Machines { lab: Lab::new()?, scratch: Scratch::new()? };
     let [home, visitor] = [machines.lab.host("home")?, machines.lab.host("visitor")?];
     let addrs = [([10, 9, 0, 9].into(), 24), ("fd09::9".parse()?, 64)];

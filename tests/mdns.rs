@@ -28,6 +28,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_warren");
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn two_nodes_that_know_nothing_meet() -> Result {
     on_a_switch(|network, [one, two]| {
         network.connect(one, 1)?;
@@ -42,6 +43,7 @@ fn two_nodes_that_know_nothing_meet() -> Result {
 
 /// Each has other ports after its restart, and first dials the other one at those that it remembers.
 #[test]
+#[ignore = "needs root and iproute2"]
 fn nodes_that_know_each_other_meet_as_soon() -> Result {
     on_a_switch(|network, [one, two]| {
         network.connect(one, 1)?;
@@ -60,6 +62,7 @@ fn nodes_that_know_each_other_meet_as_soon() -> Result {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn nodes_meet_when_an_interface_comes_up() -> Result {
     on_a_switch(|network, [one, two]| {
         network.connect(one, 1)?;
@@ -73,6 +76,7 @@ fn nodes_meet_when_an_interface_comes_up() -> Result {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn nodes_of_one_machine_meet_and_say_goodbye() -> Result {
     on_a_switch(|network, [one, _]| {
         network.connect(one, 1)?;
@@ -87,6 +91,7 @@ fn nodes_of_one_machine_meet_and_say_goodbye() -> Result {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn nodes_meet_without_ipv4() -> Result {
     on_a_switch(|network, [one, two]| {
         network.plug(one, &[v6(1)])?;
@@ -101,6 +106,7 @@ fn nodes_meet_without_ipv4() -> Result {
 
 /// The address is there all the time, so no address tells of it.
 #[test]
+#[ignore = "needs root and iproute2"]
 fn nodes_meet_when_a_cable_is_plugged_in() -> Result {
     on_a_switch(|network, [one, two]| {
         network.connect(one, 1)?;
@@ -119,6 +125,7 @@ fn nodes_meet_when_a_cable_is_plugged_in() -> Result {
 
 /// A host of containers has more networks than mDNS has sockets. The home's comes last here, and leads to a gateway.
 #[test]
+#[ignore = "needs root and iproute2"]
 fn the_home_comes_before_the_networks_of_containers() -> Result {
     on_a_switch(|network, [one, two]| {
         network.connect(one, 1)?;
@@ -137,6 +144,7 @@ fn the_home_comes_before_the_networks_of_containers() -> Result {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_port_that_is_taken_is_waited_for() -> Result {
     on_a_switch(|network, [one, two]| {
         network.connect(one, 1)?;
@@ -155,6 +163,7 @@ fn a_port_that_is_taken_is_waited_for() -> Result {
 
 /// As in a container or on a phone with strict rules.
 #[test]
+#[ignore = "needs root and iproute2"]
 fn nodes_meet_where_netlink_is_forbidden() -> Result {
     on_a_switch(|network, [one, two]| {
         network.connect(one, 1)?;
@@ -195,10 +204,7 @@ struct Network {
 
 /// Runs a test with a switch, and two machines that are not connected to it yet.
 fn on_a_switch(test: impl FnOnce(&Network, [&Host; 2]) -> Result) -> Result {
-    if let Some(obstacle) = Lab::obstacle() {
-        println!("skipped: {obstacle}");
-        return Ok(());
-    }
+    assert_eq!(Lab::obstacle(), None);
     let network = Network { lab: Lab::new()?, scratch: Scratch::new()? };
     network.lab.bridge("switch")?;
     let [one, two] = [network.lab.host("one")?, network.lab.host("two")?];

@@ -31,13 +31,9 @@ struct Network {
 }
 
 impl Network {
-    /// `None`: this machine allows none.
-    fn new() -> Result<Option<Self>> {
-        if let Some(obstacle) = obstacle() {
-            eprintln!("skipped: {obstacle}");
-            return Ok(None);
-        }
-        Ok(Some(Network { lab: Lab::new()?, scratch: Scratch::new()? }))
+    fn new() -> Result<Self> {
+        assert_eq!(obstacle(), None);
+        Ok(Network { lab: Lab::new()?, scratch: Scratch::new()? })
     }
 
     /// Starts a node with the key of a seed.
@@ -76,8 +72,9 @@ fn has_text(text: &str) -> impl Fn(&Event) -> bool {
 }
 
 #[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn both_ends_talk_soon_after_one_has_another_address() -> Result {
-    let Some(network) = Network::new()? else { return Ok(()) };
+    let network = Network::new()?;
     let (far, mut near) =
         (Home::new(&network.lab, Kind::Public, "far", 1)?, Home::new(&network.lab, Kind::Public, "near", 2)?);
     let (mut bob, addr) = network.start_relay(&far)?;
@@ -96,8 +93,9 @@ fn both_ends_talk_soon_after_one_has_another_address() -> Result {
 }
 
 #[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn a_home_that_slept_has_a_direct_connection_again() -> Result {
-    let Some(network) = Network::new()? else { return Ok(()) };
+    let network = Network::new()?;
     let far = Home::new(&network.lab, Kind::Public, "far", 1)?;
     let (_relay, addr) = network.start_relay(&far)?;
     let mut homes = Vec::new();
@@ -133,8 +131,9 @@ fn a_home_that_slept_has_a_direct_connection_again() -> Result {
 }
 
 #[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn a_relay_with_hundreds_of_addresses_can_be_used() -> Result {
-    let Some(network) = Network::new()? else { return Ok(()) };
+    let network = Network::new()?;
     let (far, near) = (
         Home::new(&network.lab, Kind::Public, "far", 1)?,
         Home::new(&network.lab, Kind::PortRestricted, "near", 2)?,
@@ -154,8 +153,9 @@ fn a_relay_with_hundreds_of_addresses_can_be_used() -> Result {
 }
 
 #[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn two_nodes_with_one_key_are_warned_and_stay_connected() -> Result {
-    let Some(network) = Network::new()? else { return Ok(()) };
+    let network = Network::new()?;
     let home = |name, number| Home::new(&network.lab, Kind::Public, name, number);
     let [far, one, other] = [home("far", 1)?, home("one", 2)?, home("other", 3)?];
     let (_relay, addr) = network.start_relay(&far)?;

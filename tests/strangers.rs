@@ -67,6 +67,7 @@ const NEWCOMERS: u8 = 10;
 const WAIT: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn newcomers_get_in_while_strangers_hold_all_handshakes() -> Result<(), Box<dyn Error>> {
     besiege(limits::PENDING_INBOUND, async |from| {
         let mut socket = connect(from).await?;
@@ -75,12 +76,14 @@ fn newcomers_get_in_while_strangers_hold_all_handshakes() -> Result<(), Box<dyn 
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn newcomers_get_in_while_strangers_hold_all_connections() -> Result<(), Box<dyn Error>> {
     besiege(limits::CONNECTIONS, async |from| Ok(held(shake_hands(from).await?).boxed()))
 }
 
 /// Members that do not exist are said to be at the address of somebody who is not in the room.
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_third_party_is_hardly_dialled_because_of_made_up_members() -> Result<(), Box<dyn Error>> {
     with_node(|| {
         let victim = TcpListener::bind("192.0.2.7:4002")?;
@@ -172,10 +175,7 @@ fn besiege(
 
 /// Runs `act` beside a node, in its namespace.
 fn with_node(act: impl FnOnce() -> io::Result<()> + Send) -> Result<(), Box<dyn Error>> {
-    if let Some(obstacle) = Lab::obstacle() {
-        println!("skipped: {obstacle}");
-        return Ok(());
-    }
+    assert_eq!(Lab::obstacle(), None);
     let (lab, scratch) = (Lab::new()?, Scratch::new()?);
     let host = lab.host("siege")?;
     lab.shell(

@@ -195,8 +195,9 @@ fn connections_by_websocket_count_against_the_limit_of_all() {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn certificates_follow_the_clock_and_outlast_a_restart() {
-    let Some(library) = reboot::library() else { return };
+    let library = reboot::library();
     let dir = Arc::new(Dir::new());
     let start = |clock| reboot::start(&dir, library.to_str().expect("text"), clock, &["--listen", QUIC]);
     let hashes = |node: &mut Node| -> Vec<String> {

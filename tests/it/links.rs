@@ -166,11 +166,9 @@ pub(crate) fn is_noticed_and_met_again(ada: &mut Node, bob: &mut Node, within: D
 }
 
 #[test]
+#[ignore = "needs IPv6 on loopback"]
 fn two_nodes_talk_over_ipv6() {
-    if TcpListener::bind("[::1]:0").is_err() {
-        println!("skipped: this machine has no IPv6 loopback");
-        return;
-    }
+    TcpListener::bind("[::1]:0").expect("IPv6 on loopback");
     let words = ["run", "--listen", "/ip6/::1/tcp/0", "--listen", LOOPBACK];
     let mut ada = Node::start_in(Arc::new(Dir::new()), "ada", &words);
     let six = if ada.addr.starts_with("/ip6/::1/") {

@@ -72,10 +72,13 @@ fn without_threads_there_is_an_error() {
     let dir = Dir::new();
     let limited = |uid: Option<u32>| {
         // Some shells have another letter for it.
-        let script = "ulimit -u 1 2>/dev/null || ulimit -p 1; exec \"$0\" \"$@\"";
+        let limit = "ulimit -u 1 2>/dev/null || ulimit -p 1";
+        // The program is passed as an open file, since another user may have no access to its directory.
+        let script = format!("{limit}; exec /proc/self/fd/3 \"$@\" 3<&0 </dev/null");
+        let program = File::open(env!("CARGO_BIN_EXE_warren")).expect("the program");
         let mut command = std::process::Command::new("sh");
-        command.args(["-c", script, env!("CARGO_BIN_EXE_warren"), "run", "--no-mdns", "--no-portmap"]);
-        command.args(["--listen", LOOPBACK]).env("HOME", dir.path("")).stdin(Stdio::null());
+        command.args(["-c", &script, "warren", "run", "--no-mdns", "--no-portmap"]);
+        command.args(["--listen", LOOPBACK]).env("HOME", dir.path("")).stdin(program);
         uid.map(|uid| command.uid(uid));
         command.output().expect("a shell")
     };
@@ -83,9 +86,5 @@ fn without_threads_there_is_an_error() {
     let is_root = rustix::process::geteuid().is_root();
     let Output { status, stderr, .. } = limited(is_root.then_some(65_534));
     let stderr = String::from_utf8(stderr).expect("text");
-    if [126, 127].map(Some).contains(&status.code()) {
-        println!("skipped: another user cannot run the program: {stderr}");
-        return;
-    }
     assert!(status.code() == Some(1) && stderr.starts_with("warren: cannot start a thread"), "{stderr}");
 }

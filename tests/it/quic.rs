@@ -110,11 +110,9 @@ fn a_name_resolves_for_quic() {
 }
 
 #[test]
+#[ignore = "needs IPv6 on loopback"]
 fn quic_runs_over_ipv6() {
-    if UdpSocket::bind("[::1]:0").is_err() {
-        println!("skipped: this machine has no IPv6 loopback");
-        return;
-    }
+    UdpSocket::bind("[::1]:0").expect("IPv6 on loopback");
     let ada = Node::start_in(
         Arc::new(Dir::new()),
         "ada",

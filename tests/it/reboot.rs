@@ -9,15 +9,12 @@ use std::{
 
 use crate::net::{Dir, Json, LOOPBACK, Node};
 
-/// Where Debian and others put libfaketime. `None`: it is not installed, and that is said.
-pub(crate) fn library() -> Option<PathBuf> {
-    let multiarch = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
+/// Where Debian and others put libfaketime.
+pub(crate) fn library() -> PathBuf {
+    let multiarch = fs::read_dir("/usr/lib").expect("libraries").flatten().map(|entry| entry.path());
     let dirs = multiarch.chain([PathBuf::from("/usr/lib"), PathBuf::from("/usr/local/lib")]);
     let found = dirs.map(|dir| dir.join("faketime/libfaketimeMT.so.1")).find(|library| library.is_file());
-    if found.is_none() {
-        println!("skipped: libfaketime is not installed (Debian: faketime)");
-    }
-    found
+    found.expect("libfaketime is installed (Debian: faketime)")
 }
 
 /// A node whose clock shows what the file `clock` in its directory says; that for durations is the machine's.
@@ -39,8 +36,9 @@ fn lines(node: &mut Node, said: &[String]) -> Vec<Json> {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn after_a_power_cut_messages_are_in_order_although_the_clock_is_in_1970() {
-    let Some(library) = library() else { return };
+    let library = library();
     let library = library.to_str().expect("text");
     let quiet = ["--tcp-only"];
     let mut hub = Node::start("hub", &quiet);
@@ -83,8 +81,9 @@ fn after_a_power_cut_messages_are_in_order_although_the_clock_is_in_1970() {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn on_the_first_boot_messages_are_forwarded_whatever_the_clock_says() {
-    let Some(library) = library() else { return };
+    let library = library();
     let library = library.to_str().expect("text");
     let quiet = ["--tcp-only"];
     let hub = Node::start("hub", &quiet);

@@ -183,13 +183,7 @@ struct Terminal {
 }
 
 impl Terminal {
-    /// `None` without `script`.
-    fn open(dir: &Dir, eve: &mut Node, no_color: &str) -> Option<Self> {
-        let probe = Command::new("script").arg("--version").output();
-        if !probe.is_ok_and(|output| output.status.success()) {
-            println!("skipped: there is no program 'script' here");
-            return None;
-        }
+    fn open(dir: &Dir, eve: &mut Node, no_color: &str) -> Self {
         let program = env!("CARGO_BIN_EXE_warren");
         let quic = if cfg!(feature = "quic") { "--listen /ip4/127.0.0.1/udp/0/quic-v1" } else { "" };
         let run = format!(
@@ -204,7 +198,7 @@ impl Terminal {
         let mut script = command.spawn().expect("script starts");
         let keys = script.stdin.take();
         eve.event("member_joined");
-        Some(Terminal { script, keys, typescript })
+        Terminal { script, keys, typescript }
     }
 
     fn press(&mut self, keys: &str) {
@@ -227,10 +221,11 @@ impl Terminal {
 }
 
 #[test]
+#[ignore = "needs `script` of util-linux"]
 fn a_terminal_gets_colours_unless_no_color_is_set() {
     for (no_color, coloured) in [("", true), ("1", false)] {
         let (dir, mut eve) = (Dir::new(), Node::start("eve", &["--nick", "eve"]));
-        let Some(terminal) = Terminal::open(&dir, &mut eve, no_color) else { return };
+        let terminal = Terminal::open(&dir, &mut eve, no_color);
         eve.say("hi");
         let shown = terminal.shows(": hi");
         assert_eq!(shown.contains("\u{1b}[3"), coloured, "{shown:?}");
@@ -240,11 +235,12 @@ fn a_terminal_gets_colours_unless_no_color_is_set() {
 
 /// However many lines are pasted at once, each is sent.
 #[test]
+#[ignore = "needs `script` of util-linux"]
 #[cfg(feature = "editor")]
 fn a_long_paste_is_sent_line_by_line() {
     const LINES: usize = 300;
     let (dir, mut eve) = (Dir::new(), Node::start("eve", &[]));
-    let Some(mut terminal) = Terminal::open(&dir, &mut eve, "") else { return };
+    let mut terminal = Terminal::open(&dir, &mut eve, "");
     // Eve knows this node before it knows her.
     terminal.shows(" is in lobby");
     let lines: String = (0..LINES).map(|number| format!("line {number}\r")).collect();
@@ -258,11 +254,12 @@ fn a_long_paste_is_sent_line_by_line() {
 
 /// Whoever closes the window has left. Without a goodbye, a connection over QUIC would outlive the node for half a minute.
 #[test]
+#[ignore = "needs `script` of util-linux"]
 #[cfg(feature = "quic")]
 fn others_are_told_when_a_terminal_is_closed() {
     let words = ["run", "--quic-only", "--listen", "/ip4/127.0.0.1/udp/0/quic-v1"];
     let (dir, mut eve) = (Dir::new(), Node::start_in(Arc::new(Dir::new()), "eve", &words));
-    let Some(mut terminal) = Terminal::open(&dir, &mut eve, "") else { return };
+    let mut terminal = Terminal::open(&dir, &mut eve, "");
     let begin = Instant::now();
     terminal.script.kill().expect("ours");
     eve.event("member_left");

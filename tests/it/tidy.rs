@@ -215,12 +215,10 @@ fn forbidden_crates_are_not_in_the_tree() {
 }
 
 #[test]
+#[ignore = "needs git and a clone"]
 fn no_file_contains_a_path_of_one_machine() {
-    let files = Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output();
-    let Some(files) = files.ok().filter(|output| output.status.success()) else {
-        println!("skipped: this is no checkout");
-        return;
-    };
+    let files = Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output().expect("git");
+    assert!(files.status.success(), "{}", String::from_utf8_lossy(&files.stderr));
     let words = [concat!("/ho", "me/"), concat!("/ro", "ot/"), concat!("/Us", "ers/"), concat!("/wo", "rk/")];
     for file in String::from_utf8(files.stdout).expect("text").split_terminator('\0') {
         // Files that are deleted but not yet committed so, and pictures, say nothing.
@@ -228,6 +226,43 @@ fn no_file_contains_a_path_of_one_machine() {
         for word in words {
             assert!(!text.contains(word), "{file} contains {word}");
         }
+    }
+}
+
+/// A test that lacks something has `#[ignore = "needs ..."]`, and fails if it is run without it.
+#[test]
+fn no_test_passes_because_it_cannot_run() {
+    for (path, _) in sources(&["src", "tests", "bench"]) {
+        let source = read(&path);
+        let is_all_tests = path.ends_with("/tests.rs") || path.split('/').any(|name| name == "tests");
+        let tests = source.split_once("#[cfg(test)]\nmod tests {").map_or("", |(_, tests)| tests);
+        for line in if is_all_tests { &source } else { tests }.lines() {
+            let prints = ["print!(", "println!(", "writeln!("].iter().any(|call| line.contains(call));
+            assert!(!(prints && line.to_ascii_lowercase().contains("skip")), "{path} skips a test: {line}");
+        }
+    }
+    for test in tests() {
+        // In the function itself or in its outermost condition; what is deeper belongs to a loop or a closure.
+        let mut lines = test.body.lines().filter(|line| !line.starts_with(&" ".repeat(test.indent + 9)));
+        let ends = ["return;", "return Ok(());", "else { return };", "else { return Ok(()) };"];
+        let early = lines.find(|line| ends.iter().any(|end| line.ends_with(end)));
+        assert_eq!(early, None, "{}: {} can end before it has tested anything", test.path, test.name);
+    }
+}
+
+/// `.ci/run` includes ignored tests, and leaves out by name those that are slow or that another test starts.
+#[test]
+fn ci_runs_exactly_the_tests_that_are_not_ignored_or_need_something() {
+    let script = read(".ci/run");
+    let left_out: Vec<&str> =
+        script.split("--skip ").skip(1).filter_map(|rest| rest.split([' ', ')', '\n']).next()).collect();
+    assert!(script.contains("--include-ignored"));
+    for Test { path, name, ignored, .. } in tests() {
+        let full_name = path.trim_end_matches(".rs").replace('/', "::") + "::" + &name;
+        let is_left_out = left_out.iter().any(|word| full_name.contains(word));
+        let should_run = ignored.as_ref().is_none_or(|reason| reason.starts_with("needs "));
+        assert!(!(should_run && is_left_out), "{path}: a --skip in .ci/run matches {name}; rename it");
+        assert!(should_run || is_left_out, "{path}: {name} is ignored, but does not say what it \"needs \"");
     }
 }
 
@@ -239,6 +274,39 @@ fn a_function_is_counted_from_its_name_to_its_end() {
     assert_eq!(functions(&code), [("a".to_owned(), 3), ("b".to_owned(), 4)]);
     assert_eq!(functions("fn a() -> [u8; 3] {\n}"), [("a".to_owned(), 2)]);
     assert_eq!(functions("trait T { fn a(&self); fn b(&self) {\n} }"), [("b".to_owned(), 2)]);
+}
+
+/// A function with `#[test]`.
+struct Test {
+    path: String,
+    name: String,
+    /// The reason of its `#[ignore]`.
+    ignored: Option<String>,
+    /// Spaces before its `fn`.
+    indent: usize,
+    body: String,
+}
+
+fn tests() -> Vec<Test> {
+    let mut tests = Vec::new();
+    for (path, _) in sources(&["src", "tests", "bench", "cross"]) {
+        let source = read(&path);
+        for (at, _) in source.match_indices("#[test]\n") {
+            let indent = source[..at].len() - source[..at].trim_end_matches(' ').len();
+            let Some((attributes, function)) = source[at..].split_once("fn ") else { continue };
+            let ignored = attributes.split_once("#[ignore").map(|(_, rest)| rest.split('"').nth(1));
+            let end = format!("\n{}}}", " ".repeat(indent));
+            tests.push(Test {
+                path: path.clone(),
+                name: words(function).next().expect("a name").into(),
+                ignored: ignored.map(|reason| reason.unwrap_or_default().into()),
+                indent,
+                body: function.split(&end).next().expect("a body").into(),
+            });
+        }
+    }
+    assert!(tests.len() > 500, "this test has lost its way into the tests");
+    tests
 }
 
 fn root() -> &'static Path {

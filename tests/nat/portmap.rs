@@ -22,18 +22,12 @@ use crate::{
 macro_rules! in_a_home {
     ($($test:ident => $child:ident($run:expr);)*) => {$(
         #[test]
+        #[ignore = "needs root, iproute2, nftables and miniupnpd"]
         fn $test() {
-            for (program, argument) in [("miniupnpd", "--version"), ("nft", "--version")] {
-                let mut command = Command::new(program);
-                if command.arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status().is_err() {
-                    println!("skipped: {program} is not installed");
-                    return;
-                }
+            for program in ["miniupnpd", "nft"] {
+                assert!(Command::new(program).arg("--version").output().is_ok(), "{program} is not installed");
             }
-            if let Some(obstacle) = Lab::obstacle() {
-                println!("skipped: {obstacle}");
-                return;
-            }
+            assert_eq!(Lab::obstacle(), None);
             run_alone(concat!("portmap::", stringify!($child)));
         }
 

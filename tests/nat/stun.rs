@@ -172,13 +172,11 @@ fn a_second_port_is_better_than_nothing() {
 }
 
 #[test]
+#[ignore = "needs IPv6 on loopback"]
 fn ipv6_has_a_verdict_of_its_own() {
     run(async |executor| {
         let v6 = |port| SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, port));
-        if let Err(error) = std::net::UdpSocket::bind(v6(0)) {
-            println!("skipped: no IPv6 here: {error}");
-            return;
-        }
+        std::net::UdpSocket::bind(v6(0)).expect("IPv6 on loopback");
         let serve = Some(Serve { beside: vec![v6(0)], seen: vec![] });
         let mut server = Node::new(executor, Config { serve, ..Config::default() });
         let addr = server.listen(v6(0)).await;

@@ -15,10 +15,7 @@ pub(crate) fn run_alone(child: &str) {
 /// down.
 pub(crate) fn run_in_an_empty_network(child: &str) {
     let isolated = Command::new("unshare").args(["-n", "ip", "link"]).stdout(Stdio::null()).status();
-    if !isolated.is_ok_and(|status| status.success()) {
-        println!("skipped: a network namespace needs root, unshare and ip");
-        return;
-    }
+    assert!(isolated.is_ok_and(|status| status.success()), "a network namespace needs root, unshare and ip");
     let mut command = Command::new("unshare");
     command.arg("-n").arg(this_program());
     run(command, child);

@@ -19,6 +19,7 @@ use super::{ip, multiaddr, next, run_in_an_empty_network};
 const REUSE: DialOpts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::Reuse };
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn addresses_and_connections_follow_the_interfaces() {
     run_in_an_empty_network("quic::child");
 }
@@ -73,6 +74,7 @@ fn child() {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_dial_that_leads_nowhere_fails_at_once() {
     run_in_an_empty_network("quic::lost_child");
 }

@@ -29,11 +29,13 @@ fn a_listener_survives_running_out_of_descriptors() {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn addresses_follow_the_interfaces() {
     run_in_an_empty_network("tcp::child_in_an_empty_network");
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_connection_ends_when_its_link_is_cut() {
     run_in_an_empty_network("tcp::child_whose_link_is_cut");
 }

@@ -514,12 +514,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and iproute2"]
     fn hosts_hear_each_other_and_nobody_is_left_behind() -> Result<()> {
-        if let Some(obstacle) = Lab::obstacle() {
-            // Straight to standard error: nobody shall take this for a success that was seen.
-            writeln!(std::io::stderr(), "skipped: {obstacle}")?;
-            return Ok(());
-        }
+        assert_eq!(Lab::obstacle(), None);
         let lab = Lab::new()?;
         lab.bridge("home")?;
         let build = |n: u8| -> Result<(Host, Cable)> {

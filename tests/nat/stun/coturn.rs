@@ -14,13 +14,9 @@ use warren::nat::stun::{
 
 use super::{Node, asking, free_ports, helper, loopback, nothing_was_dropped, run};
 
-/// Whether there is such a program; says so if not.
-fn has(program: &str) -> bool {
+fn require(program: &str) {
     let found = Command::new(program).arg("-h").stdout(Stdio::null()).stderr(Stdio::null()).status();
-    if found.is_err() {
-        println!("skipped: no {program}");
-    }
-    found.is_ok()
+    assert!(found.is_ok(), "{program} is not installed (Debian: coturn)");
 }
 
 /// coturn's server on two addresses with two ports each.
@@ -73,10 +69,9 @@ impl Drop for Turnserver {
 }
 
 #[test]
+#[ignore = "needs coturn"]
 fn coturn_tells_us_how_we_are_seen_and_lets_us_find_out_the_rest() {
-    if !has("turnserver") {
-        return;
-    }
+    require("turnserver");
     let coturn = Turnserver::start();
     run(async |executor| {
         let mut client = Node::new(executor, asking(&[loopback(1, coturn.port).to_string()]));
@@ -105,10 +100,9 @@ async fn ask(program: &'static str, options: &'static [&'static str], server: &N
 }
 
 #[test]
+#[ignore = "needs coturn"]
 fn natdiscovery_of_coturn_understands_our_server() {
-    if !has("turnutils_natdiscovery") {
-        return;
-    }
+    require("turnutils_natdiscovery");
     run(async |executor| {
         let (server, addr) = helper(executor).await;
         let text = ask("turnutils_natdiscovery", &["-m", "-f"], &server, addr.port()).await;
@@ -124,10 +118,9 @@ fn natdiscovery_of_coturn_understands_our_server() {
 
 /// With a second address its next request would have RESPONSE-PORT, which we refuse and it waits for.
 #[test]
+#[ignore = "needs coturn"]
 fn stunclient_of_coturn_understands_our_server() {
-    if !has("turnutils_stunclient") {
-        return;
-    }
+    require("turnutils_stunclient");
     run(async |executor| {
         let config = Config { serve: Some(Serve::default()), ..Config::default() };
         let mut server = Node::new(executor, config);
