@@ -73,7 +73,7 @@ use crate::{
     tunnels::Tunnels,
 };
 
-/// A node. Made by [`Node::from_config`], consumed by [`Node::run`].
+/// A node. Made by [`Node::new`], consumed by [`Node::run`].
 pub struct Node {
     swarm: Swarm<Behaviour>,
     listening: Listening,
@@ -235,7 +235,7 @@ impl Node {
         Ok(())
     }
 
-    /// Runs until [`Command::Quit`], [`Handle::stop`], or until no handle is left.
+    /// Runs until [`Command::Quit`](api::Command::Quit), [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.begin(&mut self.rooms);

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use super::current::{Config, ConfigError};
 use crate::cli::current::{Needs, NodeOptions};
 
-/// The options that a [`Config`] was made of.
+/// The options that a [`Config`](super::Config) was made of.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSource {
     /// Those of the command line, among them the name of the configuration file.
