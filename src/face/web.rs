@@ -5,6 +5,7 @@
 //! user can, except name a path. So the handshake requires the token. A browser must also send the page's own `Origin` and no foreign
 //! `Host` (DNS rebinding). A program that sends `Authorization`, which no page can, need not.
 
+mod compact;
 mod socket;
 mod token;
 
@@ -23,7 +24,7 @@ use smol::Executor;
 // For `bench/fuzz`.
 #[doc(hidden)]
 pub use self::socket::{Frames, Next};
-use self::token::Token;
+use self::{compact::include_compact, token::Token};
 use super::{
     http::{HttpServer, Outcome, Request, Response, Upgrade},
     peer_page::PeerPage,
@@ -35,9 +36,9 @@ use crate::{
 
 /// The page's files: path, media type, content.
 const FILES: [(&str, &str, &[u8]); 4] = [
-    ("/", "text/html; charset=utf-8", include_bytes!("web/page/index.html")),
-    ("/style.css", "text/css; charset=utf-8", include_bytes!("web/page/style.css")),
-    ("/app.js", "text/javascript; charset=utf-8", include_bytes!("web/page/app.js")),
+    ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
+    ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
+    ("/app.js", "text/javascript; charset=utf-8", include_compact!("web/page/app.js")),
     ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
 ];
 
