@@ -1,6 +1,7 @@
 // What honest nodes never send. bench/web/peers checks the rest.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import "./privacy.test.js";
 import { base58, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";
 import { Client } from "./src/client.js";
 import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";

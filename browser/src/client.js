@@ -18,6 +18,10 @@ import { attempt, debug, timeout } from "./tasks.js";
 export class Client {
   rooms = new Map();
   clock = new Clock();
+  /** Names of the private rooms that were left, the latest last: a public room of such a name gets a warning. */
+  leftPrivate = [];
+  /** Is called with the name before a public room is joined, and throws to prevent that. */
+  checkPublic = () => {};
 
   /** `secret`: 32 bytes. `onChange()`: there is something to show and to save. */
   constructor(secret, onChange) {
@@ -41,13 +45,16 @@ export class Client {
       notice: access && base64url(access.notice),
       messages: log.latest(limits.SAVED_BYTES / this.rooms.size, now).map(base64url),
     }));
-    return { nick: this.nick, rooms, book: this.swarm.book.save() };
+    return { nick: this.nick, rooms, book: this.swarm.book.save(), leftPrivate: this.leftPrivate };
   }
 
-  restore({ nick, rooms, book }) {
+  restore({ nick, rooms, book, leftPrivate = [] }) {
+    this.leftPrivate = leftPrivate.filter(isRoomName);
     this.rename(nick);
     this.swarm.book.restore(book);
     for (const { name, isPlain, secrets, notice, messages } of rooms) {
+      // Only a private room has a notice, which may be empty. Without its secret it must not come back as a public one.
+      ensure(isRoomName(name) && (notice === undefined) === (secrets.length === 0), "a saved room is damaged");
       const [secret, ...others] = secrets.map(readSecret), room = this.#add(name, secret);
       room.isPlain = isPlain;
       for (const other of others) room.access.offer(other);
@@ -61,6 +68,7 @@ export class Client {
     ensure(isInvitation(line) || !hasSecret(line), "the invitation is damaged; it begins with 'warren:'");
     const { name, addrs = [], secret } = isInvitation(line) ? readInvitation(line) : { name: line };
     ensure(isRoomName(name), `'${name}' is no room name: use up to ${limits.ROOM_NAME_BYTES} bytes without spaces`);
+    if (!secret && !this.rooms.has(name)) this.checkPublic(name);
     const room = secret ? this.#accept(name, secret) : (this.rooms.get(name) ?? this.#add(name));
     this.swarm.book.learn(addrs, room.name);
     this.onChange();
@@ -91,7 +99,13 @@ export class Client {
   leave(room) {
     room.leave();
     this.rooms.delete(room.name);
+    if (room.access) this.leftPrivate = [...this.leftPrivate.filter((name) => name !== room.name), room.name].slice(-limits.ROOMS);
     this.onChange();
+  }
+
+  /** Names of the private rooms that this page is in, or was in. */
+  privateNames() {
+    return [...[...this.rooms.values()].filter(({ access }) => access).map(({ name }) => name), ...this.leftPrivate];
   }
 
   rename(nick) {

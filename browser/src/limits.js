@@ -87,6 +87,8 @@ export const STORED = 128;
 export const LOG_BYTES = 2048 * KIB;
 /** Those of all rooms in the browser's storage, which has 5 MB. They are verified at each start. */
 export const SAVED_BYTES = 128 * KIB;
+/** Storage with less room than this counts as full: a private room with a few members takes about so much. */
+export const STORAGE_PROBE_CHARS = 4 * KIB;
 /** Signatures checked before the page may draw again. */
 export const VALIDATED_PER_TURN = 16;
 /** Lines of a room on the screen: more make a phone slow. */

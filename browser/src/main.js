@@ -1,45 +1,60 @@
 // The life of the page: what the browser keeps, which tab is the peer, and when it rests.
-import { base64url, fromBase64url, hex, random } from "./bytes.js";
+import { ensure, hex, random } from "./bytes.js";
 import { Client } from "./client.js";
 import { hash } from "./keys.js";
 import * as limits from "./limits.js";
 import { nearness } from "./net/address.js";
 import { NAMED } from "./net/book.js";
 import { bindControls, offerLink } from "./page/controls.js";
-import { $, sentence } from "./page/dom.js";
+import { $, sentence, setText } from "./page/dom.js";
 import { View } from "./page/view.js";
 import { readInvitation } from "./rooms/invitation.js";
-import { attempt } from "./tasks.js";
+import { Store } from "./storage.js";
 
-const KEY = "warren.key", STATE = "warren.state", TAB = "warren.tab";
-const load = (name) => attempt(() => JSON.parse(localStorage.getItem(name)));
+const TAB = "warren.tab";
 
 const config = JSON.parse($("config")?.textContent ?? "{}");
-const saved = load(STATE);
-const kept = load(KEY), secret = /^[\w-]{43}$/.test(kept) ? fromBase64url(kept) : random(32);
-const client = new Client(secret, onChange);
+const store = new Store(() => localStorage);
+const client = new Client(store.secret, onChange);
 const view = new View(client);
+let isUnsaved = false, roomNames = "";
+const saved = store.load((state) => client.restore(state));
 /** Hashes of the files whose invitations were accepted: a room that the user has left stays left. */
 const accepted = saved?.accepted ?? [];
-let isNew = saved?.isNew ?? true, isUnsaved = false, lookedAt = Date.now(), ticker;
+let isNew = saved?.isNew ?? !store.problem, lookedAt = Date.now(), ticker;
 
-function store(name, value) {
-  try {
-    localStorage.setItem(name, JSON.stringify(value));
-  } catch {
-    view.warn("This browser does not let the page keep anything: your key and your rooms may end with this tab.");
-  }
-}
+client.checkPublic = (name) => {
+  const unknown = `this page cannot tell whether '${name}' was a private room`;
+  ensure(!store.unreadable, `not joined: ${unknown}, because it cannot read what this browser has kept; see the warning above the messages`);
+  const question = `This browser does not let the page save, so ${unknown}. Join the public room '${name}', which anybody can read?`;
+  ensure(!store.problem || confirm(question), "not joined; a private room needs its invitation");
+};
 
 function onChange() {
   isUnsaved = true;
+  // The user learns at once if a room that was just joined cannot be saved.
+  queueMicrotask(() => String([...client.rooms.keys()]) === roomNames || save());
   view.drawSoon();
 }
 
 function save() {
   if (view.isReplaced) return;
   isUnsaved = false;
-  store(STATE, { ...client.save(Date.now()), current: view.room?.name, accepted: accepted.slice(-limits.ROOMS), isNew });
+  roomNames = String([...client.rooms.keys()]);
+  store.save({ ...client.save(Date.now()), current: view.room?.name, accepted: accepted.slice(-limits.ROOMS), isNew });
+  $("storage").hidden = !store.problem;
+  $("aside").hidden = store.unreadable !== "damaged";
+  setText("problem", store.problem ? `${store.problem}.` : "");
+}
+
+function setAside() {
+  if (view.isReplaced) return;
+  try {
+    store.setAside();
+    save();
+  } catch (error) {
+    view.warn(sentence(error));
+  }
 }
 
 function join(line) {
@@ -65,7 +80,7 @@ function tick() {
     client.swarm.check(now);
   }
   // A first visit begins in the first room of the node.
-  isNew &&= !rooms.length;
+  isNew &&= !rooms.length && !store.problem;
   if (isNew && client.nearby().length) join(client.nearby()[0]);
   client.poll(now);
   if (isUnsaved) save();
@@ -86,12 +101,6 @@ function wake() {
   client.wake();
 }
 
-store(KEY, base64url(secret));
-try {
-  if (saved) client.restore(saved);
-} catch (error) {
-  view.warn(`Your rooms could not be read from this browser (${error.message}). Join them again.`);
-}
 view.show(client.rooms.get(saved?.current));
 const mark = hex(hash(JSON.stringify(config))), isRevisit = accepted.includes(mark);
 if (isRevisit) view.show(client.rooms.get(readInvitation(config.invitation).name));
@@ -100,9 +109,11 @@ else if (config.invitation && join(config.invitation)) accepted.push(mark);
 if (!isRevisit || !client.swarm.book.size) learnAddresses(config.addrs ?? []);
 offerLink(view, join);
 bindControls(client, view, wake);
+$("aside").onclick = setAside;
+save();
 
 // One key is one peer: the latest tab takes over.
-store(TAB, hex(random(8)));
+store.write(TAB, hex(random(8)));
 addEventListener("storage", ({ key }) => {
   if (key !== TAB) return;
   view.isReplaced = true;

@@ -35,10 +35,11 @@ use crate::{
 };
 
 /// The page's files: path, media type, content.
-const FILES: [(&str, &str, &[u8]); 4] = [
+const FILES: [(&str, &str, &[u8]); 5] = [
     ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
     ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
     ("/app.js", "text/javascript; charset=utf-8", include_compact!("web/page/app.js")),
+    ("/privacy.js", "text/javascript; charset=utf-8", include_compact!("web/page/privacy.js")),
     ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
 ];
 

@@ -1,7 +1,8 @@
 // What the user does: forms, buttons and commands.
+import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "../../../src/face/web/page/privacy.js";
 import { ensure } from "../bytes.js";
 import { ACTION, TEXT, isRoomName } from "../rooms/envelope.js";
-import { hasSecret, isInvitation, readInvitation } from "../rooms/invitation.js";
+import { isInvitation, readInvitation } from "../rooms/invitation.js";
 import { attempt } from "../tasks.js";
 import { $, sentence, setText } from "./dom.js";
 
@@ -31,30 +32,37 @@ function onSubmit(field, work, giveBack = (text) => ($(field).value = text)) {
   };
 }
 
+/** Returns a text that has no part of a secret, or throws. */
+function harmless(text) {
+  const why = refusal(text);
+  ensure(!why, why);
+  return text;
+}
+
 function commandsOf(client, view) {
   const room = () => {
     ensure(view.room, "join a room first");
     return view.room;
   };
   const say = async (text, kind = TEXT) => {
-    ensure(!hasSecret(text), "not sent: the text has the key of a private room");
-    if (text) await room().say(text, kind);
+    if (harmless(text)) await room().say(text, kind);
     $("log").scrollTop = $("log").scrollHeight;
   };
   return {
     say,
     me: (text) => say(text, ACTION),
-    join: (line) => view.show(client.join(line)),
-    nick: (nick) => client.rename(nick),
-    connect: (addr) => client.connect(addr),
+    join: (line) => view.show(client.join(findInvitation(line) ?? harmless(line))),
+    nick: (nick) => client.rename(harmless(nick)),
+    connect: (addr) => client.connect(harmless(addr)),
     leave() {
-      if (room().access?.topic && !confirm(`Leave '${room().name}'? You need an invitation to come back.`)) return;
+      if (room().access?.topic && !confirm(`Leave the private room '${room().name}'? You need an invitation to come back.`)) return;
       client.leave(room());
       view.show();
     },
     invite() {
       ensure(!room().access, "only an owner's node invites to a private room");
       $("line").value = client.invite(room());
+      setText("line-label", `Others paste this line into their page or terminal to join the public room ${room().name}:`);
       $("invitation").hidden = false;
       $("line").select();
     },
@@ -63,13 +71,14 @@ function commandsOf(client, view) {
 
 /** Takes an invitation from behind the page's address. Any site can put one there, so `join(line)` waits for a click. */
 export function offerLink(view, join) {
-  const line = location.hash.slice(1);
+  const line = findInvitation(location.hash) ?? location.hash.slice(1);
   // A site that frames the page could steer the click.
   if (!isInvitation(line) || top !== self) return;
   history.replaceState(null, "", location.pathname);
-  const name = attempt(() => readInvitation(line).name) ?? "";
+  const { name = "", secret } = attempt(() => readInvitation(line)) ?? {};
   if (!isRoomName(name)) return view.warn("The invitation in this link is damaged; copy the whole line again.");
   setText("offered", name);
+  setText("offered-kind", secret ? "private" : "public");
   $("offer").hidden = false;
   $("decline").onclick = () => ($("offer").hidden = true);
   $("accept").onclick = () => {
@@ -80,12 +89,17 @@ export function offerLink(view, join) {
 }
 
 export function bindControls(client, view, wake) {
-  const commands = commandsOf(client, view);
+  const commands = commandsOf(client, view), isPaste = watchPastes($("text"));
   const enter = async (line) => {
     const { room } = view;
-    const [, name = isInvitation(line) ? "join" : "say", rest = line] = /^\/(\w+)(?:\s+|$)(.*)$/s.exec(line) ?? [];
+    // A pasted /msg stays a command, which this page refuses: as a text it would reach the room.
+    const command = isPaste(line) && !/^\/msg\s/.test(line) ? null : /^\/(\w+)(?:\s+|$)(.*)$/s.exec(line);
+    const [, name = loneInvitation(line) ? "join" : "say", rest = line] = command ?? [];
     try {
+      ensure(name !== "msg", "not sent: this page has no direct messages; use a node for them");
+      if (name !== "join") harmless(line);
       ensure(Object.hasOwn(commands, name), `'/${name}' is none of the commands /${Object.keys(commands).join(", /")}`);
+      ensure(!hasLines(line) || ["say", "me", "join"].includes(name), `'/${name}' takes one line; /say before it sends all as text`);
       if (name === "say") setText("send", "Sending …");
       await commands[name](rest);
     } catch (error) {
@@ -107,7 +121,7 @@ export function bindControls(client, view, wake) {
   };
   $("roomlist").onclick = $("nearlist").onclick = ({ target }) => {
     const button = target.closest("button");
-    if (button) report("room", () => commands.join(button.value));
+    if (button) report("room", () => view.show(client.join(button.value)));
   };
   for (const button of $("views").children) button.onclick = () => view.turnTo(button.dataset.to);
   $("invite").onclick = () => report("text", commands.invite);

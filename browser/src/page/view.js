@@ -1,4 +1,5 @@
 // Draws the state of the client.
+import { lookAlikeWarning } from "../../../src/face/web/page/privacy.js";
 import { ACTION, msOf } from "../rooms/envelope.js";
 import { $, el, linked, named, setChildren, setText, short } from "./dom.js";
 
@@ -8,7 +9,9 @@ const DRAW_DELAY = 30;
 const TIME = new Intl.DateTimeFormat([], { weekday: "short", hour: "2-digit", minute: "2-digit" });
 
 const chatOf = (room) => room?.log.lines() ?? [];
+const kindOf = (room) => (room.access ? "private" : "public");
 const badge = (count) => el("span", { className: "badge", hidden: !count }, count || "");
+const mark = (kind) => el("span", { className: `kind ${kind}` }, kind);
 const pathOf = ({ isRelayed, addr }) => (isRelayed ? "through a relay" : addr.includes("/webtransport") ? "WebTransport" : "WebSocket");
 
 export class View {
@@ -69,10 +72,15 @@ export class View {
 
   #drawRoom() {
     const { room } = this, { own, nick } = this.#client, members = [...(room?.members(Date.now()) ?? [])];
-    const kind = room?.access ? "private" : room?.isPlain ? "public, plain" : "public";
+    const kind = room ? kindOf(room) : "";
     const names = members.map(([peer, nick]) => nick ?? short(peer)).join(", ");
     setText("h-talk", room?.name ?? "No room");
-    setText("with", room ? kind + (names && ` · with ${names}`) : "");
+    setText("kind", kind);
+    $("kind").className = `kind ${kind}`;
+    setText("with", [room?.isPlain && "plain", names && `with ${names}`].filter(Boolean).join(" · "));
+    setText("text-label", room ? `Message to ${kind} room ${room.name}` : "Message");
+    $("text").placeholder = $("text-label").textContent;
+    setText("twin", kind === "public" ? lookAlikeWarning(room.name, this.#client.privateNames()) : "");
     setText("count", room ? String(members.length + 1) : "");
     setText("advice", this.#advice());
     setChildren("members", [[own.peer, `${nick} (you)`], ...members].map((member) => el("li", {}, ...named(...member))));
@@ -133,11 +141,11 @@ export class View {
       const ariaCurrent = name === this.room?.name ? "true" : null;
       return el("li", {}, el("button", { type: "button", value: name, ariaCurrent }, el("bdi", {}, name), ...rest));
     };
-    setChildren("roomlist", rooms.map(({ name, access }, at) => item(name, el("small", {}, access ? "private" : ""), badge(unread[at]))));
-    setChildren("nearlist", nearby.map((name) => item(name)));
+    setChildren("roomlist", rooms.map((room, at) => item(room.name, " ", mark(kindOf(room)), badge(unread[at]))));
+    setChildren("nearlist", nearby.map((name) => item(name, " ", mark("public"))));
     setChildren("all", [badge(all)]);
     $("nearby").hidden = !nearby.length;
-    document.title = all ? `(${all}) warren` : "warren";
+    document.title = (all ? `(${all}) ` : "") + (this.room ? `${this.room.name} (${kindOf(this.room)}) · warren` : "warren");
   }
 
   #drawConnections() {

@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn no_string_of_the_scripts_is_changed() {
-        for script in [include_str!("page/app.js")] {
+        for script in [include_str!("page/app.js"), include_str!("page/privacy.js")] {
             let mut is_in_template = false;
             for line in script.split_inclusive('\n') {
                 assert!(!is_in_template || compacted(line) == line, "a string would change at: {line}");

@@ -1,9 +1,10 @@
 // The web page of a node: receives events and sends commands over a WebSocket, in the JSON of docs/json.md. Received text is
 // inserted by textContent only, and the constants below limit how much of it is kept.
-"use strict";
+import { findInvitation, hasLines, loneInvitation, lookAlikeWarning, lookOf, refusal, watchPastes } from "./privacy.js";
 
 const LINES = 400; // messages and notes kept per room
 const NOTICES = 50;
+const TROUBLES = 3; // the latest ones stay in sight until they are closed
 const SHOWN = 512; // members or peers listed
 const NAMES = 4096; // nicknames compared with each other
 const LOOK = 5_000; // ms between polls of what no event reports
@@ -35,7 +36,7 @@ const time = (ms) => {
 
 // ---- state ----
 
-const rooms = new Map(); // name -> { name, list, unread, mark, last, latest, day, members }; with `peer`: a conversation with it
+const rooms = new Map(); // name -> { name, kind, list, unread, mark, last, latest, day, members }; with `peer`: a conversation with it
 let current = null;
 let early = []; // messages for rooms that this page does not know yet
 let me = { peerId: "", nick: "", rooms: [] };
@@ -124,6 +125,7 @@ async function lost(ws, wasUp) {
 function needToken(why) {
   state("No access");
   $("ask").hidden = false;
+  $("trouble").hidden = true;
   complain("token", why);
   $("token").focus();
 }
@@ -182,7 +184,7 @@ const handlers = {
   listening_stopped: soon,
   nat: soon,
   reachability: soon,
-  error: (event) => notice(event.message),
+  error: (event) => notice(event.message, event.error === "trouble" ? alarm : toast),
   lagged: (event) => notice(`This page was too slow and missed ${event.missed} events`),
   stopped: () => notice("The node has ended"),
 };
@@ -198,9 +200,12 @@ async function lookNow() {
   me = who;
   for (const name of me.rooms) {
     const found = inRooms.rooms.find((room) => room.room === name);
+    // It was left between the two answers.
+    if (!found) continue;
     const isNew = !rooms.has(name);
     const room = rooms.get(name) || { name, list: el("ol"), unread: 0, last: null, latest: 0 };
-    room.members = found ? found.members : [];
+    room.members = found.members;
+    room.kind = found.private ? "private" : "public";
     rooms.set(name, room);
     if (isNew) remember(room);
   }
@@ -220,19 +225,13 @@ async function lookNow() {
 
 // ---- names ----
 
-// Characters in lower case that look like another one.
-const TWINS = {};
-for (const pair of "аa вb еe кk мm нh оo рp сc тt уy хx іl ѕs јj ԁd һh ӏl αa βb εe ηh ιl κk μm νv οo ρp τt υu χx ıl il 1l |l 0o øo łl 5s".split(" ")) {
-  TWINS[pair[0]] = pair[1];
-}
 const faces = new Map(); // how a nickname looks -> the peers that have used it
 
 // A nickname without invisible characters, and without the sign before a peer ID.
 const visible = (nick) => (nick || "").replace(/[\p{DI}\u2800…⋯‥]/gu, "").trim();
 
 // How a nickname looks at a glance.
-const faceOf = (nick) => [...visible(nick).normalize("NFKD").toLowerCase().replace(/[\p{M}\p{C}\p{P}\p{Z}]/gu, "")]
-  .map((c) => TWINS[c] || c).join("").replace(/rn/g, "m").replace(/vv/g, "w");
+const faceOf = (nick) => lookOf(visible(nick));
 
 // Whether a nickname looks like that of another peer, or ends like a peer ID. Marks earlier lines, too.
 function isTwin(peer, nick) {
@@ -400,12 +399,18 @@ function add(room, item) {
   else if (!item.classList.contains("note")) $("down").hidden = false;
 }
 
-function notice(text) {
+function notice(text, show = toast) {
   const item = el("li");
   item.append(time(Date.now()), el("span", text));
   $("notices").prepend(item);
   while ($("notices").childElementCount > NOTICES) $("notices").lastElementChild.remove();
-  toast(text);
+  show(text);
+}
+
+function alarm(text) {
+  const earlier = $("trouble").hidden ? [] : [...$("troubles").children].filter((line) => line.textContent !== text);
+  $("trouble").hidden = false;
+  $("troubles").replaceChildren(...[...earlier, el("p", text)].slice(-TROUBLES));
 }
 
 function toast(text) {
@@ -423,6 +428,7 @@ const STATES = { sent: "sent", held: "in the mailbox", delivered: "delivered", e
 // No room has a space in its name.
 const keyOf = ({ peerId }) => "@ " + peerId;
 const titleOf = (room) => (room.peer ? label(room.peer) : room.name);
+const withKind = (room) => (room.peer ? titleOf(room) : `${room.kind} room ${room.name}`);
 
 // The conversation with a peer, which is listed among the rooms.
 function talkWith({ peerId, nick, nickTaken }) {
@@ -520,6 +526,7 @@ function drawRooms() {
     button.type = "button";
     button.dataset.key = room.name;
     button.append(el("bdi", titleOf(room), room.peer && "peer"));
+    if (room.kind) button.append(" ", el("span", room.kind, "kind " + room.kind));
     all += room.unread;
     if (room.unread) {
       const badge = el("span", room.unread, "badge");
@@ -536,13 +543,21 @@ function drawRooms() {
   }), "Not in any room.");
   $("all").textContent = all;
   $("all").hidden = !all;
-  document.title = (all ? `(${all}) ` : "") + (rooms.has(current) ? `${titleOf(rooms.get(current))} · warren` : "warren");
+  const room = rooms.get(current);
+  document.title = (all ? `(${all}) ` : "") + (room ? `${titleOf(room)} (${room.kind || "direct"}) · warren` : "warren");
 }
 
 function drawTalk() {
   const room = rooms.get(current);
   const members = room ? room.members : [];
   $("h-talk").textContent = room ? titleOf(room) : "No room";
+  $("kind").textContent = room?.kind || "";
+  $("kind").className = "kind " + $("kind").textContent;
+  $("text").placeholder = $("text-label").textContent = room ? "Message to " + withKind(room) : "Message";
+  const privateNames = [...rooms.values()].filter(({ kind }) => kind === "private").map(({ name }) => name);
+  const warning = room?.kind === "public" ? lookAlikeWarning(room.name, privateNames) : "";
+  // Screen readers repeat an alert whenever it is written.
+  if ($("twin").textContent !== warning) $("twin").textContent = warning;
   $("with").textContent = !room ? "Join one to talk." : members.length ? "with " + members.slice(0, 20).map(label).join(", ") + (members.length > 20 ? " …" : "") : "nobody else yet";
   if (room?.peer) $("with").textContent = room.typing ? "is typing …" : `only you and ${short(room.peer.peerId)} read this`;
   const isAlone = room && !members.length && me.uptimeMs > ALONE;
@@ -757,12 +772,13 @@ $("file").onchange = async () => {
 
 // ---- commands of the user; each returns the error, if there is one ----
 
-const isInvitation = (text) => /^warren:\S/i.test(text);
-
-const join = (room) => want("join", { room }, async (answer) => {
-  await look();
-  enter(answer.room);
-});
+function join(text) {
+  const invitation = findInvitation(text);
+  return (!invitation && refusal(text)) || want("join", { room: invitation || text }, async (answer) => {
+    await look();
+    enter(answer.room);
+  });
+}
 const leave = (room) => want("leave", { room }, () => void look());
 const rename = (nick) => want("nick", { nick }, () => {
   $("nick").value = nick;
@@ -789,7 +805,7 @@ const invite = (room, role) => want("invite", { room, role }, async (answer) => 
   }
   view("talk");
   $("invitation").hidden = false;
-  $("invitation").firstElementChild.textContent = `Send this line to others. Whoever pastes it into warren joins ${answer.room}:`;
+  $("invitation").firstElementChild.textContent = `Send this line to others. Whoever pastes it into warren joins the ${answer.invitation.includes("#") ? "private" : "public"} room ${answer.room}:`;
   $("line").value = answer.invitation;
   $("line").select();
 });
@@ -800,7 +816,7 @@ const tell = (text) => (rooms.has(current) ? note(rooms.get(current), text) : to
 const mute = (nick) => want("mute", { nick }, (peer) => tell(`${label(peer)} is muted: you do not see what it says; /unmute ends that`));
 const unmute = (nick) => want("unmute", { nick }, (peer) => tell(`${label(peer)} is not muted any more`));
 const muted = () => want("muted", {}, (answer) => tell(`muted: ${answer.muted.map(label).join(", ") || "nobody"}`));
-const names = (room) => `${titleOf(room)}: ${[me, ...room.members].map(label).join(", ")}`;
+const names = (room) => `${withKind(room)}: ${[me, ...room.members].map(label).join(", ")}`;
 const diagnose = () => {
   $("node").open = true;
   view("side");
@@ -846,13 +862,24 @@ const commands = {
 };
 Object.assign(commands, { h: commands.help, "?": commands.help, q: commands.quit, exit: commands.quit });
 
+const isPaste = watchPastes($("text"));
+
 function say(text) {
-  if (isInvitation(text.trim())) return join(text.trim());
-  if (/#[\w-]{72}/.test(text) && !/^\/(\/|join|msg )/.test(text)) return "This would let all readers into a private room: paste the invitation alone to join, or begin with // to send it";
+  if (loneInvitation(text)) return join(text);
+  if (isPaste(text)) {
+    // As a text it would reach the room, which its author did not mean.
+    if (/^\s*\/msg\s/.test(text)) return "Not sent: a pasted /msg is not run. Type /msg NAME, and paste the text behind it";
+    return refusal(text) || send(text);
+  }
   const [, word, rest] = /^\/(?!\/)(\S*)\s*([^]*)$/.exec(text) || [];
+  // An invitation is passed on only to one peer, and only on purpose.
+  const isMeant = word === "join" || word === "msg" || (rooms.get(current)?.peer && text.startsWith("//"));
+  const why = !isMeant && refusal(text);
+  if (why) return why + ". /msg NAME TEXT passes an invitation to one peer";
   if (word === undefined) return send(text.replace(/^\/\//, "/"));
   const [given, bare = given && (() => `/${word} needs a word after it; /help lists the commands`)] = Object.hasOwn(commands, word) ? commands[word] : [];
   if (!bare) return `/${word} is not a command; /help lists the commands, //${word} sends it as text`;
+  if (hasLines(text) && !/^(join|msg|me)$/.test(word)) return `/${word} takes one line; //${word} sends all as text`;
   if (rooms.get(current)?.peer && (/^re(move|voke)$/.test(word) || !rest && /^(leave|invite)$/.test(word))) return `/${word} works in rooms only`;
   return given && rest ? given(rest) : bare();
 }
@@ -883,8 +910,8 @@ function submit(id, field, act) {
   });
   // A pasted invitation needs no more keys.
   $(field).addEventListener("paste", (event) => {
-    const text = event.clipboardData.getData("text").trim();
-    if (!isInvitation(text) || $(field).value || !["room", "text"].includes(field)) return;
+    const text = loneInvitation(event.clipboardData.getData("text"));
+    if (!text || $(field).value || !["room", "text"].includes(field)) return;
     event.preventDefault();
     $(field).value = text;
     $(id).requestSubmit();
@@ -893,8 +920,8 @@ function submit(id, field, act) {
 
 submit("say", "text", say);
 submit("join", "room", (room) => join(room.trim()));
-submit("connect", "addr", (addr) => connect(addr.trim()));
-submit("rename", "nick", (nick) => rename(nick.trim()));
+submit("connect", "addr", (addr) => refusal(addr) || connect(addr.trim()));
+submit("rename", "nick", (nick) => refusal(nick) || rename(nick.trim()));
 submit("ask", "token", (text) => {
   if (!findToken(text)) return "A token has 40 digits and letters from a to f. Copy the whole URL.";
   takeToken(text);
@@ -909,6 +936,7 @@ $("close").onclick = () => {
   $("invitation").hidden = true;
   $("invite").focus();
 };
+$("dismiss").onclick = () => ($("trouble").hidden = true);
 $("node").ontoggle = look;
 $("down").onclick = () => {
   toEnd();

@@ -1,0 +1,339 @@
+"""Nothing private leaks from either page: pasted invitations, pasted lines, marks of rooms, and the browser's storage.
+
+`check` calls `node_page`, and the scene `rooms` of `peers` calls `peer_page`. Pastes go through Chromium's clipboard,
+so that a field does to line breaks what it does for a user.
+"""
+
+import json
+import queue
+import socket
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from browser import ENTER, PATIENCE, Failed, Node, Tab, until
+
+WIDTHS = range(20, 101)
+QUOTES = ["> ", ">> ", "> > ", "  >"]
+LINES = "the door code is\n/leave\n4711"
+# Of a room that nobody is in. The last lines of a secret are recognised by their randomness, so a fresh one would fail
+# now and then; browser/privacy.test.js measures how often.
+SECRET = "AWsutRbXBOUeB6wY1aSCMe-naZR0SJX1FyXTPpKHGUhA5-smWZHJcUWcQdMlU_PNLs1IdnZo"
+
+# Shows a room, empties a field, and has the next copy take a text. Showing a room sets the view.
+PREPARE = """
+const [room, id, text] = arguments, field = document.getElementById(id);
+[...document.querySelectorAll("#roomlist button")].find((button) => button.firstChild.textContent == room).click();
+document.body.dataset.view = "";
+document.querySelector("#node").open = id == "addr";
+document.getElementById(id + "-error").textContent = field.value = "";
+field.focus();
+addEventListener("copy", (event) => {
+  event.clipboardData.setData("text/plain", text);
+  event.preventDefault();
+}, { once: true });
+"""
+OUTCOME = f"""
+const [id, room] = arguments, text = (id) => document.getElementById(id).textContent;
+return (async () => {{
+  for (const end = Date.now() + {PATIENCE * 1000}; Date.now() < end; ) {{
+    await new Promise((done) => setTimeout(done, 2));
+    if (text(id + "-error")) return text(id + "-error");
+    if (document.body.dataset.view == "talk" && text("heading") == room + " private") return "joined";
+  }}
+  return "nothing happens";
+}})();
+"""
+# Changes the storage after the page has saved for the last time.
+TAMPER = """
+addEventListener("pagehide", () => {
+  for (const [name, value] of Object.entries(arguments[0])) localStorage.setItem(name, value);
+  Storage.prototype.setItem = () => {};
+});
+"""
+# The saved state shrinks first, or else the page would make room by leaving out the chat.
+FILL = """
+localStorage.setItem("warren.state", JSON.stringify({ nick: "bob", rooms: [], book: [] }));
+for (let size = 2 ** 23, count = 0; size >= 1; size /= 2) {
+  try { localStorage.setItem("filler" + count++, "0".repeat(size)); } catch {}
+}
+"""
+
+
+def check(what: str, is_so: object, why: object = "") -> None:
+    if not is_so:
+        raise Failed(f"{what}: {why}")
+    print(f"ok    {what}", flush=True)
+
+
+def wrapped(text: str, width: int, quote: str = "") -> str:
+    step = width - len(quote)
+    end = "\r\n" if width % 3 == 0 else "\n"
+    return "".join(quote + text[at : at + step] + end for at in range(0, len(text), step))
+
+
+class User:
+    """Somebody at a page, in a public room with a node that listens."""
+
+    def __init__(self, tab: Tab, public: str, listener: Node) -> None:
+        self.tab, self.public, self.listener = tab, public, listener
+        self.marks = 0
+
+    def text(self, selector: str) -> str:
+        return str(self.tab.run("return document.querySelector(arguments[0])?.textContent ?? ''", selector))
+
+    def shows(self, selector: str, text: str) -> None:
+        until(f"'{text}' in {selector}", lambda: text in self.text(selector))
+
+    def run(self, script: str, *args: str) -> object:
+        """As `Tab.run`, but it waits for a promise, and needs only one exchange with the browser."""
+        call = f"(function () {{ {script} }})(...{json.dumps(args)})"
+        answer = self.tab.cdp("Runtime.evaluate", expression=call, awaitPromise=True, returnByValue=True)
+        if "exceptionDetails" in answer:
+            raise Failed(answer["result"]["description"])
+        return answer["result"].get("value")
+
+    def paste(self, field: str, text: str, typed: str = "") -> None:
+        self.run(PREPARE, self.public, field, text)
+        if typed:
+            self.tab.cdp("Input.insertText", text=typed)
+        self.tab.cdp("Input.dispatchKeyEvent", type="rawKeyDown", commands=["copy", "paste"])
+
+    def enter(self) -> None:
+        self.tab.cdp("Input.dispatchKeyEvent", type="keyDown", key="Enter", text="\r", windowsVirtualKeyCode=13)
+
+    def outcome(self, field: str, text: str, room: str = "", typed: str = "") -> str:
+        """Pastes a text and presses Enter. Returns "joined" if that leads into the private room, or else the error."""
+        self.paste(field, text, typed)
+        self.enter()
+        return str(self.run(OUTCOME, field, room))
+
+    def expect(self, wanted: str, field: str, text: str, room: str = "", typed: str = "") -> None:
+        outcome = self.outcome(field, text, room, typed)
+        if wanted not in outcome:
+            raise Failed(f"{typed + text!r} in #{field}: '{outcome}', and not '{wanted}'")
+
+    def heard(self) -> list[tuple[str, str]]:
+        """Says a last line, and returns what the listener has received before it."""
+        self.marks += 1
+        last = f"that is all, {self.marks}"
+        heard: list[tuple[str, str]] = []
+        self.paste("text", last)
+        self.enter()
+        while True:
+            try:
+                event: dict[str, Any] = self.listener.events.get(timeout=PATIENCE)
+            except queue.Empty:
+                raise Failed(f"the listener does not receive '{last}', only {heard}") from None
+            if event.get("text") == last:
+                return heard
+            if event["event"] in ("message", "direct", "member_renamed"):
+                heard.append((event["event"], event.get("text") or event["nick"]))
+
+    def rooms(self) -> list[str]:
+        return list(self.tab.run("return [...document.querySelectorAll('#roomlist button')].map(e => e.textContent)"))
+
+    def public_rooms(self) -> list[str]:
+        return [room for room in self.rooms() if room.endswith(" public")]
+
+
+def invitations(user: User, room: str, line: str) -> None:
+    user.heard()
+    user.expect("joined", "room", wrapped(line, 72, "> "), room)
+    rooms = user.rooms()
+    for width in WIDTHS:
+        for quote in ["", QUOTES[width % len(QUOTES)]]:
+            user.expect("joined", "text", wrapped(line, width, quote), room)
+    check("an invitation joins when wrapped at each width from 20 to 100, with and without quote marks", True)
+
+    for text in [f"<{line}>", f"{line}.", line.replace("&", "&amp;"), f"http://192.168.1.1:8080/peer#{line}"]:
+        for field in ["text", "room"]:
+            user.expect("joined", field, wrapped(text, 61, "    "), room)
+    letter = f"On Monday, Ada wrote:\n{wrapped('Come in: ' + line, 20, '> ')}> Love, Ada\n"
+    user.expect("joined", "room", letter, room)
+    user.expect("joined", "text", letter, room, typed="/join ")
+    for field in ["text", "nick", "addr"]:
+        user.expect("paste all of it", field, letter)
+    for typed in ["/nick ", "/me ", "look: "]:
+        user.expect("paste all of it", "text", wrapped(line, 40), typed=typed)
+    user.expect("paste all of it", "text", line, typed="//")
+    for field in ["text", "room", "nick"]:
+        for part in [line[:-9], f"{line[-90:-72]}{SECRET}", SECRET[-60:], SECRET[-30:]]:
+            user.expect("paste all of it", field, wrapped(part, 25, "> "))
+        user.expect("paste all of it", field, SECRET[-30:])
+    user.expect("paste all of it", "text", SECRET[-30:], typed="/join ")
+    heard = user.heard()
+    check("nothing of them, nor of their last lines in any field, reaches the public room", heard == [], heard)
+    check("none has become the name of a room", user.rooms() == rooms, user.rooms())
+
+
+def pasted_lines(user: User) -> None:
+    for text in [LINES, "/leave\nthe door code"]:
+        user.paste("text", text)
+        kept = user.tab.run("return document.querySelector('#text').value")
+        user.enter()
+        heard = user.heard()
+        check(
+            f"{text!r} stays in the field, and leaves on Enter as one text",
+            (kept, heard) == (text, [("message", text)]),
+            heard,
+        )
+    user.expect("Not sent", "text", f"/msg bob {LINES}")
+    user.expect("takes one line", "text", LINES, typed="/nick ")
+    heard = user.heard()
+    check("a pasted /msg is neither run nor said", heard == [], heard)
+
+
+def marks(user: User, private: str, picture: Callable[[str], None]) -> None:
+    """Ends in a public room whose name looks like `private`."""
+    twin = private.capitalize()
+    for name, kind in [(private, "private"), (twin, "public")]:
+        user.paste("room", name)
+        user.enter()
+        user.shows("#heading", f"{name} {kind}")
+        nodes = user.tab.cdp("Accessibility.getFullAXTree")["nodes"]
+        spoken = {(node["role"]["value"], node["name"]["value"]) for node in nodes if "name" in node}
+        wanted = {
+            ("RootWebArea", f"{name} ({kind}) · warren"),
+            ("button", f"# {name} {kind}"),
+            ("heading", f"{name} {kind}"),
+            ("textbox", f"Message to {kind} room {name}"),
+        }
+        check(
+            f"title, list, heading and field tell a screen reader that '{name}' is {kind}",
+            wanted <= spoken,
+            wanted - spoken,
+        )
+        warning = user.text("#twin")
+        check(
+            "only the look-alike has a warning",
+            (f"not the private room '{private}'" in warning) == (kind == "public"),
+            warning,
+        )
+        picture(kind)
+
+
+def node_page(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str], None]) -> None:
+    began = time.monotonic()
+    bob = Node(warren, home, "listener")
+    ada = Node(warren, home, "paster", "--bootstrap", bob.addr)
+
+    def picture(name: str) -> None:
+        tab.picture(Path(out, f"privacy-{name}.png"))
+        examine(name)
+
+    try:
+        line = bob.tell("invite", room="family", role="member")["invitation"]
+        tab.go(ada.url)
+        tab.connected()
+        user = User(tab, "lobby", bob)
+        user.shows("#with", "listener")
+        invitations(user, "family", line)
+        pasted_lines(user)
+        for text in [LINES, wrapped(line, 72).strip()]:
+            user.paste("text", text, typed="/msg listener ")
+            user.enter()
+            event = bob.wait("direct")
+            tab.says(event["text"])
+            heard = user.heard()
+            check(
+                "/msg and pasted lines, also of an invitation, reach one peer alone",
+                (event["text"].split(), heard) == (text.split(), []),
+                heard,
+            )
+        marks(user, "family", picture)
+        tab.click("#invite")
+        user.shows("#invitation label", "public room Family")
+        tab.type("#text", "/private attic" + ENTER)
+        user.shows("#invitation label", "private room attic")
+        check("an invitation says what kind of room it opens", True)
+        trouble(user, picture)
+        print(f"      ({time.monotonic() - began:.0f} s for all this)", flush=True)
+    finally:
+        ada.end()
+        bob.end()
+
+
+def trouble(user: User, picture: Callable[[str], None]) -> None:
+    with socket.socket() as deaf:
+        deaf.bind(("127.0.0.1", 0))
+        user.tab.type("#text", f"/connect /ip4/127.0.0.1/tcp/{deaf.getsockname()[1]}" + ENTER)
+        user.shows("#trouble:not([hidden])", "no connection to")
+    user.tab.look(390, 844, True, True)
+    picture("trouble")
+    user.tab.click("#dismiss")
+    check("trouble of the node is in sight until it is closed", not user.text("#trouble:not([hidden])"))
+
+
+def peer_page(tab: Tab, owner: Node, listener: Node, picture: Callable[[str], None]) -> None:
+    began = time.monotonic()
+    user = User(tab, "garden", listener)
+    invitations(user, "cellar", owner.tell("invite", room="cellar", role="member")["invitation"])
+    pasted_lines(user)
+    user.expect("no direct messages", "text", LINES, typed="/msg terminal ")
+    heard = user.heard()
+    check("/msg and pasted lines are refused, and reach nobody", heard == [], heard)
+    marks(user, "cellar", picture)
+    storage(user, owner, picture)
+    print(f"      ({time.monotonic() - began:.0f} s for all this)", flush=True)
+
+
+def storage(user: User, owner: Node, picture: Callable[[str], None]) -> None:
+    tab = user.tab
+
+    def stored() -> dict[str, str]:
+        return dict(tab.run("return { ...localStorage }"))
+
+    def reload(changes: dict[str, str] | None = None) -> None:
+        if changes:
+            tab.run(TAMPER, changes)
+        tab.call("POST", "/refresh")
+
+    def join(name: str) -> None:
+        tab.run("document.querySelector('#room').value = arguments[0]", name)
+        tab.type("#room", ENTER)
+
+    good = stored()["warren.state"]
+    for what, state, warning in [
+        ("of a later version", json.dumps({**json.loads(good), "version": 2}), "later version"),
+        ("empty", "", "is damaged"),
+        ("cut short", good[: len(good) // 2], "is damaged"),
+    ]:
+        for changes in [{"warren.state": state}, None]:
+            reload(changes)
+            user.shows("#storage:not([hidden])", warning)
+            join("cellar")
+            user.shows("#room-error", "cannot tell whether 'cellar' was a private room")
+        is_kept = stored()["warren.state"] == state
+        check(
+            f"a state that is {what} is kept, and no public room is joined, at each start",
+            is_kept and not user.public_rooms(),
+        )
+    picture("damaged")
+    tab.click("#aside")
+    join("garden")
+    user.shows("#heading", "garden public")
+    reload()
+    user.shows("#roomlist", "garden public")
+    check(
+        "the user sets it aside, where it stays, and the page saves again",
+        state in stored().values() and not user.text("#problem"),
+    )
+
+    tab.run(FILL)
+    join(owner.tell("invite", room="cellar", role="member")["invitation"])
+    user.shows("#heading", "cellar private")
+    check(
+        "the user is told when a full storage does not take a private room",
+        "Keep the invitations" in user.text("#problem"),
+    )
+    reload()
+    join("cellar")
+    question = tab.call("GET", "/alert/text")
+    tab.call("POST", "/alert/dismiss")
+    user.shows("#room-error", "Not joined")
+    check(
+        "after a reload the page asks before that name is public",
+        "public room 'cellar'" in question and not user.public_rooms(),
+    )

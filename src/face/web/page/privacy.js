@@ -1,0 +1,98 @@
+// What keeps private things private on both pages: the node's, and the browser peer's, which bundles this file.
+// src/rooms/invitation.rs and src/rooms/private/secret.rs specify invitations.
+
+const PRIVATE = /warren:[^?#:]+\?[\w&=-]*(?:#|%23)[\w-]{72}/i;
+const PUBLIC = /warren:[^?#:]+\?a=[\w&=-]{40,}/i;
+const ALONE = RegExp(`^[<("']*(?:https?:[^#]*#)?(${PRIVATE.source}|${PUBLIC.source})[.)"']*$`, "i");
+const PEER_ID = /\b(12D3KooW|Qm|16Uiu2\w{3})\w{44}\b/g;
+
+/**
+ * A text without what mail adds to an invitation. A field of one line has turned line breaks into spaces, so those go too.
+ * @param {string} text
+ */
+const squeezed = (text) => text.replace(/[\s>|\p{Cf}]/gu, "").replace(/&(amp;)+/g, "&");
+
+/**
+ * The invitation, on one line, if the text is nothing else.
+ * @param {string} text
+ */
+export const loneInvitation = (text) => ALONE.exec(squeezed(text))?.[1] ?? /^warren:\S+$/i.exec(text.trim())?.[0];
+
+/**
+ * The same, or a private invitation within other text. Only its secret, of a fixed length, shows where it ends.
+ * @param {string} text
+ */
+export const findInvitation = (text) => PRIVATE.exec(squeezed(text))?.[0] ?? loneInvitation(text);
+
+/**
+ * A text in which each long word is joined to the next one, as it was before it was wrapped. Quote marks begin a line.
+ * @param {string} text
+ */
+const unwrapped = (text) => text.replace(/([^\s>|]*)([\s>|]*)/g, (_, word, gap) =>
+  word + (/[\w#&=%?;-]{12}$/.test(word) ? "" : /[\n>|]/.test(gap) ? "\n" : " "));
+
+/**
+ * Random base64 changes between capitals, small letters and digits at about every second letter, and a name in camel case
+ * at every fourth or later. Hexadecimal numbers have only one case.
+ * @param {string} word
+ */
+const looksRandom = (word) =>
+  /[a-z]/.test(word) && /[A-Z]/.test(word) && word.replace(/[A-Z]?[a-z]+|[A-Z]+|\d+/g, ".").length * 3 > word.length;
+
+/**
+ * Why a text must become neither a message nor a name, or undefined if it may.
+ * @param {string} text
+ */
+export function refusal(text) {
+  const joined = unwrapped(text.replace(PEER_ID, ".").replace(/^\/(\/|\w+\s+)/, ""));
+  // A secret begins with its role, which base64 turns into an A.
+  if (/warren:[^?#:]+\?p[&#%]|&a=[\w-]{40,}#/i.test(squeezed(text)) || /(#|%23)A[\w-]{39}/.test(joined)) {
+    return "Not sent: this is an invitation to a private room, or part of one. To join, paste all of it under Rooms";
+  }
+  // The last lines of an invitation have no mark but their randomness. Fewer than 23 last letters hold nothing of the key.
+  if (joined.match(/(^[\w#-]{16,100}| [\w#-]{40,100})(?![\w#+/=:@-]|\.\w)/gm)?.some(looksRandom)) {
+    return 'Not sent: this looks like the end of an invitation. To join, paste all of it, from "warren:" on. If it is something else, put it in quotes';
+  }
+}
+
+/** @param {string} text */
+export const hasLines = (text) => text.trim().includes("\n");
+
+/**
+ * Returns a function that tells whether the text of a field begins with a paste of several lines, which is no command.
+ * @param {HTMLTextAreaElement} field
+ * @returns {(text: string) => boolean}
+ */
+export function watchPastes(field) {
+  let pasted = "";
+  field.addEventListener("beforeinput", ({ data }) => {
+    if (!field.value.slice(0, field.selectionStart).trim()) pasted = data && hasLines(data) ? data.trim().split(/\s/)[0] : "";
+  });
+  return (text) => Boolean(pasted) && hasLines(text) && text.trim().startsWith(pasted);
+}
+
+/**
+ * Characters in lower case that look like another one.
+ * @type {Record<string, string>}
+ */
+const TWINS = {};
+for (const pair of "аa вb еe кk мm нh оo рp сc тt уy хx іl ѕs јj ԁd һh ӏl αa βb εe ηh ιl κk μm νv οo ρp τt υu χx ıl il 1l |l 0o øo łl 5s".split(" ")) {
+  TWINS[pair[0]] = pair[1];
+}
+
+/**
+ * How a name looks at a glance.
+ * @param {string} name
+ */
+export const lookOf = (name) => [...name.normalize("NFKD").toLowerCase().replace(/[\p{M}\p{C}\p{P}\p{Z}\p{DI}]/gu, "")]
+  .map((c) => TWINS[c] || c).join("").replace(/rn/g, "m").replace(/vv/g, "w");
+
+/**
+ * The warning for a public room whose name looks like that of a private one, or "".
+ * @param {string} name
+ * @param {string[]} privateNames
+ */
+export function lookAlikeWarning(name, privateNames) {
+  const twin = privateNames.find((other) => lookOf(other) === lookOf(name));
+  return twin ? `'${name}' is a public room that anybody can read. It is not the private room '${twin}'.` : "";
+}
