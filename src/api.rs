@@ -237,6 +237,16 @@ impl Handle {
         self.requests.closed().await;
     }
 
+    /// A room that the node is in, or the first one, with whether it is private. This does not wait for the node.
+    pub(crate) fn room(&self, room: Option<&Room>) -> Option<(Room, bool)> {
+        self.event_bus.room(room)
+    }
+
+    /// Whether the node is in a private room of this name.
+    pub(crate) fn is_private(&self, room: &Room) -> bool {
+        matches!(self.room(Some(room)), Some((_, true)))
+    }
+
     /// Subscribes to all events from now on.
     pub fn subscribe(&self) -> EventReader {
         self.subscribe_limited(limits::EVENT_BYTES)

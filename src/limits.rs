@@ -345,6 +345,19 @@ pub const SOLITUDE: Duration = Duration::from_secs(15);
 /// Addresses in an invitation: the best ones.
 pub const INVITATION_ADDRESSES: usize = 4;
 
+/// Bytes of an invitation that is wrapped or among other text: the longest name, a secret, and 400 for each address.
+pub(crate) const INVITATION_BYTES: usize = 2048;
+
+/// How long after the first line of a wrapped invitation a word of its letters is taken for the next line, and not sent.
+/// That is enough to paste the lines one by one.
+pub(crate) const INVITATION_REST: Duration = Duration::from_secs(60);
+
+/// Lines that a terminal delivers with shorter pauses were pasted together. Each typed line is sent so much later.
+pub(crate) const PASTE_PAUSE: Duration = Duration::from_millis(50);
+
+/// The longest time that a line waits for those pasted with it: a program at a terminal may write without a pause.
+pub(crate) const PASTE_TIME: Duration = Duration::from_secs(1);
+
 /// How long `warren pub` waits until another member is in the room.
 pub const PUBLISH_WAIT: Duration = Duration::from_secs(30);
 

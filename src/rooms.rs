@@ -25,6 +25,7 @@ mod weak_key;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
+pub(crate) use self::invitation::{Collector, is_filler, is_fragment};
 pub use self::{
     content::{Content, Data, Pattern, Subject},
     history::Keep,

@@ -22,6 +22,8 @@ struct Readers {
     queues: Vec<Arc<Mutex<ReaderQueue>>>,
     /// Events dropped so far, for all readers together.
     missed: u64,
+    /// The rooms of the node in their order, each with whether it is private. Events name a room without that.
+    rooms: Vec<(Room, bool)>,
 }
 
 /// A reader's side. Dropping it ends the subscription.
@@ -79,6 +81,16 @@ impl EventBus {
     /// The number of events that were dropped because of slow readers.
     pub fn missed(&self) -> u64 {
         lock(&self.0).missed
+    }
+
+    /// The node has joined, left or sorted rooms.
+    pub(crate) fn set_rooms(&self, rooms: Vec<(Room, bool)>) {
+        lock(&self.0).rooms = rooms;
+    }
+
+    /// A room, or the first one, with whether it is private. `None`: the node is not in it.
+    pub(crate) fn room(&self, room: Option<&Room>) -> Option<(Room, bool)> {
+        lock(&self.0).rooms.iter().find(|(other, _)| room.is_none_or(|room| room == other)).cloned()
     }
 
     /// Ends the stream of events of every reader.

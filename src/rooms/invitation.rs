@@ -3,10 +3,13 @@
 //! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without padding. Unknown
 //! parameters are ignored. What follows a `#` is a secret, and never part of an error.
 
+mod wrapped;
+
 use std::{fmt, str::FromStr};
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
+pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
 use super::{NameError, Room, private::Secret};
 use crate::{
     base64::{decode_url, encode_url},
@@ -14,9 +17,6 @@ use crate::{
 };
 
 const SCHEME: &str = "warren:";
-
-/// Fewer letters are no secret, nor most of one.
-const SECRET_LETTERS: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invitation {
@@ -30,7 +30,7 @@ pub struct Invitation {
 /// Why a line is not an invitation.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvitationError {
-    #[error("an invitation begins with 'warren:' and the name of a room")]
+    #[error("an invitation begins with 'warren:' and the name of a room; copy all of it")]
     Scheme,
     #[error("{0}")]
     Room(#[from] NameError),
@@ -47,14 +47,21 @@ pub enum InvitationError {
 }
 
 impl Invitation {
-    /// Whether a line is meant to be an invitation. A member called warren can still be addressed: `warren: come here`.
+    /// Whether a text is meant to be an invitation, which may be wrapped or quoted. A member called warren can still be
+    /// addressed: `warren: come here`.
     pub fn is_meant(line: &str) -> bool {
+        Self::begins(line) || wrapped::find(line).is_some()
+    }
+
+    /// Whether a line begins as an invitation does.
+    pub(crate) fn begins(line: &str) -> bool {
         after_scheme(line).is_some_and(|rest| rest.starts_with(|c: char| !c.is_whitespace()))
     }
 
     /// A text without the keys of private rooms: for errors, which quote what was typed, and for files.
     pub fn hide_secrets(text: &str) -> String {
-        let (mut hidden, mut rest) = (String::new(), text);
+        let text = wrapped::hide(text);
+        let (mut hidden, mut rest) = (String::new(), text.as_str());
         while let Some(at) = rest.to_ascii_lowercase().find(SCHEME) {
             let (before, invitation) = rest.split_at(at);
             let is_end = |c: char| c.is_whitespace() || matches!(c, '\'' | '"');
@@ -64,31 +71,18 @@ impl Invitation {
             hidden.extend([before, public, if secret.is_none() { "" } else { "#…" }]);
             rest = after;
         }
-        hide_ends(&(hidden + rest))
+        hidden + rest
     }
 
-    /// Whether a text has the secret of an invitation, perhaps without its beginning.
+    /// Whether a text has the secret of an invitation, perhaps wrapped, or without its beginning.
     pub fn has_secret(text: &str) -> bool {
-        let text = text.replace("%23", "#");
-        text.split('#').skip(1).any(|rest| rest[..letters(rest)].parse::<Secret>().is_ok())
+        wrapped::has_secret(text)
     }
 }
 
 /// Bytes at the beginning of a text that base64url may have.
 fn letters(text: &str) -> usize {
     text.find(|c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))).unwrap_or(text.len())
-}
-
-/// Hides what looks like the end of an invitation whose beginning is missing.
-fn hide_ends(text: &str) -> String {
-    let mut parts = text.split('#');
-    let mut hidden = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let length = letters(part);
-        let shown = if length < SECRET_LETTERS { part } else { &part[length..] };
-        hidden.extend(["#", if length < SECRET_LETTERS { "" } else { "…" }, shown]);
-    }
-    hidden
 }
 
 /// Divides an invitation before its secret. Some programs write its `#` as `%23`, as it is in the name of a room.
@@ -136,7 +130,22 @@ impl fmt::Display for Invitation {
 impl FromStr for Invitation {
     type Err = InvitationError;
 
-    fn from_str(line: &str) -> Result<Self, InvitationError> {
+    /// Takes an invitation that is wrapped, quoted or among other text, too.
+    fn from_str(text: &str) -> Result<Self, InvitationError> {
+        let Some((mut line, is_public)) = wrapped::find(text) else { return Self::from_line(text) };
+        let whole = Self::from_line(&line);
+        // The last address of a public one may run into the text that follows it.
+        while is_public && whole.is_err() && line.pop().is_some() && !line.ends_with("a=") {
+            if let Ok(invitation) = Self::from_line(&line) {
+                return Ok(invitation);
+            }
+        }
+        whole
+    }
+}
+
+impl Invitation {
+    fn from_line(line: &str) -> Result<Self, InvitationError> {
         let rest = after_scheme(line).ok_or(InvitationError::Scheme)?;
         let (public, secret) = split_secret(rest);
         let secret: Option<Secret> = secret.map(str::parse).transpose()?;

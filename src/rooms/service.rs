@@ -22,7 +22,7 @@ use smol::future;
 
 use self::{publishing::Outgoing, remembering::Memory};
 use super::{
-    Nick, Room,
+    Collector, Nick, Room,
     authors::Authors,
     clock::{PersistentClock, Timestamp},
     envelope::Body,
@@ -72,6 +72,8 @@ pub struct Rooms {
     outgoing: Option<Outgoing>,
     /// When a client of this node sent the latest message.
     latest_sent: Option<Instant>,
+    /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one for each line.
+    invitations: Collector,
     /// Texts for the first room, until a peer is there.
     publish: Vec<String>,
     /// When to look for members that have been silent for long.
@@ -167,6 +169,7 @@ impl Rooms {
             muted: Muted::open(config.kept.as_ref().map(|kept| kept.muted.clone())),
             outgoing: None,
             latest_sent: None,
+            invitations: Collector::default(),
             publish: config.publish.clone(),
             expire_due: Instant::now() + limits::PRESENCE_REPEAT,
             event_bus,
@@ -248,6 +251,7 @@ impl Rooms {
         // The table is not full, as was checked above.
         let _ = self.joined.insert(room.clone(), state);
         self.order.push(room.clone());
+        self.show_rooms();
         cx.metrics.joined(&room);
         self.private.on_joined(&room, now);
         self.events.push_back(RoomEvent::Joined(room.clone()));
@@ -277,6 +281,7 @@ impl Rooms {
         self.memory.history.forget(room);
         self.memory.exchanges.on_left(room);
         self.order.retain(|other| other != room);
+        self.show_rooms();
         self.events.push_back(RoomEvent::Left(room.clone()));
         Ok(())
     }
@@ -284,6 +289,7 @@ impl Rooms {
     /// Sorts the rooms: those that are in `first` go first, in that order.
     pub fn sort(&mut self, first: &[Room]) {
         self.order.sort_by_key(|room| first.iter().position(|other| other == room).unwrap_or(first.len()));
+        self.show_rooms();
     }
 
     pub fn set_nick(&mut self, nick: Nick) {

@@ -54,6 +54,10 @@ pub(super) enum SendError {
     /// It would not be private.
     #[error("{0}")]
     Private(String),
+    #[error(
+        "it has a part of an invitation to a private room, and this room is public; pass an invitation on in a direct message"
+    )]
+    Secret,
 }
 
 impl From<PublishError> for SendError {
@@ -98,7 +102,7 @@ impl Rooms {
         self.latest_sent.is_some_and(|sent| sent.elapsed() < limits::DELIVERY)
     }
 
-    fn check(&self, room: Option<Room>, content: Content) -> Result<(Room, Body), Refusal> {
+    fn check(&mut self, room: Option<Room>, content: Content) -> Result<(Room, Body), Refusal> {
         let room = match room {
             Some(room) if self.joined.contains_key(&room) => room,
             Some(room) => return Err(Refusal::NotInRoom(room)),
@@ -114,7 +118,34 @@ impl Rooms {
         if self.plain.is_some() && !matches!(content, Content::Text(_)) {
             return Err(Refusal::TextOnly);
         }
+        let text = match content.data() {
+            // A series that lacks a message would stall, and only a private room has one by default.
+            Some(data) if data.series.is_empty() => std::str::from_utf8(&data.bytes).unwrap_or_default(),
+            _ => content.text().0,
+        };
+        self.check_secret(&room, text).map_err(|e| Refusal::Publish(e.to_string()))?;
         Ok((room, Body::Said(content)))
+    }
+
+    /// Refuses a text for a public room that has an invitation to a private one, or a line of it.
+    fn check_secret(&mut self, room: &Room, text: &str) -> Result<(), SendError> {
+        let is_secret =
+            !self.was_private(room) && self.invitations.feed(text, false, Instant::now()).is_some();
+        if is_secret { Err(SendError::Secret) } else { Ok(()) }
+    }
+
+    /// Whether a room was private when this node joined it. It stays so for a member that was removed.
+    fn was_private(&self, room: &Room) -> bool {
+        self.joined.get(room).is_some_and(|state| state.is_private)
+    }
+
+    /// Lets the faces know which rooms this node is in, and which of them are private.
+    pub(super) fn show_rooms(&self) {
+        let mut rooms = Vec::new();
+        for room in &self.order {
+            rooms.push((room.clone(), self.was_private(room)));
+        }
+        self.event_bus.set_rooms(rooms);
     }
 
     /// Publishes a message, or keeps it for later if a peer has to take earlier ones first or is to come back.
@@ -213,7 +244,8 @@ impl Rooms {
         let is_ready = has_neighbour && self.private.is_confirmed(room) && !self.clock.is_unsure();
         if self.order.first() == Some(room) && is_ready {
             for text in std::mem::take(&mut self.publish) {
-                match self.publish(room, &Body::text(text), cx) {
+                match self.check_secret(room, &text).and_then(|()| self.publish(room, &Body::text(text), cx))
+                {
                     Ok(_) => cx.stats.sent = cx.stats.sent.wrapping_add(1),
                     Err(e) => {
                         let trouble = format!("--publish failed in '{room}': {e}");
