@@ -16,6 +16,7 @@ pub mod metrics;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
 mod peer_page;
+mod privacy;
 #[cfg(feature = "qr")]
 mod qr;
 #[cfg(not(feature = "qr"))]

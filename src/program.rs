@@ -177,6 +177,8 @@ fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), 
     let metrics = bind("metrics", config.metrics, MetricsServer::bind)?;
     let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
     let web = bind("web", config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
+    // Before the node starts, since `--history` may name the former path of this file.
+    let history = config.kept.as_ref().map(|kept| repl::history_file(kept.history.clone()));
     let (node, handle) = Node::from_config(&config, key, executor.clone())?;
     if features::MQTT.is_built
         && let Some(mqtt) = config.mqtt.take()
@@ -205,7 +207,6 @@ fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), 
     let web = web.map(|web| when_open(&executor, &handle, web, WebServer::run));
     let stop = handle_signals(signals, config.source.has_file(), handle.clone(), executor.clone());
     let ending = handle.clone();
-    let history = config.kept.take().map(|kept| kept.history);
     let face = async {
         match config.json {
             true => json_lines::run(&handle, events, input, output, Carrier::Stdio).await,

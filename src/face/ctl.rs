@@ -229,7 +229,9 @@ fn ask(client: &mut ControlClient, command: &Command, json: bool) -> Result<(), 
         return print_json(answer);
     }
     // With --peer, another machine has written it.
-    display::answer(command, &answer?.value).split('\n').try_for_each(|line| print(&one_line(line)))
+    display::answer(command, &answer?.value, is_terminal())
+        .split('\n')
+        .try_for_each(|line| print(&one_line(line)))
 }
 
 /// Prints an invitation to a room, at a terminal with a QR code.
@@ -251,7 +253,7 @@ pub fn invite(args: cli::Invite) -> Result<(), CtlError> {
     };
     let answer = client.ask(&Command::Invite { room, role })?;
     let line = answer.value.text("invitation");
-    if rustix::termios::isatty(io::stdout().as_fd())
+    if is_terminal()
         && let Some(code) = qr::code(line)
     {
         print(&code)?;
@@ -371,7 +373,7 @@ fn listen(
         let why = format!("not in room '{room}'; join it first");
         return Err(CtlError::Refused(RefusedCommand { why, line: None }));
     }
-    let with_names = args.names || rustix::termios::isatty(io::stdout().as_fd());
+    let is_terminal = is_terminal();
     loop {
         let ReceivedLine { line, value } = match client.next_event(io::stdout().as_fd(), None)? {
             Some(received) => received,
@@ -384,9 +386,9 @@ fn listen(
             "message" | "said"
                 if rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room")) =>
             {
-                match (json, with_names) {
+                match (json, args.names || is_terminal) {
                     (true, _) => print(&line)?,
-                    (false, true) => print(&display::message(&value))?,
+                    (false, true) => print(&display::message(&value, is_terminal))?,
                     (false, false) => print(&one_line(value.text("text")))?,
                 }
             }
@@ -409,6 +411,11 @@ fn print_json(answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
         print(line)?;
     }
     answer.map(drop)
+}
+
+/// Whether a person reads the output.
+fn is_terminal() -> bool {
+    rustix::termios::isatty(io::stdout().as_fd())
 }
 
 fn print(text: &str) -> Result<(), CtlError> {

@@ -33,7 +33,7 @@ use crate::{
     },
     base64, features,
     nat_report::NatReport,
-    rooms::{Content, Invitation, Nick, PeerName, Role, Room},
+    rooms::{Content, Invitation, Nick, PeerName, Role, Room, is_fragment},
 };
 
 /// A parsed command, with what its answer repeats.
@@ -308,6 +308,8 @@ fn parse_words(line: &str) -> Result<Parsed, BadLine> {
             ("connect", Command::Connect(addr))
         }
         _ => {
+            // A line of a wrapped invitation cannot be told from other letters.
+            let line = if is_fragment(line) { "…" } else { line };
             let message =
                 format!("'{}' is neither a JSON object nor 'send TEXT' or 'connect ADDR'", quote(line));
             return Err(BadLine::new("bad_json", message));

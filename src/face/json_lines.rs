@@ -6,7 +6,7 @@ use async_channel::{Receiver, Sender};
 use smol::future;
 
 use super::{
-    json,
+    json, privacy,
     stdio::{Line, Lines, Output},
 };
 use crate::{
@@ -83,7 +83,7 @@ pub async fn run(
             None => future::pending().await,
         }
     };
-    let write = write(events, queued, output, carrier);
+    let write = write(handle, events, queued, output, carrier);
     // `read` never completes successfully: after the last line it asks the node to end, or drops `answers`, and either
     // ends `write`.
     future::or(write, read).await
@@ -126,12 +126,13 @@ async fn read(
 }
 
 async fn write(
+    handle: &Handle,
     events: EventReader,
     answers: Receiver<QueuedAnswer>,
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
-    let mut answers = QueuedAnswers { incoming: answers, first: None };
+    let mut answers = QueuedAnswers { handle, incoming: answers, first: None };
     let mut lines = String::new();
     loop {
         let event = async { events.recv().await.map(Next::Event) };
@@ -144,14 +145,14 @@ async fn write(
             }
         };
         match future::or(answer, event).await {
-            Some(Next::Event(item)) => push(&mut lines, &item),
+            Some(Next::Event(item)) => push(&mut lines, &item, handle),
             Some(Next::Answer(line)) => push_line(&mut lines, &line),
             None => return Ok(()),
         }
         // Whatever is ready is written together.
         while lines.len() < WRITE_TOGETHER {
             if let Some(item) = events.try_recv() {
-                push(&mut lines, &item);
+                push(&mut lines, &item, handle);
             } else if let Some(line) = answers.try_next() {
                 push_line(&mut lines, &line);
             } else {
@@ -173,13 +174,14 @@ enum Next {
 }
 
 /// The answers to write, in the order of the commands.
-struct QueuedAnswers {
+struct QueuedAnswers<'a> {
+    handle: &'a Handle,
     incoming: Receiver<QueuedAnswer>,
     /// The next answer, if it has been taken from `incoming`.
     first: Option<QueuedAnswer>,
 }
 
-impl QueuedAnswers {
+impl QueuedAnswers<'_> {
     /// Returns the next line; `None` when no more commands are read. It can be dropped while it waits, and called
     /// again.
     async fn next(&mut self) -> Option<String> {
@@ -189,7 +191,7 @@ impl QueuedAnswers {
         let line = match &self.first {
             Some(QueuedAnswer::Awaited { name, id, answer }) => {
                 let result = answer.recv().await.unwrap_or(Err(Refusal::Ended));
-                json::answer_line(name, id.as_deref(), &result)
+                privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle)
             }
             Some(QueuedAnswer::Ready(line)) => line.clone(),
             None => return None,
@@ -205,7 +207,8 @@ impl QueuedAnswers {
         }
         let line = match self.first.as_ref()? {
             QueuedAnswer::Awaited { name, id, answer } => {
-                json::answer_line(name, id.as_deref(), &answer.try_recv().ok()?)
+                let result = answer.try_recv().ok()?;
+                privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle)
             }
             QueuedAnswer::Ready(line) => line.clone(),
         };
@@ -219,9 +222,9 @@ fn push_line(lines: &mut String, line: &str) {
     lines.push('\n');
 }
 
-fn push(lines: &mut String, item: &Item) {
+fn push(lines: &mut String, item: &Item, handle: &Handle) {
     let line = match item {
-        Item::Event(event) => json::event_line(event),
+        Item::Event(event) => privacy::of_event(json::event_line(event), event, handle),
         Item::Missed(missed) => json::lagged(*missed),
     };
     push_line(lines, &line);

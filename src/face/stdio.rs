@@ -105,7 +105,7 @@ impl Lines {
         Ok(bytes)
     }
 
-    /// Returns the next line; `None` at the end.
+    /// Returns the next line; `None` at the end. It can be dropped while it waits for a terminal, and called again.
     pub async fn next(&mut self) -> io::Result<Option<Line>> {
         loop {
             if let Some(line) = self.take_line() {
@@ -114,6 +114,8 @@ impl Lines {
             if self.ended {
                 return Ok(None);
             }
+            // A wait within the read would leave the zeros below in the buffer if it is dropped.
+            self.file.wait(PollFlags::IN).await?;
             let length = self.buffer.len();
             self.buffer.resize(length + READ_BYTES, 0);
             let read = self.file.read(&mut self.buffer[length..]).await;

@@ -18,10 +18,20 @@ pub(super) fn peer(
     format!("{peer} {}  {rtt}  {path}  {addrs}  {}", name(nick), one_line(agent))
 }
 
-/// A room with its other members, each a [`label`], on one line.
-pub(super) fn room(room: &str, is_private: bool, members: &[String]) -> String {
+/// The name of a room, with whether it is private if that is given. No name can pass for this, since it has a space.
+pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
+    room.to_owned()
+        + match is_private {
+            Some(true) => " (private)",
+            Some(false) => " (public)",
+            None => "",
+        }
+}
+
+/// A room with its other members, each a [`label`], on one line. Scripts expect the bare name of a public room.
+pub(super) fn room(room: &str, is_private: bool, is_terminal: bool, members: &[String]) -> String {
     let members = if members.is_empty() { "nobody else yet".into() } else { members.join(", ") };
-    format!("{room}{}: {members}", if is_private { " (private)" } else { "" })
+    format!("{}: {members}", room_name(room, (is_private || is_terminal).then_some(is_private)))
 }
 
 /// A message. `author`: a [`label`]; none if the message is unsigned.

@@ -33,8 +33,12 @@ mod named;
 mod names;
 mod net;
 mod output;
+#[cfg(feature = "default")]
+mod pasting;
 #[cfg(feature = "private")]
 mod private;
+#[cfg(feature = "default")]
+mod pty;
 #[cfg(feature = "control")]
 mod pubsub;
 #[cfg(feature = "quic")]

@@ -233,7 +233,7 @@ fn a_terminal_gets_colours_unless_no_color_is_set() {
     }
 }
 
-/// However many lines are pasted at once, each is sent.
+/// However many lines arrive at once from a terminal that does not mark pastes, each is sent.
 #[test]
 #[ignore = "needs `script` of util-linux"]
 #[cfg(feature = "editor")]
@@ -244,7 +244,7 @@ fn a_long_paste_is_sent_line_by_line() {
     // Eve knows this node before it knows her.
     terminal.shows(" is in lobby");
     let lines: String = (0..LINES).map(|number| format!("line {number}\r")).collect();
-    terminal.press(&format!("\u{1b}[200~{lines}\u{1b}[201~"));
+    terminal.press(&lines);
     for number in 0..LINES {
         let line = eve.event("message");
         assert_eq!(line.text("text"), format!("line {number}"));

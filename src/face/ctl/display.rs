@@ -10,18 +10,22 @@ use crate::{
     features,
 };
 
-/// Formats the answer to a successful command, without the last newline.
-pub(in crate::face) fn answer(command: &Command, answer: &JsonValue) -> String {
+/// Formats the answer to a successful command, without the last newline. `is_terminal`: no script reads it, so the name of
+/// each room says whether it is private.
+pub(in crate::face) fn answer(command: &Command, answer: &JsonValue, is_terminal: bool) -> String {
+    let is_private = is_terminal.then(|| answer.has("private"));
     match command {
         Command::Status => status(answer),
         Command::Peers => peers(answer),
-        Command::Rooms => rooms(answer),
-        Command::History { .. } => history(answer),
+        Command::Rooms => rooms(answer, is_terminal),
+        Command::History { .. } => history(answer, is_private),
         Command::File(_) if features::TRANSFERS.is_built => super::transfers::list(answer),
         Command::File(_) => String::new(),
         Command::Nat => nat(answer),
         Command::Reload => reload(answer),
-        Command::Join(_) | Command::Accept(_) => format!("in {} now", answer.text("room")),
+        Command::Join(_) | Command::Accept(_) => {
+            format!("in {} now", text::room_name(answer.text("room"), is_private))
+        }
         Command::Leave(room) => format!("left {room}"),
         Command::Invite { .. } => answer.text("invitation").into(),
         Command::Revoke { keepers: true, .. } => "no node keeps the room any more".into(),
@@ -57,7 +61,11 @@ pub(in crate::face) fn answer(command: &Command, answer: &JsonValue) -> String {
 }
 
 /// Formats a message with its room and its author.
-pub(super) fn message(message: &JsonValue) -> String {
+pub(super) fn message(message: &JsonValue, is_terminal: bool) -> String {
+    message_in(message, is_terminal.then(|| message.has("private")))
+}
+
+fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {
     let author = match message.text("peerId") {
         _ if message.text("event") == "said" => Some("you".into()),
         "" => None,
@@ -65,7 +73,12 @@ pub(super) fn message(message: &JsonValue) -> String {
     };
     let (room, subject) = (message.text("room"), message.text("subject"));
     let room = if subject.is_empty() { room.into() } else { text::one_line(&format!("{room}/{subject}")) };
-    text::message(&room, author, message.text("kind") == "action", words(message))
+    text::message(
+        &text::room_name(&room, is_private),
+        author,
+        message.text("kind") == "action",
+        words(message),
+    )
 }
 
 /// The text of a message. Of data that is none, its base64.
@@ -96,6 +109,13 @@ fn status(status: &JsonValue) -> String {
     row("dialled", verdict(status).sentence().into());
     status.list("named").iter().for_each(|host| row(host.text("kind"), named_host(host)));
     row("rooms", or_none(status.texts("rooms").join(", ")));
+    // A node of 0.2 does not say it.
+    if status.has("privateRooms") {
+        let (private, mut public) = (status.texts("privateRooms"), status.texts("rooms"));
+        public.retain(|room| !private.contains(room));
+        row("private", or_none(private.join(", ")));
+        row("public", or_none(public.join(", ")));
+    }
     row("connected", format!("{}; in the address book: {}", count("connections"), count("knownPeers")));
     row("messages", format!("{} sent, {} received", count("sent"), count("delivered")));
     let bad = ["duplicate", "stale", "forged", "malformed", "oversized", "unknown", "ignored", "dropped"];
@@ -161,21 +181,22 @@ pub(super) fn peer(peer: &JsonValue) -> String {
     format!("{} {}", peer.text("peerId"), text::name(peer.text("nick")))
 }
 
-fn rooms(answer: &JsonValue) -> String {
+fn rooms(answer: &JsonValue, is_terminal: bool) -> String {
     let rooms = answer.list("rooms");
     if rooms.is_empty() {
         return "in no room".into();
     }
     let room = |room: &JsonValue| {
         let members: Vec<String> = room.list("members").iter().map(label).collect();
-        text::room(room.text("room"), room.has("private"), &members)
+        text::room(room.text("room"), room.has("private"), is_terminal, &members)
     };
     lines(rooms.iter().map(room))
 }
 
-fn history(answer: &JsonValue) -> String {
-    let line =
-        |one: &JsonValue| local_time::date(one.number("timeMs").unwrap_or_default() as u64) + &message(one);
+fn history(answer: &JsonValue, is_private: Option<bool>) -> String {
+    let line = |one: &JsonValue| {
+        local_time::date(one.number("timeMs").unwrap_or_default() as u64) + &message_in(one, is_private)
+    };
     lines(answer.list("messages").iter().map(line))
 }
 
@@ -244,7 +265,7 @@ mod tests {
     /// Formats an answer by way of the JSON that the node writes.
     fn formatted(command: Command, sent: Answer) -> String {
         let line = json::answer_line("cmd", Some("1"), &Ok(sent));
-        answer(&command, &json::read(&line).expect("an object"))
+        answer(&command, &json::read(&line).expect("an object"), false)
     }
 
     #[test]
@@ -307,7 +328,7 @@ mod tests {
     #[test]
     fn received_texts_cannot_control_the_terminal() {
         let line = r#"{"event":"message","room":"den","peerId":"16Uiu2HAmABCDEF","nick":"eve","kind":"text","text":"a\u001b[2J\nb"}"#;
-        let shown = message(&json::read(line).expect("an object"));
+        let shown = message(&json::read(line).expect("an object"), false);
         assert_eq!(shown, "[den] eve (…ABCDEF): a\u{fffd}[2J\n    b");
     }
 }

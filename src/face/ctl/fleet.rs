@@ -88,7 +88,10 @@ impl Addressee {
             let name = display::peer(node).trim_end().to_owned();
             print(&match (&answer, json) {
                 (Ok(answer), false) => {
-                    format!("{name}\n    {}", text::printable(&display::answer(command, &answer.value)))
+                    format!(
+                        "{name}\n    {}",
+                        text::printable(&display::answer(command, &answer.value, super::is_terminal()))
+                    )
                 }
                 (Err(e), false) => format!("{name}\n    {}", text::printable(&e.to_string())),
                 (

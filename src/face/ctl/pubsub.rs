@@ -157,7 +157,7 @@ pub fn subscribe(args: Subscribe, start: Start) -> Result<(), CtlError> {
     let deadline = seconds("timeout", args.timeout.as_deref())?.map(|timeout| Instant::now() + timeout);
     let (mut client, is_own) = open(args.control, own, start)?;
     let since = args.since.map(|value| config::time(&value).ok_or(CtlError::Since(value))).transpose()?;
-    let is_terminal = rustix::termios::isatty(io::stdout().as_fd());
+    let is_terminal = super::is_terminal();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut printer = Printer {
         room,
@@ -165,7 +165,7 @@ pub fn subscribe(args: Subscribe, start: Start) -> Result<(), CtlError> {
         has_last: args.last,
         has_names: args.names || is_terminal,
         is_json: args.json,
-        has_times: is_terminal,
+        is_terminal,
         since: now.saturating_sub(since.unwrap_or_default()).as_millis() as f64,
         has_since: since.is_some(),
         is_raw: args.raw,
@@ -193,7 +193,8 @@ struct Printer {
     has_last: bool,
     has_names: bool,
     is_json: bool,
-    has_times: bool,
+    /// Messages have their times, and say whether the room is private.
+    is_terminal: bool,
     /// Messages from before are printed from this time on, in milliseconds since 1970: what a dead connection took along comes as
     /// such, too.
     since: f64,
@@ -289,8 +290,8 @@ impl Printer {
         match (self.is_json, self.has_names) {
             (true, _) => print(line),
             (false, true) => {
-                let time = if self.has_times { time() } else { String::new() };
-                print(&(time + &one_line(&display::message(message))))
+                let time = if self.is_terminal { time() } else { String::new() };
+                print(&(time + &one_line(&display::message(message, self.is_terminal))))
             }
             (false, false) => print(&one_line(display::words(message))),
         }

@@ -10,11 +10,16 @@ use crate::{
     face::stdio::{Lines, Output},
 };
 
+/// This build keeps no typed lines, so a file of 0.2 stays where it is.
+pub(crate) fn history_file(former: PathBuf) -> PathBuf {
+    former
+}
+
 /// No value has this type.
 pub(super) enum Interactive {}
 
 impl Interactive {
-    pub(super) fn open(_: &Lines, output: Output, _: Style, _: Option<PathBuf>) -> Result<Self, Output> {
+    pub(super) fn open(_: &Lines, output: Output, _: Style<'_>, _: Option<PathBuf>) -> Result<Self, Output> {
         Err(output)
     }
 

@@ -12,6 +12,7 @@ use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use smol::future;
 
+pub(crate) use self::history::history_file;
 use self::{
     editor::{Edit, Editor},
     history::LineHistory,
@@ -30,14 +31,14 @@ use crate::{
     rooms::{Nick, Room},
 };
 
-pub(super) struct Interactive {
+pub(super) struct Interactive<'a> {
     terminal: Terminal,
     output: Output,
-    style: Style,
+    style: Style<'a>,
     editor: Editor,
     keys: KeyDecoder,
     history: LineHistory,
-    /// The room that typed lines go to.
+    /// The room that typed lines go to. `None`: the first one of the node.
     room: Option<Room>,
     words: Words,
     /// The peer whose typing mark was shown since the last direct message.
@@ -93,12 +94,12 @@ const COMMANDS: [&str; 26] = [
     "/whoami",
 ];
 
-impl Interactive {
+impl<'a> Interactive<'a> {
     /// Takes over the terminal. Returns the output if it or the input is something else.
     pub(super) fn open(
         input: &Lines,
         output: Output,
-        style: Style,
+        style: Style<'a>,
         history: Option<PathBuf>,
     ) -> Result<Self, Output> {
         if !style.terminal || !input.is_terminal() {
@@ -164,6 +165,7 @@ impl Interactive {
                     self.room = room;
                     self.draw("").await?;
                 }
+                Input::Shown(Shown::Keep(line)) => self.history.append(&line),
                 Input::Event(Item::Event(event)) if self.repeats_mark(&event) => {}
                 Input::Event(item) => {
                     let mut time = String::new();
@@ -194,7 +196,6 @@ impl Interactive {
                     return Ok(None);
                 }
                 Edit::Line(line) => {
-                    self.history.append(&line);
                     self.draw(&format!("{}{}", self.prompt(), printable(&line))).await?;
                     return Ok(Some(line));
                 }
@@ -218,7 +219,8 @@ impl Interactive {
     }
 
     fn prompt(&self) -> String {
-        self.room.as_ref().map_or_else(|| "> ".into(), |room| format!("{room}> "))
+        let first = self.style.node.room(None).map(|(first, _)| first);
+        self.room.as_ref().or(first.as_ref()).map(|room| self.style.room(room)).unwrap_or_default() + "> "
     }
 
     /// Shows a text above the typed line.
@@ -230,13 +232,10 @@ impl Interactive {
         self.output.write_all(self.terminal.draw(text, &self.prompt(), &self.editor).as_bytes()).await
     }
 
-    /// Remembers what words can be completed to, and the first room.
+    /// Remembers what words can be completed to.
     fn learn(&mut self, event: &Event) {
         match event {
-            Event::Started(me) => {
-                self.room = me.rooms.first().cloned();
-                me.rooms.iter().for_each(|room| self.words.learn_room(room));
-            }
+            Event::Started(me) => me.rooms.iter().for_each(|room| self.words.learn_room(room)),
             Event::RoomFounded(room) => self.words.learn_room(room),
             Event::MemberJoined { room, peer, nick } => {
                 self.words.learn_room(room);

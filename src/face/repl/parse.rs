@@ -1,10 +1,12 @@
-//! Parses a typed line. Pure.
+//! Parses a typed line.
+
+use std::time::Instant;
 
 use crate::{
     api::current::{Command, Earlier, MailCommand, Refusal},
     config::AddressError,
     features, limits,
-    rooms::{Content, Invitation, Role, Room},
+    rooms::{Collector, Content, Invitation, InvitationError, Role, Room, is_filler},
 };
 
 /// A parsed line.
@@ -42,8 +44,33 @@ pub(super) const HELP: &str = "\
 * /mute NAME      hide what a peer says            /unmute NAME    show it again; /muted lists the hidden ones
 * //text          send text that begins with /     /quit           end (so does Ctrl-D)";
 
-/// `current`: the room that typed lines go to.
-pub(super) fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
+const NO_WHOLE_INVITATION: &str = "this has a part of an invitation, and was not sent. To join, paste the whole invitation \
+    alone, from 'warren:' to its end; to pass it on, use /msg";
+
+/// What to do with lines that arrived together, if they have an invitation or a part of one. The text around it is dropped.
+/// `is_typed`: they come from a terminal.
+pub(super) fn invitation(
+    text: &str,
+    current: Option<&Room>,
+    is_typed: bool,
+    collector: &mut Collector,
+) -> Option<ParsedLine> {
+    let is_passed_on = text.starts_with("//") || text.starts_with("/msg");
+    let bare = text.strip_prefix("/join").unwrap_or(text).trim_start_matches(is_filler).trim_end();
+    let is_in_sentence = bare.contains(' ') && !bare.contains('\n') && !Invitation::begins(bare);
+    // Anybody may read an invitation to a public room, so it can be said in a sentence, and a program may send one.
+    let has_public = is_typed && !is_passed_on && !is_in_sentence;
+    let found = collector.feed(text, has_public, Instant::now())?;
+    Some(match found.parse() {
+        _ if is_passed_on => parse(text, current, is_typed),
+        Ok(invitation) if !(is_in_sentence && text.contains("warren:")) => ParsedLine::Accept(invitation),
+        Err(error @ (InvitationError::NotBuilt | InvitationError::Room(_))) => bad(error),
+        _ => ParsedLine::Bad(NO_WHOLE_INVITATION.into()),
+    })
+}
+
+/// Parses a line in which [`invitation`] has found nothing, or a paste of several. `current`: the room that typed lines go to.
+pub(super) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> ParsedLine {
     let line = line.trim_end();
     if line.trim_start().is_empty() {
         return ParsedLine::Nothing;
@@ -52,17 +79,15 @@ pub(super) fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
         let content = if action { Content::Action(text.into()) } else { Content::Text(text.into()) };
         ParsedLine::Command(Command::Send { room: current.cloned(), content })
     };
-    if Invitation::is_meant(line) {
-        return accept(line);
-    }
-    let is_open =
-        Invitation::has_secret(line) && !["//", "/join", "/msg "].iter().any(|start| line.starts_with(start));
-    if is_open {
-        return ParsedLine::Bad(
-            "this line lets all that read it into a private room. To join, paste the invitation alone, from \
-             'warren:' to its end; to send it, begin the line with //"
-                .into(),
-        );
+    if Invitation::begins(line) {
+        match accept(line) {
+            ParsedLine::Accept(invitation) if !invitation.addrs.is_empty() => {
+                return ParsedLine::Accept(invitation);
+            }
+            parsed if is_typed => return parsed,
+            // A program's line, such as `warren:started`, is data.
+            _ => {}
+        }
     }
     let Some(command) = line.strip_prefix('/') else { return send(line, false) };
     if command.starts_with('/') {
@@ -72,6 +97,9 @@ pub(super) fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
     let (word, rest) = command.split_once(char::is_whitespace).unwrap_or((command, ""));
     let rest = rest.trim();
     match (word, rest) {
+        _ if line.contains('\n') && !matches!(word, "msg" | "me") => {
+            ParsedLine::Bad("only /msg and /me take several lines; nothing was sent".into())
+        }
         ("help" | "h" | "?", _) => ParsedLine::Help,
         ("quit" | "q" | "exit", _) => ParsedLine::Command(Command::Quit),
         ("peers", _) => ParsedLine::Command(Command::Peers),
@@ -123,7 +151,7 @@ pub(super) fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
 
 /// `/msg` or `/inbox`.
 fn mail(word: &str, rest: &str) -> ParsedLine {
-    let command = match (word, rest.split_once(' ')) {
+    let command = match (word, rest.split_once(char::is_whitespace)) {
         ("msg", Some((peer, text))) => peer.parse().map(|peer| MailCommand::Send(peer, text.into())),
         ("msg", None) => return ParsedLine::Bad("name the peer and the text: /msg NAME TEXT".into()),
         _ if rest.is_empty() => Ok(MailCommand::Inbox { peer: None, peek: false }),
@@ -147,6 +175,31 @@ fn bad(error: impl ToString) -> ParsedLine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
+        super::parse(line, current, true)
+    }
+
+    #[test]
+    fn several_lines_are_one_text_and_no_command() {
+        assert!(
+            matches!(parse("one\n/quit\n", None), ParsedLine::Command(Command::Send { content: Content::Text(text), .. }) if text == "one\n/quit")
+        );
+        for text in ["/quit\nnow", "/mgs bob one\ntwo"] {
+            assert!(matches!(parse(text, None), ParsedLine::Bad(_)), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_terminal_joins_by_an_invitation_without_an_address() {
+        assert!(matches!(parse("warren:den", None), ParsedLine::Accept(_)));
+        for line in ["warren:den", "warren:two words", "warren:pump?a=1"] {
+            assert!(
+                matches!(super::parse(line, None, false), ParsedLine::Command(Command::Send { .. })),
+                "{line}"
+            );
+        }
+    }
 
     #[test]
     fn lines_are_sent_and_commands_are_parsed() {

@@ -13,11 +13,11 @@ use crate::{
         text::{self, printable, short},
     },
     features, limits,
-    rooms::{Invitation, Nick, Room},
+    rooms::{Invitation, Nick},
 };
 
 /// Formats the answer to a successful command.
-pub(super) fn answer(command: &Command, answer: &Answer) -> Option<String> {
+pub(super) fn answer(command: &Command, answer: &Answer, style: Style<'_>) -> Option<String> {
     match (answer, command) {
         (Answer::Done, Command::Nick(nick)) => Some(format!("* you are {nick} now")),
         (Answer::Done, Command::Connect(addr)) => Some(format!("* dialling {addr}")),
@@ -39,20 +39,20 @@ pub(super) fn answer(command: &Command, answer: &Answer) -> Option<String> {
         }
         (Answer::Inbox(messages), _) if features::MAIL.is_built => {
             let inbox = json::read(&json::answer_line("inbox", None, &Ok(Answer::Inbox(messages.clone()))))?;
-            Some(format!("* {}", display::answer(command, &inbox)))
+            Some(format!("* {}", display::answer(command, &inbox, style.terminal)))
         }
         // An event shows it.
         (Answer::Direct(_) | Answer::Inbox(_), _) => None,
         (Answer::Muted(peers), _) => Some(muted_list(peers)),
-        (Answer::Invitation(line), _) => Some(invitation(line)),
+        (Answer::Invitation(line), _) => Some(invitation(line, style)),
         (Answer::Peers(peers), _) => Some(peer_list(peers)),
-        (Answer::Rooms(rooms), _) => Some(room_list(rooms)),
+        (Answer::Rooms(rooms), _) => Some(room_list(rooms, style)),
         (Answer::Transfers(_), _) => super::transfers::list(command, answer),
         (Answer::WhoAmI(me), _) => Some(who_am_i(me)),
         (Answer::History(room, messages), _) if messages.is_empty() => {
-            Some(format!("* nothing was said in {room} lately"))
+            Some(format!("* nothing was said in {} lately", style.room(room)))
         }
-        (Answer::History(room, messages), _) => Some(history(room, messages)),
+        (Answer::History(room, messages), _) => Some(history(&style.room(room), messages)),
     }
 }
 
@@ -69,12 +69,12 @@ fn removed(peer: &PeerId, others: &[PeerId]) -> String {
 }
 
 /// Messages from before, with their times.
-fn history(room: &Room, messages: &[Message]) -> String {
+fn history(room: &str, messages: &[Message]) -> String {
     let mut list = format!("* said before in {room}:");
     for message in messages {
         let author = message.author.as_ref().map(|peer| plain_label(peer, message.nick.as_ref()));
         let (time, (text, is_action)) = (local_time::date(message.time_ms), message.content.text());
-        let _ = write!(list, "\n{time}{}", text::message(room.as_str(), author, is_action, text));
+        let _ = write!(list, "\n{time}{}", text::message(room, author, is_action, text));
     }
     list
 }
@@ -110,14 +110,14 @@ fn muted_list(peers: &[(PeerId, Option<Nick>)]) -> String {
 }
 
 /// An invitation with a QR code, if it fits.
-fn invitation(invitation: &Invitation) -> String {
+fn invitation(invitation: &Invitation, style: Style<'_>) -> String {
     let line = invitation.to_string();
     let code = qr::code(&line).map(|code| format!("\n{code}")).unwrap_or_default();
     let hint = "* whoever types or pastes this line into warren joins";
-    format!("{hint} {}:{code}\n{line}", invitation.room)
+    format!("{hint} {}:{code}\n{line}", style.room(&invitation.room))
 }
 
-pub(super) fn room_list(rooms: &[RoomInfo]) -> String {
+pub(super) fn room_list(rooms: &[RoomInfo], style: Style<'_>) -> String {
     if rooms.is_empty() {
         return "* you are in no room; /join ROOM enters one".into();
     }
@@ -125,7 +125,8 @@ pub(super) fn room_list(rooms: &[RoomInfo]) -> String {
     for info in rooms {
         let member = |(peer, nick): &(PeerId, Option<Nick>)| plain_label(peer, nick.as_ref());
         let members: Vec<_> = info.members.iter().map(member).collect();
-        let _ = write!(list, "\n  {}", text::room(info.room.as_str(), info.is_private, &members));
+        let _ =
+            write!(list, "\n  {}", text::room(info.room.as_str(), info.is_private, style.terminal, &members));
     }
     list
 }
@@ -139,10 +140,10 @@ fn who_am_i(me: &WhoAmI) -> String {
 }
 
 /// Formats an event; `None` if it is not shown.
-pub(super) fn render(event: &Event, style: Style) -> Option<String> {
+pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     Some(match event {
         Event::Started(me) => {
-            let rooms: Vec<_> = me.rooms.iter().map(Room::as_str).collect();
+            let rooms: Vec<_> = me.rooms.iter().map(|room| style.room(room)).collect();
             let rooms = if rooms.is_empty() { "no room".into() } else { rooms.join(", ") };
             format!("* you are {} in {rooms}; /help lists commands\n* peer ID {}", me.nick, me.peer)
         }
@@ -163,30 +164,30 @@ pub(super) fn render(event: &Event, style: Style) -> Option<String> {
         Event::RoomFounded(room) => {
             format!("* you founded the private room {room}; to type there: /join {room}")
         }
-        Event::RoomOpened(room) => format!("* a member was reached: {room} is open"),
+        Event::RoomOpened(room) => format!("* a member was reached: {} is open", style.room(room)),
         Event::MemberJoined { room, peer, nick } => {
-            format!("* {} is in {room}", label(peer, nick.as_ref(), style))
+            format!("* {} is in {}", label(peer, nick.as_ref(), style), style.room(room))
         }
         Event::MemberRenamed { room, peer, nick } => {
-            format!("* {} in {room} is {}", short(peer), label(peer, Some(nick), style))
+            format!("* {} in {} is {}", short(peer), style.room(room), label(peer, Some(nick), style))
         }
         Event::MemberLeft { room, peer, nick } => {
-            format!("* {} left {room}", label(peer, nick.as_ref(), style))
+            format!("* {} left {}", label(peer, nick.as_ref(), style), style.room(room))
         }
         Event::Message(message) => {
             let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
             let (text, is_action) = message.content.text();
-            text::message(message.room.as_str(), author, is_action, text)
+            text::message(&style.room(&message.room), author, is_action, text)
         }
         // The latest ones: a terminal has few lines, and /history shows more.
         Event::History(messages) => {
             let latest = &messages[messages.len().saturating_sub(limits::HISTORY_JOINED)..];
             let first = latest.first().filter(|message| message.content.data().is_none())?;
-            history(&first.room, latest)
+            history(&style.room(&first.room), latest)
         }
         Event::Said(message) => {
             let (text, is_action) = message.content.text();
-            text::message(message.room.as_str(), Some("you".into()), is_action, text)
+            text::message(&style.room(&message.room), Some("you".into()), is_action, text)
         }
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
         Event::Mail(_) => return None,
@@ -196,7 +197,7 @@ pub(super) fn render(event: &Event, style: Style) -> Option<String> {
     })
 }
 
-fn mail(event: &MailEvent, style: Style) -> Option<String> {
+fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
     match event {
         MailEvent::Direct(message) if style.is_log => message.state.is_received().then(|| {
             format!(
@@ -221,7 +222,7 @@ fn plain_label(peer: &PeerId, nick: Option<&Nick>) -> String {
 }
 
 /// The same in a colour that depends on the peer.
-fn label(peer: &PeerId, nick: Option<&Nick>, style: Style) -> String {
+fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
     let text = plain_label(peer, nick);
     if !style.colour {
         return text;
@@ -240,9 +241,10 @@ fn known(nick: Option<&Nick>) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rooms::Content;
-
-    const PLAIN: Style = Style { terminal: false, colour: false, is_log: false };
+    use crate::{
+        api::current::{EventBus, Handle},
+        rooms::Content,
+    };
 
     #[test]
     fn a_message_shows_its_author_and_room() {
@@ -255,7 +257,15 @@ mod tests {
             time_ms: 0,
             id: [0; 32],
         };
-        let shown = render(&Event::Message(message), PLAIN).expect("shown");
-        assert_eq!(shown, format!("[lobby] ada ({}): hi", short(&peer)));
+        let bus = EventBus::default();
+        let (node, _inbox) = Handle::new(bus.clone());
+        for (terminal, is_private, room) in
+            [(false, true, "lobby"), (true, true, "lobby (private)"), (true, false, "lobby (public)")]
+        {
+            bus.set_rooms(vec![(message.room.clone(), is_private)]);
+            let style = Style { node: &node, terminal, colour: false, is_log: false };
+            let shown = render(&Event::Message(message.clone()), style).expect("shown");
+            assert_eq!(shown, format!("[{room}] ada ({}): hi", short(&peer)));
+        }
     }
 }

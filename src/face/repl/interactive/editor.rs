@@ -34,6 +34,8 @@ pub(super) struct Editor {
     /// The line of the history that is shown, and the text that was typed before.
     recalled: Option<(usize, String)>,
     completion: Option<Completion>,
+    /// The first character of the text was pasted, so it is no slash that the user typed.
+    begins_pasted: bool,
 }
 
 /// A word that was completed. The next tab tries the next candidate.
@@ -60,8 +62,13 @@ impl Editor {
             self.completion = None;
         }
         match key {
-            Keystroke::Char(_) if self.text.len() >= limits::LINE_BYTES => return Edit::Bell,
-            Keystroke::Char(c) => {
+            Keystroke::Char(_) | Keystroke::Pasted(_) if self.text.len() >= limits::LINE_BYTES => {
+                return Edit::Bell;
+            }
+            Keystroke::Char(c) | Keystroke::Pasted(c) => {
+                if self.cursor == 0 {
+                    self.begins_pasted = key != Keystroke::Char(c);
+                }
                 self.text.insert(self.cursor, c);
                 self.cursor += c.len_utf8();
             }
@@ -114,7 +121,12 @@ impl Editor {
     }
 
     fn enter(&mut self) -> Edit {
-        let text = std::mem::take(&mut self.text);
+        let mut text = std::mem::take(&mut self.text);
+        // Several pasted lines are a text even if they begin with a slash. Those for one peer must not go to the room.
+        let is_text = std::mem::take(&mut self.begins_pasted) && text.trim_end().contains('\n');
+        if is_text && text.starts_with('/') && !text.starts_with("/msg ") && !text.starts_with("/join ") {
+            text.insert(0, '/');
+        }
         (self.cursor, self.recalled) = (0, None);
         if !text.trim().is_empty() && self.history.back() != Some(&text) {
             if self.history.len() >= limits::EDITOR_LINES {
@@ -147,6 +159,7 @@ impl Editor {
         let at = self.recalled.as_ref().map_or(self.history.len(), |(at, _)| *at);
         let next = if is_earlier { at.checked_sub(1) } else { Some(at + 1) };
         let Some(next) = next.filter(|next| *next <= self.history.len()) else { return };
+        self.begins_pasted = false;
         let typed = match self.recalled.take() {
             Some((_, typed)) => typed,
             None => std::mem::take(&mut self.text),
@@ -195,6 +208,8 @@ fn visible(text: &str) -> String {
         .map(|c| {
             if c == '\t' {
                 ' '
+            } else if c == '\n' {
+                '¶'
             } else if c.is_control() {
                 char::REPLACEMENT_CHARACTER
             } else {
@@ -247,6 +262,21 @@ mod tests {
         assert_eq!(editor.text, "old");
         press(&mut editor, &[Keystroke::Down, Keystroke::Down, Keystroke::Down]);
         assert_eq!(line(&mut editor), "half");
+    }
+
+    #[test]
+    fn a_slash_that_begins_several_pasted_lines_is_text() {
+        let mut editor = Editor::default();
+        for (before, pasted, entered) in [
+            ("", "/quit\nnow", "//quit\nnow"),
+            ("", "/quit\n", "/quit\n"),
+            ("", "/msg bob one\ntwo", "/msg bob one\ntwo"),
+            ("/me ", "one\ntwo", "/me one\ntwo"),
+        ] {
+            typed(&mut editor, before);
+            press(&mut editor, &pasted.chars().map(Keystroke::Pasted).collect::<Vec<_>>());
+            assert_eq!(line(&mut editor), entered);
+        }
     }
 
     #[test]

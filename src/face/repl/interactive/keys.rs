@@ -4,6 +4,8 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keystroke {
     Char(char),
+    /// A character of pasted text, which may be a line break or a tab.
+    Pasted(char),
     Enter,
     Tab,
     /// Deletes the character before the cursor.
@@ -34,8 +36,10 @@ pub(super) enum Keystroke {
 #[derive(Default)]
 pub(super) struct KeyDecoder {
     bytes: Vec<u8>,
-    /// Between the marks around pasted text, where a tab is a character.
+    /// Between the marks around pasted text, where no byte is a key that edits or sends.
     is_pasting: bool,
+    /// The first byte of the latest key.
+    last: u8,
 }
 
 const ESCAPE: u8 = 0x1b;
@@ -57,11 +61,16 @@ impl KeyDecoder {
                 _ => (1, control(first)),
             };
             self.bytes.drain(..length);
-            match key {
-                Some(Keystroke::Tab) if self.is_pasting => return Some(Keystroke::Char('\t')),
-                Some(key) => return Some(key),
-                None => {}
-            }
+            let last = std::mem::replace(&mut self.last, first);
+            // Without marks, a tab between the end of a line and more text is a pasted indentation.
+            let is_indentation = matches!(last, b'\r' | b'\n') && !self.bytes.is_empty();
+            return Some(match key {
+                Some(Keystroke::Tab) if self.is_pasting || is_indentation => Keystroke::Pasted('\t'),
+                Some(key) if !self.is_pasting => key,
+                Some(Keystroke::Char(c)) => Keystroke::Pasted(c),
+                Some(Keystroke::Enter) if (last, first) != (b'\r', b'\n') => Keystroke::Pasted('\n'),
+                _ => continue,
+            });
         }
         None
     }
@@ -180,8 +189,11 @@ mod tests {
     }
 
     #[test]
-    fn a_tab_within_pasted_text_is_a_character() {
-        assert_eq!(keys(&[b"\x1b[200~\t\x1b[201~\t"]), [Keystroke::Char('\t'), Keystroke::Tab]);
+    fn pasted_text_has_only_characters() {
+        let pasted = "\ta\n\n\n".chars().map(Keystroke::Pasted);
+        let expected: Vec<_> = pasted.chain([Keystroke::Tab, Keystroke::Enter]).collect();
+        assert_eq!(keys(&[b"\x1b[200~\ta\x04\x15\x1b[A\r", b"\n\r\r\x1b[201~\t\r"]), expected);
+        assert_eq!(keys(&[b"\r\ta"])[1], Keystroke::Pasted('\t'));
     }
 
     #[test]
