@@ -1,10 +1,18 @@
 //! The JSON schema, with the types of 0.2.
 
+use std::io;
+
+use async_channel::Receiver;
+
 use super::{
     api::{Answer, Command, Event, LATER_COMMAND, Refusal},
     handle::convert,
 };
-use crate::face::json::{BadLine, Parsed, answer_line, command_line, event_line, parse_line};
+use crate::face::{
+    json::{BadLine, Parsed, answer_line, command_line, event_line, parse_line},
+    json_lines::LineSource,
+    stdio::Line,
+};
 
 /// A parsed command, with what its answer repeats.
 #[derive(Debug)]
@@ -39,4 +47,10 @@ pub fn answer(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) ->
 /// Encodes a command as one line: the inverse of [`parse`].
 pub fn command(command: &Command, id: u32) -> String {
     command_line(&command.clone().into(), id)
+}
+
+impl LineSource for Receiver<String> {
+    async fn next(&mut self) -> io::Result<Option<Line>> {
+        Ok(self.recv().await.ok().map(Line::Text))
+    }
 }
