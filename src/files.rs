@@ -78,6 +78,15 @@ fn irregular() -> io::Error {
 /// Those of the file system, and [`io::ErrorKind::InvalidInput`] if there is something else than a regular file, such as
 /// `/dev/null`; it is then unchanged.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace(path, bytes, None)
+}
+
+/// The same. `make_way` moves the old file away, once the new one is complete.
+pub(crate) fn replace(
+    path: &Path,
+    bytes: &[u8],
+    make_way: Option<fn(&Path) -> io::Result<()>>,
+) -> io::Result<()> {
     if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
         return Err(irregular());
     }
@@ -99,6 +108,7 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
         file.write_all(bytes)?;
         file.sync_all()?;
+        make_way.map_or(Ok(()), |make_way| make_way(path))?;
         fs::rename(&temporary, path)?;
         // Without this a power cut may undo the rename. Some file systems cannot sync a directory, and take that risk.
         let _ = fs::File::open(dir).and_then(|dir| dir.sync_all());
@@ -119,15 +129,17 @@ pub fn remove_leftovers(path: &Path) {
     // Nothing can be removed from an unreadable directory.
     let Ok(entries) = fs::read_dir(dir) else { return };
     for entry in entries.flatten() {
-        let other = entry.file_name();
-        let middle = other
-            .to_str()
-            .and_then(|other| other.strip_prefix(name)?.strip_prefix('.')?.strip_suffix(".tmp"));
-        if middle.is_some_and(|id| !id.is_empty() && id.bytes().all(|b| b.is_ascii_digit())) {
+        if entry.file_name().to_str().and_then(target_of) == Some(name) {
             // If this fails, the file only takes space.
             let _ = fs::remove_file(entry.path());
         }
     }
+}
+
+/// The name of the file for which [`write_atomically`] makes a temporary one of this name.
+pub(crate) fn target_of(temporary: &str) -> Option<&str> {
+    let (name, id) = temporary.strip_suffix(".tmp")?.rsplit_once('.')?;
+    (!id.is_empty() && id.bytes().all(|b| b.is_ascii_digit())).then_some(name)
 }
 
 /// Creates a directory and its missing parents, for the owner only.

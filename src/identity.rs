@@ -15,7 +15,7 @@ use libp2p::identity::{KeyType, Keypair, ed25519, secp256k1};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::{files, limits};
+use crate::{files, limits, store};
 
 /// Why a key cannot be loaded or saved.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +30,9 @@ pub enum IdentityError {
     NotAFile(PathBuf),
     #[error("the identity file '{0}' has {1} bytes, more than any key; is it the right file?")]
     Large(PathBuf, u64),
-    #[error("the identity file '{0}' holds no libp2p private key ({1}); remove it to make a new identity")]
+    #[error(
+        "the identity file '{0}' holds no libp2p private key ({1}); restore it from a backup, or remove it to make a new identity"
+    )]
     Corrupt(PathBuf, String),
     #[error("the identity file '{0}' holds a {1} key; warren supports secp256k1 and ed25519")]
     Kind(PathBuf, &'static str),
@@ -86,6 +88,9 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
     file.take(limits::KEY_FILE_BYTES).read_to_end(&mut bytes).map_err(read)?;
     if bytes.is_empty() {
         return Err(IdentityError::Empty(path.into()));
+    }
+    if store::is_later(&bytes) {
+        return Err(IdentityError::Kind(path.into(), "later warren's"));
     }
     decode(&bytes, path)
 }

@@ -45,6 +45,7 @@ mod resolved;
 pub mod rooms;
 mod shares;
 pub mod standard_streams;
+mod store;
 mod task;
 mod timeout;
 mod transfers;

@@ -14,6 +14,7 @@ mod mqtt;
 mod nat;
 mod private;
 mod relay;
+mod store;
 mod transfers;
 mod transport;
 mod tunnels;
@@ -21,6 +22,7 @@ mod web;
 
 use std::time::Duration;
 
+pub(crate) use self::store::*;
 pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,

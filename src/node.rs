@@ -15,6 +15,7 @@ mod events;
 mod listening;
 mod membership;
 mod reload;
+mod remote;
 mod shutdown;
 #[cfg(feature = "metrics")]
 mod snapshot;
@@ -355,13 +356,12 @@ impl Node {
                 return self.in_rooms(|rooms, cx| rooms.send_message(room, content, (client, answer), cx));
             }
             Command::Join(room) => self.join(room.clone()).map(|()| self.joined(room)),
-            Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
-            Command::Invite { room, role } => self.invite(room, role, client).map(Answer::Invitation),
-            Command::Revoke { room, keepers } => self
-                .room(room)
-                .and_then(|room| self.rooms.revoke_invitations(&room, keepers))
-                .map(|()| Answer::Done),
-            Command::Remove { room, peer } => self.room(room).and_then(|room| self.rooms.expel(&room, &peer)),
+            Command::Accept(_)
+            | Command::Invite { .. }
+            | Command::Revoke { .. }
+            | Command::Remove { .. }
+            | Command::Mute(_)
+            | Command::Unmute(_) => return self.change_stored(command, client, answer),
             Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
             Command::Visit(room) => {
                 self.api.event_bus.visit(client, &room);
@@ -381,8 +381,6 @@ impl Node {
                 Err(()) => Err(Refusal::NotConnected(peer)),
             },
             Command::Mail(command) => return self.mail.on_command(command, answer, &mut self.rooms),
-            Command::Mute(peer) => self.mute(&peer),
-            Command::Unmute(peer) => self.rooms.unmute_peer(&peer),
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Tunnel(command) => return self.tunnels.on_command(command, &answer, &self.rooms),
             Command::Nick(nick) => {

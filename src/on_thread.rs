@@ -8,6 +8,8 @@ use std::{io, thread};
 use async_channel::{Receiver, bounded};
 use async_io::Async;
 
+use crate::limits;
+
 /// Runs `work` on a new thread. The receiver gets the result once. Fails if the system refuses another thread.
 pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<Receiver<T>> {
     let (sender, receiver) = bounded(1);
@@ -15,13 +17,17 @@ pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
         // The receiver may be gone.
         let _ = sender.try_send(work());
     };
-    spawn(Box::new(work))?;
+    detach(Box::new(work))?;
     Ok(receiver)
 }
 
 /// Not generic, so that the binary has it once.
-fn spawn(work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
-    thread::Builder::new().name("on_thread".into()).spawn(work).map(drop)
+pub(crate) fn detach(work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+    start(work, limits::THREAD_STACK_BYTES).map(drop)
+}
+
+fn start(work: Box<dyn FnOnce() + Send>, stack_bytes: usize) -> io::Result<thread::JoinHandle<()>> {
+    thread::Builder::new().name("on_thread".into()).stack_size(stack_bytes).spawn(work)
 }
 
 /// Starts the thread of `async_io`, which waits for all files and sockets. That crate starts it when it is first used, and
@@ -30,17 +36,16 @@ fn spawn(work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
 /// # Errors
 /// The system refuses threads: a limit of the user, the container or the memory is reached.
 pub fn start_reactor() -> io::Result<()> {
-    let attempts: Vec<_> = (0..2)
-        .map(|_| {
-            let (end, ended) = bounded::<()>(1);
-            let thread =
-                thread::Builder::new().name("attempt".into()).spawn(move || ended.recv_blocking())?;
-            Ok((end, thread))
-        })
-        .collect::<io::Result<_>>()?;
-    for (end, thread) in attempts {
-        drop(end);
-        // It returns the error of a closed channel.
+    let (end, ended) = bounded::<()>(1);
+    let attempt = |stack_bytes| {
+        let ended = ended.clone();
+        // It returns when the channel is closed.
+        start(Box::new(move || _ = ended.recv_blocking()), stack_bytes)
+    };
+    let attempts = [attempt(limits::REACTOR_STACK_BYTES)?, attempt(limits::THREAD_STACK_BYTES)?];
+    drop(end);
+    for thread in attempts {
+        // It cannot panic.
         let _ = thread.join();
     }
     Async::new_nonblocking(io::pipe()?.0).map(drop)

@@ -7,17 +7,13 @@ use std::{
     fs,
     io::{self, IsTerminal},
     net::SocketAddr,
-    os::fd::AsFd,
-    path::Path,
     sync::Arc,
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use async_signal::{Signal, Signals};
 use futures::StreamExt;
 use libp2p::identity::Keypair;
-use rustix::{fs::FlockOperation, io::Errno};
 use smol::{Executor, Task, future};
 use warren_timer::Delay;
 
@@ -29,7 +25,7 @@ use crate::{
     cli,
     config::{
         self,
-        current::{Config, ConfigError, IdConfig, IdentitySource, Kept, NatConfig},
+        current::{Config, ConfigError, IdConfig, IdentitySource, NatConfig},
     },
     face::{
         control::{Control, ControlError},
@@ -41,7 +37,7 @@ use crate::{
         stdio::{Lines, Output},
         web::WebServer,
     },
-    features, files,
+    features,
     identity::{self, IdentityError},
     limits,
     logs::{self, LogConfig},
@@ -49,6 +45,7 @@ use crate::{
     node::{Node, StartFault},
     on_thread,
     standard_streams::print,
+    store::{self, NoKey},
     task,
     timeout::timeout,
 };
@@ -149,16 +146,7 @@ fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Fault> {
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
     // Held until the end, so that no second node runs with the same peer ID.
-    let (key, lock) = find_key(&config, limits::KEY_LOCK)?;
-    // Without the lock this node has another identity than the one that the stored files belong to.
-    if lock.is_none() && matches!(config.identity, IdentitySource::State(_)) {
-        config.kept = None;
-    }
-    // This node holds the lock of the identity, so no other node writes these files.
-    if let (Some(_), IdentitySource::State(path) | IdentitySource::File(path)) = (&lock, &config.identity) {
-        let kept = config.kept.iter().flat_map(Kept::all);
-        [path].into_iter().chain(kept).for_each(|path| files::remove_leftovers(path));
-    }
+    let (key, _lock) = find_key(&mut config, limits::KEY_LOCK)?;
     if let Some(path) = &config.identity_out {
         identity::save(&key, path)?;
     }
@@ -344,57 +332,9 @@ async fn handle_signals(
 }
 
 /// The key and its lock. `patience`: how long another node may take to release that.
-fn find_key(config: &Config, patience: Duration) -> Result<(Keypair, Option<fs::File>), Fault> {
-    match &config.identity {
-        IdentitySource::Seed(seed) => {
-            log::warn!(
-                "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
-            );
-            Ok((identity::from_seed(*seed), None))
-        }
-        IdentitySource::File(path) => {
-            let key = identity::load_or_create(path, identity::generate)?;
-            let lock = lock(path, patience).map_err(|InUse| Fault::InUse(path.display().to_string()))?;
-            Ok((key, lock))
-        }
-        IdentitySource::State(path) => match identity::load_or_create(path, identity::generate) {
-            Ok(key) => match lock(path, patience) {
-                Ok(lock) => Ok((key, lock)),
-                Err(InUse) => {
-                    log::warn!(
-                        "another warren uses '{}'; this one uses a temporary identity (--state-dir sets a permanent one)",
-                        path.display()
-                    );
-                    Ok((identity::generate(), None))
-                }
-            },
-            // A machine whose disk is full or read-only can still take part in rooms.
-            Err(e @ (IdentityError::Read(..) | IdentityError::Write(..))) if !config.needs_key_file => {
-                log::warn!("{e}; using a temporary identity");
-                Ok((identity::generate(), None))
-            }
-            Err(e) => Err(e.into()),
-        },
-        IdentitySource::Temporary => {
-            log::warn!("no home directory: using a temporary identity (--identity sets a permanent one)");
-            Ok((identity::generate(), None))
-        }
-    }
-}
-
-struct InUse;
-
-/// Keeps a second node from using the same identity: each of them would lose half of its peers to the other. A file
-/// system without locks is not an error.
-fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
-    let Ok(file) = fs::File::open(path) else { return Ok(None) };
-    let began = Instant::now();
-    while rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
-    {
-        if began.elapsed() >= patience {
-            return Err(InUse);
-        }
-        thread::sleep(limits::CONTROL_LOCK);
-    }
-    Ok(Some(file))
+fn find_key(config: &mut Config, patience: Duration) -> Result<(Keypair, Option<fs::File>), Fault> {
+    store::open_directory(config, patience).map_err(|why| match why {
+        NoKey::File(e) => Fault::Identity(e),
+        NoKey::InUse(path) => Fault::InUse(path),
+    })
 }

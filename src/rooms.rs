@@ -8,6 +8,7 @@ mod content;
 pub mod envelope;
 pub mod history;
 mod invitation;
+mod known_names;
 pub mod members;
 mod muted;
 mod names;
@@ -25,7 +26,6 @@ mod weak_key;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-pub(crate) use self::invitation::{Collector, is_filler, is_fragment};
 pub use self::{
     content::{Content, Data, Pattern, Subject},
     history::Keep,
@@ -34,6 +34,10 @@ pub use self::{
     names::{PeerName, PeerNameError, is_invisible},
     role::Role,
     service::{Context, RoomEvent, Rooms, StreamResult},
+};
+pub(crate) use self::{
+    invitation::{Collector, is_filler, is_fragment},
+    service::Stored,
 };
 use crate::limits;
 

@@ -116,7 +116,7 @@ struct Talk {
 pub enum Event {
     /// Addresses or routes of this machine have changed.
     Network,
-    /// The address book was written, or could not be.
+    /// Does not occur: the store writes the address book by itself.
     Saved(io::Result<()>),
     Checked(Checked),
     SameKey(same_key::Event),
@@ -428,21 +428,20 @@ impl Connections {
 
     /// Waits for the next event, which is for [`Self::on_event`].
     pub async fn next(&mut self) -> Event {
-        let Self { store, checks, network, same_key, leases, .. } = self;
+        let Self { checks, network, same_key, leases, .. } = self;
         let leased = future::poll_fn(|cx| leases.poll_changed(cx).map(|()| Event::Lease));
-        let saved = async { Event::Saved(store.saved().await) };
         let checked = async { Event::Checked(checks.next().await) };
         let same_key = async { Event::SameKey(same_key.next().await) };
         let changed = async {
             network.next().await;
             Event::Network
         };
-        future::or(future::or(saved, changed), future::or(checked, future::or(same_key, leased))).await
+        future::or(changed, future::or(checked, future::or(same_key, leased))).await
     }
 
     pub fn on_event(&mut self, event: Event, network: &mut dyn Network, now: Instant) {
         match event {
-            Event::Saved(result) => self.store.on_saved(result),
+            Event::Saved(_) => {}
             Event::Network => self.schedule_check(now),
             Event::Checked(checked) => self.on_checked(checked, network),
             Event::SameKey(event) => self.same_key.on_event(event),

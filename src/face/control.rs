@@ -11,7 +11,7 @@ use std::{
     fs,
     io::{self, Write},
     os::{
-        fd::{AsFd, OwnedFd},
+        fd::OwnedFd,
         unix::{
             fs::{FileTypeExt, MetadataExt},
             net::{UnixListener, UnixStream},
@@ -24,7 +24,7 @@ use std::{
 
 use async_io::Async;
 use futures::{StreamExt, stream::FuturesUnordered};
-use rustix::fs::{FlockOperation, Mode};
+use rustix::fs::Mode;
 use smol::future;
 use socket2::{Domain, SockAddr, Socket, Type};
 
@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     api::current::{Command, Handle},
-    features, files, limits,
+    features, files, limits, store,
     timeout::timeout,
 };
 
@@ -171,14 +171,7 @@ fn remove_dead_socket(path: &Path) -> Result<(), ControlError> {
 /// Locks a directory, so that no other node examines its sockets meanwhile. If the lock is never released, or the file
 /// system has none, the node goes on without it.
 fn lock(dir: &Path) -> Option<fs::File> {
-    let dir = fs::File::open(dir).ok()?;
-    for _ in 0..limits::CONTROL_LOCK_TRIES {
-        match rustix::fs::flock(dir.as_fd(), FlockOperation::NonBlockingLockExclusive) {
-            Err(rustix::io::Errno::WOULDBLOCK) => std::thread::sleep(limits::CONTROL_LOCK),
-            Ok(()) | Err(_) => return Some(dir),
-        }
-    }
-    None
+    store::lock(dir, limits::CONTROL_LOCK * limits::CONTROL_LOCK_TRIES as u32).ok().flatten()
 }
 
 /// One task for each client.

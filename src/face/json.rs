@@ -503,9 +503,10 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::NotPrivate(_) | Refusal::PlainOnly | Refusal::Private(_) => "private",
         Refusal::Closed(_) | Refusal::NotAdmitted(_) => "closed",
         Refusal::NotBuilt(_) => "not_built",
-        Refusal::NotOwner(_) | Refusal::GrantsRights(_) => "not_owner",
+        Refusal::NotOwner(_) | Refusal::GrantsRights(_) | Refusal::LocalOnly => "not_owner",
         Refusal::Expired(_) | Refusal::TooManyInvitations => "invitation",
         Refusal::NotAMember(_) | Refusal::IsOwner(_) => "no_member",
+        Refusal::NotStored(_) => "not_stored",
         Refusal::Ended => "ended",
     }
 }

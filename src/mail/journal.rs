@@ -9,11 +9,7 @@
 //! | a [`MailState`] | sender | recipient | ID | envelope |
 //! | 0, for a contact | peer ID | nickname | 1 if it is addressed | card |
 
-use std::{
-    fs,
-    io::{self, Read, Write},
-    path::{Path, PathBuf},
-};
+use std::{io, path::Path};
 
 use async_channel::Receiver;
 use libp2p::PeerId;
@@ -23,14 +19,12 @@ use super::{
     store::{Letter, Store},
     wire::hash,
 };
-use crate::{api::MailState, files, limits, on_thread::on_thread, rooms::Nick};
+use crate::{api::MailState, limits, rooms::Nick, store::StateFile};
 
 const CHECK_BYTES: usize = 4;
 
-#[derive(Default)]
 pub(super) struct Journal {
-    /// `None`: letters end with this run.
-    file: Option<PathBuf>,
+    pub(super) file: StateFile,
     /// Bytes that may still be appended. 0 also if the file is missing or its end is in doubt.
     slack: usize,
     /// The write under way.
@@ -40,32 +34,19 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Reads what earlier runs have left. A file with damaged records is copied, since the next write replaces it.
-    pub(super) fn open(file: Option<PathBuf>, store: &mut Store, contacts: &mut Contacts) -> Self {
-        let Some(path) = &file else { return Journal::default() };
-        let mut bytes = Vec::new();
-        let read =
-            files::open(path).and_then(|file| file.take(limits::MAIL_JOURNAL_BYTES).read_to_end(&mut bytes));
-        if let Err(e) = read
-            && e.kind() != io::ErrorKind::NotFound
-        {
-            log::warn!("'{}' cannot be read, so direct messages end with this run: {e}", path.display());
-            return Journal { has_failed: true, ..Journal::default() };
-        }
-        let damaged = decode(&bytes, store, contacts);
+    /// Reads what earlier runs have left.
+    pub(super) fn open(path: Option<&Path>, store: &mut Store, contacts: &mut Contacts) -> Self {
+        let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES);
+        let bytes = bytes.unwrap_or_default();
         let mut slack = 0;
-        if damaged > 0 {
-            log::warn!("{damaged} bytes of '{}' are damaged, and are left out", path.display());
-            let mut copy = path.clone().into_os_string();
-            copy.push(".damaged");
-            if let Err(e) = files::write_atomically(Path::new(&copy), &bytes) {
-                log::warn!("cannot keep a copy of '{}': {e}", path.display());
-            }
+        if decode(&bytes, store, contacts) > 0 {
+            file.set_damaged();
+            file.write_now(encode(store, contacts, true));
         } else if !bytes.is_empty() {
             slack = (encode(store, contacts, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
                 .saturating_sub(bytes.len());
         }
-        Journal { file, slack, ..Journal::default() }
+        Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
     }
 
     pub(super) fn is_writing(&self) -> bool {
@@ -78,27 +59,23 @@ impl Journal {
 
     /// Whether letters outlast this run.
     pub(super) fn is_lasting(&self) -> bool {
-        self.file.is_some() && !self.has_failed
+        self.file.is_on_disk() && !self.has_failed
     }
 
     /// Trims the store, and begins to write what has changed, or all after a failure. Not to be called during a write.
-    ///
-    /// # Errors
-    /// The system refuses a thread. That is for [`Self::on_written`].
-    pub(super) fn write(&mut self, store: &mut Store, contacts: &mut Contacts) -> io::Result<()> {
-        let mut bytes = encode(store, contacts, false);
+    pub(super) fn write(&mut self, store: &mut Store, contacts: &mut Contacts) {
+        let bytes = encode(store, contacts, false);
         store.trim();
-        let Some(path) = self.file.clone().filter(|_| self.has_failed || !bytes.is_empty()) else {
-            return Ok(());
-        };
+        if !self.file.is_on_disk() || !self.has_failed && bytes.is_empty() {
+            return;
+        }
         let left = self.slack.checked_sub(bytes.len()).filter(|_| !self.has_failed);
         self.slack = left.unwrap_or(limits::MAIL_JOURNAL_SLACK_BYTES);
-        if left.is_none() {
-            bytes = encode(store, contacts, true);
+        match left {
+            Some(_) => self.file.append(bytes),
+            None => self.file.write(encode(store, contacts, true)),
         }
-        let write = if left.is_some() { append } else { files::write_atomically };
-        self.writing = Some(on_thread(move || write(&path, &bytes))?);
-        Ok(())
+        self.writing = Some(self.file.written());
     }
 
     /// Waits for the end of a write.
@@ -110,20 +87,11 @@ impl Journal {
         }
     }
 
-    /// Returns what the operator must know.
-    pub(super) fn on_written(&mut self, result: io::Result<()>) -> Option<String> {
+    /// Returns whether the disk has just begun to fail.
+    pub(super) fn on_written(&mut self, is_written: bool) -> bool {
         self.writing = None;
-        let is_known = std::mem::replace(&mut self.has_failed, result.is_err());
-        let error = result.err()?;
-        let path = self.file.as_ref().filter(|_| !is_known)?.display();
-        Some(format!("'{path}' cannot be written, so direct messages end with this run: {error}"))
+        !std::mem::replace(&mut self.has_failed, !is_written) && !is_written
     }
-}
-
-fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = fs::OpenOptions::new().append(true).open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
 }
 
 /// The records of all, or of what has changed. Afterwards nothing counts as changed.

@@ -70,7 +70,8 @@ struct MailRates {
 /// What happens when the journal has all changes so far.
 enum Effect {
     Show(Direct),
-    Answer(Sender<Result<Answer, Refusal>>, Direct),
+    /// The last field: the recipient is there, so the letter does not depend on the disk.
+    Answer(Sender<Result<Answer, Refusal>>, Direct, bool),
     Acknowledge(Caller, Box<Stream>),
 }
 
@@ -99,7 +100,7 @@ impl Mail {
         let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
         let mut contacts = Contacts::default();
         let journal =
-            Journal::open(config.kept.as_ref().map(|kept| kept.mail.clone()), &mut store, &mut contacts);
+            Journal::open(config.kept.as_ref().map(|kept| kept.mail.as_path()), &mut store, &mut contacts);
         Mail {
             key: key.clone(),
             config: config.mail.clone(),
@@ -143,7 +144,8 @@ impl Mail {
         let result = match command {
             MailCommand::Send(name, text) => match self.send(&name, text, rooms, now) {
                 Ok(direct) => {
-                    self.defer(Effect::Answer(answer, direct.clone()));
+                    let is_there = rooms.iter().any(|(_, members)| members.member(&direct.peer).is_some());
+                    self.defer(Effect::Answer(answer, direct.clone(), is_there));
                     return self.defer(Effect::Show(direct));
                 }
                 Err(refusal) => Err(refusal),
@@ -359,27 +361,36 @@ impl Mail {
             return;
         }
         self.covered = self.effects.len();
-        match self.journal.write(&mut self.store, &mut self.contacts) {
-            Ok(()) if self.journal.is_writing() => {}
-            Ok(()) => self.take_effect(),
-            failure => self.on_written(failure),
+        self.journal.write(&mut self.store, &mut self.contacts);
+        if !self.journal.is_writing() {
+            self.take_effect(self.journal.file.obstacle().map(String::from));
         }
     }
 
     /// A node whose disk fails goes on, but see [`Self::receipt`].
     fn on_written(&mut self, result: io::Result<()>) {
-        if let Some(problem) = self.journal.on_written(result) {
-            self.report(problem);
+        let failure = result.err().map(|e| e.to_string());
+        if self.journal.on_written(failure.is_none())
+            && let Some(why) = &failure
+        {
+            self.event_bus.emit(Event::Problem(format!("{why}; direct messages end with this run")));
         }
-        self.take_effect();
+        self.take_effect(failure);
     }
 
-    fn take_effect(&mut self) {
+    /// `failure`: why the journal lacks the changes.
+    fn take_effect(&mut self, failure: Option<String>) {
         for _ in 0..std::mem::take(&mut self.covered) {
             match self.effects.remove(0) {
                 Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
-                // The client may be gone.
-                Effect::Answer(answer, direct) => drop(answer.try_send(Ok(Answer::Direct(Box::new(direct))))),
+                Effect::Answer(answer, direct, is_there) => {
+                    let result = match failure.clone().filter(|_| !is_there) {
+                        Some(why) => Err(Refusal::NotStored(why)),
+                        None => Ok(Answer::Direct(Box::new(direct))),
+                    };
+                    // The client may be gone.
+                    let _ = answer.try_send(result);
+                }
                 Effect::Acknowledge(caller, stream) => self.reply(caller, stream, self.receipt(&caller.peer)),
             }
         }

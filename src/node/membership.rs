@@ -1,33 +1,70 @@
 //! Joining, leaving and inviting: what concerns the rooms, and the connections that they need.
 
+use async_channel::Sender;
 use libp2p::Multiaddr;
 
-use super::Node;
+use super::{Node, reply};
 use crate::{
-    api::current::{Answer, Command, Event, FileCommand, Refusal},
-    config::current::{Config, Grantee},
+    api::current::{Answer, Command, Event, Refusal},
+    config::current::Config,
     connections::peer_of,
-    features, limits,
-    rooms::{Invitation, PeerName, Role, Room},
+    limits,
+    rooms::{Invitation, PeerName, Role, Room, Stored},
 };
 
 impl Node {
-    /// Joins a room of the configuration. One that an invitation does not open is no reason not to run.
+    /// Joins a room of the configuration. One that stays closed is no reason not to run.
     pub(super) fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
-        let secret = config.secrets.iter().find(|(other, _)| other == room).map(|(_, secret)| secret);
-        let Some(secret) = secret else { return self.join(room.clone()) };
-        match self.in_rooms(|rooms, cx| rooms.accept_secret(room, secret, cx)) {
-            Err(refusal @ (Refusal::Expired(_) | Refusal::NameTaken(_))) => {
-                log::warn!("{refusal}");
-                self.api.event_bus.emit(Event::Problem(refusal.to_string()));
-                Ok(())
+        let result = match config.secrets.iter().find(|(other, _)| other == room) {
+            Some((_, secret)) => self.in_rooms(|rooms, cx| rooms.accept_secret(room, secret, cx)).map(drop),
+            None => self.join(room.clone()),
+        };
+        match result {
+            Err(why @ (Refusal::Expired(_) | Refusal::NameTaken(_) | Refusal::NotAdmitted(_))) => {
+                self.in_rooms(|rooms, cx| rooms.hold(room, why, cx))
             }
-            result => result.map(drop),
+            result => result,
         }
     }
 
     pub(super) fn join(&mut self, room: Room) -> Result<(), Refusal> {
-        self.in_rooms(|rooms, cx| rooms.join_room(room, cx))
+        self.in_rooms(|rooms, cx| rooms.join_room(room.clone(), cx))?;
+        self.rooms.note_public(&room);
+        Ok(())
+    }
+
+    /// Carries out a command that may change a file of the store, and answers when that is written.
+    pub(super) fn change_stored(
+        &mut self,
+        command: Command,
+        client: u32,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
+        let result = match command {
+            Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
+            Command::Invite { room, role } => self.invite(room, role, client).map(Answer::Invitation),
+            Command::Revoke { room, keepers } => {
+                let room = self.room(room);
+                room.and_then(|room| self.rooms.revoke_invitations(&room, keepers)).map(|()| Answer::Done)
+            }
+            Command::Remove { room, peer } => self.room(room).and_then(|room| self.rooms.expel(&room, &peer)),
+            Command::Mute(peer) => self.mute(&peer),
+            Command::Unmute(peer) => self.rooms.unmute_peer(&peer),
+            _ => Ok(Answer::Done),
+        };
+        let stored = match &result {
+            Ok(Answer::Joined { .. }) if !is_accepted => return reply(&answer, result),
+            Err(_) | Ok(Answer::Invitation(Invitation { secret: None, .. })) => {
+                return reply(&answer, result);
+            }
+            Ok(Answer::Peer(..)) => Stored::Muted,
+            Ok(_) => Stored::PrivateRooms,
+        };
+        self.rooms.answer_when_stored(stored, result, answer);
+        if is_accepted {
+            self.rooms.open_when_stored();
+        }
     }
 
     pub(super) fn joined(&self, room: Room) -> Answer {
@@ -35,7 +72,7 @@ impl Node {
     }
 
     /// Joins the room of an invitation, and returns the name that it has here.
-    pub(super) fn accept(&mut self, Invitation { room, addrs, secret }: Invitation) -> Result<Room, Refusal> {
+    fn accept(&mut self, Invitation { room, addrs, secret }: Invitation) -> Result<Room, Refusal> {
         let room = match secret {
             Some(secret) => self.in_rooms(|rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
             None => {
@@ -61,12 +98,7 @@ impl Node {
         }
     }
 
-    pub(super) fn invite(
-        &mut self,
-        room: Option<Room>,
-        role: Option<Role>,
-        client: u32,
-    ) -> Result<Invitation, Refusal> {
+    fn invite(&mut self, room: Option<Room>, role: Option<Role>, client: u32) -> Result<Invitation, Refusal> {
         let room = match room {
             // It need not exist.
             Some(room) if role.is_some() => room,
@@ -86,31 +118,11 @@ impl Node {
     }
 
     /// Mutes a peer, which may be known only from a direct message.
-    pub(super) fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
+    fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
         self.rooms.mute_peer(name).or_else(|refusal| {
             let peer = self.mail.resolve(name, &self.rooms).map_err(|_| refusal)?;
             self.rooms.mute_peer(&PeerName::Id(peer))
         })
-    }
-
-    /// Why the page or an operator must not give this command. An invitation to a room whose members have rights would grant
-    /// them, and so would another room under that name.
-    pub(super) fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
-        let room = match command {
-            _ if !features::HAS_LEASES => return None,
-            Command::File(FileCommand::Send { .. }) => {
-                return Some(Refusal::File(
-                    "the page and operators cannot name a path on the node's machine; use send_copy".into(),
-                ));
-            }
-            Command::Invite { room, .. } => room.as_ref().or(self.rooms.order().first())?,
-            Command::Accept(invitation) => &invitation.room,
-            _ => return None,
-        };
-        let members = Grantee::Room(room.clone());
-        let has_rights = self.tunnels.names(&members)
-            || self.reloads.now.file_rules.iter().any(|rule| rule.from == members);
-        has_rights.then(|| Refusal::GrantsRights(room.clone()))
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {

@@ -126,8 +126,8 @@ impl Node {
     /// Rooms that a face joined or left are not changed. The file's first room becomes the first.
     fn change_rooms(&mut self, leave: &[Room], join: Vec<Room>, new: &Config) {
         for room in leave {
-            // It may have been left before.
-            let _ = self.leave(room);
+            // It may have been left before. A private room is not forgotten: the file may name it again.
+            let _ = self.in_rooms(|rooms, cx| rooms.part(room, cx));
         }
         for room in join {
             if let Err(why) = self.join_configured(&room, new) {

@@ -115,11 +115,13 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
         config.identity = IdentitySource::File(path.clone());
     }
     let (key, lock) = match has_identity {
-        true => user_key(&config, is_user)?,
+        true => user_key(&mut config, is_user)?,
         false => (identity::generate(), None),
     };
     config.kept.take_if(|_| !has_identity);
     config.mail.is_off = true;
+    // Its client shows no warnings, so they go to the log.
+    config.stdin = false;
     let executor = Arc::new(Executor::new());
     let (node, handle) = Node::from_config(&config, key, executor.clone()).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
@@ -148,7 +150,7 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
 }
 
 /// The node of the command before may still be saying goodbye: ssh does not wait for its `ProxyCommand`.
-fn user_key(config: &Config, is_user: bool) -> Result<(Keypair, Option<File>), String> {
+fn user_key(config: &mut Config, is_user: bool) -> Result<(Keypair, Option<File>), String> {
     find_key(config, limits::KEY_LOCK_OF_CLIENT).map_err(|failure| match failure {
         Fault::InUse(path) if is_user => format!(
             "another warren uses '{path}'; several commands at once need 'warren run' with its control socket"

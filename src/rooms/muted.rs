@@ -1,27 +1,18 @@
 //! The muted peers, whose messages no face shows, and the file that keeps them: one peer ID a line. Other members may want
 //! their messages, so these are remembered and forwarded like others.
 
-use std::{
-    io::{self, Read},
-    path::{Path, PathBuf},
-};
+use std::path::Path;
 
-use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::names::PeerNameError;
-use crate::{features, files, flat::FlatSet, limits, on_thread::on_thread};
+use crate::{features, flat::FlatSet, limits, store::StateFile};
 
 /// A list of peers, and its file.
 #[derive(Default)]
 pub(super) struct Muted {
     peers: FlatSet<PeerId>,
-    /// `None`: the list ends with this run.
-    file: Option<PathBuf>,
-    /// The write under way.
-    saving: Option<Receiver<io::Result<()>>>,
-    /// The list has changed since that write began.
-    is_changed: bool,
+    pub(super) file: StateFile,
 }
 
 /// Why a peer is not muted, or still is.
@@ -39,13 +30,15 @@ pub enum MuteError {
 
 impl Muted {
     /// Begins with the list of an earlier run.
-    pub(super) fn open(file: Option<PathBuf>) -> Self {
-        let file = file.filter(|_| features::MODERATION.is_built);
-        let peers = file.as_deref().map(load).transpose().unwrap_or_else(|e| {
-            log::warn!("the list of muted peers cannot be read, so nobody is muted: {e}");
-            None
-        });
-        Muted { peers: peers.unwrap_or_default(), file, ..Muted::default() }
+    pub(super) fn open(path: Option<&Path>) -> Self {
+        let Some(path) = path.filter(|_| features::MODERATION.is_built) else { return Muted::default() };
+        let (file, bytes) = StateFile::open(Some(path), limits::MUTED_FILE_BYTES);
+        let (peers, damaged) = parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()));
+        for line in damaged {
+            file.set_damaged();
+            log::warn!("'{}' has a damaged line, which is left out: '{line}'", path.display());
+        }
+        Muted { peers, file }
     }
 
     pub(super) fn has(&self, peer: &PeerId) -> bool {
@@ -78,66 +71,10 @@ impl Muted {
         was_muted
     }
 
-    /// Waits until the list is written.
-    pub(super) async fn saved(&mut self) -> io::Result<()> {
-        match &self.saving {
-            // Without a result the thread has panicked, and nothing is written.
-            Some(saving) if features::MODERATION.is_built => {
-                saving.recv().await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
-            }
-            _ => std::future::pending().await,
-        }
-    }
-
-    /// Writes the list again if it has changed. Returns what the operator must know.
-    pub(super) fn on_saved(&mut self, result: io::Result<()>) -> Option<String> {
-        self.saving = None;
-        if std::mem::take(&mut self.is_changed) {
-            self.save();
-        }
-        let error = result.err()?;
-        let path = self.file.as_deref().unwrap_or(Path::new("")).display();
-        Some(format!("'{path}' cannot be written, so the list of muted peers ends with this run: {error}"))
-    }
-
-    /// Waits until all is written.
-    pub(super) async fn end(&mut self) {
-        while features::MODERATION.is_built && self.saving.is_some() {
-            let result = self.saved().await;
-            if let Some(problem) = self.on_saved(result) {
-                log::warn!("{problem}");
-            }
-        }
-    }
-
-    fn save(&mut self) {
-        let Some(path) = self.file.clone() else { return };
-        if self.saving.is_some() {
-            self.is_changed = true;
-            return;
-        }
+    fn save(&self) {
         let text: String = self.peers.iter().map(|peer| format!("{peer}\n")).collect();
-        // A write to flash may take a second.
-        match on_thread(move || files::write_atomically(&path, text.as_bytes())) {
-            Ok(receiver) => self.saving = Some(receiver),
-            Err(e) => log::warn!("the list of muted peers cannot be written: {e}"),
-        }
+        self.file.write(text.into_bytes());
     }
-}
-
-/// The peers in a file, if there is one.
-fn load(path: &Path) -> io::Result<FlatSet<PeerId>> {
-    let mut text = Vec::new();
-    match files::open(path) {
-        Ok(file) => file.take(limits::MUTED_FILE_BYTES).read_to_end(&mut text)?,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(FlatSet::default()),
-        Err(e) => return Err(e),
-    };
-    let (peers, damaged) = parse(&String::from_utf8_lossy(&text));
-    for line in damaged {
-        log::warn!("'{}' has a damaged line, which is left out: '{line}'", path.display());
-    }
-    Ok(peers)
 }
 
 /// The peers in a text, and the beginnings of the lines that are none, or too many.
@@ -171,14 +108,14 @@ mod tests {
         let dir = TestDir::new();
         let file = dir.0.join("muted");
         let peers = [(); 3].map(|()| PeerId::random());
-        let mut muted = Muted::open(Some(file.clone()));
+        let mut muted = Muted::open(Some(&file));
         assert!(listed(&muted).is_empty() && !file.exists());
         // All but the first change while a write is under way.
         peers.iter().for_each(|peer| assert_eq!(muted.insert(*peer), Ok(())));
         assert!(muted.remove(&peers[1]) && !muted.remove(&peers[1]));
-        smol::block_on(muted.end());
+        smol::block_on(muted.file.flush());
         assert_eq!(fs::metadata(&file).expect("a file").permissions().mode() & 0o777, 0o600);
-        let again = Muted::open(Some(file));
+        let again = Muted::open(Some(&file));
         assert_eq!(listed(&again), listed(&muted));
         assert!(again.has(&peers[0]) && !again.has(&peers[1]) && again.has(&peers[2]));
     }
@@ -208,13 +145,12 @@ mod tests {
     #[test]
     fn a_list_that_cannot_be_written_holds_for_this_run() {
         let dir = TestDir::new();
-        // A directory is in its place.
-        let mut muted = Muted::open(None);
-        muted.file = Some(dir.0.clone());
+        let mut muted = Muted::open(Some(&dir.0.join("muted")));
+        fs::create_dir(dir.0.join("muted")).expect("in the way");
         let peer = PeerId::random();
         assert_eq!(muted.insert(peer), Ok(()));
-        let result = smol::block_on(muted.saved());
-        let problem = muted.on_saved(result).expect("a problem");
+        let result = muted.file.written().recv_blocking().expect("a result");
+        let problem = result.expect_err("a problem").to_string();
         assert!(problem.contains(&dir.0.display().to_string()) && muted.has(&peer), "{problem}");
     }
 }

@@ -34,5 +34,6 @@ use super::Role;
 /// The private rooms in the file of a node that this one can read: for tests.
 #[doc(hidden)]
 pub fn stored_rooms(file: &std::path::Path, own: &Identity) -> Vec<Access> {
-    stored::load(file, own).into_values().filter_map(known::Known::into_access).collect()
+    let bytes = crate::store::read(file, stored::FILE_BYTES).unwrap_or_default();
+    stored::decode(&bytes, own).0.into_values().filter_map(known::Known::into_access).collect()
 }

@@ -1,9 +1,11 @@
 //! The rooms of a node: joining, publishing, validating what gossipsub delivers, and the members.
 
 mod confidential;
+mod joining;
 mod letters;
 mod muting;
 mod peers;
+mod privacy;
 mod publishing;
 mod remembering;
 mod validation;
@@ -20,6 +22,7 @@ use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
+pub(crate) use self::privacy::Stored;
 use self::{publishing::Outgoing, remembering::Memory};
 use super::{
     Collector, Nick, Room,
@@ -27,6 +30,7 @@ use super::{
     clock::{PersistentClock, Timestamp},
     envelope::Body,
     history::{disk::Saved, service::ExchangeResult},
+    known_names::KnownNames,
     members::{self, Announcer, MemberChange, Members, Sign},
     muted::Muted,
     plain::Signer,
@@ -34,9 +38,9 @@ use super::{
     replay::{Replay, Seen},
 };
 use crate::{
-    api::current::{Event, EventBus, Refusal, RoomInfo, Stats},
+    api::current::{Event, EventBus, RoomInfo, Stats},
     config::current::Config,
-    features, limits,
+    limits,
     mesh::{self, Router, TopicId},
     metrics::Metrics,
     protocols::{StreamEvent, Streams},
@@ -62,6 +66,11 @@ pub struct Rooms {
     /// Messages of plain rooms that were shown.
     plain_seen: Seen,
     private: PrivateRooms,
+    names: KnownNames,
+    /// Warnings for the faces.
+    problems: Vec<String>,
+    /// No person reads the events, so warnings go to the log, too.
+    logs_problems: bool,
     /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
     never_public: Option<Room>,
     memory: Memory,
@@ -120,7 +129,7 @@ pub enum StreamResult {
     History(Box<StreamEvent<ExchangeResult>>),
     Private(Box<Incoming>),
     Saved(Saved),
-    /// The list of muted peers was written, or could not be.
+    /// Does not occur: the store tells whoever waits for the list of muted peers.
     Muted(io::Result<()>),
 }
 
@@ -150,6 +159,8 @@ impl Rooms {
         let clock = PersistentClock::from_config(config);
         let private = PrivateRooms::from_config(config, key, streams);
         let memory = Memory::new(config, streams, &private, clock.time());
+        let mut names = KnownNames::open(config.private_rooms.as_deref(), config.kept.is_some());
+        private.names().for_each(|name| names.note(name, true));
         Rooms {
             key: key.clone(),
             local: key.public().to_peer_id(),
@@ -163,10 +174,13 @@ impl Rooms {
             replay: Replay::default(),
             plain_seen: Seen::default(),
             private,
+            names,
+            problems: Vec::new(),
+            logs_problems: config.json || !config.stdin,
             never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| mqtt.room.clone()),
             memory,
             authors: Authors::new(config),
-            muted: Muted::open(config.kept.as_ref().map(|kept| kept.muted.clone())),
+            muted: Muted::open(config.kept.as_ref().map(|kept| kept.muted.as_path())),
             outgoing: None,
             latest_sent: None,
             invitations: Collector::default(),
@@ -211,81 +225,6 @@ impl Rooms {
         self.outgoing.is_some()
     }
 
-    pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        self.visits.retain(|(visited, _)| *visited != room);
-        if self.joined.contains_key(&room) {
-            self.want_history(&room);
-            return Ok(());
-        }
-        if self.joined.is_full() {
-            return Err(Refusal::TooManyRooms);
-        }
-        let now = Instant::now();
-        let is_private = self.private.has(&room);
-        if features::MQTT.is_built && !is_private && self.never_public.as_ref() == Some(&room) {
-            return Err(Refusal::NotPrivate(room));
-        }
-        let topic = match self.topic(&room) {
-            Some(topic) => Some(cx.mesh.subscribe(topic.as_str(), now).ok_or(Refusal::TooManyRooms)?),
-            None => None,
-        };
-        let mut members = Members::default();
-        // In a private room a neighbour has to prove first that it is a member.
-        let open = topic.filter(|_| !self.is_confidential(&room));
-        let neighbours: Vec<PeerId> =
-            open.into_iter().flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
-        for peer in &neighbours {
-            members.subscribed(*peer, now);
-        }
-        let announcer = Announcer::new(now);
-        let state = JoinedRoom {
-            topic,
-            former: None,
-            is_private,
-            members,
-            announcer,
-            joined: now,
-            has_history: true,
-            compared: now,
-        };
-        // The table is not full, as was checked above.
-        let _ = self.joined.insert(room.clone(), state);
-        self.order.push(room.clone());
-        self.show_rooms();
-        cx.metrics.joined(&room);
-        self.private.on_joined(&room, now);
-        self.events.push_back(RoomEvent::Joined(room.clone()));
-        self.memory.on_joined(&room);
-        for peer in neighbours {
-            self.memory.on_neighbour(&room, &self.local, peer, now);
-            self.events.push_back(RoomEvent::Neighbour(room.clone(), peer));
-            self.event_bus.emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
-        }
-        Ok(())
-    }
-
-    /// Leaves a room, but does not forget a private one.
-    fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        if !self.joined.contains_key(room) {
-            return Err(Refusal::NotInRoom(room.clone()));
-        }
-        self.visits.retain(|(visited, _)| visited != room);
-        self.publish_gone(room, cx);
-        if let Some(left) = self.joined.remove(room) {
-            for topic in left.topic.into_iter().chain(left.former.map(|(topic, _)| topic)) {
-                cx.mesh.unsubscribe(topic, Instant::now());
-            }
-        }
-        self.private.on_left(room);
-        cx.metrics.left(room);
-        self.memory.history.forget(room);
-        self.memory.exchanges.on_left(room);
-        self.order.retain(|other| other != room);
-        self.show_rooms();
-        self.events.push_back(RoomEvent::Left(room.clone()));
-        Ok(())
-    }
-
     /// Sorts the rooms: those that are in `first` go first, in that order.
     pub fn sort(&mut self, first: &[Room]) {
         self.order.sort_by_key(|room| first.iter().position(|other| other == room).unwrap_or(first.len()));
@@ -306,10 +245,9 @@ impl Rooms {
 
     /// Waits for the next event of the rooms' own protocols, which is for [`Self::on_stream`].
     pub async fn next(&mut self) -> StreamResult {
-        let Self { memory, muted, private, .. } = self;
+        let Self { memory, private, .. } = self;
         let private = async { StreamResult::Private(Box::new(private.next().await)) };
-        let rest = future::or(private, async { StreamResult::Muted(muted.saved().await) });
-        future::or(memory.next(), rest).await
+        future::or(memory.next(), private).await
     }
 
     pub fn on_stream(
@@ -322,7 +260,7 @@ impl Rooms {
             StreamResult::History(event) => self.on_exchange(*event, is_connected, cx),
             StreamResult::Private(event) => self.private.on_event(*event),
             StreamResult::Saved(saved) => self.memory.on_saved(saved),
-            StreamResult::Muted(result) => self.on_muted_saved(result),
+            StreamResult::Muted(_) => {}
         }
     }
 
@@ -408,6 +346,7 @@ impl Rooms {
 
     /// Does what is due. `addrs`: where peers can dial this node, for announcements.
     pub fn poll(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
+        self.poll_privacy();
         self.poll_private(now, cx);
         self.remember(now, cx);
         if let Some(outgoing) = self.outgoing.take_if(|outgoing| outgoing.give_up <= now) {
@@ -450,7 +389,9 @@ impl Rooms {
 
     /// Writes what is not written yet.
     pub async fn save(&mut self) {
-        self.muted.end().await;
+        self.muted.file.flush().await;
+        self.names.save();
+        self.names.file.flush().await;
         self.memory.end().await;
         // What two owners changed at the same time may not be merged yet.
         self.private.tidy(self.clock.time());

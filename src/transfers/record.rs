@@ -1,12 +1,13 @@
 //! What a node remembers of a transfer. Each slot of the list has one small file, which is written when a transfer begins, is
 //! accepted, and ends. Progress is not in it: the incomplete file has that.
 
-use std::{fs, io, path::Path};
+use std::{fs, path::Path};
 
 use super::wire::OfferStatus;
 use crate::{
     api::{Transfer, TransferState as State},
     files, limits,
+    store::{self, StateFile},
 };
 
 #[derive(Clone)]
@@ -23,17 +24,14 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Reads a record as it is after a restart. `None`: there is none, or it is damaged, which is logged.
+    /// Reads a record as it is after a restart. `None`: there is none that this node can read. If the file is still there then,
+    /// it must be left alone.
     pub(super) fn load(file: String) -> Option<Self> {
-        let record = match files::read_any(Path::new(&file), 4 * limits::FILE_PATH_BYTES as u64) {
-            Ok(bytes) => Self::decode(&String::from_utf8_lossy(&bytes), &file),
-            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-                return None;
-            }
-            Err(_) => None,
-        };
-        let Some(mut record) = record else {
-            log::warn!("skipped the transfer in '{file}', which cannot be read");
+        let (stored, bytes) = StateFile::open(Some(Path::new(&file)), 4 * limits::FILE_PATH_BYTES as u64);
+        let Some(mut record) = Self::decode(&String::from_utf8_lossy(&bytes?), &file) else {
+            stored.set_damaged();
+            // If this fails, the file stays.
+            let _ = store::set_aside(Path::new(&file));
             return None;
         };
         files::remove_leftovers(Path::new(&file));
@@ -61,14 +59,17 @@ impl Record {
         let (peer, word) = (fields.next()?.parse().ok()?, fields.next()?);
         let state = State::ALL.into_iter().find(|state| state.word() == word)?;
         let (name, path, cause) = (fields.next()?, fields.next()?, fields.next()?);
+        // The last field is whole if something is behind it.
+        fields.next()?;
         let (name, path, cause, is_inbound) = (name.into(), path.into(), cause.into(), is_inbound == 1);
         let transfer =
             Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
         Some(Record { transfer, token, modified, has_begun: has_begun == 1, file: file.into() })
     }
 
-    /// Blocks. A failure is logged: the transfer goes on, but does not outlast a restart.
-    pub(super) fn save(&self) {
+    /// Blocks, so it is for the transfer's own thread. After a failure the transfer goes on, but does not outlast a restart:
+    /// that is logged, and returned for whoever began it.
+    pub(super) fn save(&self) -> Option<String> {
         let Transfer { number, peer, is_inbound, name, size, state, path, cause, .. } = &self.transfer;
         let mut text = String::new();
         for number in [*number, *size, (*is_inbound).into(), self.token, self.modified, self.has_begun.into()]
@@ -76,11 +77,13 @@ impl Record {
             text += &format!("{number}\0");
         }
         text += &format!("{peer}\0{}\0{name}\0{path}\0{cause}\0", state.word());
-        if !self.file.is_empty()
-            && let Err(e) = files::write_atomically(Path::new(&self.file), text.as_bytes())
-        {
-            log::warn!("cannot save the transfer in '{}', so a restart forgets it: {e}", self.file);
+        if self.file.is_empty() {
+            return None;
         }
+        let e = files::write_atomically(Path::new(&self.file), text.as_bytes()).err()?;
+        let why = format!("cannot save the transfer in '{}', so a restart forgets it: {e}", self.file);
+        log::warn!("{why}");
+        Some(why)
     }
 
     /// Removes the files that the node made for a transfer that has ended. Blocks.

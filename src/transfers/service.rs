@@ -26,6 +26,7 @@ use crate::{
     protocols::{Protocol, StreamEvent, Streams},
     rate_limit::{self, Bucket, Rate},
     rooms::Rooms,
+    store,
 };
 
 const NO_STATE: &str = "this node has no state directory for the file; start it with --state-dir";
@@ -41,6 +42,8 @@ pub(crate) struct Transfers {
     dirs: Option<[String; 2]>,
     /// At most [`limits::TRANSFERS`]. A slot keeps its index and its file.
     slots: Vec<Slot>,
+    /// The numbers of files that this node could neither read nor set aside. No slot gets one of them.
+    spared: Vec<usize>,
     /// Streams of named peers whose offers are being read.
     callers: Vec<(PeerId, Wait)>,
     /// For new offers that need acceptance.
@@ -67,11 +70,18 @@ impl Transfers {
     pub(crate) fn new(config: &Config, streams: &Streams, event_bus: &EventBus) -> Self {
         let dirs =
             config.kept.as_ref().and_then(|kept| Some([absolute(&kept.transfers)?, absolute(&kept.files)?]));
-        let mut slots = Vec::new();
+        let (mut slots, mut spared) = (Vec::new(), Vec::new());
         if let Some([dir, _]) = &dirs
             && Path::new(dir).exists()
         {
-            for record in (0..limits::TRANSFERS).filter_map(|index| Record::load(format!("{dir}/{index}"))) {
+            for number in 0..limits::TRANSFERS {
+                let file = format!("{dir}/{number}");
+                let Some(record) = Record::load(file.clone()) else {
+                    if store::exists(Path::new(&file)) {
+                        spared.push(number);
+                    }
+                    continue;
+                };
                 let mut slot = Slot::new(record);
                 if slot.state() == State::Preparing {
                     slot.end(State::Failed, "a broken upload");
@@ -88,6 +98,7 @@ impl Transfers {
             rules: Vec::new(),
             dirs,
             slots,
+            spared,
             callers: Vec::new(),
             paces: FlatMap::default(),
             reporter,
@@ -240,7 +251,8 @@ impl Transfers {
         if open >= limits::TRANSFERS_OPEN || with_peer >= limits::TRANSFERS_PER_PEER {
             return None;
         }
-        let index = if self.slots.len() < limits::TRANSFERS { self.slots.len() } else { free?.0 };
+        let has_room = self.slots.len() + self.spared.len() < limits::TRANSFERS;
+        let index = if has_room { self.slots.len() } else { free?.0 };
         let Offer { token, size, name, .. } = offer;
         let (state, cause, file) = (State::Preparing, String::new(), self.file_of(index).unwrap_or_default());
         let transfer =
@@ -259,7 +271,10 @@ impl Transfers {
         let is_unused = |file: &String| self.slots.iter().all(|slot| slot.record.file != *file);
         match self.slots.get(index) {
             Some(slot) => Some(slot.record.file.clone()),
-            None => (0..limits::TRANSFERS).map(|index| format!("{dir}/{index}")).find(is_unused),
+            None => (0..limits::TRANSFERS)
+                .filter(|number| !self.spared.contains(number))
+                .map(|number| format!("{dir}/{number}"))
+                .find(is_unused),
         }
     }
 

@@ -136,7 +136,7 @@ impl Worker {
         }
         record.transfer.offset = 0;
         record.set(State::Waiting, "");
-        record.save();
+        record.transfer.cause = record.save().unwrap_or_default();
         Ok(())
     }
 

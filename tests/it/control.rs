@@ -583,7 +583,7 @@ fn log_lines_have_the_requested_format() {
         fs::read_to_string(path).expect("text")
     };
     let start = "the identity comes from";
-    assert!(logged(&[], false).starts_with(&format!("[WARN  warren::program] {start}")));
+    assert!(logged(&[], false).starts_with(&format!("[WARN  warren::store::directory] {start}")));
     assert!(logged(&[], true).starts_with(&format!("<4>{start}")));
     assert!(logged(&["--log-format", "full"], true).starts_with("[WARN"));
     assert!(logged(&["--log-format", "plain"], false).starts_with(&format!("warn: {start}")));

@@ -9,12 +9,12 @@
 //! The best peer comes first. `missed` counts the starts of this node since the peer was last connected: a measure of
 //! age for machines without a correct clock. Unknown words and lines are skipped.
 
-use std::{fmt::Write as _, io, io::Read, path::Path, time::Instant};
+use std::{fmt::Write as _, io, path::Path, time::Instant};
 
 use libp2p::{Multiaddr, PeerId};
 
 use super::super::peer_of;
-use crate::{files, limits};
+use crate::{files, limits, store};
 
 /// The first line. Another number means another format.
 const HEADER: &str = "# warren address book 1";
@@ -130,15 +130,12 @@ pub fn from_text(text: &str) -> Contents {
 /// # Errors
 /// Those of the file system. Malformed contents are no error.
 pub fn load(path: &Path) -> io::Result<Contents> {
-    let file = match files::open(path) {
-        Ok(file) => file,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Contents::default()),
-        Err(e) => return Err(e),
-    };
-    let mut bytes = Vec::new();
-    file.take(limits::SAVED_FILE_BYTES).read_to_end(&mut bytes)?;
-    // Bytes that are not UTF-8 affect only their line.
-    Ok(from_text(&String::from_utf8_lossy(&bytes)))
+    match store::read(path, limits::SAVED_FILE_BYTES) {
+        // Bytes that are not UTF-8 affect only their line.
+        Ok(bytes) => Ok(from_text(&String::from_utf8_lossy(&bytes))),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Contents::default()),
+        Err(e) => Err(e),
+    }
 }
 
 /// Replaces a file atomically. Only its owner can read it.

@@ -1,11 +1,11 @@
 //! The token that clients need.
 
-use std::{fmt, io, io::Read, os::unix::fs::MetadataExt, path::Path};
+use std::{fmt, fs, io, os::unix::fs::MetadataExt, path::Path};
 
 use rustix::rand::{GetRandomFlags, getrandom};
 use subtle::ConstantTimeEq;
 
-use crate::{face::json::hex, files, limits};
+use crate::{face::json::hex, limits, store::StateFile};
 
 /// Random bytes in hexadecimal.
 #[derive(PartialEq)]
@@ -14,38 +14,24 @@ pub(super) struct Token(String);
 impl Token {
     /// The token in a file, which is created if it is missing. Without a file each start has a new token.
     pub(super) fn load(path: Option<&Path>) -> io::Result<Self> {
-        let Some(path) = path else { return Self::new() };
-        let name = path.display();
-        match Self::read(path) {
-            Ok(Some(token)) => return Ok(token),
-            Ok(None) => {
-                log::warn!(
-                    "a new token replaces the one in '{name}', which is invalid or open to other users"
-                );
+        // A longer file is no token.
+        let (file, bytes) = StateFile::open(path, 4 * limits::WEB_TOKEN_BYTES as u64);
+        if let (Some(path), Some(bytes)) = (path, bytes) {
+            let word = String::from_utf8_lossy(bytes.trim_ascii());
+            let is_token =
+                word.len() == 2 * limits::WEB_TOKEN_BYTES && word.bytes().all(|b| b.is_ascii_hexdigit());
+            if is_token && fs::metadata(path).is_ok_and(|file| file.mode() & 0o077 == 0) {
+                return Ok(Self(word.into()));
             }
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-            Err(e) => log::warn!("cannot read the web page's token in '{name}', so there is a new one: {e}"),
+            let name = path.display();
+            log::warn!("a new token replaces the one in '{name}', which is invalid or open to other users");
+            if !is_token && !word.is_empty() {
+                file.set_damaged();
+            }
         }
         let token = Self::new()?;
-        if let Err(e) = files::write_atomically(path, format!("{token}\n").as_bytes()) {
-            log::warn!(
-                "cannot keep the web page's token in '{name}', so the next start has another one: {e}"
-            );
-        }
+        file.write_now(format!("{token}\n").into_bytes());
         Ok(token)
-    }
-
-    /// `None`: the file has no token, or other users have access to it.
-    fn read(path: &Path) -> io::Result<Option<Self>> {
-        let file = files::open(path)?;
-        let is_private = file.metadata()?.mode() & 0o077 == 0;
-        let mut bytes = Vec::new();
-        // A longer file is no token.
-        file.take(4 * limits::WEB_TOKEN_BYTES as u64).read_to_end(&mut bytes)?;
-        let word = String::from_utf8_lossy(&bytes).trim().to_owned();
-        let is_token =
-            word.len() == 2 * limits::WEB_TOKEN_BYTES && word.bytes().all(|b| b.is_ascii_hexdigit());
-        Ok((is_private && is_token).then_some(Self(word)))
     }
 
     /// Generates a token.
@@ -72,7 +58,7 @@ impl fmt::Display for Token {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, os::unix::fs::PermissionsExt};
+    use std::os::unix::fs::PermissionsExt;
 
     use super::*;
     use crate::files::TestDir;

@@ -2,18 +2,17 @@
 
 use std::{
     net::IpAddr,
-    path::{Path, PathBuf},
+    path::Path,
     time::{Instant, SystemTime},
 };
 
-use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::{
     Clock, Timestamp,
-    reserve::{Bound, Renewal, load, save},
+    reserve::{Renewal, encode, load},
 };
-use crate::{config::current::Config, limits, on_thread::on_thread};
+use crate::{config::current::Config, limits, store::StateFile};
 
 /// systemd-timesyncd(8) makes this file when it has set the system clock.
 const SYNCHRONIZED: &str = "/run/systemd/timesync/synchronized";
@@ -21,30 +20,22 @@ const SYNCHRONIZED: &str = "/run/systemd/timesync/synchronized";
 /// A [`Clock`] and its file, if it has one.
 pub struct PersistentClock {
     clock: Clock,
-    file: Option<PathBuf>,
+    file: StateFile,
     /// See [`Self::wait_for_time`].
     waits_until: Option<Instant>,
-    /// The end of the write that runs on a thread.
-    written: Option<Receiver<()>>,
 }
 
 impl PersistentClock {
     /// Continues from the latest timestamp that an earlier run may have issued.
     pub(crate) fn from_config(config: &Config) -> Self {
         // Messages of plain rooms have no timestamp.
-        let file = config.kept.as_ref().filter(|_| !config.plain).map(|kept| kept.clock.clone());
-        let persisted = file.as_ref().and_then(|path| {
-            load(path).unwrap_or_else(|e| {
-                let path = path.display();
-                log::warn!("'{path}' cannot be read, so this node uses only the system clock: {e}");
-                None
-            })
-        });
+        let (file, persisted) =
+            load(config.kept.as_ref().filter(|_| !config.plain).map(|kept| kept.clock.as_path()));
         let mut clock = Clock::new(persisted.map(|(bound, _)| bound), SystemTime::now(), Instant::now());
         if persisted.is_some_and(|(_, is_same_boot)| is_same_boot || Path::new(SYNCHRONIZED).exists()) {
             clock.trust(SystemTime::now());
         }
-        PersistentClock { clock, file, waits_until: None, written: None }
+        PersistentClock { clock, file, waits_until: None }
     }
 
     /// Until when a message that can wait should do so, because a neighbour or NTP may yet confirm the time. The wait begins
@@ -106,7 +97,7 @@ impl PersistentClock {
 
     /// The clock has advanced: writes a higher bound if little is left of the last one.
     fn persist_bound(&mut self) {
-        if self.file.is_some()
+        if self.file.is_on_disk()
             && let Some(renewal) = self.clock.wanted_bound(SystemTime::now(), Instant::now())
         {
             self.persist(renewal);
@@ -118,28 +109,11 @@ impl PersistentClock {
         if let Some(bound) = self.clock.end() {
             self.persist(Renewal { bound, is_urgent: true });
         }
-        self.file = None;
+        self.file = StateFile::default();
     }
 
     /// Flash may take a second for it, so only an urgent one is waited for.
-    fn persist(&mut self, Renewal { bound, is_urgent }: Renewal) {
-        let Some(path) = self.file.clone() else { return };
-        // Two writes would share one temporary file.
-        if let Some(written) = self.written.take() {
-            let _ = written.recv_blocking();
-        }
-        if is_urgent {
-            return write(&path, bound);
-        }
-        match on_thread(move || write(&path, bound)) {
-            Ok(written) => self.written = Some(written),
-            Err(e) => log::warn!("the upper bound of the clock cannot be written: {e}"),
-        }
-    }
-}
-
-fn write(path: &Path, bound: Bound) {
-    if let Err(e) = save(path, bound) {
-        log::warn!("'{}' cannot be written, so a reboot may set this node's clock back: {e}", path.display());
+    fn persist(&self, Renewal { bound, is_urgent }: Renewal) {
+        if is_urgent { self.file.write_now(encode(bound)) } else { self.file.write(encode(bound)) }
     }
 }

@@ -16,14 +16,12 @@
 //! instead, if it learns that time before its first message.
 
 use std::{
-    io,
-    io::Read,
     path::Path,
     time::{Duration, Instant},
 };
 
 use super::{LAST_PLAUSIBLE_MS, Timestamp};
-use crate::{files, limits};
+use crate::{limits, store, store::StateFile};
 
 /// The first line. Another number means another format.
 const HEADER: &str = "# warren clock 1";
@@ -146,36 +144,26 @@ impl UpperBound {
     }
 }
 
-/// Reads the file: the bound, and whether the machine has been up since it was written. `None` if there is no file, or if its
-/// time is not plausible.
-///
-/// # Errors
-/// Those of the file system.
-pub(super) fn load(path: &Path) -> io::Result<Option<(Bound, bool)>> {
-    match read(path) {
-        Ok(text) => Ok(from_text(&text, &boot_id())),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(e),
+/// Opens the file. Returns its bound, if it has a plausible one, and whether the machine has been up since that was written.
+pub(super) fn load(path: Option<&Path>) -> (StateFile, Option<(Bound, bool)>) {
+    let (file, bytes) = StateFile::open(path, limits::CLOCK_FILE_BYTES);
+    let bytes = bytes.unwrap_or_default();
+    let persisted = from_text(&String::from_utf8_lossy(&bytes), &boot_id());
+    if persisted.is_none() && !bytes.is_empty() {
+        file.set_damaged();
     }
+    (file, persisted)
 }
 
-/// Replaces the file atomically.
-///
-/// # Errors
-/// Those of the file system. The node can run without the file, so the caller logs the error and continues.
-pub(super) fn save(path: &Path, bound: Bound) -> io::Result<()> {
-    files::write_atomically(path, to_text(bound, &boot_id()).as_bytes())
-}
-
-fn read(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    files::open(path)?.take(limits::CLOCK_FILE_BYTES).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).trim_end().to_owned())
+/// What the file has for a bound.
+pub(super) fn encode(bound: Bound) -> Vec<u8> {
+    to_text(bound, &boot_id()).into_bytes()
 }
 
 /// Empty where there is no `/proc`.
 fn boot_id() -> String {
-    read(Path::new("/proc/sys/kernel/random/boot_id")).unwrap_or_default()
+    let id = store::read(Path::new("/proc/sys/kernel/random/boot_id"), limits::CLOCK_FILE_BYTES);
+    String::from_utf8_lossy(id.unwrap_or_default().trim_ascii()).into()
 }
 
 fn to_text(Bound { until, lead }: Bound, boot_id: &str) -> String {

@@ -211,5 +211,19 @@ impl PrivateRooms {
 
     pub fn tidy(&mut self, _: Timestamp) {}
 
+    pub(crate) fn doubt(&self) -> Option<&str> {
+        None
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Room> {
+        std::iter::empty()
+    }
+
+    pub(crate) fn store(&mut self) -> Option<&crate::store::StateFile> {
+        None
+    }
+
+    pub(crate) fn open_when_stored(&mut self) {}
+
     pub async fn save(&mut self) {}
 }

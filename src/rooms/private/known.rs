@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{Access, Role, RoomId, Secret, notice::Revision};
+use super::{Access, Role, RoomId, Secret, notice::Revision, stored::StoredRoom};
 use crate::rooms::Room;
 
 /// A private room under its local name.
@@ -29,17 +29,19 @@ pub(super) struct Lock {
     pub(super) secret: Secret,
     /// The latest notice that does not open it.
     pub(super) refused: Revision,
+    /// What the file has for a room that this identity cannot open. It is written back unchanged: another identity may.
+    pub(super) unread: Option<Box<StoredRoom>>,
 }
 
 impl Lock {
     pub(super) fn new(secret: Secret, refused: Revision) -> Self {
-        Lock { secret, refused }
+        Lock { secret, refused, unread: None }
     }
 
     /// Of a room of which nothing is known but its name.
-    pub(super) fn lost() -> Self {
+    pub(super) fn lost(stored: StoredRoom) -> Self {
         let secret = Secret::new(Role::Member, 0, [0; 16], [0; 16], &[]);
-        Lock { secret, refused: Revision { time: 1, ..Revision::default() } }
+        Lock { secret, refused: Revision { time: 1, ..Revision::default() }, unread: Some(Box::new(stored)) }
     }
 
     pub(super) fn is_lost(&self) -> bool {

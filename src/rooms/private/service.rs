@@ -11,16 +11,17 @@
 //! A peer that does not know the room learns nothing. Any other gets the notice, which only its recipients can open.
 
 mod exchange;
+mod storing;
 
 use std::{
     collections::VecDeque,
     io,
-    path::PathBuf,
     time::{Duration, Instant},
 };
 
 use async_channel::Receiver;
 use libp2p::{PeerId, identity::Keypair};
+use smol::future;
 
 use self::exchange::{Exchanged, Message};
 pub use self::exchange::{Incoming, PROTOCOL};
@@ -36,17 +37,16 @@ use crate::{
     api::current::Refusal,
     base64,
     config::current::Config,
-    files,
     flat::{FlatMap, FlatSet},
     limits,
-    on_thread::on_thread,
-    protocols::{Protocol, Streams},
+    protocols::{Protocol, StreamEvent, Streams},
     rate_limit::Bucket,
     rooms::{
         Room,
         clock::Timestamp,
         envelope::{self, OpenError},
     },
+    store::StateFile,
 };
 
 /// The private rooms.
@@ -68,11 +68,12 @@ pub struct PrivateRooms {
     /// When to change what an owner has to.
     tidy: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
-    /// `None`: a temporary identity.
-    file: Option<PathBuf>,
-    /// When to write the file.
-    save: Option<Instant>,
-    saving: Option<Receiver<io::Result<()>>>,
+    file: StateFile,
+    is_unsaved: bool,
+    /// See [`Self::open_when_stored`].
+    storing: Option<Receiver<io::Result<()>>>,
+    /// See [`Self::doubt`].
+    doubt: Option<String>,
 }
 
 /// What has happened to a room.
@@ -93,10 +94,7 @@ pub enum PrivateEvent {
 impl PrivateRooms {
     pub(crate) fn from_config(config: &Config, key: &Keypair, streams: &Streams) -> Self {
         let own = Identity { key: key.clone(), peer: key.public().to_peer_id() };
-        let file = config.kept.as_ref().filter(|_| !config.plain).map(|kept| kept.private_rooms.clone());
-        // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
-        let known = config.private_rooms.as_ref().filter(|_| !config.plain);
-        let rooms = known.map(|file| stored::load(file, &own)).unwrap_or_default();
+        let (rooms, file, doubt) = storing::open(config, &own);
         PrivateRooms {
             own,
             rooms,
@@ -110,8 +108,9 @@ impl PrivateRooms {
             tidy: None,
             events: VecDeque::new(),
             file,
-            save: None,
-            saving: None,
+            is_unsaved: false,
+            storing: None,
+            doubt,
         }
     }
 
@@ -211,7 +210,7 @@ impl PrivateRooms {
                 Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
                 Entrance::Closed(lock) => *lock = Lock::new(secret.clone(), Revision::default()),
             }
-            self.save_soon();
+            self.is_unsaved = true;
             self.ask_all(&name);
             return Ok(name);
         }
@@ -232,6 +231,12 @@ impl PrivateRooms {
 
     /// Founds a room.
     pub(crate) fn found_room(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
+        if let Some(why) = self.file.obstacle() {
+            return Err(Refusal::NotStored(why.into()));
+        }
+        if !self.file.is_on_disk() {
+            log::warn!("'{name}' is private only until this node ends; --state-dir keeps its keys");
+        }
         let access = Access::found(name, &self.own, time).map_err(|e| Refusal::Private(e.to_string()))?;
         self.insert(name, Known { is_confirmed: true, ..Known::new(Entrance::Open(Box::new(access))) })
     }
@@ -241,7 +246,7 @@ impl PrivateRooms {
             return Err(Refusal::TooManyRooms);
         }
         self.rooms.insert(name.clone(), known);
-        self.save_soon();
+        self.is_unsaved = true;
         Ok(())
     }
 
@@ -298,7 +303,7 @@ impl PrivateRooms {
         let is_forgotten = self.rooms.get(name).is_some_and(may_go);
         if is_forgotten {
             self.rooms.remove(name);
-            self.save_soon();
+            self.is_unsaved = true;
         }
         is_forgotten
     }
@@ -351,22 +356,33 @@ impl PrivateRooms {
 
     /// Waits for the next event, which is for [`Self::on_event`].
     pub async fn next(&mut self) -> Incoming {
-        self.protocol.next().await
+        let Self { protocol, storing, .. } = self;
+        let stored = async {
+            let Some(written) = storing else { return future::pending().await };
+            // The client gets the result.
+            let _ = written.recv().await;
+            *storing = None;
+            StreamEvent::Done(Exchanged::Nothing)
+        };
+        future::or(stored, protocol.next()).await
     }
 
     /// What has happened, and to which room.
     pub fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
-        self.events.pop_front()
+        if self.has_event() { self.events.pop_front() } else { None }
+    }
+
+    fn has_event(&self) -> bool {
+        self.events.front().is_some_and(|(_, event)| *event != PrivateEvent::Opened || self.storing.is_none())
     }
 
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let is_ready = !self.events.is_empty() || !self.queue.is_empty() && self.protocol.has_room();
+        let is_ready =
+            self.is_unsaved || self.has_event() || !self.queue.is_empty() && self.protocol.has_room();
         let settled = self.rooms.values().filter_map(|known| known.settled);
-        // The end of a write does not wake the node.
-        let save = self.save.map(|at| if self.saving.is_some() { now + limits::NOTICE_SETTLE } else { at });
         let times = is_ready.then_some(now).into_iter().chain(settled);
-        times.chain(self.retry).chain(self.tidy).chain(save).min()
+        times.chain(self.retry).chain(self.tidy).min()
     }
 
     /// Does what is due.
@@ -385,7 +401,7 @@ impl PrivateRooms {
         let settled = self.rooms.iter_mut().filter(|(_, known)| known.settled.is_some_and(|at| at <= now));
         let settled: Vec<Room> = settled.map(|(name, _)| name.clone()).collect();
         settled.iter().for_each(|name| self.confirm(name));
-        self.poll_file(now);
+        self.store();
     }
 
     fn ask_again(&mut self, now: Instant) {
@@ -422,45 +438,6 @@ impl PrivateRooms {
                 self.queue.push_back((name, *peer));
             }
         }
-    }
-
-    /// At once: a room that is forgotten would be a public one of the same name.
-    fn save_soon(&mut self) {
-        self.save = Some(Instant::now());
-    }
-
-    fn poll_file(&mut self, now: Instant) {
-        if let Some(Err(e)) = self.saving.as_ref().and_then(|saving| saving.try_recv().ok()) {
-            log::warn!("cannot write the file of private rooms, and try again later: {e}");
-            self.save = Some(now + limits::PRIVATE_SAVE_RETRY);
-        }
-        self.saving = self.saving.take().filter(|saving| !saving.is_closed() || !saving.is_empty());
-        if self.saving.is_none() && self.save.take_if(|save| *save <= now).is_some() {
-            match self.write().map(on_thread) {
-                Some(Ok(saving)) => self.saving = Some(saving),
-                Some(Err(_)) => self.save = Some(now + limits::PRIVATE_SAVE_RETRY),
-                None => {}
-            }
-        }
-    }
-
-    /// Writes the file, if that is not done.
-    pub async fn save(&mut self) {
-        let has_failed = match self.saving.take() {
-            Some(saving) => !matches!(saving.recv().await, Ok(Ok(()))),
-            None => false,
-        };
-        if (self.save.take().is_some() || has_failed)
-            && let Some(write) = self.write()
-            && let Err(e) = write()
-        {
-            log::warn!("cannot write the file of private rooms: {e}");
-        }
-    }
-
-    fn write(&self) -> Option<impl FnOnce() -> io::Result<()> + Send + 'static + use<>> {
-        let (file, bytes) = (self.file.clone()?, stored::encode(&self.rooms));
-        Some(move || files::write_atomically(&file, &bytes))
     }
 
     /// A peer has handed on a notice.
@@ -573,7 +550,7 @@ impl PrivateRooms {
         if matches!(event, PrivateEvent::Closed(_)) {
             self.retry.get_or_insert(Instant::now() + limits::NOTICE_RETRY);
         }
-        self.save_soon();
+        self.is_unsaved = true;
         self.events.push_back((name.clone(), event));
         self.ask_all(name);
     }

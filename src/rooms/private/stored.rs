@@ -1,7 +1,5 @@
 //! The file with the private rooms of a node: `warren private rooms 1`, a line feed, and a protobuf.
 
-use std::path::Path;
-
 use prost::Message as _;
 
 use super::{
@@ -10,9 +8,12 @@ use super::{
     notice::Revision,
     secret::{Seed, Ticket},
 };
-use crate::{files, flat::FlatMap, limits, rooms::Room};
+use crate::{flat::FlatMap, limits, rooms::Room};
 
 const MAGIC: &[u8] = b"warren private rooms 1\n";
+
+/// Bytes of the largest file.
+pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS * (limits::NOTICE_BYTES + 512)) as u64;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Stored {
@@ -21,7 +22,7 @@ struct Stored {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct StoredRoom {
+pub(super) struct StoredRoom {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(bytes = "vec", tag = "2")]
@@ -42,39 +43,30 @@ struct StoredRoom {
     sender: Vec<u8>,
 }
 
-/// Reads the file. What is damaged is left out, with a warning.
-pub(super) fn load(path: &Path, own: &Identity) -> FlatMap<Room, Known> {
-    let most = limits::PRIVATE_ROOMS * limits::NOTICE_BYTES;
-    let mut rooms = FlatMap::default();
-    let bytes = match files::open(path).and_then(|_| files::read_any(path, most as u64)) {
-        Ok(bytes) => bytes,
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => return rooms,
-        Err(e) => {
-            log::warn!("cannot read '{}', so its private rooms need new invitations: {e}", path.display());
-            return rooms;
-        }
-    };
-    let Some(stored) = bytes.strip_prefix(MAGIC).and_then(|bytes| Stored::decode(bytes).ok()) else {
-        log::warn!("'{}' is damaged, so its private rooms need new invitations", path.display());
-        return rooms;
-    };
+/// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left.
+pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, bool) {
+    let (mut stored, mut rooms) = (Stored::default(), FlatMap::default());
+    let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|bytes| stored.merge(bytes).is_ok());
     for room in stored.rooms {
-        let Ok(name) = room.name.parse::<Room>() else { continue };
-        let entrance = entrance(room, own).unwrap_or_else(|| {
-            log::info!("'{}' has no key of this node for the room '{name}'", path.display());
-            Entrance::Closed(Lock::lost())
+        let Ok(name) = room.name.parse::<Room>() else {
+            is_whole = false;
+            continue;
+        };
+        let entrance = entrance(&room, own).unwrap_or_else(|| {
+            log::info!("the file of private rooms has no key of this node for the room '{name}'");
+            Entrance::Closed(Lock::lost(room))
         });
         rooms.insert(name, Known::new(entrance));
     }
-    rooms
+    (rooms, is_whole)
 }
 
-fn entrance(room: StoredRoom, own: &Identity) -> Option<Entrance> {
+fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
     if !room.secret.is_empty() {
-        let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender };
+        let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
         return Some(Entrance::Closed(Lock::new(room.secret.parse().ok()?, revision)));
     }
-    let seed = Seed::try_from(room.seed).ok();
+    let seed = Seed::try_from(room.seed.as_slice()).ok();
     let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
     let ticket = seed.zip(role).map(|(seed, role)| Ticket { role, seed });
     Access::open(&room.notice, own, ticket).ok().map(|access| Entrance::Open(Box::new(access)))
@@ -85,6 +77,7 @@ pub(super) fn encode(rooms: &FlatMap<Room, Known>) -> Vec<u8> {
     let stored = |(name, known): (&Room, &Known)| {
         let name = name.as_str().to_owned();
         match &known.entrance {
+            Entrance::Closed(Lock { unread: Some(room), .. }) => StoredRoom::clone(room),
             Entrance::Closed(lock) => {
                 let Revision { epoch, time, sender } = lock.refused.clone();
                 let secret = lock.secret.to_string();

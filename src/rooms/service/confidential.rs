@@ -48,9 +48,8 @@ pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option
 impl Rooms {
     /// The name of a room on the wire. `None`: it is private, and closed.
     pub(super) fn topic(&self, room: &Room) -> Option<Room> {
-        let was_private = self.joined.get(room).is_some_and(|state| state.is_private);
-        // A room that this node was removed from does not become a public one.
-        if was_private && !self.private.has(room) { None } else { self.private.topic(room) }
+        // A room whose key is gone does not become a public one.
+        if self.is_keyless(room) { None } else { self.private.topic(room) }
     }
 
     /// The name under which members of a room find each other in the DHT. It stays when the key changes.
@@ -220,7 +219,8 @@ impl Rooms {
     /// once more.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let left = self.part(room, cx);
-        if self.private.forget(room, left.is_ok()) { Ok(()) } else { left }
+        let is_forgotten = self.private.forget(room, left.is_ok()) || self.is_keyless(room);
+        if is_forgotten && self.names.forget(room) { Ok(()) } else { left }
     }
 
     /// A peer speaks the protocol of private rooms.
@@ -238,14 +238,15 @@ impl Rooms {
         cx: &mut Context<'_>,
     ) -> Result<Room, Refusal> {
         self.check_private(name)?;
-        let name = self.private.redeem(name, secret, self.clock.time())?;
-        self.join_room(name.clone(), cx)?;
-        Ok(name)
+        let was_keyless = self.is_keyless(name);
+        let here = self.private.redeem(name, secret, self.clock.time())?;
+        self.join_private(&here, was_keyless && here == *name, cx)?;
+        Ok(here)
     }
 
-    /// Whether only invited peers read a room.
-    pub fn is_private(&self, room: &Room) -> bool {
-        self.private.has(room)
+    /// See [`PrivateRooms::open_when_stored`].
+    pub(crate) fn open_when_stored(&mut self) {
+        self.private.open_when_stored();
     }
 
     /// The secret of a new invitation to a room. `None`: the room is public. `role`: make it private, if it is new.
@@ -255,6 +256,11 @@ impl Rooms {
         role: Option<Role>,
         cx: &mut Context<'_>,
     ) -> Result<Option<Secret>, Refusal> {
+        let was_keyless = self.is_keyless(name);
+        // A new room of that name would not be the one that its members are in.
+        if was_keyless && (role.is_none() || self.names.is_private(name).is_some()) {
+            return Err(self.why_closed(name));
+        }
         if !self.private.has(name) {
             if role.is_none() {
                 return Ok(None);
@@ -262,7 +268,7 @@ impl Rooms {
             self.check_private(name)?;
             self.private.found_room(name, self.clock.tick())?;
         }
-        self.join_room(name.clone(), cx)?;
+        self.join_private(name, was_keyless, cx)?;
         let time = self.clock.tick();
         self.private.invite_to(name, role.unwrap_or(Role::Member), time).map(Some)
     }

@@ -1,13 +1,13 @@
 //! Whose messages are not shown. A face mutes a peer, and until one of them ends that, no face shows its messages. The operator
 //! denies a peer, and this node ignores its messages.
 
-use std::{io, time::Instant};
+use std::time::Instant;
 
 use libp2p::PeerId;
 
 use super::{Rooms, confidential::recall};
 use crate::{
-    api::current::{Answer, Earlier, Event, Message, MessageId, Refusal, Stats},
+    api::current::{Answer, Earlier, Message, MessageId, Refusal, Stats},
     config::current::Config,
     features, limits,
     rooms::{
@@ -121,13 +121,6 @@ impl Rooms {
     pub(super) fn mark_author(&self, message: &mut Message) {
         if let (Some(author), Some(nick)) = (&message.author, message.nick.take()) {
             message.nick = Some(self.mark_taken(&message.room, author, nick));
-        }
-    }
-
-    pub(super) fn on_muted_saved(&mut self, result: io::Result<()>) {
-        if let Some(problem) = self.muted.on_saved(result) {
-            log::warn!("{problem}");
-            self.event_bus.emit(Event::Problem(problem));
         }
     }
 

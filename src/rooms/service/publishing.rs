@@ -82,9 +82,7 @@ impl Rooms {
     ) {
         let sealed = self.check(room, content).and_then(|(room, body)| {
             let sealed = self.seal(&room, &body).map_err(|e| Refusal::Publish(e.to_string()))?;
-            let sealed = sealed.ok_or_else(|| {
-                self.private.why_refused(&room).map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted)
-            })?;
+            let sealed = sealed.ok_or_else(|| self.why_closed(&room))?;
             Ok((room, body, sealed))
         });
         match sealed {
@@ -130,20 +128,15 @@ impl Rooms {
     /// Refuses a text for a public room that has an invitation to a private one, or a line of it.
     fn check_secret(&mut self, room: &Room, text: &str) -> Result<(), SendError> {
         let is_secret =
-            !self.was_private(room) && self.invitations.feed(text, false, Instant::now()).is_some();
+            !self.is_private(room) && self.invitations.feed(text, false, Instant::now()).is_some();
         if is_secret { Err(SendError::Secret) } else { Ok(()) }
-    }
-
-    /// Whether a room was private when this node joined it. It stays so for a member that was removed.
-    fn was_private(&self, room: &Room) -> bool {
-        self.joined.get(room).is_some_and(|state| state.is_private)
     }
 
     /// Lets the faces know which rooms this node is in, and which of them are private.
     pub(super) fn show_rooms(&self) {
         let mut rooms = Vec::new();
         for room in &self.order {
-            rooms.push((room.clone(), self.was_private(room)));
+            rooms.push((room.clone(), self.is_private(room)));
         }
         self.event_bus.set_rooms(rooms);
     }

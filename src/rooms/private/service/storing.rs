@@ -1,0 +1,72 @@
+//! The file of private rooms in the store.
+
+use super::{Identity, Known, PrivateRooms, stored};
+use crate::{
+    config::current::{Config, IdentitySource},
+    files,
+    flat::FlatMap,
+    rooms::Room,
+    store::{self, StateFile},
+};
+
+/// Returns the rooms, their file, and the [doubt](PrivateRooms::doubt).
+pub(super) fn open(config: &Config, own: &Identity) -> (FlatMap<Room, Known>, StateFile, Option<String>) {
+    // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
+    let Some(path) = config.private_rooms.as_deref().filter(|_| !config.plain) else {
+        return Default::default();
+    };
+    let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES);
+    let obstacle = file.obstacle().map(String::from);
+    if config.kept.is_none() {
+        file = match &config.identity {
+            // The user did not ask for a temporary identity, and no other node has the key.
+            IdentitySource::State(key) if files::open(key).is_err() => {
+                StateFile::refusing(format!("this node cannot keep its key in '{}'", key.display()))
+            }
+            _ => StateFile::default(),
+        };
+    }
+    let (rooms, is_whole) = bytes.map_or((FlatMap::default(), true), |bytes| stored::decode(&bytes, own));
+    if !is_whole {
+        file.set_damaged();
+        file.write_now(stored::encode(&rooms));
+    }
+    let damaged = store::damaged_copy(path).or_else(|| (!is_whole).then(|| path.into()));
+    let doubt = damaged.map(|damaged| {
+        let damaged = damaged.display();
+        format!(
+            "'{damaged}' is a damaged file of private rooms; restore a backup or get new invitations, then remove it and restart"
+        )
+    });
+    (rooms, file, obstacle.or(doubt))
+}
+
+impl PrivateRooms {
+    /// Why the user may have private rooms that this node does not know, and what to do.
+    pub(crate) fn doubt(&self) -> Option<&str> {
+        self.doubt.as_deref()
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Room> {
+        self.rooms.keys()
+    }
+
+    /// Begins to write what has changed, and returns the file.
+    pub(crate) fn store(&mut self) -> Option<&StateFile> {
+        if std::mem::take(&mut self.is_unsaved) {
+            self.file.write(stored::encode(&self.rooms));
+        }
+        Some(&self.file)
+    }
+
+    /// A client waits until its invitation is stored. It gets that answer before it hears that the room has opened.
+    pub(crate) fn open_when_stored(&mut self) {
+        self.storing = Some(self.file.written());
+    }
+
+    /// Writes the file, if that is not done.
+    pub async fn save(&mut self) {
+        self.store();
+        self.file.flush().await;
+    }
+}

@@ -1,0 +1,95 @@
+//! The state directory belongs to the node that holds the lock of the key in it.
+
+use std::{
+    fs,
+    os::fd::AsFd,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
+
+use libp2p::identity::Keypair;
+use rustix::{fs::FlockOperation, io::Errno};
+
+use crate::{
+    config::current::{Config, IdentitySource, Kept},
+    files,
+    identity::{self, IdentityError},
+    limits,
+};
+
+/// Why a node has no key.
+pub(crate) enum NoKey {
+    File(IdentityError),
+    /// Another node holds the lock of this file.
+    InUse(String),
+}
+
+/// Another process holds a lock.
+pub(crate) struct InUse;
+
+/// Returns the node's key and its lock, which keeps a second node from using the same identity and files: each of them would lose
+/// half of its peers to the other. `patience`: how long another node may take to release the lock.
+///
+/// A node that has to do with a temporary identity gets no files, since they belong to another one.
+pub(crate) fn open_directory(
+    config: &mut Config,
+    patience: Duration,
+) -> Result<(Keypair, Option<fs::File>), NoKey> {
+    let (path, is_named) = match &config.identity {
+        IdentitySource::Seed(seed) => {
+            log::warn!(
+                "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
+            );
+            return Ok((identity::from_seed(*seed), None));
+        }
+        IdentitySource::Temporary => {
+            log::warn!("no home directory: using a temporary identity (--identity sets a permanent one)");
+            return Ok((identity::generate(), None));
+        }
+        IdentitySource::File(path) => (path, true),
+        IdentitySource::State(path) => (path, false),
+    };
+    match identity::load_or_create(path, identity::generate).map(|key| (key, lock(path, patience))) {
+        Ok((key, Ok(lock))) => {
+            files::remove_leftovers(path);
+            if let Some(kept) = &config.kept {
+                remove_leftovers(kept);
+            }
+            return Ok((key, lock));
+        }
+        Ok((_, Err(InUse))) if is_named => return Err(NoKey::InUse(path.display().to_string())),
+        Ok((_, Err(InUse))) => log::warn!(
+            "another warren uses '{}'; this one uses a temporary identity (--state-dir sets a permanent one)",
+            path.display()
+        ),
+        // A machine whose disk is full or read-only can still take part in rooms.
+        Err(e @ (IdentityError::Read(..) | IdentityError::Write(..)))
+            if !is_named && !config.needs_key_file =>
+        {
+            log::warn!("{e}; using a temporary identity");
+        }
+        Err(e) => return Err(NoKey::File(e)),
+    }
+    config.kept = None;
+    Ok((identity::generate(), None))
+}
+
+fn remove_leftovers(kept: &Kept) {
+    kept.all().into_iter().for_each(|path| files::remove_leftovers(path));
+    files::remove_leftovers(&super::with_suffix(&kept.private_rooms, ".names"));
+}
+
+/// Locks a file or a directory until the result is dropped. A file system without locks is not an error.
+pub(crate) fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
+    let Ok(file) = fs::File::open(path) else { return Ok(None) };
+    let began = Instant::now();
+    while rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
+    {
+        if began.elapsed() >= patience {
+            return Err(InUse);
+        }
+        thread::sleep(limits::CONTROL_LOCK);
+    }
+    Ok(Some(file))
+}
