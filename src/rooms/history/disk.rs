@@ -1,8 +1,11 @@
 //! History in a directory, so that it outlasts the last member that runs.
 //!
-//! New messages are written together, as a file of their own that is complete or missing, whenever the power goes. Flash is
-//! written rarely: [`limits::HISTORY_SAVE`]. When there are many files, one with all that is remembered takes their place.
-//! A damaged message is left out, and never a reason not to start.
+//! New messages are written together, and flash is written rarely: [`limits::HISTORY_SAVE`]. A retained value is written within
+//! seconds. A write adds to the latest file of this run while that is small, and otherwise makes a new one, which is complete or
+//! missing whenever the power goes. When there are many files, one with all that is remembered takes their place.
+//!
+//! The directory may have other files. Only those count as warren's that have both its kind of name and its first line, and no
+//! other is replaced or removed. A damaged message is left out, and its file is set aside where it would be removed.
 //!
 //! ```text
 //!   00000007.log     "warren history 1\n", then each message:
@@ -12,7 +15,6 @@
 
 use std::{
     fs, io,
-    io::Read as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::Instant,
@@ -22,7 +24,7 @@ use async_channel::Receiver;
 use sha2::{Digest, Sha256};
 
 use super::log::History;
-use crate::{files, limits, on_thread::on_thread, rooms::Room};
+use crate::{files, limits, on_thread::on_thread, rooms::Room, store};
 
 const MAGIC: &[u8] = b"warren history 1\n";
 
@@ -41,10 +43,18 @@ pub struct Disk {
     /// The next file has all that is remembered, and replaces the others.
     is_whole: bool,
     due: Option<Instant>,
-    /// The numbers of the files.
-    files: Vec<u32>,
+    /// When the latest write began.
+    written: Option<Instant>,
+    /// The files that a whole one replaces: their numbers, and whether they are damaged.
+    files: Vec<(u32, bool)>,
+    /// The number of the latest file.
+    latest: Option<u32>,
+    /// Bytes that may still be added to it. 0 also if its end is in doubt.
+    slack: usize,
     /// The write under way.
     saving: Option<Receiver<Saved>>,
+    /// It replaces the other files.
+    is_replacing: bool,
     is_failing: bool,
 }
 
@@ -52,10 +62,8 @@ pub struct Disk {
 #[derive(Debug)]
 pub struct Saved {
     result: io::Result<()>,
-    /// The new file.
-    number: u32,
-    /// Whether it replaces the others.
-    is_whole: bool,
+    /// The new file, if there is one.
+    number: Option<u32>,
 }
 
 impl Disk {
@@ -69,31 +77,35 @@ impl Disk {
         for entry in fs::read_dir(&dir)? {
             let name = entry?.file_name();
             let Some(name) = name.to_str() else { continue };
-            match name.strip_suffix(".log").and_then(|number| number.parse().ok()) {
-                Some(number) => numbers.push(number),
-                None if name.ends_with(".tmp") => {
-                    let path = dir.join(name);
-                    log::warn!(
-                        "removed '{}', whose write was interrupted: what was new is lost",
-                        path.display()
-                    );
-                    // If this fails, it only takes space.
-                    let _ = fs::remove_file(path);
-                }
-                None => {}
+            if let Some(number) = number_of(name) {
+                numbers.push(number);
+            } else if files::target_of(name).and_then(number_of).is_some() {
+                remove_leftover(&dir.join(name));
             }
         }
         numbers.sort_unstable();
-        for number in &numbers {
-            let path = path(&dir, *number);
-            match read(&path) {
+        let (mut files, mut has_foreign) = (Vec::new(), false);
+        for number in numbers {
+            let path = path(&dir, number);
+            let name = path.display();
+            // A user's file may be large.
+            if !store::read(&path, MAGIC.len() as u64).is_ok_and(|head| head == MAGIC) {
+                if !std::mem::replace(&mut has_foreign, true) {
+                    log::warn!(
+                        "'{name}' is another program's, or a later warren's, or begins with damaged bytes; such files are left alone"
+                    );
+                }
+                continue;
+            }
+            match store::read(&path, 2 * limits::HISTORY_BYTES_MOST) {
                 Ok(bytes) => {
                     let damaged = decode(&bytes, found);
                     if damaged > 0 {
-                        log::warn!("left out {damaged} damaged bytes of '{}'", path.display());
+                        log::warn!("left out {damaged} damaged bytes of '{name}'");
                     }
+                    files.push((number, damaged > 0));
                 }
-                Err(e) => log::warn!("cannot read '{}': {e}", path.display()),
+                Err(e) => log::warn!("cannot read '{name}': {e}"),
             }
         }
         Ok(Disk {
@@ -102,10 +114,28 @@ impl Disk {
             pending_bytes: 0,
             is_whole: false,
             due: None,
-            files: numbers,
+            written: None,
+            latest: files.last().map(|(number, _)| *number),
+            files,
+            slack: 0,
             saving: None,
+            is_replacing: false,
             is_failing: false,
         })
+    }
+
+    /// The files of earlier runs have messages that this node cannot read now, and may later: none of them is removed.
+    pub(crate) fn spare_files(&mut self) {
+        self.files.clear();
+    }
+
+    /// The message that was just added is a retained value.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        let soon = now + limits::RETAINED_SAVE;
+        let soon = self.written.map_or(soon, |written| soon.max(written + limits::RETAINED_SAVE_EVERY));
+        if !self.is_failing {
+            self.due = self.due.min(Some(soon));
+        }
     }
 
     /// A message is to be written.
@@ -131,6 +161,7 @@ impl Disk {
     /// Writes what is due.
     pub fn poll(&mut self, history: &History, now: Instant) {
         if self.due.is_some_and(|due| due <= now) {
+            self.written = Some(now);
             self.save(history);
         }
     }
@@ -142,20 +173,20 @@ impl Disk {
             None => std::future::pending().await,
         };
         // Without a result the thread has panicked, and nothing is written.
-        saved.unwrap_or(Saved { result: Err(io::ErrorKind::BrokenPipe.into()), number: 0, is_whole: false })
+        saved.unwrap_or(Saved { result: Err(io::ErrorKind::BrokenPipe.into()), number: None })
     }
 
-    pub fn on_saved(&mut self, Saved { result, number, is_whole }: Saved, now: Instant) {
+    pub fn on_saved(&mut self, Saved { result, number }: Saved, now: Instant) {
         self.saving = None;
         match result {
             Ok(()) => {
-                if is_whole {
-                    for old in self.files.drain(..) {
-                        // What is left of it is read twice, and known.
-                        let _ = fs::remove_file(path(&self.dir, old));
-                    }
+                if std::mem::take(&mut self.is_replacing) {
+                    self.files.clear();
                 }
-                self.files.push(number);
+                if let Some(number) = number {
+                    self.files.push((number, false));
+                    self.latest = Some(number);
+                }
                 self.is_failing = false;
             }
             Err(e) => {
@@ -186,32 +217,69 @@ impl Disk {
         if self.saving.is_some() || self.due.take().is_none() {
             return;
         }
-        let is_whole = std::mem::take(&mut self.is_whole) || self.files.len() >= limits::HISTORY_FILES;
         let mut messages = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
-        if is_whole {
-            messages = history.stored().collect();
+        let left = self.slack.checked_sub(encoded_bytes(&messages)).filter(|_| !self.is_whole);
+        self.is_replacing =
+            std::mem::take(&mut self.is_whole) || left.is_none() && self.files.len() >= limits::HISTORY_FILES;
+        let mut replaced = Vec::new();
+        if self.is_replacing {
+            (messages, replaced) = (history.stored().collect(), self.files.clone());
         }
-        let number = self.files.last().map_or(0, |last| last.wrapping_add(1));
-        let path = path(&self.dir, number);
+        self.slack = left.unwrap_or(limits::HISTORY_SAVE_BYTES.saturating_sub(encoded_bytes(&messages)));
+        let (dir, latest) = (self.dir.clone(), self.latest);
         // A write to flash may take a second.
-        let write =
-            move || Saved { result: files::write_atomically(&path, &encode(&messages)), number, is_whole };
+        let write = move || match (latest, left, encode(&messages)) {
+            (Some(latest), Some(_), bytes) => {
+                Saved { result: store::append(&path(&dir, latest), &bytes[MAGIC.len()..]), number: None }
+            }
+            (_, _, bytes) => write_new(&dir, latest, &bytes, &replaced),
+        };
         match on_thread(write) {
             Ok(receiver) => self.saving = Some(receiver),
-            Err(e) => self.on_saved(Saved { result: Err(e), number, is_whole }, Instant::now()),
+            Err(e) => self.on_saved(Saved { result: Err(e), number: None }, Instant::now()),
         }
     }
 }
 
-fn path(dir: &Path, number: u32) -> PathBuf {
-    dir.join(format!("{number:08}.log"))
+/// Writes a file under the first free number behind the latest one, and then removes those that it replaces.
+fn write_new(dir: &Path, latest: Option<u32>, bytes: &[u8], replaced: &[(u32, bool)]) -> Saved {
+    let mut number = latest.map_or(0, |latest| latest.wrapping_add(1));
+    while store::exists(&path(dir, number)) {
+        number = number.wrapping_add(1);
+    }
+    let result = files::write_atomically(&path(dir, number), bytes);
+    for (old, is_damaged) in replaced.iter().filter(|(old, _)| result.is_ok() && *old != number) {
+        let old = path(dir, *old);
+        // What is left of it is read twice, and known.
+        let _ = if *is_damaged { store::set_aside(&old) } else { fs::remove_file(old) };
+    }
+    Saved { result, number: Some(number) }
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    files::open(path)?.take(2 * limits::HISTORY_BYTES_MOST).read_to_end(&mut bytes)?;
-    Ok(bytes)
+/// Removes what an interrupted write has left, if it begins as a file of warren does.
+fn remove_leftover(path: &Path) {
+    if store::read(path, MAGIC.len() as u64).is_ok_and(|head| MAGIC.starts_with(&head)) {
+        log::warn!("removed '{}', whose write was interrupted: what was new is lost", path.display());
+        // If this fails, it only takes space.
+        let _ = fs::remove_file(path);
+    }
+}
+
+fn path(dir: &Path, number: u32) -> PathBuf {
+    dir.join(name_of(number))
+}
+
+fn name_of(number: u32) -> String {
+    format!("{number:08}.log")
+}
+
+fn number_of(name: &str) -> Option<u32> {
+    name.strip_suffix(".log")?.parse().ok().filter(|number| name_of(*number) == name)
+}
+
+fn encoded_bytes(messages: &[Stored]) -> usize {
+    messages.iter().map(|(room, data)| HEADER_BYTES + room.as_str().len() + data.len()).sum()
 }
 
 fn encode(messages: &[Stored]) -> Vec<u8> {
@@ -263,96 +331,4 @@ fn message_of(bytes: &[u8]) -> Option<(Room, &[u8])> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{files::TestDir, rooms::history::Keep};
-
-    fn message(n: usize) -> Stored {
-        (format!("room{}", n % 2).parse().expect("a room"), format!("message {n}").into_bytes().into())
-    }
-
-    fn files(dir: &TestDir) -> Vec<PathBuf> {
-        let entries = fs::read_dir(dir.0.join("history")).expect("a directory");
-        let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
-        files.sort();
-        files
-    }
-
-    fn open(dir: &TestDir) -> (Disk, Vec<Stored>) {
-        let mut messages = Vec::new();
-        let disk = Disk::open(dir.0.join("history"), &mut |room, data| messages.push((room, data.into())));
-        (disk.expect("a directory"), messages)
-    }
-
-    /// The number of damaged bytes of a file, and its messages.
-    fn decoded(bytes: &[u8]) -> (usize, Vec<Stored>) {
-        let mut messages = Vec::new();
-        let damaged = decode(bytes, &mut |room, data| messages.push((room, data.into())));
-        (damaged, messages)
-    }
-
-    fn write(disk: &mut Disk, numbers: std::ops::Range<usize>) {
-        let history = History::new(Keep { age: std::time::Duration::ZERO, bytes: 0 });
-        for (room, data) in numbers.map(message) {
-            disk.add(&room, &data, Instant::now());
-        }
-        smol::block_on(disk.end(&history));
-    }
-
-    #[test]
-    fn what_was_written_is_read_again() {
-        let dir = TestDir::new();
-        let (mut disk, messages) = open(&dir);
-        assert!(messages.is_empty());
-        write(&mut disk, 0..3);
-        write(&mut disk, 3..5);
-        write(&mut disk, 5..5);
-        assert_eq!(files(&dir).len(), 2, "nothing new is not written");
-        let (mut disk, messages) = open(&dir);
-        assert_eq!(messages, (0..5).map(message).collect::<Vec<_>>());
-        write(&mut disk, 5..6);
-        assert_eq!(open(&dir).1.len(), 6);
-    }
-
-    #[test]
-    fn a_flipped_byte_costs_one_message_or_what_follows_and_never_the_start() {
-        let bytes = encode(&(0..4).map(message).collect::<Vec<_>>());
-        for at in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 0x41;
-            let (lost, messages) = decoded(&damaged);
-            assert!(lost > 0, "{at}");
-            assert!(messages.len() < 4 && messages.iter().all(|known| (0..4).any(|n| message(n) == *known)));
-        }
-        let size = encode(&[message(0)]).len() - MAGIC.len();
-        let mut damaged = bytes.clone();
-        damaged[MAGIC.len() + size + 20] ^= 1;
-        let (lost, messages) = decoded(&damaged);
-        assert_eq!((lost, messages.len()), (size, 3), "the others are served");
-        for length in 0..bytes.len() {
-            assert!(decoded(&bytes[..length]).1.len() < 4);
-        }
-    }
-
-    #[test]
-    fn many_files_become_one_and_a_leftover_is_removed() {
-        let dir = TestDir::new();
-        let (mut disk, _) = open(&dir);
-        (0..limits::HISTORY_FILES).for_each(|n| write(&mut disk, n..n + 1));
-        assert_eq!(files(&dir).len(), limits::HISTORY_FILES);
-        fs::write(dir.0.join("history").join("00000099.log.7.tmp"), "half").expect("written");
-        let (mut disk, _) = open(&dir);
-        write(&mut disk, 100..101);
-        assert_eq!(files(&dir).len(), 1, "all that is remembered, which is nothing here");
-    }
-
-    #[test]
-    fn a_full_disk_is_no_reason_to_stop() {
-        let dir = TestDir::new();
-        let (mut disk, _) = open(&dir);
-        fs::remove_dir_all(dir.0.join("history")).expect("removed");
-        fs::write(dir.0.join("history"), "a file in its place").expect("written");
-        write(&mut disk, 0..1);
-        assert!(disk.is_failing && disk.is_whole && disk.next_timeout().is_some());
-    }
-}
+mod tests;

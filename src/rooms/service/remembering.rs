@@ -80,7 +80,12 @@ impl Memory {
         };
         let dir = config.history.clone().filter(|_| is_on && features::HISTORY.is_built);
         match dir.map(|dir| Disk::open(dir, &mut found)) {
-            Some(Ok(disk)) => memory.disk = Some(disk),
+            Some(Ok(mut disk)) => {
+                if private.doubt().is_some() {
+                    disk.spare_files();
+                }
+                memory.disk = Some(disk);
+            }
             Some(Err(e)) => log::warn!("--history does not work, so history is in memory only: {e}"),
             None => {}
         }
@@ -92,6 +97,9 @@ impl Memory {
         let is_new = self.history.insert(room, key, data, now);
         if let Some(disk) = self.disk().filter(|_| is_new) {
             disk.add(room, data, Instant::now());
+            if key.subject != 0 {
+                disk.hurry(Instant::now());
+            }
         }
         is_new
     }
