@@ -45,6 +45,8 @@ mod pubsub;
 mod quic;
 mod reboot;
 mod repl;
+#[cfg(feature = "default")]
+mod store;
 #[cfg(feature = "autonat")]
 mod streams;
 mod tidy;
