@@ -190,7 +190,7 @@ class Terminal:
     def texts(self):
         """What others said in the first room."""
         shown = re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", self.shown.decode(errors="replace"))
-        return re.findall(r"\[lobby\] you: ([^\r\n]+)", shown)
+        return re.findall(r"\[lobby \(public\)\] you: ([^\r\n]+)", shown)
 
     def end(self):
         self.process.terminate()
