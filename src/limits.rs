@@ -326,16 +326,18 @@ pub const LINE_BYTES: usize = 6 * TEXT_BYTES + 4096;
 /// Nesting of arrays and objects in a JSON line: commands are flat, and the parser recurses.
 pub const JSON_DEPTH: usize = 16;
 
-/// Commas between the values of a JSON command, which has four fields at most; programs may add some of their own. A
-/// static binary takes some 17 µs to parse a number of 17 digits, a router 20 times that (`cross/build` says why), and
-/// a line has room for 5,000 of them. A number with an exponent takes four times as long, and is refused.
-pub const COMMAND_COMMAS: usize = 64;
+/// Commas between the fields of a JSON command, which has six fields at most; programs may add their own. Arrays and
+/// objects in a command are kept only up to as many values, and are merely checked beyond. A static binary takes some
+/// 17 µs to parse a number of 17 digits, four times that with an exponent, and a router 20 times as long (`cross/build`
+/// says why); a line has room for 5,000 of them.
+pub const COMMAND_COMMAS: usize = 256;
+const _: () = assert!(GRANTS <= COMMAND_COMMAS, "the peers of an upgrade are kept");
 
 /// Bytes of a room, a nickname, a peer ID or an address in a JSON command. An address through a relay has some 300.
 pub const COMMAND_WORD_BYTES: usize = 1024;
 
-/// A command's numeric `id` is below this, and above its negative. Numbers are parsed as `f64`, which lacks some
-/// integers from 2^53 on.
+/// A count, a size or a time in a command is below this. Numbers are parsed as `f64`, which lacks some integers from
+/// 2^53 on.
 pub const ID_NUMBER: f64 = (1_u64 << 53) as f64;
 
 /// Commands queued for the node. A face waits when the queue is full.

@@ -321,8 +321,8 @@ fn parse_words(line: &str) -> Result<Parsed, BadLine> {
 fn parse_object(line: &str) -> Result<Parsed, BadLine> {
     let fields = value::parse_command(line)
         .map(Fields)
-        .map_err(|(code, why)| BadLine::new(code, format!("'{}' {}", quote(line), quote(&why))))?;
-    let id = fields.id().map_err(|bad| BadLine { name: fields.name(), ..bad })?;
+        .map_err(|why| BadLine::new("bad_json", format!("'{}' {}", quote(line), quote(&why))))?;
+    let id = fields.id(line);
     match fields.command() {
         Ok((name, command)) => Ok(Parsed { command, name, id }),
         Err(bad) => Err(BadLine { name: fields.name(), id, ..bad }),

@@ -4,8 +4,8 @@ use libp2p::{Multiaddr, PeerId};
 use tinyjson::JsonValue;
 
 use super::{
-    BadLine,
-    value::{brief, field},
+    BadLine, Reading,
+    value::{brief, field, number_text, string},
 };
 use crate::{
     api::current::{Command, Earlier},
@@ -61,14 +61,12 @@ impl Fields {
         COMMANDS.iter().copied().find(|name| *name == word)
     }
 
-    /// The `id` in JSON.
-    pub(super) fn id(&self) -> Result<Option<String>, BadLine> {
-        match field(&self.0, "id") {
-            None | Some(JsonValue::Null) => Ok(None),
-            Some(id) if is_id(id) => Ok(Some(brief(id))),
-            Some(other) => {
-                Err(bad_value("id", &brief(other), "give a string, or a whole number between -2^53 and 2^53"))
-            }
+    /// The `id` in JSON, if it is a string or a number. `line` is what the fields were parsed from.
+    pub(super) fn id(&self, line: &str) -> Option<String> {
+        match field(&self.0, "id")? {
+            JsonValue::String(id) => Some(string(id)),
+            JsonValue::Number(_) => Some(number_text(line, "id").into()),
+            _ => None,
         }
     }
 
@@ -143,13 +141,9 @@ impl Fields {
         }
     }
 
-    /// What a user says.
+    /// What a user says, or data.
     fn content(&self) -> Result<Content, BadLine> {
-        let (bytes, is_retained) = (self.optional("bytes")?, self.flag("retain")?);
-        let Some(subject) = self.optional("subject")? else {
-            if bytes.is_some() || is_retained {
-                self.text("subject")?;
-            }
+        let Some(subject) = self.subject()? else {
             let text = self.text("text")?.into();
             return match self.optional("kind")? {
                 None | Some("text") => Ok(Content::Text(text)),
@@ -157,13 +151,27 @@ impl Fields {
                 Some(kind) => Err(bad_value("kind", kind, "use text or action")),
             };
         };
-        let bytes = match bytes {
+        let bytes = match self.optional("bytes")? {
             Some(word) => {
                 base64::decode(word).ok_or_else(|| bad_value("bytes", word, "it must be base64"))?
             }
             None => self.text("text")?.into(),
         };
-        Ok(Content::Data(Data::new(value("subject", subject)?, bytes, is_retained)))
+        Ok(Content::Data(Data::new(subject, bytes, self.flag("retain")?)))
+    }
+
+    /// The subject, if the command sends data.
+    ///
+    /// For programs of 0.1, `subject`, `bytes` and `retain` were fields of their own. So a text without a valid subject
+    /// is chat, unless the command shows by `retain` that the subject was meant.
+    fn subject(&self) -> Result<Option<Subject>, BadLine> {
+        let word = self.text("subject");
+        let is_retained = word.is_ok() && matches!(self.flag("retain"), Ok(true));
+        let is_data = is_retained || !self.0.has("text") && (word.is_ok() || self.0.has("bytes"));
+        match word.and_then(|word| value("subject", word)) {
+            Err(bad) if is_data => Err(bad),
+            subject => Ok(subject.ok()),
+        }
     }
 
     /// Which messages from before are wanted.
@@ -222,14 +230,6 @@ fn join(word: &str) -> Result<Command, BadLine> {
             .map_err(|e: InvitationError| BadLine::new("bad_value", e.to_string()));
     }
     value("room", word).map(Command::Join)
-}
-
-fn is_id(value: &JsonValue) -> bool {
-    match value {
-        JsonValue::String(_) => true,
-        JsonValue::Number(number) => number.fract() == 0.0 && number.abs() < limits::ID_NUMBER,
-        _ => false,
-    }
 }
 
 /// A type that a string in a command can stand for.

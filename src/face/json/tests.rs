@@ -31,33 +31,36 @@ fn commands_are_read_with_their_ids() {
 }
 
 #[test]
-fn an_id_is_a_string_or_a_whole_number_that_every_reader_knows() {
-    for (id, repeated) in [
-        ("9007199254740991", Some("9007199254740991")),
-        ("-9007199254740991", Some("-9007199254740991")),
-        ("5.0", Some("5")),
-        (r#""""#, Some(r#""""#)),
-        ("null", None),
-    ] {
-        assert_eq!(parsed(&format!(r#"{{"cmd":"peers","id":{id}}}"#)).1.as_deref(), repeated, "{id}");
-    }
-    for (id, quoted) in [
-        ("9007199254740992", "'9007199254740992'"),
-        ("-9007199254740993", "'-9007199254740992'"),
-        ("123456789012345678901234567890", "'1234567890123456"),
-        ("0.5", "'0.5'"),
-        ("true", "'true'"),
-        ("[1]", "'[…]'"),
-        (r#"{"a":1}"#, "'{…}'"),
-    ] {
-        for cmd in ["peers", "dance"] {
-            let bad = bad(&format!(r#"{{"cmd":"{cmd}","id":{id}}}"#));
-            assert_eq!((bad.code, bad.id), ("bad_value", None), "{id}");
-            assert_eq!(bad.name, (cmd == "peers").then_some(cmd), "{id}");
-            assert!(bad.message.contains(quoted) && bad.message.contains("give a string"), "{}", bad.message);
-            assert!(bad.message.len() < 300, "{}", bad.message);
+fn an_id_comes_back_as_it_was_written() {
+    let large = format!(r#""x":{:?},"y":1e-07"#, [1; 1000]);
+    for id in ["-9007199254740993", "1700000000123456789", "1700000000.123", "5.0", "1E+400", "-0", r#""""#] {
+        for line in
+            [format!(r#"{{"cmd":"peers","id":{id}}}"#), format!(r#"{{{large},"id": {id} ,"cmd":"peers"}}"#)]
+        {
+            assert_eq!(parsed(&line).1.as_deref(), Some(id));
         }
+        assert_eq!(bad(&format!(r#"{{"cmd":"dance","id":{id}}}"#)).id.as_deref(), Some(id));
     }
+    for id in ["null", "true", "[1]", r#"{"id":1}"#] {
+        assert_eq!(parsed(&format!(r#"{{"cmd":"peers","id":{id}}}"#)).1, None, "{id}");
+    }
+}
+
+#[test]
+fn a_text_with_fields_of_the_sender_is_chat() {
+    for own in
+        [r#""subject":"Re: #1""#, r#""subject":7"#, r#""bytes":1"#, r#""bytes":"YQ==""#, r#""retain":true"#]
+    {
+        let (command, _) = parsed(&format!(r#"{{"cmd":"send","text":"a",{own}}}"#));
+        assert!(
+            matches!(command, Command::Send { content: Content::Text(text), .. } if text == "a"),
+            "{own}"
+        );
+    }
+    let (command, _) = parsed(r#"{"cmd":"send","text":"a","subject":"a/b"}"#);
+    assert!(matches!(command, Command::Send { content: Content::Data(_), .. }));
+    assert!(Upgrade::parse(r#"{"cmd":"send","text":"a","upgrade":"fleet"}"#).is_none());
+    assert!(matches!(Upgrade::parse(r#"{"upgrade":"fleet"}"#), Some(Ok(Upgrade::Fleet { .. }))));
 }
 
 #[test]
@@ -103,8 +106,9 @@ fn what_is_wrong_is_quoted() {
         (r#"{"cmd":"send"}"#, "bad_command", "text"),
         (r#"{"cmd":"send","text":5}"#, "bad_value", "5"),
         (r#"{"cmd":"join","room":"a b"}"#, "bad_value", "a b"),
-        (r#"{"cmd":"send","text":"a","retain":true}"#, "bad_command", "subject"),
-        (r#"{"cmd":"send","subject":"a/+","text":"a"}"#, "bad_value", "a/+"),
+        (r#"{"cmd":"send","bytes":"YQ=="}"#, "bad_command", "subject"),
+        (r#"{"cmd":"send","subject":"a/+","text":"a","retain":true}"#, "bad_value", "a/+"),
+        (r#"{"cmd":"send","subject":"a/+","bytes":"YQ=="}"#, "bad_value", "a/+"),
         (r#"{"cmd":"send","subject":"a","bytes":"a$"}"#, "bad_value", "a$"),
         (r#"{"cmd":"history","subject":"a#"}"#, "bad_value", "a#"),
         (r#"{"cmd":"connect","addr":"nowhere"}"#, "bad_value", "nowhere"),

@@ -1,6 +1,11 @@
 //! Upgrades: lines after whose answer a connection with the control socket carries something else than JSON lines.
 
-use super::{BadLine, Reading, fields::value, object::Object, read, value::string};
+use super::{
+    BadLine, Reading,
+    fields::value,
+    object::Object,
+    value::{parse_command, string},
+};
 use crate::{
     config::{Grantee, Port, Service},
     limits,
@@ -25,8 +30,11 @@ pub enum Upgrade {
 impl Upgrade {
     /// `None`: the line is something else.
     pub fn parse(line: &str) -> Option<Result<Self, BadLine>> {
-        let object =
-            line.contains("\"upgrade\"").then(|| read(line))?.filter(|object| object.has("upgrade"))?;
+        let object = line.contains("\"upgrade\"").then(|| parse_command(line).ok())??;
+        // In a command it is a field of the program's own.
+        if !object.has("upgrade") || object.has("cmd") {
+            return None;
+        }
         let peer = || value("peer", object.text("peer"));
         let service = || value::<Service>("service", object.text("service"));
         let bad = |why: &str| BadLine::new("bad_value", why.into());

@@ -11,18 +11,110 @@ pub(super) fn parse(text: &str) -> Result<JsonValue, String> {
     Shape::of(text).parse(text)
 }
 
-/// Parses a command, with further limits so that this is fast. The error also has a code for programs.
-pub(super) fn parse_command(text: &str) -> Result<JsonValue, (&'static str, String)> {
+/// Parses a command within bounds on time and memory. An array or an object in it may come out empty, if they have more
+/// values than any command reads.
+pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
     let shape = Shape::of(text);
     let most = limits::COMMAND_COMMAS;
     if shape.commas > most {
-        return Err(("bad_json", format!("has more than {most} commas between values, or lacks a quote")));
+        return Err(format!("has more than {most} commas between its fields, or lacks a quote"));
     }
-    if shape.has_exponent {
-        let why = "has a number with an exponent, or lacks a quote: write the number out";
-        return Err(("bad_value", why.into()));
+    if shape.inner_values <= most || shape.depth > limits::JSON_DEPTH {
+        return shape.parse(text);
     }
-    shape.parse(text).map_err(|why| ("bad_json", why))
+    // The position in an error of tinyjson would not be that in the text.
+    emptied(text).and_then(|text| text.parse().ok()).ok_or_else(|| "is not JSON".into())
+}
+
+/// The number in a field of an object, as it is written there: an `f64` would lose digits. The text must be valid JSON.
+pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
+    let (mut depth, mut start, mut is_meant, mut number) = (0, 0, false, "");
+    for (at, byte) in Syntax::of(object) {
+        match byte {
+            b':' if depth == 1 => {
+                is_meant = matches!(object[start..at].parse(), Ok(JsonValue::String(key)) if key == name);
+            }
+            b',' | b'}' if depth == 1 && is_meant => number = object[start..at].trim(),
+            _ => {}
+        }
+        match byte {
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
+            _ => {}
+        }
+        if matches!(byte, b'{' | b':' | b',') {
+            start = at + 1;
+        }
+    }
+    number
+}
+
+/// An object whose inner arrays and objects are empty; `None` if one of them is not JSON.
+///
+/// tinyjson checks them one element at a time, so that it never holds more than a few values.
+fn emptied(text: &str) -> Option<String> {
+    // `open` has the positions in `kept` of the brackets that are not closed yet.
+    let (mut kept, mut open, mut copied) = (String::new(), Vec::new(), 0);
+    for (at, byte) in Syntax::of(text) {
+        let is_opening = matches!(byte, b'[' | b'{');
+        if !is_opening && (open.len() < 2 || !matches!(byte, b'0'..=b'9' | b',' | b']' | b'}')) {
+            continue;
+        }
+        kept += &text[copied..at];
+        copied = at + 1;
+        if is_opening {
+            open.push(kept.len());
+        } else if byte.is_ascii_digit() {
+            // Two digits of 0 or 1 are as valid as the whole run, and are parsed quickly.
+            if !matches!(kept.as_bytes(), [.., b'0' | b'1', b'0' | b'1']) {
+                kept.push(char::from(byte.min(b'1')));
+            }
+            continue;
+        } else {
+            let start = *open.last()?;
+            // After a comma, a made-up element stands in for those that follow, and then for those before.
+            let (filler, end) = match (byte, kept.as_bytes()[start]) {
+                (b',', b'[') => ("0", "]"),
+                (b',', _) => ("\"\":0", "}"),
+                _ => open.pop().map(|_| ("", ""))?,
+            };
+            [&kept[start..], &text[at..copied], filler, end].concat().parse::<JsonValue>().ok()?;
+            kept.truncate(start + 1);
+            kept += filler;
+        }
+        kept.push(char::from(byte));
+    }
+    Some(kept + &text[copied..])
+}
+
+/// The bytes of a text that are outside of its strings, with their positions.
+struct Syntax<'a> {
+    bytes: &'a [u8],
+    at: usize,
+}
+
+impl<'a> Syntax<'a> {
+    fn of(text: &'a str) -> Self {
+        Self { bytes: text.as_bytes(), at: 0 }
+    }
+}
+
+impl Iterator for Syntax<'_> {
+    type Item = (usize, u8);
+
+    fn next(&mut self) -> Option<(usize, u8)> {
+        let mut is_string = false;
+        loop {
+            let byte = *self.bytes.get(self.at)?;
+            self.at += 1;
+            match byte {
+                b'"' => is_string = !is_string,
+                b'\\' if is_string => self.at += 1,
+                _ if is_string => {}
+                _ => return Some((self.at - 1, byte)),
+            }
+        }
+    }
 }
 
 /// Properties of a text that are checked before tinyjson parses it.
@@ -32,30 +124,23 @@ pub(super) fn parse_command(text: &str) -> Result<JsonValue, (&'static str, Stri
 struct Shape {
     /// The greatest number of nested arrays and objects. tinyjson recurses for each, and could overflow the stack.
     depth: usize,
-    /// Commas between fields and elements.
+    /// Commas between the fields of the outermost object.
     commas: usize,
-    /// A number has an exponent, such as `1e300`.
-    has_exponent: bool,
+    /// Values in the arrays and objects inside of it; an empty one counts, too.
+    inner_values: usize,
 }
 
 impl Shape {
     fn of(text: &str) -> Self {
         let (mut depth, mut shape) = (0_usize, Shape::default());
-        let (mut is_string, mut is_escaped) = (false, false);
-        let mut after_digit = false;
-        for byte in text.bytes() {
+        for (_, byte) in Syntax::of(text) {
             match byte {
-                _ if is_escaped => is_escaped = false,
-                b'\\' => is_escaped = is_string,
-                b'"' => is_string = !is_string,
-                _ if is_string => {}
                 b'[' | b'{' => depth += 1,
                 b']' | b'}' => depth = depth.saturating_sub(1),
-                b',' => shape.commas += 1,
-                b'e' | b'E' => shape.has_exponent |= after_digit,
+                b',' if depth < 2 => shape.commas += 1,
                 _ => {}
             }
-            after_digit = !is_string && byte.is_ascii_digit();
+            shape.inner_values += usize::from(depth > 1 && matches!(byte, b'[' | b'{' | b','));
             shape.depth = shape.depth.max(depth);
         }
         shape
@@ -181,21 +266,51 @@ mod tests {
     }
 
     #[test]
-    fn slow_commands_are_refused() {
-        let list = |commas| format!(r#"["a,b1e5"{}]"#, ",1.5".repeat(commas));
-        assert!(parse_command(&list(limits::COMMAND_COMMAS)).is_ok());
-        let (code, why) = parse_command(&list(limits::COMMAND_COMMAS + 1)).expect_err("too many");
-        assert!(code == "bad_json" && why.contains("more than 64 commas"), "{why}");
-        for number in ["1e300", "-1.5E-7", "0e0"] {
-            let text = format!("[{number}]");
-            let (code, why) = parse_command(&text).expect_err(number);
-            assert!(code == "bad_value" && why.contains("exponent"), "{why}");
-            assert!(parse(&text).is_ok(), "an answer may have one");
+    fn a_command_may_have_large_fields_of_its_own_which_are_not_kept() {
+        let list = r#"{"a":[1e-07,"],"]},-1234567890.1234567e300,"#.repeat(2000);
+        let text = format!(r#"{{"x":[{list}0],"limit":25e1}}"#);
+        assert_eq!(emptied(&text).as_deref(), Some(r#"{"x":[],"limit":25e1}"#));
+        let command = parse_command(&text).expect("JSON");
+        assert_eq!(field(&command, "x"), Some(&JsonValue::Array(Vec::new())));
+        assert_eq!(field(&command, "limit"), Some(&JsonValue::Number(250.0)));
+        for end in ["", ",0", "007", "1.", "0}", r#"{"a":1,}"#, "{,}", "é"] {
+            assert!(parse_command(&format!(r#"{{"x":[{list}{end}]}}"#)).is_err(), "{end}");
         }
-        assert!(parse_command(r#"{"1e5":[true,false,"1e5",10]}"#).is_ok());
+    }
+
+    #[test]
+    fn the_fields_of_a_command_are_limited() {
+        let object = |commas| format!(r#"{{"a":"b,c"{}}}"#, r#","d":1e5"#.repeat(commas));
+        assert!(parse_command(&object(limits::COMMAND_COMMAS)).is_ok());
+        let why = parse_command(&object(limits::COMMAND_COMMAS + 1)).expect_err("too many");
+        assert!(why.contains("commas between its fields"), "{why}");
+    }
+
+    #[test]
+    fn the_text_of_a_number_is_that_of_the_last_outer_field_with_the_name() {
+        for object in [
+            r#"{"id":1.50}"#,
+            r#"{"id":2, "id" : 1.50 ,"a":{"b":[3],"id":4},"\"id":5,"c":"\",\"id\":6"}"#,
+            r#"{"id":{"a":[2,3]},"\u0069d":1.50}"#,
+        ] {
+            assert_eq!(number_text(object, "id"), "1.50", "{object}");
+        }
     }
 
     proptest! {
+        #[test]
+        fn emptying_does_not_change_what_is_json(
+            inner in r#"([\[\]{},]|"a":|"\]"|-?[0-9]{1,4}(\.[0-9]{0,3})?(e[0-9]{0,3})?|null| ){0,7}"#,
+            tree in values(),
+        ) {
+            let is_json = |text: &str| text.parse::<JsonValue>().is_ok();
+            let tree = tree.stringify().expect("strings can be written");
+            for text in [format!("[{inner}]"), format!("{{{inner}}}"), format!("[{tree},{inner}]")] {
+                let text = format!(r#"{{"x":{text}}}"#);
+                prop_assert_eq!(emptied(&text).is_some_and(|text| is_json(&text)), is_json(&text), "{}", text);
+            }
+        }
+
         #[test]
         fn the_depth_is_that_of_the_value(value in values()) {
             let text = value.stringify().expect("strings can be written");
@@ -207,6 +322,7 @@ mod tests {
         #[test]
         fn any_text_is_a_value_or_an_error(text: String) {
             let _ = parse(&text);
+            let _ = emptied(&format!("{{[{text}"));
         }
 
         #[test]
