@@ -229,6 +229,7 @@ fn check_node(
         publish: options.publish,
         stdin: !options.no_stdin,
         json: options.json,
+        live: options.live,
         plain: options.plain,
         history: path("history", options.history)?,
         keep: keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?,

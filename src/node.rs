@@ -367,8 +367,11 @@ impl Node {
                 self.api.event_bus.visit(client, &room);
                 self.in_rooms(|rooms, cx| rooms.visit_room(room, client, cx)).map(|()| Answer::Done)
             }
-            Command::Listen { own } => {
+            Command::Listen { own, live } => {
                 self.api.event_bus.listen(client, own);
+                if let Some(is_live) = live {
+                    self.api.event_bus.set_live(client, is_live);
+                }
                 Ok(Answer::Done)
             }
             Command::Disconnected => {

@@ -185,6 +185,7 @@ fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), 
     if let Some(trim) = trim {
         task::spawn(&executor, keep_trimming(trim)).detach();
     }
+    handle.set_live_default(config.live);
     let events = handle.subscribe();
     if input.is_some() {
         events.listen();

@@ -32,8 +32,9 @@ pub(crate) enum Command {
     /// Be in a room until the client that asks for it disconnects.
     Visit(Room),
     /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
-    /// it sends itself, as [`Event::Said`], in the order of all messages.
-    Listen { own: bool },
+    /// it sends itself, as [`Event::Said`], in the order of all messages. `live`: whether it does without
+    /// [`Event::History`]; `None` leaves that as it is.
+    Listen { own: bool, live: Option<bool> },
     /// The client has disconnected. Not a command of users.
     Disconnected,
     /// Dial an address once.
@@ -244,6 +245,11 @@ pub(crate) enum Event {
 }
 
 impl Handle {
+    /// Readers that subscribe from now on do without [`Event::History`], or not, until their client says otherwise.
+    pub(crate) fn set_live_default(&self, is_live: bool) {
+        self.event_bus.set_live_default(is_live);
+    }
+
     /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
     /// paces a publisher.
     pub(crate) async fn request(&self, command: Command) -> Result<Answer, Refusal> {

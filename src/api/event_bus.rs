@@ -24,6 +24,8 @@ struct Readers {
     missed: u64,
     /// The rooms of the node in their order, each with whether it is private. Events name a room without that.
     rooms: Vec<(Room, bool)>,
+    /// What [`ReaderQueue::is_live`] is at first.
+    is_live: bool,
 }
 
 /// A reader's side. Dropping it ends the subscription.
@@ -48,6 +50,8 @@ struct ReaderQueue {
     room: Option<Room>,
     /// The reader receives the messages of its own client, too.
     has_own: bool,
+    /// The reader wants no messages from before.
+    is_live: bool,
     events: VecDeque<Arc<Event>>,
     /// Sum of [`size`] over `events`.
     bytes: usize,
@@ -113,6 +117,21 @@ impl EventBus {
             .for_each(|mut queue| (queue.is_listening, queue.has_own) = (true, own));
     }
 
+    /// Whether the readers of a client do without messages from before.
+    pub(crate) fn set_live(&self, client: u32, is_live: bool) {
+        for queue in &lock(&self.0).queues {
+            let mut queue = lock(queue);
+            if queue.client == client {
+                queue.is_live = is_live;
+            }
+        }
+    }
+
+    /// The same for the readers that subscribe from now on.
+    pub(super) fn set_live_default(&self, is_live: bool) {
+        lock(&self.0).is_live = is_live;
+    }
+
     /// A client is there for one room only.
     pub fn visit(&self, client: u32, room: &Room) {
         for queue in &lock(&self.0).queues {
@@ -138,8 +157,10 @@ impl EventBus {
 
     /// Adds a reader that receives all events from the next one on. At most `limit` bytes wait for it.
     pub fn subscribe(&self, limit: usize, client: u32) -> EventReader {
-        let queue = Arc::new(Mutex::new(ReaderQueue { limit, client, ..ReaderQueue::default() }));
-        lock(&self.0).queues.push(queue.clone());
+        let mut readers = lock(&self.0);
+        let queue = ReaderQueue { limit, client, is_live: readers.is_live, ..ReaderQueue::default() };
+        let queue = Arc::new(Mutex::new(queue));
+        readers.queues.push(queue.clone());
         EventReader(queue)
     }
 }
@@ -148,6 +169,11 @@ impl EventReader {
     /// This reader shows messages to its user.
     pub fn listen(&self) {
         lock(&self.0).is_listening = true;
+    }
+
+    /// This reader receives messages from before, whatever the default is.
+    pub(crate) fn want_history(&self) {
+        lock(&self.0).is_live = false;
     }
 
     /// Returns the next event; `None` when the node has ended and all events are read.
@@ -177,7 +203,7 @@ impl ReaderQueue {
     fn push(&mut self, event: &Arc<Event>) -> bool {
         let size = size(event);
         // A reader can ask for these later, so they are no loss. They must not push out what it cannot.
-        if matches!(**event, Event::History(_)) && self.bytes + size > self.limit / 2 {
+        if matches!(**event, Event::History(_)) && (self.is_live || self.bytes + size > self.limit / 2) {
             return true;
         }
         // After a dropped event all events are dropped until the queue is empty, so that there is only one gap.
@@ -307,6 +333,20 @@ mod tests {
         assert_eq!([text(one.try_recv()), text(one.try_recv())], ["second", "third"]);
         assert_eq!([text(other.try_recv()), text(other.try_recv())], ["first", "second"]);
         assert!(one.try_recv().is_none() && other.try_recv().is_none());
+    }
+
+    #[test]
+    fn each_client_can_override_whether_it_receives_messages_from_before() {
+        let bus = EventBus::default();
+        let mut readers = vec![bus.subscribe(limits::EVENT_BYTES, 0), bus.subscribe(limits::EVENT_BYTES, 1)];
+        bus.set_live_default(true);
+        readers.extend([2, 3, 4].map(|client| bus.subscribe(limits::EVENT_BYTES, client)));
+        bus.set_live(1, true);
+        bus.set_live(3, false);
+        readers[4].want_history();
+        bus.emit(Event::History(Vec::new()));
+        let received: Vec<bool> = readers.iter().map(|reader| reader.try_recv().is_some()).collect();
+        assert_eq!((received, bus.missed()), (vec![true, false, false, true, true], 0));
     }
 
     #[test]

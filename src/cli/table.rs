@@ -121,6 +121,10 @@ options! {
     /// JSON lines: commands on standard input, events on standard output
     json: bool = switch();
 
+    /// show only messages that arrive live, none from before a start or an outage; for bots, on standard output and the
+    /// control socket
+    live: bool = switch();
+
     /// text to send once to the first room, as soon as another member is there; may be repeated
     publish: Vec<String> = value("text").only(Mode::Run);
 

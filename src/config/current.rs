@@ -80,6 +80,8 @@ pub(crate) struct Config {
     pub(crate) stdin: bool,
     /// Use JSON lines instead of the chat.
     pub(crate) json: bool,
+    /// Programs receive no messages from before, unless they ask for them.
+    pub(crate) live: bool,
     /// Send bare text in StrictSign messages instead of envelopes.
     pub(crate) plain: bool,
     /// How much of what is said in its rooms the node remembers.

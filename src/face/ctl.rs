@@ -366,7 +366,7 @@ fn listen(
 ) -> Result<(), CtlError> {
     let rooms: Vec<Room> = args.room.iter().map(|room| room.parse()).collect::<Result<_, _>>()?;
     let mut client = connect()?;
-    client.ask(&Command::Listen { own: false })?;
+    client.ask(&Command::Listen { own: false, live: None })?;
     let status = client.ask(&Command::WhoAmI)?.value;
     let joined = status.texts("rooms");
     if let Some(room) = rooms.iter().find(|room| !joined.contains(&room.as_str())) {

@@ -209,7 +209,8 @@ pub(crate) fn command_line(command: &Command, id: u32) -> String {
         Command::Remove { room, peer } => named(cmd("remove").maybe("room", room.as_ref()), peer),
         Command::Leave(room) => cmd("leave").show("room", room),
         Command::Visit(room) => cmd("visit").show("room", room),
-        Command::Listen { own } => cmd("listen").flag("own", *own),
+        Command::Listen { own, live: None } => cmd("listen").flag("own", *own),
+        Command::Listen { own, live: Some(live) } => cmd("listen").flag("own", *own).flag("live", *live),
         // Only faces inside the node give these.
         Command::Disconnected | Command::Tunnel(_) => cmd(""),
         Command::Connect(addr) => cmd("connect").show("addr", addr),

@@ -76,6 +76,10 @@ pub async fn run(
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
+    if carrier == Carrier::Remote {
+        // `--live` is meant for the programs of this machine, and not for people at the page.
+        events.want_history();
+    }
     let (answers, queued) = async_channel::bounded(carrier.answers());
     let read = async {
         match input {

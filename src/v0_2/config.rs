@@ -129,6 +129,7 @@ twins! {
         listen, is_listen_named, transports, bootstrap, stun_servers, relays, external, rooms, secrets, nick,
         lan, dht, portmap, no_discovery, allow, deny, author_rate, mail, file_rules, tunnels, is_relay,
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
-        plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt,
+        plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
+        live: false,
     }
 }

@@ -82,6 +82,14 @@ fn two_embedded_nodes_exchange_a_message() {
     }));
 }
 
+#[test]
+fn an_option_that_0_2_did_not_have_is_refused_and_not_dropped() {
+    let parsed = cli::parse(&["run".into(), "--live".into()]);
+    assert!(matches!(&parsed, Err(cli::Exit::Usage(why)) if why.contains("--live")), "{parsed:?}");
+    assert!(cli::parse_line(cli::Mode::Run, "live").is_err());
+    assert!(cli::parse_line(cli::Mode::Run, "json").is_ok_and(|options| options.json));
+}
+
 /// A tunnel lasts as long as the queue of its answer is open.
 #[test]
 fn a_program_can_stand_in_for_the_node_and_either_side_can_close_an_answer() {

@@ -1,6 +1,6 @@
 //! Who was away, or comes later, gets what was said.
 
-use crate::net::{Node, pair};
+use crate::net::{Dir, LOOPBACK, Node, Program, pair, until};
 
 /// The texts that a node reports as said before, in its order.
 fn earlier(node: &mut Node, last: &str) -> Vec<String> {
@@ -32,17 +32,65 @@ fn a_newcomer_gets_what_was_said_once_and_in_order() {
     assert!(eve.other_messages().is_empty() && ada.other_messages().is_empty());
 }
 
+/// Waits until a node has fetched so many messages from before.
+fn until_remembered(node: &mut Node, count: usize) {
+    until("the history", || (node.done("history", &[]).list("messages").len() == count).then_some(()));
+}
+
+#[test]
+fn a_bot_can_have_live_messages_only() {
+    let (mut ada, mut bob) = pair();
+    ada.say("open the door");
+    bob.hear("open the door");
+    let dir = Dir::new();
+    let file = dir.file("config", "live\n", 0o600);
+    let mut by_flag = Node::beside(&ada, "flag", &["--live", "--bootstrap", &ada.addr]);
+    let mut by_file = Node::beside(&ada, "file", &["--config", &file, "--bootstrap", &ada.addr]);
+    let mut by_field = Node::beside(&ada, "field", &[]);
+    by_field.program.write("{\"cmd\":\"listen\",\"live\":true}\n");
+    by_field.done("connect", &[("addr", &ada.addr)]);
+    let mut bots = [&mut by_flag, &mut by_file, &mut by_field];
+    bots.iter_mut().for_each(|bot| until_remembered(bot, 1));
+    ada.say("close the door");
+    for bot in bots {
+        assert!(!bot.hear("close the door").has("history"));
+        assert!(bot.other_messages().is_empty());
+    }
+}
+
+#[test]
+fn a_pipe_can_have_live_messages_only() {
+    let (mut ada, mut bob) = pair();
+    ada.say("open the door");
+    bob.hear("open the door");
+    let dir = Dir::new();
+    let mut bot =
+        Program::start("bot", &dir, &["run", "--live", "--listen", LOOPBACK, "--bootstrap", &ada.addr]);
+    until("the history", || {
+        bot.write("/history\n");
+        let mut lines = std::iter::from_fn(|| bot.next_line());
+        let answer = lines.find(|line| line.contains("nothing was said") || line.contains("open the door"));
+        answer.filter(|line| line.contains("open the door"))
+    });
+    bot.close_input();
+    let rest: Vec<String> = std::iter::from_fn(|| bot.next_line()).collect();
+    assert!(
+        !rest.iter().any(|line| line.contains("open the door") || line.contains("nothing was said")),
+        "{rest:?}"
+    );
+}
+
 /// The control socket of a node, as `warren ctl` finds it.
 #[cfg(feature = "control")]
 #[test]
 fn subscribers_and_lists_have_what_was_said_before() {
-    use crate::net::{Dir, finish};
+    use crate::net::finish;
     use std::sync::Arc;
 
     let mut ada = Node::start("ada", &["--nick", "ada"]);
     let dir = Arc::new(Dir::new());
     let socket = dir.path("control");
-    let words = ["run", "--listen", crate::net::LOOPBACK, "--bootstrap", &ada.addr, "--control", &socket];
+    let words = ["run", "--listen", LOOPBACK, "--bootstrap", &ada.addr, "--control", &socket];
     let mut bob = Node::start_in(dir.clone(), "bob", &words);
     ada.meets(&bob);
     bob.meets(&ada);
@@ -68,9 +116,9 @@ fn subscribers_and_lists_have_what_was_said_before() {
 #[cfg(feature = "history")]
 #[test]
 fn a_directory_keeps_it_over_a_restart_of_all_members() {
-    let dir = std::sync::Arc::new(crate::net::Dir::new());
+    let dir = std::sync::Arc::new(Dir::new());
     let (history, state) = (dir.path("history"), dir.path("state"));
-    let words = ["run", "--listen", crate::net::LOOPBACK, "--history", &history, "--state-dir", &state];
+    let words = ["run", "--listen", LOOPBACK, "--history", &history, "--state-dir", &state];
     let mut ada = Node::start_in(dir.clone(), "ada", &words);
     let mut bob = Node::beside(&ada, "bob", &[]);
     ada.meets(&bob);

@@ -214,7 +214,7 @@ impl Printer {
         count: Option<usize>,
         deadline: Option<Instant>,
     ) -> Result<(), CtlError> {
-        client.ask(&Command::Listen { own: false })?;
+        client.ask(&Command::Listen { own: false, live: Some(false) })?;
         client.ask(&Command::Visit(self.room.clone()))?;
         let last = self.pattern.clone().filter(|_| self.has_last).map(Earlier::Last);
         let since = || self.pattern.clone().map_or(Earlier::Conversation, Earlier::Data);

@@ -91,7 +91,11 @@ impl Fields {
             }
             "leave" => ("leave", Command::Leave(value("room", self.text("room")?)?)),
             "visit" => ("visit", Command::Visit(value("room", self.text("room")?)?)),
-            "listen" => ("listen", Command::Listen { own: self.flag("own")? }),
+            "listen" => {
+                // `live` was a field of the program's own in 0.2, so another value is no error.
+                let live = field(&self.0, "live").and_then(|live| live.get().copied());
+                ("listen", Command::Listen { own: self.flag("own")?, live })
+            }
             "connect" => ("connect", Command::Connect(value("addr", self.text("addr")?)?)),
             "disconnect" => ("disconnect", Command::Disconnect(value("peerId", self.text("peerId")?)?)),
             "mute" => ("mute", Command::Mute(self.peer()?)),

@@ -114,7 +114,7 @@ impl RoomLink {
         let room = self.room.clone();
         Some(match self.step {
             // The broker's own envelopes come back with their time.
-            NextCommand::Listen => Command::Listen { own: true },
+            NextCommand::Listen => Command::Listen { own: true, live: Some(false) },
             NextCommand::Join => Command::Join(room),
             // It listens in this room only.
             NextCommand::Visit => Command::Visit(room),
