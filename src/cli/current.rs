@@ -48,8 +48,12 @@ pub(crate) fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, Str
     let (name, value) = match line.find(|c: char| c.is_whitespace() || c == '=') {
         // `name value`, `name=value` and `name = value`.
         Some(end) => {
-            let value = line[end..].trim_start();
-            (&line[..end], unquote(value.strip_prefix('=').unwrap_or(value).trim()))
+            let (name, value) = (&line[..end], line[end..].trim_start());
+            // A comment cannot stand in place of a value, so this is the text that 0.1 took it for. In place of a path
+            // or an address it is more likely a gap, and remains an error.
+            let is_text = matches!(name.trim_start_matches('-'), "nick" | "publish" | "room");
+            let text = Some(value).filter(|value| is_text && value.starts_with('#'));
+            (name, unquote(value.strip_prefix('=').unwrap_or(value).trim()).or(text))
         }
         None => (line, None),
     };

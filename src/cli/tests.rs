@@ -55,7 +55,17 @@ fn a_line_of_a_file_may_have_quotes_and_a_comment() {
     }
     assert_eq!(run("nick \"Ada # L.\"").nick.as_deref(), Some("Ada # L."));
     assert!(run("no-stdin # as a service").no_stdin);
-    assert!(parse_line(Mode::Run, "room # nothing").is_err());
+    assert!(parse_line(Mode::Run, "identity # nothing").is_err());
+    assert!(parse_line(Mode::Run, "room = # nothing").is_err());
+}
+
+#[test]
+fn a_text_in_a_file_may_begin_like_a_comment() {
+    let run = |line: &str| parse_line(Mode::Run, line).expect(line);
+    assert_eq!(run("publish # Rules of the house").publish, ["# Rules of the house"]);
+    assert_eq!(run("nick # 1").nick.as_deref(), Some("# 1"));
+    assert_eq!(run("room #").room, ["#"]);
+    assert_eq!(run("room #rust # of IRC").room, ["#rust"]);
 }
 
 #[test]
