@@ -45,7 +45,7 @@ pub(super) const HELP: &str = "\
 * //text          send text that begins with /     /quit           end (so does Ctrl-D)";
 
 const NO_WHOLE_INVITATION: &str = "this has a part of an invitation, and was not sent. To join, paste the whole invitation \
-    alone, from 'warren:' to its end; to pass it on, use /msg";
+    alone, from 'warren:' to its end, and press Enter; to pass it on, use /msg";
 
 /// What to do with lines that arrived together, if they have an invitation or a part of one. The text around it is dropped.
 /// `is_typed`: they come from a terminal.

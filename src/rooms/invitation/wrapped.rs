@@ -37,7 +37,8 @@ impl Collector {
     /// [`Invitation::from_str`]: std::str::FromStr::from_str
     pub(crate) fn feed(&mut self, text: &str, has_public: bool, now: Instant) -> Option<String> {
         if self.until.is_some_and(|until| until <= now) {
-            *self = Self::default();
+            // The text stays, since the checksum still shows the last line of a secret that waited long for Enter.
+            (self.until, self.is_public) = (None, false);
         }
         if self.text.len() > 2 * limits::INVITATION_BYTES {
             let cut = self.text.floor_char_boundary(self.text.len() - limits::INVITATION_BYTES);

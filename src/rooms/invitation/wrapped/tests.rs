@@ -144,6 +144,14 @@ fn the_rest_of_an_invitation_is_not_expected_for_ever() {
 }
 
 #[test]
+fn the_last_line_of_a_secret_is_recognised_however_late() {
+    let (mut collector, now) = (Collector::default(), Instant::now());
+    let secret = secret(&mut fastrand::Rng::with_seed(5));
+    assert!(collector.feed(&format!("warren:family?p&{ADDRESSES}#{}", &secret[..3]), false, now).is_some());
+    assert!(collector.feed(&secret[3..], false, now + 2 * limits::INVITATION_REST).is_some());
+}
+
+#[test]
 fn errors_and_logs_have_no_part_of_a_wrapped_secret() {
     each_wrapping(true, |secret, _, lines| {
         let all = lines.concat();
