@@ -69,10 +69,12 @@ impl Input {
     }
 
     /// Queues a line and those that were pasted with it, and returns them as one text. A terminal that does not mark pastes
-    /// delivers a mail line by line, and its greeting must not be sent before the invitation in it is seen.
+    /// delivers a mail line by line, and its greeting must not be sent before the invitation in it is seen. Lines that
+    /// were pasted behind `/msg` are one message: none of them is for the room.
     async fn gather(&mut self, mut text: String) -> io::Result<String> {
         self.waiting.push(text.clone());
-        let may_go_on = self.is_typed && (!text.starts_with('/') || text.contains("warren:"));
+        let is_direct = text.starts_with("/msg ");
+        let may_go_on = self.is_typed && (is_direct || !text.starts_with('/') || text.contains("warren:"));
         let began = Instant::now();
         while may_go_on && text.len() < limits::TEXT_BYTES && began.elapsed() < limits::PASTE_TIME {
             match timeout(limits::PASTE_PAUSE, self.line()).await.transpose()? {
@@ -86,6 +88,10 @@ impl Input {
                     break;
                 }
             }
+        }
+        if is_direct {
+            self.waiting.clear();
+            self.waiting.push(text.clone());
         }
         self.waiting.reverse();
         Ok(text)
