@@ -91,7 +91,7 @@ class User:
         call = f"(function () {{ {script} }})(...{json.dumps(args)})"
         answer = self.tab.cdp("Runtime.evaluate", expression=call, awaitPromise=True, returnByValue=True)
         if "exceptionDetails" in answer:
-            raise Failed(answer["result"]["description"])
+            raise Failed(answer["exceptionDetails"])
         return answer["result"].get("value")
 
     def paste(self, field: str, text: str, typed: str = "") -> None:
@@ -114,6 +114,23 @@ class User:
         if wanted not in outcome:
             raise Failed(f"{typed + text!r} in #{field}: '{outcome}', and not '{wanted}'")
 
+    def expect_each(self, wanted: str, field: str, texts: list[str], room: str = "") -> None:
+        """The same for many texts, in half the time: one script submits a text, and prepares the next paste."""
+        script = f"""
+            const [wanted, from, id, room, next] = arguments;
+            document.getElementById(id).form.requestSubmit();
+            return (function () {{ {OUTCOME} }})(id, room).then((outcome) => {{
+              if (next && outcome.includes(wanted)) (function () {{ {PREPARE} }})(from, id, next);
+              return outcome;
+            }});
+        """
+        self.run(PREPARE, self.public, field, texts[0])
+        for text, following in zip(texts, [*texts[1:], ""], strict=True):
+            self.tab.cdp("Input.dispatchKeyEvent", type="rawKeyDown", commands=["copy", "paste"])
+            outcome = str(self.run(script, wanted, self.public, field, room, following))
+            if wanted not in outcome:
+                raise Failed(f"{text!r} in #{field}: '{outcome}', and not '{wanted}'")
+
     def heard(self) -> list[tuple[str, str]]:
         """Says a last line, and returns what the listener has received before it."""
         self.marks += 1
@@ -121,6 +138,8 @@ class User:
         heard: list[tuple[str, str]] = []
         self.paste("text", last)
         self.enter()
+        # Until the line is drawn it counts as unread, which would show in the title and in the list of rooms.
+        self.tab.says(last)
         while True:
             try:
                 event: dict[str, Any] = self.listener.events.get(timeout=PATIENCE)
@@ -139,17 +158,19 @@ class User:
 
 
 def invitations(user: User, room: str, line: str) -> None:
+    # Each frame of a transition is drawn by the processor.
+    user.tab.cdp("Emulation.setEmulatedMedia", features=[{"name": "prefers-reduced-motion", "value": "reduce"}])
     user.heard()
     user.expect("joined", "room", wrapped(line, 72, "> "), room)
     rooms = user.rooms()
-    for width in WIDTHS:
-        for quote in ["", QUOTES[width % len(QUOTES)]]:
-            user.expect("joined", "text", wrapped(line, width, quote), room)
+    user.expect("joined", "text", wrapped(line, 72, "> "), room)
+    texts = [wrapped(line, width, quote) for width in WIDTHS for quote in ["", QUOTES[width % len(QUOTES)]]]
+    user.expect_each("joined", "text", texts, room)
     check("an invitation joins when wrapped at each width from 20 to 100, with and without quote marks", True)
 
-    for text in [f"<{line}>", f"{line}.", line.replace("&", "&amp;"), f"http://192.168.1.1:8080/peer#{line}"]:
-        for field in ["text", "room"]:
-            user.expect("joined", field, wrapped(text, 61, "    "), room)
+    forms = [f"<{line}>", f"{line}.", line.replace("&", "&amp;"), f"http://192.168.1.1:8080/peer#{line}"]
+    for field in ["text", "room"]:
+        user.expect_each("joined", field, [wrapped(form, 61, "    ") for form in forms], room)
     letter = f"On Monday, Ada wrote:\n{wrapped('Come in: ' + line, 20, '> ')}> Love, Ada\n"
     user.expect("joined", "room", letter, room)
     user.expect("joined", "text", letter, room, typed="/join ")
@@ -158,10 +179,9 @@ def invitations(user: User, room: str, line: str) -> None:
     for typed in ["/nick ", "/me ", "look: "]:
         user.expect("paste all of it", "text", wrapped(line, 40), typed=typed)
     user.expect("paste all of it", "text", line, typed="//")
+    parts = [line[:-9], f"{line[-90:-72]}{SECRET}", SECRET[-60:], SECRET[-30:]]
     for field in ["text", "room", "nick"]:
-        for part in [line[:-9], f"{line[-90:-72]}{SECRET}", SECRET[-60:], SECRET[-30:]]:
-            user.expect("paste all of it", field, wrapped(part, 25, "> "))
-        user.expect("paste all of it", field, SECRET[-30:])
+        user.expect_each("paste all of it", field, [SECRET[-30:], *(wrapped(part, 25, "> ") for part in parts)])
     user.expect("paste all of it", "text", SECRET[-30:], typed="/join ")
     heard = user.heard()
     check("nothing of them, nor of their last lines in any field, reaches the public room", heard == [], heard)
