@@ -179,6 +179,7 @@ fn the_page_is_served_with_a_strict_policy() {
         ("/", "text/html", "<title>warren</title>"),
         ("/style.css", "text/css", "prefers-color-scheme"),
         ("/app.js", "text/javascript", "WebSocket"),
+        ("/privacy.js", "text/javascript", "findInvitation"),
         ("/icon.svg", "image/svg+xml", "<svg"),
     ] {
         let said = get(&at, path, "");
@@ -198,7 +199,7 @@ fn the_page_is_served_with_a_strict_policy() {
             "{path}: nothing comes from elsewhere"
         );
     }
-    let bytes: usize = ["/", "/style.css", "/app.js", "/icon.svg"]
+    let bytes: usize = ["/", "/style.css", "/app.js", "/privacy.js", "/icon.svg"]
         .iter()
         .filter_map(|path| get(&at, path, "").split_once("\r\n\r\n").map(|(_, file)| file.len()))
         .sum();
@@ -208,7 +209,8 @@ fn the_page_is_served_with_a_strict_policy() {
         assert!(!page.contains(inline), "the policy would stop {inline}");
     }
     for never in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
-        assert!(!get(&at, "/app.js", "").contains(never), "{never} takes text for HTML");
+        let scripts = get(&at, "/app.js", "") + &get(&at, "/privacy.js", "");
+        assert!(!scripts.contains(never), "{never} takes text for HTML");
     }
     assert!(get(&at, "/../Cargo.toml", "").starts_with("HTTP/1.1 404 "));
     assert!(get(&at, "/ws", "").starts_with("HTTP/1.1 401 "));
