@@ -130,7 +130,7 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
                     let advice = status(handle).await.1.map(|advice| format!("\n* {advice}"));
                     format!("! {refusal}{}", advice.unwrap_or_default())
                 }
-                Err(refusal) => format!("! {refusal}"),
+                Err(refusal) => refused(&command, &refusal, &mut current),
             },
         };
         let room = (current != before).then(|| Shown::Room(current.clone()));
@@ -176,15 +176,28 @@ async fn status(handle: &Handle) -> (String, Option<String>) {
 }
 
 async fn join(style: Style<'_>, command: Command, current: &mut Option<Room>) -> String {
-    let (room, kind) = match style.node.request(command).await {
+    let (room, kind) = match style.node.request(command.clone()).await {
         Ok(Answer::Joined { room, is_private: true }) => (room, "the private room "),
         Ok(Answer::Joined { room, .. }) => (room, if style.terminal { "the public room " } else { "" }),
         Ok(_) => return String::new(),
-        Err(refusal) => return format!("! {refusal}"),
+        Err(refusal) => return refused(&command, &refusal, current),
     };
     let text = format!("* you are in {kind}{room} now; what you type goes there");
     *current = Some(room);
     text
+}
+
+/// Shows a refusal. If a room that is or may be private could not be stored or joined, the next lines are still meant for it,
+/// and must not go to the room before.
+fn refused(command: &Command, refusal: &Refusal, current: &mut Option<Room>) -> String {
+    if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) = refusal
+        && let Command::Join(room)
+        | Command::Accept(Invitation { room, .. })
+        | Command::Invite { room: Some(room), role: Some(_) } = command
+    {
+        *current = Some(room.clone());
+    }
+    format!("! {refusal}")
 }
 
 /// Leaves a room, and says where typed lines go now.

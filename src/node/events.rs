@@ -281,6 +281,8 @@ impl Node {
         let now = Instant::now();
         while let Some(event) = self.rooms.next_event() {
             match &event {
+                // Its meeting point would be that of the public room of its name.
+                rooms::RoomEvent::Joined(room) if self.rooms.is_keyless(room) => {}
                 rooms::RoomEvent::Joined(room) => {
                     self.dht.on_joined(room, &self.rooms.meeting_point(room), now);
                 }

@@ -158,9 +158,9 @@ impl Rooms {
     ) -> Self {
         let clock = PersistentClock::from_config(config);
         let private = PrivateRooms::from_config(config, key, streams);
-        let memory = Memory::new(config, streams, &private, clock.time());
         let mut names = KnownNames::open(config.private_rooms.as_deref(), config.kept.is_some());
         private.names().for_each(|name| names.note(name, true));
+        let memory = Memory::new(config, streams, &private, &names, clock.time());
         Rooms {
             key: key.clone(),
             local: key.public().to_peer_id(),

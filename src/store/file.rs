@@ -56,7 +56,7 @@ impl StateFile {
                 (None, Some(format!("'{name}' is of a later warren, and is left alone; upgrade this one")))
             }
             Ok(bytes) => (Some(bytes), None),
-            Err(_) if !super::exists(path) => (None, None),
+            Err(e) if is_missing(path, &e) => (None, None),
             Err(e) => (None, Some(format!("'{name}' cannot be read, and is left alone: {e}"))),
         };
         if let Some(why) = obstacle {
@@ -161,6 +161,13 @@ impl StateFile {
     }
 }
 
+/// Whether an error means that there is no file. A directory that cannot be searched may have one. If even the directory
+/// cannot be seen, as in another user's home, it is not this user's.
+fn is_missing(path: &Path, error: &io::Error) -> bool {
+    let is_absent = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
+    !super::exists(path) && (is_absent || !path.parent().is_some_and(super::exists))
+}
+
 impl Drop for StateFile {
     fn drop(&mut self) {
         if let Some(writer) = &self.writer {
@@ -221,5 +228,19 @@ impl Writer {
     /// No code under the lock can panic, so a poisoned one is still consistent.
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::TestDir;
+
+    #[test]
+    fn a_directory_that_cannot_be_searched_may_have_the_file() {
+        let (dir, denied) = (TestDir::new(), io::ErrorKind::PermissionDenied.into());
+        assert!(is_missing(&dir.0.join("keys"), &io::ErrorKind::NotFound.into()));
+        assert!(!is_missing(&dir.0.join("keys"), &denied));
+        assert!(is_missing(&dir.0.join("unseen/keys"), &denied));
     }
 }

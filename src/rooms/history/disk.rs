@@ -72,6 +72,14 @@ impl Disk {
     /// # Errors
     /// The directory cannot be created or read.
     pub fn open(dir: PathBuf, found: &mut dyn FnMut(Room, &[u8])) -> io::Result<Self> {
+        Self::load(dir, &mut |room, data| {
+            found(room, data);
+            false
+        })
+    }
+
+    /// The same. `found` returns `true` for a message that this node cannot read now, and may later: its file is not removed.
+    pub(crate) fn load(dir: PathBuf, found: &mut dyn FnMut(Room, &[u8]) -> bool) -> io::Result<Self> {
         files::make_private_dir(&dir)?;
         let mut numbers = Vec::new();
         for entry in fs::read_dir(&dir)? {
@@ -99,11 +107,14 @@ impl Disk {
             }
             match store::read(&path, 2 * limits::HISTORY_BYTES_MOST) {
                 Ok(bytes) => {
-                    let damaged = decode(&bytes, found);
+                    let mut is_spared = false;
+                    let damaged = decode(&bytes, &mut |room, data| is_spared |= found(room, data));
                     if damaged > 0 {
                         log::warn!("left out {damaged} damaged bytes of '{name}'");
                     }
-                    files.push((number, damaged > 0));
+                    if !is_spared {
+                        files.push((number, damaged > 0));
+                    }
                 }
                 Err(e) => log::warn!("cannot read '{name}': {e}"),
             }
@@ -122,11 +133,6 @@ impl Disk {
             is_replacing: false,
             is_failing: false,
         })
-    }
-
-    /// The files of earlier runs have messages that this node cannot read now, and may later: none of them is removed.
-    pub(crate) fn spare_files(&mut self) {
-        self.files.clear();
     }
 
     /// The message that was just added is a retained value.

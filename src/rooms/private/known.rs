@@ -29,7 +29,8 @@ pub(super) struct Lock {
     pub(super) secret: Secret,
     /// The latest notice that does not open it.
     pub(super) refused: Revision,
-    /// What the file has for a room that this identity cannot open. It is written back unchanged: another identity may.
+    /// What the file has for a room that this identity cannot open. Another identity may, so it is written back
+    /// unchanged until the user leaves the room or takes a new invitation under its name.
     pub(super) unread: Option<Box<StoredRoom>>,
 }
 

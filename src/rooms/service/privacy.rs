@@ -25,7 +25,7 @@ impl Rooms {
     }
 
     /// Whether a room counts as private although this node has nothing that could open it.
-    pub(super) fn is_keyless(&self, room: &Room) -> bool {
+    pub(crate) fn is_keyless(&self, room: &Room) -> bool {
         self.is_private(room) && !self.private.has(room)
     }
 
@@ -59,7 +59,7 @@ impl Rooms {
     pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.report(why.to_string());
         match self.joined.contains_key(room) || self.private.has(room) {
-            true => Ok(()),
+            true => self.join_room(room.clone(), cx),
             false => self.enter(room.clone(), None, true, cx),
         }
     }

@@ -9,7 +9,7 @@ use std::{
 use libp2p::PeerId;
 use smol::future;
 
-use super::{Context, Rooms, StreamResult, confidential::recall};
+use super::{Context, JoinedRoom, Rooms, StreamResult, confidential::recall};
 use crate::{
     api::current::{Answer, Earlier, Event, Message, MessageId, Refusal},
     config::current::Config,
@@ -27,6 +27,7 @@ use crate::{
             disk::Saved,
             service::{Ended, ExchangeResult, Offer, delay},
         },
+        known_names::KnownNames,
         private::{Access, PrivateRooms, Source},
     },
 };
@@ -59,7 +60,13 @@ struct SyncedEnvelopes {
 
 impl Memory {
     /// `now`: by the node's clock.
-    pub(super) fn new(config: &Config, streams: &Streams, private: &PrivateRooms, now: Timestamp) -> Self {
+    pub(super) fn new(
+        config: &Config,
+        streams: &Streams,
+        private: &PrivateRooms,
+        names: &KnownNames,
+        now: Timestamp,
+    ) -> Self {
         // Only envelopes prove their authors to others.
         let history = History::new(if config.plain { Keep { bytes: 0, ..config.keep } } else { config.keep });
         let is_on = history.is_on();
@@ -76,16 +83,16 @@ impl Memory {
                 }
             } else if let Some((time, author)) = private.kept(&room, data) {
                 memory.history.insert(&room, Key::new(&author, time, id), data, now);
+            } else {
+                // Its key may come back from a backup.
+                return private.get(&room).is_none()
+                    && names.is_private(&room).unwrap_or(private.doubt().is_some());
             }
+            false
         };
         let dir = config.history.clone().filter(|_| is_on && features::HISTORY.is_built);
-        match dir.map(|dir| Disk::open(dir, &mut found)) {
-            Some(Ok(mut disk)) => {
-                if private.doubt().is_some() {
-                    disk.spare_files();
-                }
-                memory.disk = Some(disk);
-            }
+        match dir.map(|dir| Disk::load(dir, &mut found)) {
+            Some(Ok(disk)) => memory.disk = Some(disk),
             Some(Err(e)) => log::warn!("--history does not work, so history is in memory only: {e}"),
             None => {}
         }
@@ -179,9 +186,11 @@ impl Rooms {
         let Self { memory: Memory { history, exchanges, received, .. }, joined, private, local, .. } = self;
         let offer = |peer: &PeerId, topic: &Room, proof: &[u8]| {
             let is_ready = received.len() < limits::HISTORY_RECEIVED && is_connected(peer);
-            let is_it = |room: &&Room| private.topic(room).is_some_and(|name| name == *topic);
-            let room = joined.keys().find(is_it).filter(|_| is_ready)?;
-            let state = joined.get(room)?;
+            // A private room without a key has no topic, and must not be taken for the public one of its name.
+            let is_it = |(room, state): &(&Room, &JoinedRoom)| {
+                state.topic.is_some() && private.topic(room).is_some_and(|name| name == *topic)
+            };
+            let (room, state) = joined.iter().find(is_it).filter(|_| is_ready)?;
             let pass = private.get(room).map_or_else(Pass::default, |access| access.pass(local, peer));
             if !pass.accepts(proof) {
                 return None;
@@ -256,7 +265,7 @@ impl Rooms {
                 self.memory.exchanges.on_gone(&room, &peer);
                 continue;
             };
-            let Some(topic) = self.private.topic(&room) else { continue };
+            let Some(topic) = self.topic(&room) else { continue };
             cx.metrics.recalled(Recall::Asked);
             let time = self.clock.time();
             let since = self.memory.history.since(time).max(state.since(time));

@@ -1,9 +1,23 @@
 //! A name that was private is never silently public.
 
-use std::fs;
+use std::{fs, path::Path};
+
+use futures::{AsyncReadExt, AsyncWriteExt};
+use libp2p::identity::Keypair;
+use prost::Message as _;
+use warren::{
+    limits,
+    rooms::{
+        clock::Timestamp,
+        history::{Pass, sync::Hello},
+    },
+};
 
 use super::{Home, stop};
-use crate::net::Node;
+use crate::{
+    net::{LOOPBACK, Node, Program},
+    streams::Silent,
+};
 
 fn trouble(node: &mut Node, part: &str) {
     node.wait(part, |event| event.text("error") == "trouble" && event.text("message").contains(part));
@@ -112,4 +126,90 @@ fn a_public_room_that_looks_like_a_private_one_is_warned_of() {
     ada.done("join", &[("room", "attic")]);
     ada.done("invite", &[("room", "Attic"), ("role", "member")]);
     trouble(&mut ada, "'attic' is a public room");
+}
+
+#[test]
+fn a_closed_room_shares_no_history_and_keeps_its_own_on_the_disk() {
+    let mut home = Home::new();
+    home.furnish();
+    let mut ada = home.start(&["--room", "family"]);
+    let line = ada.done("invite", &[]).text("invitation").to_owned();
+    let mut bob = Node::start("bob", &["--room", &line]);
+    bob.meets(&ada);
+    bob.say("among us");
+    ada.hear("among us");
+    stop(ada);
+    drop(bob);
+    // With so many files, the next write replaces all of them.
+    for number in 2..=limits::HISTORY_FILES + 2 {
+        fs::write(home.path(&format!("rooms/{number:08}.log")), "warren history 1\n").expect("written");
+    }
+    let (keys, backup) = (home.path("private-rooms"), home.dir.path("backup"));
+    fs::rename(&keys, &backup).expect("moved");
+
+    let mut ada = home.start(&["--room", "family", "--room", "den"]);
+    let mut peer = smol::block_on(Silent::dial_as(&Keypair::generate_ed25519(), &ada.addr));
+    let is_answered = ["den", "family"].map(|room| {
+        let hello = Hello::new(&room.parse().expect("a name"), Timestamp::default(), true, &Pass::default());
+        let mut stream = smol::block_on(peer.open("/warren/history/1.0.0"));
+        smol::block_on(peer.drive(async {
+            stream.write_all(&hello.encode_length_delimited_to_vec()).await.expect("written");
+            stream.flush().await.expect("written");
+            stream.read_exact(&mut [0]).await.is_ok()
+        }))
+    });
+    assert_eq!(is_answered, [true, false]);
+    ada.meets(&home.stranger);
+    ada.done("send", &[("room", "den"), ("text", "something to write")]);
+    stop(ada);
+    assert!(!Path::new(&home.path("rooms/00000002.log")).exists(), "the files were replaced");
+
+    fs::rename(&backup, &keys).expect("restored");
+    assert_eq!(
+        home.start(&["--room", "family"]).done("history", &[]).list("messages")[0].text("text"),
+        "among us"
+    );
+}
+
+#[test]
+fn a_closed_room_is_not_looked_up_in_the_dht() {
+    let mut home = Home::new();
+    home.furnish();
+    fs::remove_file(home.path("private-rooms")).expect("removed");
+    let (relay, state) =
+        (Node::start_in(home.dir.clone(), "relay", &["relay", "--listen", LOOPBACK]), home.path(""));
+    let words = ["run", "-v", "--listen", LOOPBACK, "--state-dir", &state, "--bootstrap", &relay.addr];
+    let ada = Node::start_in(
+        home.dir.clone(),
+        "ada",
+        &[&words[..], &["--room", "family", "--room", "zoo"]].concat(),
+    );
+    ada.program.until_logged("peers in room 'zoo'");
+    assert!(!ada.program.log().contains("peers in room 'family'"));
+}
+
+#[test]
+fn lines_for_a_room_that_could_not_be_joined_or_stored_do_not_go_to_another() {
+    let mut home = Home::new();
+    home.furnish();
+    let mut bob = Node::start("bob", &[]);
+    let mut invite =
+        |room| bob.done("invite", &[("room", room), ("role", "member")]).text("invitation").to_owned();
+    let (other_family, club) = (invite("family"), invite("club"));
+    drop(bob);
+    let mut ada = home.start(&["--room", &other_family, "--room", "den"]);
+    home.keeps_its_secret(&mut ada);
+    stop(ada);
+
+    fs::write(home.path("private-rooms"), "warren private rooms 2\n").expect("written");
+    let (state, addr) = (home.path(""), home.stranger.addr.clone());
+    let words = ["run", "--listen", LOOPBACK, "--state-dir", &state, "--bootstrap", &addr, "--room", "den"];
+    let mut ada = Program::start("ada", &home.dir, &words);
+    ada.line_with("is in den");
+    for command in [&club, "/join attic", "/private cellar"] {
+        ada.write(format!("{command}\na secret\n/join den\n"));
+    }
+    ada.write("the end\n");
+    home.stranger.hear("the end");
+    assert!(home.stranger.other_messages().iter().all(|message| message.text("text") != "a secret"));
 }
