@@ -189,7 +189,11 @@ fn a_paste_is_one_text_and_leaves_on_enter() {
     ada.shows("third¶");
     ada.press("fourth\r");
     assert_eq!(bob.event("direct").text("text"), "for you:\nsecond\nthird\nfourth");
-    ada.press(&format!("/msg {} without\rmarks\r", bob.peer));
+    ada.press(&format!(" /msg {} with a slip\r", bob.peer));
+    assert_eq!(bob.event("direct").text("text"), "with a slip");
+    ada.press(&format!("/msg {} without\rmarks", bob.peer));
+    ada.shows("without¶marks");
+    ada.press("\r");
     assert_eq!(bob.event("direct").text("text"), "without\nmarks");
     for text in ["one\n/quit\ntwo", "/quit\n/leave"] {
         ada.press(&(marked(text) + "\r"));

@@ -16,7 +16,7 @@ pub(crate) use self::history::history_file;
 use self::{
     editor::{Edit, Editor},
     history::LineHistory,
-    keys::KeyDecoder,
+    keys::{KeyDecoder, Keystroke},
     terminal::Terminal,
 };
 use super::{Shown, Style, shown};
@@ -185,6 +185,10 @@ impl<'a> Interactive<'a> {
     /// Handles typed keys up to the end of a line, which it returns. At the end of the input, closes `typed`.
     async fn press(&mut self, typed: &mut Option<Sender<String>>) -> io::Result<Option<String>> {
         while let Some(key) = self.keys.next() {
+            // Without marks around a paste, more text behind an Enter shows it. Its last line must not stay for the room.
+            let is_pasted =
+                key == Keystroke::Enter && self.editor.text().starts_with("/msg ") && self.keys.has_text();
+            let key = if is_pasted { Keystroke::Pasted('\n') } else { key };
             let words = &self.words;
             match self.editor.press(key, |text, start| words.completions(text, start)) {
                 Edit::Draw => {}

@@ -71,7 +71,8 @@ pub(super) fn invitation(
 
 /// Parses a line in which [`invitation`] has found nothing, or a paste of several. `current`: the room that typed lines go to.
 pub(super) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> ParsedLine {
-    let line = line.trim_end();
+    // A slip of the finger must not make a direct message public.
+    let line = if is_typed && line.trim_start().starts_with("/msg ") { line.trim() } else { line.trim_end() };
     if line.trim_start().is_empty() {
         return ParsedLine::Nothing;
     }

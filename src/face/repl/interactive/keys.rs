@@ -52,6 +52,11 @@ impl KeyDecoder {
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// Whether text has arrived behind the latest key, and no command.
+    pub(super) fn has_text(&self) -> bool {
+        self.bytes.trim_ascii_start().first().is_some_and(|byte| !matches!(*byte, b'/' | ..=0x1f))
+    }
+
     /// The next key; `None` if more bytes are needed.
     pub(super) fn next(&mut self) -> Option<Keystroke> {
         while let Some(first) = self.bytes.first().copied() {
