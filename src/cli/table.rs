@@ -121,7 +121,7 @@ options! {
     /// JSON lines: commands on standard input, events on standard output
     json: bool = switch();
 
-    /// show only messages that arrive live, none from before a start or an outage; for bots, on standard output and the
+    /// show only messages that arrive live, none from the history; for bots, on standard output and the
     /// control socket
     live: bool = switch();
 
