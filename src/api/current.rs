@@ -188,7 +188,7 @@ pub(crate) enum Refusal {
     PlainOnly,
     #[error("the private room cannot be changed: {0}")]
     Private(String),
-    #[error("not stored, so this does not outlast the node: {0}; mend that, and try again")]
+    #[error("not stored, so this does not outlast the node: {0}")]
     NotStored(String),
     #[error("the page and operators cannot give this command; give it on the node's machine")]
     LocalOnly,

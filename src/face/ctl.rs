@@ -225,6 +225,10 @@ pub fn run(args: cli::Ctl) -> Result<(), CtlError> {
 /// Gives one command, and prints the answer.
 fn ask(client: &mut ControlClient, command: &Command, json: bool) -> Result<(), CtlError> {
     let answer = client.ask(command);
+    if let Command::Join(_) = command {
+        // A warning about the room comes behind the answer, and before the next one. Without it the room is joined, too.
+        let _ = client.ask(&Command::WhoAmI);
+    }
     if json {
         return print_json(answer);
     }

@@ -16,7 +16,14 @@ impl Node {
     /// Joins a room of the configuration. One that stays closed is no reason not to run.
     pub(super) fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
         let result = match config.secrets.iter().find(|(other, _)| other == room) {
-            Some((_, secret)) => self.in_rooms(|rooms, cx| rooms.accept_secret(room, secret, cx)).map(drop),
+            Some((_, secret)) => self.in_rooms(|rooms, cx| {
+                let is_new = !rooms.is_private(room);
+                let room = rooms.accept_secret(room, secret, cx)?;
+                if is_new {
+                    rooms.warn_unless_stored(room);
+                }
+                Ok(())
+            }),
             None => self.join(room.clone()),
         };
         match result {

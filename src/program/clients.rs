@@ -120,8 +120,6 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
     };
     config.kept.take_if(|_| !has_identity);
     config.mail.is_off = true;
-    // Its client shows no warnings, so they go to the log.
-    config.stdin = false;
     let executor = Arc::new(Executor::new());
     let (node, handle) = Node::from_config(&config, key, executor.clone()).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;

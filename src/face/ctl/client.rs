@@ -23,6 +23,7 @@ use crate::{
     api::current::Command,
     face::json::{self, Reading, Upgrade},
     limits,
+    standard_streams::print_error,
 };
 
 /// A connection with a node.
@@ -32,6 +33,8 @@ pub(super) struct ControlClient {
     asked: u32,
     /// Where the node listens, unless it runs in this process.
     path: Option<PathBuf>,
+    /// The room that this client has joined, in quotes. The node's warnings about it go to standard error.
+    room: Option<String>,
     /// How long an answer may take.
     pub(super) patience: Duration,
     /// The longest line.
@@ -52,6 +55,7 @@ impl ControlClient {
             stream,
             asked: 0,
             path: None,
+            room: None,
             patience: limits::CONTROL_TIMEOUT,
             line_bytes: limits::CONTROL_LINE_BYTES,
         }
@@ -74,6 +78,9 @@ impl ControlClient {
 
     /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.
     pub(super) fn ask(&mut self, command: &Command) -> Result<ReceivedLine, CtlError> {
+        if let Command::Join(room) | Command::Visit(room) = command {
+            self.room = Some(format!("'{room}'"));
+        }
         self.asked += 1;
         self.exchange(json::command_line(command, self.asked), self.asked)
     }
@@ -194,6 +201,13 @@ impl ControlClient {
                 && let Ok(line) = String::from_utf8(std::mem::take(&mut line))
                 && let Some(value) = json::read(&line)
             {
+                let message = || value.text("message");
+                if let Some(room) = &self.room
+                    && value.text("error") == "trouble"
+                    && message().contains(room.as_str())
+                {
+                    print_error(message());
+                }
                 return Ok(Some(ReceivedLine { line, value }));
             }
         }

@@ -58,7 +58,7 @@ impl Lock {
         // The invitation of a member that was listed is not kept.
         if self.is_lost() {
             return format!(
-                "'{name}' is a private room of this user, which this node cannot open; start the one that can with 'warren run'"
+                "'{name}' is a private room of another identity than this node has; use the node that has that identity.key, or restore the file"
             );
         }
         let why = match self.secret.issued {

@@ -72,8 +72,7 @@ pub struct PrivateRooms {
     is_unsaved: bool,
     /// See [`Self::open_when_stored`].
     storing: Option<Receiver<io::Result<()>>>,
-    /// See [`Self::doubt`].
-    doubt: Option<String>,
+    damage: storing::Damage,
 }
 
 /// What has happened to a room.
@@ -94,7 +93,7 @@ pub enum PrivateEvent {
 impl PrivateRooms {
     pub(crate) fn from_config(config: &Config, key: &Keypair, streams: &Streams) -> Self {
         let own = Identity { key: key.clone(), peer: key.public().to_peer_id() };
-        let (rooms, file, doubt) = storing::open(config, &own);
+        let (rooms, file, damage) = storing::open(config, &own);
         PrivateRooms {
             own,
             rooms,
@@ -110,7 +109,7 @@ impl PrivateRooms {
             file,
             is_unsaved: false,
             storing: None,
-            doubt,
+            damage,
         }
     }
 
@@ -297,9 +296,13 @@ impl PrivateRooms {
         (known.is_joined, known.is_confirmed, known.settled) = (false, false, None);
     }
 
-    /// The user leaves a room for good: one that is closed, or that was left before. Returns whether it is forgotten.
+    /// The user leaves a room for good: one that refuses this node, or that was left before. Returns whether it is forgotten.
     pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
-        let may_go = |known: &Known| known.access().is_none_or(|access| !was_joined && !access.is_owner());
+        let may_go = |known: &Known| match &known.entrance {
+            Entrance::Open(access) => !was_joined && !access.is_owner(),
+            // Another identity may own it.
+            Entrance::Closed(lock) => !was_joined || lock.unread.is_none(),
+        };
         let is_forgotten = self.rooms.get(name).is_some_and(may_go);
         if is_forgotten {
             self.rooms.remove(name);

@@ -43,10 +43,12 @@ pub(super) struct StoredRoom {
     sender: Vec<u8>,
 }
 
-/// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left.
-pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, bool) {
+/// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left, and
+/// perhaps the name of the next.
+pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, bool, Option<Room>) {
     let (mut stored, mut rooms) = (Stored::default(), FlatMap::default());
     let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|bytes| stored.merge(bytes).is_ok());
+    let cut = bytes.get(MAGIC.len() + stored.encoded_len() + 1..).filter(|_| !is_whole).and_then(name_at);
     for room in stored.rooms {
         let Ok(name) = room.name.parse::<Room>() else {
             is_whole = false;
@@ -58,7 +60,16 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, boo
         });
         rooms.insert(name, Known::new(entrance));
     }
-    (rooms, is_whole)
+    (rooms, is_whole, cut)
+}
+
+/// The name of a room of which the beginning is left, from its length on.
+fn name_at(mut bytes: &[u8]) -> Option<Room> {
+    prost::decode_length_delimiter(&mut bytes).ok()?;
+    let mut room = StoredRoom::default();
+    // The name is the first field, and stays when a later one fails.
+    let _ = room.merge(bytes);
+    room.name.parse().ok()
 }
 
 fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {

@@ -80,6 +80,9 @@ impl Rooms {
 
     /// Tells the faces. They may not have subscribed yet, so the event waits for the next poll.
     pub(crate) fn report(&mut self, problem: String) {
+        if self.problems.contains(&problem) {
+            return;
+        }
         if self.logs_problems {
             log::warn!("{problem}");
         }
@@ -98,6 +101,16 @@ impl Rooms {
         if !self.is_private(room) {
             self.names.note(room, false);
         }
+    }
+
+    /// Logs if the key of a room that the configuration has just brought does not reach the disk.
+    pub(crate) fn warn_unless_stored(&mut self, room: Room) {
+        let Some(file) = self.private.store() else { return };
+        file.when_written(Box::new(move |failure| {
+            if failure.is_some() {
+                log::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
+            }
+        }));
     }
 
     /// Answers a command when what it has changed is on the disk: success means stored.

@@ -93,6 +93,16 @@ fn invite_succeeds_only_when_the_room_is_stored() {
 }
 
 #[test]
+fn an_invitation_in_the_options_works_without_the_disk_and_is_warned_of() {
+    let (home, mut bob) = (Home::new(), Node::start("bob", &[]));
+    let line = bob.done("invite", &[("room", "family"), ("role", "member")]).text("invitation").to_owned();
+    fs::create_dir_all(home.path("private-rooms")).expect("in the way");
+    let mut ada = home.start(&["--room", &line]);
+    ada.event("room_opened");
+    ada.program.until_logged("the key of 'family' is not stored");
+}
+
+#[test]
 fn a_node_that_could_not_store_its_key_founds_no_room() {
     let home = Home::new();
     home.dir.file("state", "in the way", 0o600);

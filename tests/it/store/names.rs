@@ -15,7 +15,7 @@ use warren::{
 
 use super::{Home, stop};
 use crate::{
-    net::{LOOPBACK, Node, Program},
+    net::{LOOPBACK, Node, Program, finish},
     streams::Silent,
 };
 
@@ -70,6 +70,20 @@ fn without_the_list_of_names_every_room_stays_closed() {
 }
 
 #[test]
+fn the_room_within_which_a_file_of_0_2_is_cut_stays_private() {
+    let mut home = Home::new();
+    home.furnish();
+    fs::remove_file(home.path("private-rooms.names")).expect("removed");
+    let bytes = fs::read(home.path("private-rooms")).expect("a file");
+    // Rooms are sorted, so `family` is the last one.
+    fs::write(home.path("private-rooms"), &bytes[..bytes.len() - 3]).expect("written");
+    stop(home.start(&[]));
+    fs::remove_file(home.path("private-rooms.damaged")).expect("removed");
+    let mut ada = home.start(&["--room", "family"]);
+    home.keeps_its_secret(&mut ada);
+}
+
+#[test]
 fn a_room_whose_key_is_gone_stays_closed_until_it_is_left_or_an_invitation_opens_it() {
     let mut home = Home::new();
     let mut bob = Node::start("bob", &[]);
@@ -109,6 +123,7 @@ fn another_identity_does_not_destroy_the_keys_of_the_first() {
     let mut other = home.start(&["--room", "family"]);
     other.done("invite", &[("room", "attic"), ("role", "member")]);
     home.keeps_its_secret(&mut other);
+    other.done("leave", &[("room", "family")]);
     stop(other);
     fs::rename(&backup, &key).expect("restored");
     assert!(home.start(&["--room", "family"]).done("invite", &[]).text("invitation").contains('#'));
@@ -118,7 +133,8 @@ fn another_identity_does_not_destroy_the_keys_of_the_first() {
 fn a_public_room_that_looks_like_a_private_one_is_warned_of() {
     let mut home = Home::new();
     home.furnish();
-    let mut ada = home.start(&["--room", "Family"]);
+    let socket = home.dir.path("control");
+    let mut ada = home.start(&["--room", "Family", "--control", &socket]);
     trouble(&mut ada, "'Family' is a public room that anybody can read; your private room is 'family'");
     assert!(ada.program.log().contains("'Family' is a public room"));
     ada.done("visit", &[("room", "fami1y")]);
@@ -126,6 +142,15 @@ fn a_public_room_that_looks_like_a_private_one_is_warned_of() {
     ada.done("join", &[("room", "attic")]);
     ada.done("invite", &[("room", "Attic"), ("role", "member")]);
     trouble(&mut ada, "'attic' is a public room");
+    for (command, room, rest) in
+        [("ctl", "join", "FAMILY"), ("sub", "FamilY", "--timeout"), ("pub", "FAMily", "--wait")]
+    {
+        let seconds: &[&str] = if command == "ctl" { &[] } else { &["1"] };
+        let text: &[&str] = if command == "pub" { &["hello"] } else { &[] };
+        let ended =
+            finish(&home.dir, &[&[command, "--control", &socket, room, rest], seconds, text].concat());
+        assert_eq!(ended.stderr.matches("your private room is 'family'").count(), 1, "{ended:?}");
+    }
 }
 
 #[test]

@@ -9,8 +9,16 @@ use crate::{
     store::{self, StateFile},
 };
 
-/// Returns the rooms, their file, and the [doubt](PrivateRooms::doubt).
-pub(super) fn open(config: &Config, own: &Identity) -> (FlatMap<Room, Known>, StateFile, Option<String>) {
+/// What is wrong with the file.
+#[derive(Default)]
+pub(super) struct Damage {
+    /// See [`PrivateRooms::doubt`].
+    doubt: Option<String>,
+    /// The room within which the file is cut.
+    cut: Option<Room>,
+}
+
+pub(super) fn open(config: &Config, own: &Identity) -> (FlatMap<Room, Known>, StateFile, Damage) {
     // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
     let Some(path) = config.private_rooms.as_deref().filter(|_| !config.plain) else {
         return Default::default();
@@ -26,7 +34,8 @@ pub(super) fn open(config: &Config, own: &Identity) -> (FlatMap<Room, Known>, St
             _ => StateFile::default(),
         };
     }
-    let (rooms, is_whole) = bytes.map_or((FlatMap::default(), true), |bytes| stored::decode(&bytes, own));
+    let (rooms, is_whole, cut) =
+        bytes.map_or((FlatMap::default(), true, None), |bytes| stored::decode(&bytes, own));
     if !is_whole {
         file.set_damaged();
         file.write_now(stored::encode(&rooms));
@@ -38,17 +47,17 @@ pub(super) fn open(config: &Config, own: &Identity) -> (FlatMap<Room, Known>, St
             "'{damaged}' is a damaged file of private rooms; restore a backup or get new invitations, then remove it and restart"
         )
     });
-    (rooms, file, obstacle.or(doubt))
+    (rooms, file, Damage { doubt: obstacle.or(doubt), cut })
 }
 
 impl PrivateRooms {
     /// Why the user may have private rooms that this node does not know, and what to do.
     pub(crate) fn doubt(&self) -> Option<&str> {
-        self.doubt.as_deref()
+        self.damage.doubt.as_deref()
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &Room> {
-        self.rooms.keys()
+        self.rooms.keys().chain(&self.damage.cut)
     }
 
     /// Begins to write what has changed, and returns the file.
