@@ -47,7 +47,7 @@ pub(super) struct StoredRoom {
 /// perhaps the name of the next.
 pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, bool, Option<Room>) {
     let (mut stored, mut rooms) = (Stored::default(), FlatMap::default());
-    let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|bytes| stored.merge(bytes).is_ok());
+    let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
     let cut = bytes.get(MAGIC.len() + stored.encoded_len() + 1..).filter(|_| !is_whole).and_then(name_at);
     for room in stored.rooms {
         let Ok(name) = room.name.parse::<Room>() else {
@@ -64,11 +64,11 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, boo
 }
 
 /// The name of a room of which the beginning is left, from its length on.
-fn name_at(mut bytes: &[u8]) -> Option<Room> {
-    prost::decode_length_delimiter(&mut bytes).ok()?;
+fn name_at(bytes: &[u8]) -> Option<Room> {
+    let mut bytes = &bytes[bytes.iter().position(|byte| *byte < 0x80)? + 1..];
     let mut room = StoredRoom::default();
     // The name is the first field, and stays when a later one fails.
-    let _ = room.merge(bytes);
+    let _ = room.merge(&mut bytes);
     room.name.parse().ok()
 }
 
