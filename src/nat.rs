@@ -246,7 +246,7 @@ impl View<'_> {
         local.sort_by_key(|addr| self.networks.rank(addr));
         // The swarm has them in no order.
         let mut external: Vec<&Multiaddr> = self.external.iter().collect();
-        external.sort_by_cached_key(|addr| own_addresses::rank(addr));
+        external.sort_by_key(|addr| own_addresses::rank(addr));
         let mut addrs: Vec<Multiaddr> = Vec::new();
         for addr in external.into_iter().chain(public).chain(local) {
             if !addrs.contains(addr) {

@@ -162,14 +162,14 @@ impl Replay {
         }
         let network = shares::greatest(self.authors.values().map(|window| Some(window.from)));
         let is_there = |window: &Window| network.is_none_or(|network| network.contains(window.from));
-        let mut last: Vec<u64> =
+        let last: Vec<u64> =
             self.authors.values().filter(|window| is_there(window)).map(|w| w.last).collect();
         if last.is_empty() {
             return;
         }
         // Some at a time, so that a stream of new authors does not cause a search of the table for each of them.
         let at = (self.most / 64).min(last.len() - 1);
-        let oldest = *last.select_nth_unstable(at).1;
+        let oldest = traces::nth_lowest(last, at);
         let traces = &mut self.traces;
         self.authors.retain(|author, window| {
             let stays = window.last > oldest || !is_there(window);

@@ -213,3 +213,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_nth_lowest_number_is_that_of_a_sorted_list() {
+    let mut random = fastrand::Rng::with_seed(7);
+    for length in 0..60 {
+        let numbers: Vec<u64> = (0..length).map(|_| random.u64(1..20)).collect();
+        let mut sorted = numbers.clone();
+        sorted.sort_unstable();
+        for index in 0..=length {
+            assert_eq!(traces::nth_lowest(numbers.clone(), index), sorted.get(index).copied().unwrap_or(0));
+        }
+    }
+}

@@ -45,12 +45,12 @@ impl Hashed {
 
     /// Drops the lowest eighth of the numbers. Returns the greatest of them.
     pub(super) fn drop_lowest(&mut self) -> u64 {
-        let mut numbers: Vec<u64> = self.numbers.values().copied().collect();
+        let numbers: Vec<u64> = self.numbers.values().copied().collect();
         if numbers.is_empty() {
             return 0;
         }
         let at = numbers.len() / 8;
-        let greatest = *numbers.select_nth_unstable(at).1;
+        let greatest = nth_lowest(numbers, at);
         self.numbers.retain(|_, number| *number > greatest);
         greatest
     }
@@ -105,4 +105,21 @@ impl Traces {
         self.has_dropped_far |= has_dropped;
         has_dropped
     }
+}
+
+/// The number that would be at `index` if all were sorted; 0 if there are too few. It takes linear time on average, whatever
+/// a peer has chosen the numbers to be. `select_nth_unstable` is 1 kB larger.
+pub(super) fn nth_lowest(mut numbers: Vec<u64>, mut index: usize) -> u64 {
+    while index < numbers.len() {
+        let pivot = numbers[fastrand::usize(..numbers.len())];
+        let lower = numbers.iter().filter(|number| **number < pivot).count();
+        let up_to = numbers.iter().filter(|number| **number <= pivot).count();
+        if (lower..up_to).contains(&index) {
+            return pivot;
+        }
+        let is_lower = index < lower;
+        numbers.retain(|number| if is_lower { *number < pivot } else { *number > pivot });
+        index -= if is_lower { 0 } else { up_to };
+    }
+    0
 }
