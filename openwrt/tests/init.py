@@ -24,6 +24,7 @@ LEFT_OUT = {
     "check": "for the script",
     "control": "found in the environment", "state-dir": "always /etc/warren", "log-format": "always plain",
     "no-stdin": "always", "room-file": "the file itself is as secret",
+    "live": "its output is not read, and a client of the control socket asks for that itself",
 }
 
 

@@ -468,7 +468,8 @@ class Safe(Case):
     # Names that the service, its hook or the node has ever used in one of the node's folders, and one that a careless
     # loop takes for two.
     NAMES = ["warren.conf", "warren.conf.new", "lasting", "clock-set", "control", "identity.key", "clock", "peers",
-             "history", "web-token", "private-rooms", "muted", "mail", "hosts", "resolv.conf", "a\nsecret"]
+             "history", "web-token", "private-rooms", "private-rooms.names", "history.typed", "muted", "mail",
+             "hosts", "resolv.conf", "a\nsecret"]
     PLACES = ["etc/warren", "var/run/warren"]
     OWN = ["etc/warren", "tmp/run/warren", "tmp/run/warren-service", "tmp/lock", "proc", "sys", "dev", "usr/bin/warren"]
 
