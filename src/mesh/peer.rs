@@ -55,6 +55,8 @@ pub(super) struct Peer {
     pub(super) latest: Instant,
     /// Bytes that the connection handler has and the stream has not taken yet.
     pub(super) in_flight: usize,
+    /// Those of them up to the end of the last write that has a message of this node.
+    pub(super) own_in_flight: usize,
     /// When the stream had last taken [`limits::STALLED_BYTES`], and how many bytes it took since.
     pub(super) progress: Instant,
     pub(super) taken: usize,
@@ -125,6 +127,7 @@ impl Peer {
             since: now,
             latest: now,
             in_flight: 0,
+            own_in_flight: 0,
             progress: now,
             taken: 0,
             is_stalled: false,
@@ -137,7 +140,7 @@ impl Peer {
 
     /// Another stream is used from now on. `may_lack`: what an older one had taken may be lost.
     pub(super) fn restart(&mut self, may_lack: bool) {
-        (self.is_greeted, self.is_stalled, self.in_flight) = (false, false, 0);
+        (self.is_greeted, self.is_stalled, self.in_flight, self.own_in_flight) = (false, false, 0, 0);
         (self.has, self.may_lack) = (Latest::default(), may_lack);
     }
 

@@ -406,11 +406,15 @@ impl Router {
             }
             let peer = self.peers.get_mut(&id)?;
             while peer.is_ready() {
+                let own = peer.queue.bytes(Origin::Own);
                 let bytes = peer.next_bytes();
                 if bytes.is_empty() {
                     continue;
                 }
                 peer.in_flight += bytes.len();
+                if peer.queue.bytes(Origin::Own) < own {
+                    peer.own_in_flight = peer.in_flight;
+                }
                 if peer.is_blocked() {
                     (peer.progress, peer.taken) = (now, 0);
                     self.wake_at(now + limits::STALLED);

@@ -122,6 +122,7 @@ impl Router {
             return;
         }
         peer.in_flight = peer.in_flight.saturating_sub(bytes);
+        peer.own_in_flight = peer.own_in_flight.saturating_sub(bytes);
         peer.taken += bytes;
         if peer.taken >= limits::STALLED_BYTES {
             (peer.progress, peer.taken) = (now, 0);

@@ -109,6 +109,22 @@ impl Router {
         self.peers.values().any(|peer| peer.connection().is_some() && (peer.is_stalled || waits(peer)))
     }
 
+    /// Whether messages of this node wait for some peer, in its queue or for its stream. No event follows when that ends.
+    #[allow(dead_code)]
+    pub(crate) fn has_own_unsent(&self) -> bool {
+        let waits = |peer: &Peer| {
+            peer.queue.bytes(Origin::Own) > 0
+                || peer.own_in_flight > 0 && peer.in_flight >= limits::STREAM_WRITE / 2
+        };
+        self.peers.values().any(|peer| peer.takes_messages() && waits(peer))
+    }
+
+    /// Whether a peer is left behind: from [`Event::Stalled`] until it takes data again.
+    #[allow(dead_code)]
+    pub(crate) fn is_peer_stalled(&self, peer: &PeerId) -> bool {
+        self.peers.get(peer).is_some_and(|peer| peer.is_stalled)
+    }
+
     /// Whether a peer has taken much lately over this connection. If more waits, its link may be slow: then it has the time
     /// that a window of yamux takes at 256 kbit/s.
     pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
