@@ -6,6 +6,7 @@
 mod authors;
 mod blocks;
 mod browsers;
+mod delivery;
 mod discovery;
 mod history;
 mod mail;
@@ -22,11 +23,11 @@ mod web;
 
 use std::time::Duration;
 
-pub(crate) use self::store::*;
 pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
+pub(crate) use self::{delivery::*, store::*};
 
 // ---- rooms and messages -------------------------------------------------------------------------
 

@@ -396,6 +396,7 @@ impl Node {
             Command::History { room, before, limit, wanted } => {
                 self.rooms.list_history(room, before, limit, &wanted)
             }
+            Command::Follow { .. } | Command::Confirm { .. } => Err(Refusal::NotBuilt("cursors")),
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
             Command::File(command) => return self.transfers.on_command(command, answer, &self.rooms),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),

@@ -5,6 +5,7 @@
 mod authors;
 pub mod clock;
 mod content;
+pub(crate) mod cursor;
 pub mod envelope;
 pub mod history;
 mod invitation;

@@ -8,7 +8,10 @@ pub(crate) use super::{event_bus::Item, requests::Request, *};
 use crate::{
     config::OptionChanges,
     limits,
-    rooms::{Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Role, Room},
+    rooms::{
+        Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Role, Room,
+        cursor::{Cursor, Position},
+    },
 };
 
 /// A command that a face sends to the node.
@@ -61,6 +64,11 @@ pub(crate) enum Command {
     Rooms,
     /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier },
+    /// Receive the messages and gaps of a room, or of the first one joined, as [`Event::At`], at the client's own pace.
+    /// `has_last`: also the retained values from before the start that the node only gets later.
+    Follow { room: Option<Room>, start: Start, has_last: bool },
+    /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
+    Confirm { room: Option<Room>, lines: u32 },
     /// Return the node's peer ID, nickname, addresses and rooms.
     WhoAmI,
     /// Return the counters.
@@ -73,6 +81,17 @@ pub(crate) enum Command {
     Reload,
     /// Stop the node.
     Quit,
+}
+
+/// Where a reader begins to follow a room.
+#[derive(Clone, Debug)]
+pub(crate) enum Start {
+    /// With the next message.
+    Now,
+    /// With what was said since a time, in milliseconds since 1970.
+    Since(u64),
+    /// Where it ended.
+    Cursor(Cursor),
 }
 
 /// The answer to a command that succeeded.
@@ -89,6 +108,8 @@ pub(crate) enum Answer {
     Rooms(Vec<RoomInfo>),
     /// To [`Command::History`], the oldest first.
     History(Room, Vec<Message>),
+    /// To [`Command::Follow`]: the cursor from which the events go on.
+    Following(Room, Cursor),
     /// To [`Command::WhoAmI`].
     WhoAmI(WhoAmI),
     /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
@@ -154,6 +175,9 @@ pub(crate) enum Refusal {
     File(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
+    /// To [`Command::Confirm`].
+    #[error("{0}")]
+    Undelivered(String),
     #[error("not reloaded, and nothing has changed: {0}")]
     Reload(String),
     #[error(
@@ -230,6 +254,12 @@ pub(crate) enum Event {
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),
+    /// Lines of an author will not be delivered: no member that this node reaches has them, or the reader was slower than
+    /// the history is long. Without a peer: lines of authors that do not number them.
+    Gap { room: Room, peer: Option<PeerId>, nick: Option<Nick>, count: u32 },
+    /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
+    /// late for its turn has none.
+    At(Box<Event>, Option<Position>),
     /// An event about messages to one peer.
     Mail(Box<MailEvent>),
     /// A transfer is in a new state. `is_progress`: only its offset is new.

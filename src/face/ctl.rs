@@ -383,19 +383,18 @@ fn listen(
             Some(received) => received,
             None => return Ok(()),
         };
+        let is_wanted = rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room"));
         match value.text("event") {
             "said" if !args.own => {}
             // `warren ctl history` lists it.
             "message" if value.has("history") => {}
-            "message" | "said"
-                if rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room")) =>
-            {
-                match (json, args.names || is_terminal) {
-                    (true, _) => print(&line)?,
-                    (false, true) => print(&display::message(&value, is_terminal))?,
-                    (false, false) => print(&one_line(value.text("text")))?,
-                }
-            }
+            "message" | "said" if is_wanted => match (json, args.names || is_terminal) {
+                (true, _) => print(&line)?,
+                (false, true) => print(&display::message(&value, is_terminal))?,
+                (false, false) => print(&one_line(value.text("text")))?,
+            },
+            "gap" if is_wanted && json => print(&line)?,
+            "gap" if is_wanted => print_error(&display::gap(&value)),
             "lagged" if json => print(&line)?,
             "lagged" => {
                 let missed = value.number("missed").unwrap_or_default();

@@ -29,7 +29,7 @@ pub use crate::v0_2::json::{ParsedCommand, answer, command, event, parse};
 use crate::{
     api::current::{
         Answer, Command, Diagnosis, Earlier, Event, Message, NamedHost, NatInfo, NatSummary, PeerInfo,
-        Refusal, RoomInfo, RouterReport, Stats, Support, UplinkInfo, WhoAmI,
+        Refusal, RoomInfo, RouterReport, Start, Stats, Support, UplinkInfo, WhoAmI,
     },
     base64, features,
     nat_report::NatReport,
@@ -121,6 +121,20 @@ pub(crate) fn event_line(event: &Event) -> String {
             };
             messages.iter().map(line).collect::<Vec<_>>().join("\n")
         }
+        Event::Gap { room, peer, nick, count } => {
+            let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
+            nicknamed(gap, nick.as_ref()).number("count", count).line()
+        }
+        Event::At(event, position) => {
+            let mut line = Object(event_line(event));
+            line.0.pop();
+            // One of the two fields tells it from an event that was queued before the client followed.
+            match position {
+                Some(position) => line.show("position", position),
+                None => line.flag("unordered", true),
+            }
+            .line()
+        }
         Event::Mail(event) if features::MAIL.is_built => mail::event(event),
         Event::Mail(_) => String::new(),
         Event::Problem(text) => error(None, None, "trouble", text),
@@ -149,6 +163,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
             let messages = messages.iter().map(|message| self::message(Object::new(), message).line());
             ok.show("room", room).array("messages", messages)
         }
+        Answer::Following(room, cursor) => ok.show("room", room).show("cursor", cursor),
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
@@ -231,6 +246,17 @@ pub(crate) fn command_line(command: &Command, id: u32) -> String {
                 Earlier::Data(pattern) => command.show("subject", pattern),
                 Earlier::Last(pattern) => command.show("subject", pattern).flag("retained", true),
             }
+        }
+        Command::Follow { room, start, has_last } => {
+            let command = cmd("follow").maybe("room", room.as_ref()).flag("last", *has_last);
+            match start {
+                Start::Now => command,
+                Start::Since(time) => command.number("since", time),
+                Start::Cursor(cursor) => command.show("cursor", cursor),
+            }
+        }
+        Command::Confirm { room, lines } => {
+            cmd("confirm").maybe("room", room.as_ref()).number("lines", lines)
         }
         Command::WhoAmI => cmd("whoami"),
         Command::Stats => cmd("stats"),
@@ -499,6 +525,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Mail(_) => "direct",
         Refusal::File(_) => "file",
         Refusal::Publish(_) => "publish",
+        Refusal::Undelivered(_) => "undelivered",
         Refusal::Reload(_) => "reload",
         Refusal::NameTaken(_) => "name_taken",
         Refusal::NotPrivate(_) | Refusal::PlainOnly | Refusal::Private(_) => "private",

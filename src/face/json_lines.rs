@@ -1,8 +1,11 @@
 //! JSON lines: commands in, answers and events out, over any connection.
 
-use std::io;
+use std::{
+    io,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
-use async_channel::{Receiver, Sender};
+use async_channel::{Receiver, Sender, TryRecvError};
 use smol::future;
 
 use super::{
@@ -10,7 +13,7 @@ use super::{
     stdio::{Line, Lines, Output},
 };
 use crate::{
-    api::current::{Answer, Command, EventReader, Handle, Item, Refusal},
+    api::current::{Answer, Command, Event, EventReader, Handle, Item, Refusal},
     limits,
 };
 
@@ -81,13 +84,15 @@ pub async fn run(
         events.want_history();
     }
     let (answers, queued) = async_channel::bounded(carrier.answers());
+    // How many `follow` commands were read.
+    let follows = AtomicUsize::new(0);
     let read = async {
         match input {
-            Some(input) => read(handle, input, answers, carrier).await,
+            Some(input) => read(handle, input, answers, &follows, carrier).await,
             None => future::pending().await,
         }
     };
-    let write = write(handle, events, queued, output, carrier);
+    let write = write(handle, events, queued, &follows, output, carrier);
     // `read` never completes successfully: after the last line it asks the node to end, or drops `answers`, and either
     // ends `write`.
     future::or(write, read).await
@@ -97,6 +102,7 @@ async fn read(
     handle: &Handle,
     mut input: impl LineSource,
     answers: Sender<QueuedAnswer>,
+    follows: &AtomicUsize,
     carrier: Carrier,
 ) -> io::Result<()> {
     let is_remote = carrier == Carrier::Remote;
@@ -109,11 +115,19 @@ async fn read(
             }
             Line::NotText => Err(bad_line("bad_json", "a line is not UTF-8".into())),
         };
+        if let Ok(json::Parsed { name: "follow", .. }) = parsed {
+            follows.fetch_add(1, Ordering::Relaxed);
+        }
         let answer = match parsed {
-            Ok(json::Parsed { command, name, id }) => match handle.enqueue_as(command, is_remote).await {
-                Ok(answer) => QueuedAnswer::Awaited { name, id, answer },
-                Err(refusal) => QueuedAnswer::Ready(json::answer_line(name, id.as_deref(), &Err(refusal))),
-            },
+            Ok(json::Parsed { command, name, id }) => {
+                let answer = handle.enqueue_as(command, is_remote).await;
+                // Only a node that ends takes no commands, and a closed channel stands for that.
+                QueuedAnswer::Awaited {
+                    name,
+                    id,
+                    answer: answer.unwrap_or_else(|_| async_channel::bounded(1).1),
+                }
+            }
             Err(bad) => QueuedAnswer::Ready(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
         };
         // While the channel is full, because the client does not read the answers, no more commands are read.
@@ -133,13 +147,19 @@ async fn write(
     handle: &Handle,
     events: EventReader,
     answers: Receiver<QueuedAnswer>,
+    follows: &AtomicUsize,
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
-    let mut answers = QueuedAnswers { handle, incoming: answers, first: None };
+    let mut answers = QueuedAnswers { handle, incoming: answers, first: None, follows: 0 };
     let mut lines = String::new();
+    // An event with a position waits here for the answers to so many `follow` commands: one of them has the cursor
+    // from which it goes on.
+    let mut held: Option<(Item, usize)> = None;
     loop {
-        let event = async { events.recv().await.map(Next::Event) };
+        let event = async {
+            if held.is_some() { future::pending().await } else { events.recv().await.map(Next::Event) }
+        };
         let answer = async {
             match (answers.next().await, carrier) {
                 (Some(line), _) => Some(Next::Answer(line)),
@@ -148,20 +168,28 @@ async fn write(
                 (None, Carrier::Stdio) => future::pending().await,
             }
         };
-        match future::or(answer, event).await {
-            Some(Next::Event(item)) => push(&mut lines, &item, handle),
-            Some(Next::Answer(line)) => push_line(&mut lines, &line),
-            None => return Ok(()),
-        }
+        let Some(mut next) = future::or(answer, event).await else { return Ok(()) };
         // Whatever is ready is written together.
-        while lines.len() < WRITE_TOGETHER {
-            if let Some(item) = events.try_recv() {
+        loop {
+            match next {
+                Next::Event(item) => {
+                    let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
+                    held = Some((item, if is_followed { follows.load(Ordering::Relaxed) } else { 0 }));
+                }
+                Next::Answer(line) => push_line(&mut lines, &line),
+            }
+            if let Some((item, _)) = held.take_if(|(_, follows)| *follows <= answers.follows) {
                 push(&mut lines, &item, handle);
-            } else if let Some(line) = answers.try_next() {
-                push_line(&mut lines, &line);
-            } else {
+            }
+            if lines.len() >= WRITE_TOGETHER {
                 break;
             }
+            let event = if held.is_some() { None } else { events.try_recv().map(Next::Event) };
+            let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
+            next = ready;
+        }
+        if lines.is_empty() {
+            continue;
         }
         output.write_lines(&lines).await?;
         lines.clear();
@@ -183,6 +211,8 @@ struct QueuedAnswers<'a> {
     incoming: Receiver<QueuedAnswer>,
     /// The next answer, if it has been taken from `incoming`.
     first: Option<QueuedAnswer>,
+    /// How many `follow` commands are answered.
+    follows: usize,
 }
 
 impl QueuedAnswers<'_> {
@@ -192,16 +222,11 @@ impl QueuedAnswers<'_> {
         if self.first.is_none() {
             self.first = Some(self.incoming.recv().await.ok()?);
         }
-        let line = match &self.first {
-            Some(QueuedAnswer::Awaited { name, id, answer }) => {
-                let result = answer.recv().await.unwrap_or(Err(Refusal::Ended));
-                privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle)
-            }
-            Some(QueuedAnswer::Ready(line)) => line.clone(),
-            None => return None,
+        let result = match &self.first {
+            Some(QueuedAnswer::Awaited { answer, .. }) => answer.recv().await.ok(),
+            _ => None,
         };
-        self.first = None;
-        Some(line)
+        self.take(result)
     }
 
     /// Returns the next line if it is ready.
@@ -209,15 +234,26 @@ impl QueuedAnswers<'_> {
         if self.first.is_none() {
             self.first = self.incoming.try_recv().ok();
         }
-        let line = match self.first.as_ref()? {
-            QueuedAnswer::Awaited { name, id, answer } => {
-                let result = answer.try_recv().ok()?;
+        let result = match self.first.as_ref()? {
+            QueuedAnswer::Awaited { answer, .. } => match answer.try_recv() {
+                Err(TryRecvError::Empty) => return None,
+                result => result.ok(),
+            },
+            QueuedAnswer::Ready(_) => None,
+        };
+        self.take(result)
+    }
+
+    /// The line of the first answer. `result`: what the node has answered, unless it has ended.
+    fn take(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<String> {
+        Some(match self.first.take()? {
+            QueuedAnswer::Awaited { name, id, .. } => {
+                self.follows += usize::from(name == "follow");
+                let result = result.unwrap_or(Err(Refusal::Ended));
                 privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle)
             }
-            QueuedAnswer::Ready(line) => line.clone(),
-        };
-        self.first = None;
-        Some(line)
+            QueuedAnswer::Ready(line) => line,
+        })
     }
 }
 

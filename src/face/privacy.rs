@@ -14,6 +14,8 @@ pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
         Event::Message(message) | Event::Said(message) | Event::Data(message) => {
             with_flag(lines, &message.room, node)
         }
+        Event::Gap { room, .. } => with_flag(lines, room, node),
+        Event::At(event, _) => of_event(lines, event, node),
         Event::History(messages) => match messages.first() {
             Some(first) => with_flag(lines, &first.room, node),
             None => lines,
@@ -26,7 +28,9 @@ pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
 pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &Handle) -> String {
     match answer {
         Ok(Answer::WhoAmI(me) | Answer::Status(me, ..)) => with_list(&line, &me.rooms, node),
-        Ok(Answer::History(room, _) | Answer::Sent { room, .. }) => with_flag(line, room, node),
+        Ok(Answer::History(room, _) | Answer::Following(room, _) | Answer::Sent { room, .. }) => {
+            with_flag(line, room, node)
+        }
         _ => line,
     }
 }

@@ -43,6 +43,12 @@ pub(super) fn message(room: &str, author: Option<String>, is_action: bool, text:
     }
 }
 
+/// Says that messages are missing.
+pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
+    let from = author.map(|author| format!(" from {author}")).unwrap_or_default();
+    format!("[{room}] {count} message{}{from} did not arrive", if count == 1 { "" } else { "s" })
+}
+
 /// A message from or to one peer, which is a [`label`]. No room can pass for its beginning, which has a space.
 pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
     let text = printable(text);

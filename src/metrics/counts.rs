@@ -24,6 +24,7 @@ struct RoomSnapshot {
     published: u64,
     published_bytes: u64,
     validations: [u64; VALIDATIONS.len()],
+    lost: u64,
 }
 
 /// Counters of a room.
@@ -107,6 +108,13 @@ impl Metrics {
     pub fn validated(&mut self, room: &Room, validation: Validation) {
         if let Some(room) = self.rooms.get_mut(room) {
             room.validations[validation as usize] += 1;
+        }
+    }
+
+    /// Lines of a room were reported as a gap.
+    pub(crate) fn lost(&mut self, room: &Room, lines: u32) {
+        if let Some(room) = self.rooms.get_mut(room) {
+            room.lost += u64::from(lines);
         }
     }
 

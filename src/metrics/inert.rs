@@ -17,6 +17,8 @@ impl Metrics {
 
     pub fn validated(&mut self, _: &Room, _: Validation) {}
 
+    pub(crate) fn lost(&mut self, _: &Room, _: u32) {}
+
     pub fn dialled(&mut self, _: DialOutcome) {}
 
     pub fn pinged(&mut self, _: Duration) {}

@@ -61,6 +61,8 @@ fn is_open(command: &Command) -> bool {
             | Command::Peers
             | Command::Rooms
             | Command::History { .. }
+            | Command::Follow { .. }
+            | Command::Confirm { .. }
             | Command::WhoAmI
             | Command::Stats
             | Command::Status

@@ -82,7 +82,7 @@ impl Timestamp {
     }
 
     /// The time of a system clock. One that is beyond all plausible times counts as one that was never set.
-    fn from_wall(wall: SystemTime) -> Self {
+    pub(crate) fn from_wall(wall: SystemTime) -> Self {
         let ms = wall.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
         Self::from_ms(if ms > LAST_PLAUSIBLE_MS { 0 } else { ms })
     }

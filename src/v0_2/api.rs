@@ -210,7 +210,7 @@ pub enum Event {
 pub enum Item {
     /// An event.
     Event(Arc<Event>),
-    /// The number of events that were dropped here, because the reader was too slow.
+    /// The number of events that were dropped here, because the reader was too slow, or of messages that did not arrive.
     Missed(usize),
 }
 

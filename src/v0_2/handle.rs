@@ -88,9 +88,10 @@ pub(super) fn convert<A, R>(result: Result<impl Into<A>, impl Into<R>>) -> Resul
 /// `None`: 0.2 has no such event.
 fn item(item: current::Item) -> Option<Item> {
     match item {
-        current::Item::Event(event) => {
-            Option::from(Arc::unwrap_or_clone(event)).map(Arc::new).map(Item::Event)
-        }
+        current::Item::Event(event) => match Arc::unwrap_or_clone(event) {
+            current::Event::Gap { count, .. } => Some(Item::Missed(count as usize)),
+            event => Option::from(event).map(Arc::new).map(Item::Event),
+        },
         current::Item::Missed(count) => Some(Item::Missed(count)),
     }
 }

@@ -54,6 +54,7 @@ pub(in crate::face) fn answer(command: &Command, answer: &JsonValue, is_terminal
         Command::Mail(_) => String::new(),
         Command::Quit => "the node ends".into(),
         Command::Send { .. } | Command::WhoAmI | Command::Stats => String::new(),
+        Command::Follow { .. } | Command::Confirm { .. } => String::new(),
         Command::Visit(_) | Command::Listen { .. } | Command::Disconnected | Command::Tunnel(_) => {
             String::new()
         }
@@ -63,6 +64,12 @@ pub(in crate::face) fn answer(command: &Command, answer: &JsonValue, is_terminal
 /// Formats a message with its room and its author.
 pub(super) fn message(message: &JsonValue, is_terminal: bool) -> String {
     message_in(message, is_terminal.then(|| message.has("private")))
+}
+
+/// Formats a gap.
+pub(super) fn gap(gap: &JsonValue) -> String {
+    let author = gap.has("peerId").then(|| label(gap));
+    text::gap(gap.text("room"), author, gap.number("count").unwrap_or_default() as u32)
 }
 
 fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {

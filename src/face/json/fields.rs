@@ -8,7 +8,7 @@ use super::{
     value::{brief, field, number_text, string},
 };
 use crate::{
-    api::current::{Command, Earlier},
+    api::current::{Command, Earlier, Start},
     base64,
     config::{Grantee, Port, Service},
     limits,
@@ -40,6 +40,8 @@ const COMMANDS: &[&str] = &[
     "peers",
     "rooms",
     "history",
+    "follow",
+    "confirm",
     "send_file",
     "send_copy",
     "upload",
@@ -72,23 +74,11 @@ impl Fields {
 
     pub(super) fn command(&self) -> Result<(&'static str, Command), BadLine> {
         Ok(match self.text("cmd")? {
-            "send" => {
-                let room = self.optional("room")?.map(|room| value("room", room)).transpose()?;
-                ("send", Command::Send { room, content: self.content()? })
-            }
+            "send" => ("send", Command::Send { room: self.room()?, content: self.content()? }),
             "join" => ("join", join(self.text("room")?)?),
-            "invite" => {
-                let room = self.optional("room")?.map(|room| value("room", room)).transpose()?;
-                ("invite", Command::Invite { room, role: self.role()? })
-            }
-            "revoke" => {
-                let room = self.optional("room")?.map(|room| value("room", room)).transpose()?;
-                ("revoke", Command::Revoke { room, keepers: self.flag("keepers")? })
-            }
-            "remove" => {
-                let room = self.optional("room")?.map(|room| value("room", room)).transpose()?;
-                ("remove", Command::Remove { room, peer: self.peer()? })
-            }
+            "invite" => ("invite", Command::Invite { room: self.room()?, role: self.role()? }),
+            "revoke" => ("revoke", Command::Revoke { room: self.room()?, keepers: self.flag("keepers")? }),
+            "remove" => ("remove", Command::Remove { room: self.room()?, peer: self.peer()? }),
             "leave" => ("leave", Command::Leave(value("room", self.text("room")?)?)),
             "visit" => ("visit", Command::Visit(value("room", self.text("room")?)?)),
             "listen" => {
@@ -106,11 +96,19 @@ impl Fields {
             "peers" => ("peers", Command::Peers),
             "rooms" => ("rooms", Command::Rooms),
             "history" => {
-                let room = self.optional("room")?.map(|room| value("room", room)).transpose()?;
+                let room = self.room()?;
                 let limit = self.number("limit")?.map_or(limits::HISTORY_SHOWN, |limit| limit as usize);
                 let limit = limit.min(limits::HISTORY_SHOWN_MOST);
                 let before = self.number("before")?;
                 ("history", Command::History { room, before, limit, wanted: self.earlier()? })
+            }
+            "follow" => {
+                let has_last = self.flag("last")?;
+                ("follow", Command::Follow { room: self.room()?, start: self.start()?, has_last })
+            }
+            "confirm" => {
+                let lines = self.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
+                ("confirm", Command::Confirm { room: self.room()?, lines })
             }
             "send_file" | "send_copy" | "upload" | "accept_file" | "cancel_file" | "files" => {
                 let name = self.name().unwrap_or_default();
@@ -128,6 +126,17 @@ impl Fields {
                 return Err(BadLine::new("bad_command", message));
             }
         })
+    }
+
+    fn room(&self) -> Result<Option<Room>, BadLine> {
+        self.optional("room")?.map(|room| value("room", room)).transpose()
+    }
+
+    /// A cursor outranks a time, so that a client can resume by adding it to its first command.
+    fn start(&self) -> Result<Start, BadLine> {
+        let since = self.number("since")?.map_or(Start::Now, Start::Since);
+        let Some(cursor) = self.optional("cursor")? else { return Ok(since) };
+        cursor.parse().map(Start::Cursor).map_err(|e| BadLine::new("bad_value", e.to_string()))
     }
 
     /// What an invitation makes of its holder.

@@ -42,7 +42,7 @@ pub(super) fn answer(command: &Command, answer: &Answer, style: Style<'_>) -> Op
             Some(format!("* {}", display::answer(command, &inbox, style.terminal)))
         }
         // An event shows it.
-        (Answer::Direct(_) | Answer::Inbox(_), _) => None,
+        (Answer::Direct(_) | Answer::Inbox(_) | Answer::Following(..), _) => None,
         (Answer::Muted(peers), _) => Some(muted_list(peers)),
         (Answer::Invitation(line), _) => Some(invitation(line, style)),
         (Answer::Peers(peers), _) => Some(peer_list(peers)),
@@ -189,11 +189,15 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             let (text, is_action) = message.content.text();
             text::message(&style.room(&message.room), Some("you".into()), is_action, text)
         }
+        Event::Gap { room, peer, nick, count } => {
+            let author = peer.as_ref().map(|peer| label(peer, nick.as_ref(), style));
+            format!("! {}", text::gap(&style.room(room), author, *count))
+        }
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
         Event::Mail(_) => return None,
         Event::Problem(text) => format!("! {}", printable(text)),
-        // It is for programs.
-        Event::Data(_) | Event::Stopped => return None,
+        // These are for programs.
+        Event::Data(_) | Event::At(..) | Event::Stopped => return None,
     })
 }
 
