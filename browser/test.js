@@ -1,6 +1,7 @@
 // What honest nodes never send. bench/web/peers checks the rest.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import "./order.test.js";
 import "./privacy.test.js";
 import { base58, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";
 import { Client } from "./src/client.js";
@@ -17,6 +18,7 @@ import { HERE, TEXT, open, openPlain, seal, sealPlain } from "./src/rooms/envelo
 import { PROTOCOL as HISTORY } from "./src/rooms/history.js";
 import { readInvitation } from "./src/rooms/invitation.js";
 import { Log } from "./src/rooms/log.js";
+import { Order } from "./src/rooms/order.js";
 import { initiate, order, reconcile } from "./src/rooms/ranges.js";
 
 const [ada, bob, eve] = [1, 2, 3].map((seed) => identity(hash([seed])));
@@ -90,7 +92,7 @@ test("a line from the future stands where it arrived", () => {
   for (const [text, dated, arrived] of [["first", 0, 0], ["ahead", 3_600_000, 1], ["last", 2, 2]]) {
     log.add({ ...said, text, author: text, time: BigInt(now + dated) << 16n }, undefined, now + arrived);
   }
-  assert.deepEqual(log.lines().map(({ text }) => text), ["first", "ahead", "last"]);
+  assert.deepEqual(new Order(now).lines(log.entries).map(({ text }) => text), ["first", "ahead", "last"]);
 });
 
 test("the key of a private room does not make a member, nor another owner a notice", () => {

@@ -93,3 +93,9 @@ export const STORAGE_PROBE_CHARS = 4 * KIB;
 export const VALIDATED_PER_TURN = 16;
 /** Lines of a room on the screen: more make a phone slow. */
 export const LINES = 500;
+/** A missing message may still be on its way by gossip for so long. Then neighbours are asked for it. */
+export const GAP_DELAY = 200;
+/** They are asked for so long without progress before the page says that it did not arrive. */
+export const GAP_PATIENCE = 20 * SECOND;
+/** Runs of a room whose numbers are followed, and holes in each: about 10 MB at most. The oldest are forgotten, with their notices. */
+export const RUNS = MEMBERS, HOLES = 128;

@@ -8,7 +8,7 @@ const SAME_BREATH = 5 * 60_000;
 const DRAW_DELAY = 30;
 const TIME = new Intl.DateTimeFormat([], { weekday: "short", hour: "2-digit", minute: "2-digit" });
 
-const chatOf = (room) => room?.log.lines() ?? [];
+const chatOf = (room) => room?.lines() ?? [];
 const kindOf = (room) => (room.access ? "private" : "public");
 const badge = (count) => el("span", { className: "badge", hidden: !count }, count || "");
 const mark = (kind) => el("span", { className: `kind ${kind}` }, kind);
@@ -108,7 +108,7 @@ export class View {
   #drawLines() {
     const log = $("log"), list = $("lines"), entries = chatOf(this.room);
     const isAtEnd = log.scrollHeight - log.scrollTop - log.clientHeight < 80;
-    const lines = new Set(entries.map((entry, at) => this.#line(entry, entries[at - 1])));
+    const lines = new Set(entries.map((entry, at) => (entry.missing ? this.#notice(entry) : this.#line(entry, entries[at - 1]))));
     for (const old of [...list.children]) if (!lines.has(old)) old.remove();
     let next = list.firstChild;
     for (const line of lines) {
@@ -117,6 +117,13 @@ export class View {
     }
     if (isAtEnd) log.scrollTop = log.scrollHeight;
     if (!document.hidden) for (const entry of entries) this.#read.add(entry);
+  }
+
+  // The element stays while its text does, so that screen readers do not repeat it.
+  #notice({ author, nick, hole, missing }) {
+    const line = el("li", { className: "note" }, `${missing} message${missing > 1 ? "s" : ""} from `, ...named(author, nick), " did not arrive");
+    if (!line.isEqualNode(this.#lines.get(hole))) this.#lines.set(hole, line);
+    return this.#lines.get(hole);
   }
 
   #line(entry, before) {
@@ -129,13 +136,14 @@ export class View {
     const line = this.#lines.get(entry);
     line.classList.toggle("own", author === this.#client.own.peer);
     line.classList.toggle("action", kind === ACTION);
-    line.classList.toggle("more", before?.author === author && before.nick === nick && msOf(time - before.time) < SAME_BREATH);
+    const isSameAuthor = before?.author === author && before.nick === nick && !before.missing;
+    line.classList.toggle("more", isSameAuthor && msOf(time - before.time) < SAME_BREATH);
     return line;
   }
 
   #drawRooms() {
     const rooms = [...this.#client.rooms.values()], nearby = this.#client.nearby();
-    const isUnread = (entry) => !this.#read.has(entry) && msOf(entry.time) > this.#opened;
+    const isUnread = (entry) => !entry.missing && !this.#read.has(entry) && msOf(entry.time) > this.#opened;
     const unread = rooms.map((room) => chatOf(room).filter(isUnread).length), all = unread.reduce((sum, count) => sum + count, 0);
     const item = (name, ...rest) => {
       const ariaCurrent = name === this.room?.name ? "true" : null;

@@ -23,6 +23,7 @@ const Content = message({
   value: [10, bytes],
   retain: [11, bool],
   card: [12, bytes],
+  place: [13, bytes],
   series: [15, bytes],
 });
 

@@ -3,6 +3,7 @@ import { compare, hex, utf8 } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";
 import { DATA, msOf } from "./envelope.js";
+import { shownAt } from "./order.js";
 
 export class Log {
   /** By time and ID. Those of plain rooms have no `data`, and are not handed on. */
@@ -30,16 +31,10 @@ export class Log {
     while (this.#known.size > 8 * limits.HISTORY_ENTRIES) this.#known.delete(this.#known.values().next().value);
     const share = kind === DATA ? `${author} data` : author, size = (data ?? utf8(text)).length;
     const before = this.entries.findLastIndex((other) => (Number(other.time - time) || compare(other.id, id)) < 0);
-    const shownAt = msOf(time) > now + limits.CLOCK_FOLLOWED ? now : msOf(time);
-    this.entries.splice(before + 1, 0, { author, nick, time, shownAt, kind, text, id, share, size, data: data?.slice() });
+    this.entries.splice(before + 1, 0, { author, nick, time, shownAt: shownAt(time, now), kind, text, id, share, size, data: data?.slice() });
     this.#count(share, size);
     while (this.entries.length > limits.HISTORY_ENTRIES || this.#bytes > limits.LOG_BYTES) this.#evict();
     return true;
-  }
-
-  /** The latest lines for the screen. One from the future stands where it arrived, or it would stay below all later ones. */
-  lines() {
-    return this.entries.filter(({ kind }) => kind !== DATA).sort((a, b) => a.shownAt - b.shownAt).slice(-limits.LINES);
   }
 
   /** The data of the latest chat, within so many bytes. */

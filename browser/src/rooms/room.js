@@ -1,5 +1,5 @@
 // One room: it validates and publishes messages, knows the members, and keeps up with its neighbours.
-import { ensure, utf8 } from "../bytes.js";
+import { ensure, random, utf8 } from "../bytes.js";
 import * as limits from "../limits.js";
 import * as address from "../net/address.js";
 import { addressesOf } from "../net/connection.js";
@@ -8,6 +8,7 @@ import { ACTION, DATA, GONE, HERE, TEXT, msOf, open, openPlain, seal, sealPlain 
 import * as history from "./history.js";
 import { Log } from "./log.js";
 import * as notices from "./notices.js";
+import { Order, runOf } from "./order.js";
 
 const isSaid = (kind) => [TEXT, ACTION, DATA].includes(kind);
 
@@ -22,11 +23,15 @@ export class Room {
   /** The nickname of a neighbour whose messages are dropped because of their time. */
   outOfTime;
   #client;
-  /** By peer, from its latest message: `{ nick, time, heard, isGone }`. */
+  #order = new Order(Date.now());
+  /** By peer, from its latest message: `{ nick, time, heard, isGone }`, and the `run` of its latest announcement. */
   #members = new Map();
   /** When the peers of connections proved that they have the present key. */
   #proven = new WeakMap();
   #comparing = new WeakSet();
+  /** Counts the times that a neighbour was asked for missing messages, so that each has its turn. */
+  #rounds = 0;
+  #saying = Promise.resolve();
   #asking = 0;
   #asked = 0;
   #announced = 0;
@@ -87,10 +92,22 @@ export class Room {
     return all;
   }
 
+  /** The conversation as it is shown. */
+  lines() {
+    return this.#order.lines(this.log.entries);
+  }
+
   /** Publishes chat as soon as a member is connected, or throws. */
   async say(text, kind) {
     const size = utf8(text).length, giveUp = Date.now() + limits.PUBLISH_PATIENCE;
     ensure(size <= limits.TEXT_BYTES, `the message has ${size} bytes; shorten it to ${limits.TEXT_BYTES}`);
+    // Each waits for the one before it, or whichever looks first would go first.
+    const sent = this.#saying.then(() => this.#sayWhenReady(text, kind, giveUp));
+    this.#saying = sent.catch(debug);
+    await sent;
+  }
+
+  async #sayWhenReady(text, kind, giveUp) {
     while (!this.isReady) {
       ensure(!this.access?.isRefused && !this.#isLeft, `not sent: you are no member of '${this.name}'`);
       ensure(Date.now() < giveUp, `not sent: no member of '${this.name}' is connected`);
@@ -109,10 +126,12 @@ export class Room {
       this.log.add(content);
       return;
     }
-    const envelope = seal(own, content);
+    const envelope = seal(own, { ...content, place: this.#order.place(content.time, random(2)) });
     const data = this.access ? this.access.seal(envelope, content.time, isSaid(body.kind)) : envelope;
     gossip.publish({ topic, data });
-    if (isSaid(body.kind)) this.log.add(content, data);
+    if (!isSaid(body.kind)) return;
+    this.#order.next++;
+    this.log.add(content, data);
   }
 
   announceSoon() {
@@ -121,6 +140,7 @@ export class Room {
 
   poll(now) {
     this.#chooseFormat();
+    this.#mend(now);
     const isStranded = !this.neighbours.length && !this.access?.isRefused;
     if (now - this.#asked >= (isStranded ? limits.NOTICE_RETRY : limits.PRESENCE_REPEAT)) this.askAll();
     const interval = this.#isAnnouncementDue ? limits.PRESENCE_DELAY : limits.PRESENCE_REPEAT;
@@ -129,6 +149,14 @@ export class Room {
     this.#announced = now;
     this.#isAnnouncementDue = false;
     this.#publish({ kind: HERE, addrs: this.#client.swarm.reservations.addrs().map(address.encode) });
+  }
+
+  // Asks for missing messages: their author if it is free, or else one neighbour after the other.
+  #mend(now) {
+    const { neighbours } = this, { hasNews, isDue, author } = this.#order.poll(now, neighbours.length > 0);
+    if (hasNews) this.#client.onChange();
+    const free = neighbours.filter((connection) => !this.#comparing.has(connection));
+    if (isDue && free.length) this.#compare(free.find(({ peer }) => peer === author) ?? free[this.#rounds++ % free.length]);
   }
 
   onNeighbour(connection) {
@@ -153,9 +181,12 @@ export class Room {
     const isFresh = isLatest && (author === from.peer || msOf(time) > now - limits.STALE_AFTER);
     if (!(isSaid(kind) ? this.log.add(message, isPlain ? undefined : raw.data) : isFresh)) return false;
     clock.follow(time, now);
-    if (isFresh) remember(this.#members, limits.MEMBERS, author, { nick, time, heard: now, isGone: kind === GONE });
+    this.#order.add(message, now, isFresh);
+    const run = kind === HERE ? runOf(message) : known?.run;
+    if (isFresh) remember(this.#members, limits.MEMBERS, author, { nick, time, run, heard: now, isGone: kind === GONE });
     if (kind === HERE) {
-      if (!known || known.isGone) this.announceSoon();
+      // A member with a new run has restarted, and knows nobody.
+      if (!known || known.isGone || run !== known.run) this.announceSoon();
       swarm.book.learn(addressesOf(author, message.addrs.slice(0, limits.PRESENCE_ADDRESSES)), this.name, from);
     }
     return true;
@@ -175,7 +206,10 @@ export class Room {
     for (const data of all) {
       if (this.log.has(data)) continue;
       const message = attempt(() => this.#open(data));
-      if (message && isSaid(message.kind) && this.#isTimely(message, Date.now()) && this.log.add(message, data)) hasNews = true;
+      if (message && isSaid(message.kind) && this.#isTimely(message, Date.now()) && this.log.add(message, data)) {
+        this.#order.add(message, Date.now());
+        hasNews = true;
+      }
       if (from && ++checked % limits.VALIDATED_PER_TURN === 0) await pause(0);
     }
     if (!hasNews) return;
@@ -188,7 +222,11 @@ export class Room {
     this.#comparing.add(connection);
     const exchange = (stream) => history.ask(stream, connection, this);
     for (let tries = 0; tries < limits.HISTORY_TRIES && connection.isOpen && this.topic; tries++) {
-      if (await connection.ask(history.PROTOCOL, exchange, limits.HISTORY_TIMEOUT).catch(debug)) break;
+      const began = Date.now();
+      if (await connection.ask(history.PROTOCOL, exchange, limits.HISTORY_TIMEOUT).catch(debug)) {
+        if (this.#order.giveUp(began, connection.peer)) this.#client.onChange();
+        break;
+      }
       await pause(limits.HISTORY_RETRY);
     }
     this.#comparing.delete(connection);
