@@ -165,7 +165,8 @@ const here = (event, text) => {
   soon();
 };
 const handlers = {
-  message: (event) => (event.history ? remember(rooms.get(event.room)) : addMessage(event)),
+  message: onMessage,
+  gap: onGap,
   said: (event) => addMessage(event, true),
   direct: addDirect,
   direct_state: addDirect,
@@ -188,6 +189,22 @@ const handlers = {
   lagged: (event) => notice(`This page was too slow and missed ${event.missed} events`),
   stopped: () => notice("The node has ended"),
 };
+
+function onMessage(event) {
+  const room = rooms.get(event.room);
+  for (const gap of room?.gaps || []) if (gap.peerId === event.peerId) gap.nextId ??= event.messageId;
+  if (event.history) remember(room);
+  else addMessage(event);
+}
+
+// The node's history has no gaps, so the room keeps their notes for when it is drawn again.
+function onGap({ room: name, peerId, nick, count }) {
+  const room = rooms.get(name);
+  const text = `${count} message${count === 1 ? "" : "s"}${peerId ? " from " + label({ peerId, nick }) : ""} did not arrive`;
+  if (!room) return notice(`${name}: ${text}`);
+  note(room, text);
+  room.gaps = [...(room.gaps || []), { peerId, timeMs: Date.now(), item: room.list.lastChild }].slice(-LINES);
+}
 
 // Requests everything that is shown besides messages, one request after the other.
 let looking = Promise.resolve();
@@ -308,8 +325,21 @@ function remember(room) {
     if (answer.event !== "ok" || answer.messages.every(({ messageId }) => isShown(room, messageId))) return;
     room.list.replaceChildren();
     Object.assign(room, { unread: 0, mark: null, last: null, day: "" });
-    for (const event of answer.messages) addMessage(event, event.peerId === me.peerId, true);
-    for (const [event, isOwn] of late) addMessage(event, isOwn);
+    const gaps = new Set(room.gaps);
+    // A gap stands before its author's next message, or else at the time when it was told.
+    const addGaps = (next) => {
+      for (const gap of gaps) {
+        if (next && gap.nextId !== next.messageId && gap.timeMs >= next.timeMs) continue;
+        gaps.delete(gap);
+        add(room, gap.item);
+        room.last = null;
+      }
+    };
+    for (const message of [...answer.messages.map((event) => [event, event.peerId === me.peerId, true]), ...late]) {
+      addGaps(message[0]);
+      addMessage(...message);
+    }
+    addGaps();
     if (room.name === current) toEnd();
     seen();
   }, 100);
