@@ -45,6 +45,13 @@ pub const NOTICE_BURST: u32 = 2 * PRIVATE_ROOMS as u32;
 /// The time after which it has one more.
 pub const NOTICE_PACE: Duration = Duration::from_secs(1);
 
+/// Questions that this node puts to one peer in a row. Unit: streams. The peer ends the connection beyond [`STREAM_BURST`], of
+/// which each room needs one more to compare histories.
+pub(crate) const NOTICE_OWN_BURST: u32 = 48;
+
+/// The time after which it puts one more. Half of the streams that a peer accepts are left for other protocols.
+pub(crate) const NOTICE_OWN_PACE: Duration = STREAM_INTERVAL.saturating_mul(2);
+
 /// How often peers are asked again for a room that this node cannot open yet.
 pub const NOTICE_RETRY: Duration = Duration::from_secs(10);
 
@@ -60,4 +67,5 @@ pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// Bytes of a question for a notice.
 pub const NOTICE_ASK_BYTES: usize = 512;
 
+const _: () = assert!(NOTICE_OWN_BURST as usize + ROOMS < STREAM_BURST as usize);
 const _: () = assert!(NOTICE_BYTES > PRIVATE_MEMBERS * 240 + PRIVATE_INVITATIONS * 160 + PRIVATE_EPOCHS * 50);

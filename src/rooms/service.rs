@@ -258,7 +258,7 @@ impl Rooms {
     ) {
         match result {
             StreamResult::History(event) => self.on_exchange(*event, is_connected, cx),
-            StreamResult::Private(event) => self.private.on_event(*event),
+            StreamResult::Private(event) => self.private.on_stream(*event, Instant::now()),
             StreamResult::Saved(saved) => self.memory.on_saved(saved),
             StreamResult::Muted(_) => {}
         }

@@ -22,7 +22,7 @@ use crate::{
     rooms::{
         Content, Context, Nick, PeerName, Role, Room, Rooms,
         clock::{PersistentClock, Timestamp},
-        private::{Change, PrivateRooms, Secret},
+        private::{Change, Incoming, PrivateRooms, Secret},
     },
     transport::{Datagrams, Side},
 };
@@ -115,6 +115,11 @@ impl PrivateRooms {
     /// Takes the secret of an invitation, and returns the name that its room has here.
     pub fn accept(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
         convert(self.redeem(name, secret, time))
+    }
+
+    /// Handles an event of [`Self::next`].
+    pub fn on_event(&mut self, event: Incoming) {
+        self.on_stream(event, Instant::now());
     }
 
     /// Makes a room that this node owns.

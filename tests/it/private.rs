@@ -9,11 +9,14 @@ use std::{
 };
 
 use libp2p::identity::Keypair;
-use warren::rooms::{
-    Invitation, Room,
-    clock::Timestamp,
-    envelope::{Body, seal},
-    private::{Access, Identity, stored_rooms},
+use warren::{
+    limits,
+    rooms::{
+        Invitation, Room,
+        clock::Timestamp,
+        envelope::{Body, seal},
+        private::{Access, Identity, stored_rooms},
+    },
 };
 
 use crate::{
@@ -97,6 +100,35 @@ fn an_invitation_opens_a_room_and_a_removal_closes_it() {
     accept(&mut eve, &mut ada, &line);
     say(&mut eve, "thank you");
     ada.hear("thank you");
+}
+
+/// A peer serves two questions at once, and ends a connection on which streams are opened too fast.
+#[test]
+fn a_node_joins_as_many_private_rooms_as_it_may_at_once_and_comes_back_into_all() {
+    let dir = Arc::new(Dir::new());
+    let mut ada = node(&dir, "ada", &[]);
+    // One is the lobby.
+    let names: Vec<String> = (1..limits::ROOMS).map(|number| format!("r{number}")).collect();
+    let invite = |name: &String| ada.done("invite", &[("room", name), ("role", "member")]);
+    let lines: Vec<String> =
+        names.iter().map(invite).map(|answer| answer.text("invitation").into()).collect();
+    for ways in [&lines, &names] {
+        let mut options = vec!["--bootstrap", &ada.addr];
+        options.extend(ways.iter().flat_map(|way| ["--room", way]));
+        let mut bob = node(&dir, "bob", &options);
+        for node in [&mut bob, &mut ada] {
+            until("a member in each room", || {
+                let rooms = node.done("rooms", &[]).list("rooms");
+                (rooms.iter().filter(|room| !room.list("members").is_empty()).count() == names.len())
+                    .then_some(())
+            });
+        }
+        for name in &names {
+            bob.done("send", &[("room", name), ("text", name)]);
+            assert_eq!(ada.hear(name).text("room"), name);
+        }
+        bob.done("quit", &[]);
+    }
 }
 
 #[test]

@@ -195,7 +195,7 @@ impl PrivateRooms {
         std::future::pending().await
     }
 
-    pub fn on_event(&mut self, event: Incoming) {
+    pub(crate) fn on_stream(&mut self, event: Incoming, _: Instant) {
         match event {}
     }
 

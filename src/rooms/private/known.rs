@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use libp2p::PeerId;
+
 use super::{Access, Role, RoomId, Secret, notice::Revision, stored::StoredRoom};
 use crate::rooms::Room;
 
@@ -14,8 +16,6 @@ pub(super) struct Known {
     pub(super) is_confirmed: bool,
     /// The same, but others that were asked may know a later one: until then.
     pub(super) settled: Option<Instant>,
-    /// Peers that were asked and have not answered.
-    pub(super) asked: usize,
 }
 
 pub(super) enum Entrance {
@@ -71,7 +71,7 @@ impl Lock {
 
 impl Known {
     pub(super) fn new(entrance: Entrance) -> Self {
-        Known { entrance, is_joined: false, is_confirmed: false, settled: None, asked: 0 }
+        Known { entrance, is_joined: false, is_confirmed: false, settled: None }
     }
 
     pub(super) fn into_access(self) -> Option<Access> {
@@ -86,6 +86,11 @@ impl Known {
             Entrance::Open(access) => Some(access),
             Entrance::Closed(_) => None,
         }
+    }
+
+    /// Whether this node knows that a peer is a member.
+    pub(super) fn lists(&self, peer: &PeerId) -> bool {
+        self.access().is_some_and(|access| access.lists(peer))
     }
 
     pub(super) fn id(&self) -> &RoomId {

@@ -11,6 +11,9 @@
 //! A peer that does not know the room learns nothing. Any other gets the notice, which only its recipients can open.
 
 mod exchange;
+#[cfg(test)]
+mod in_memory;
+mod questions;
 mod storing;
 
 use std::{
@@ -23,8 +26,11 @@ use async_channel::Receiver;
 use libp2p::{PeerId, identity::Keypair};
 use smol::future;
 
-use self::exchange::{Exchanged, Message};
 pub use self::exchange::{Incoming, PROTOCOL};
+use self::{
+    exchange::{Exchanged, Message},
+    questions::{Outcome, Questions},
+};
 use super::{
     Access, Admission, Change, Denied, Frame, FrameError, Identity, Opened, Role, RoomId, Secret, Source,
     Update,
@@ -37,7 +43,7 @@ use crate::{
     api::current::Refusal,
     base64,
     config::current::Config,
-    flat::{FlatMap, FlatSet},
+    flat::FlatMap,
     limits,
     protocols::{Protocol, StreamEvent, Streams},
     rate_limit::Bucket,
@@ -56,16 +62,17 @@ pub struct PrivateRooms {
     protocol: Protocol<Exchanged>,
     /// How often peers may ask.
     paces: FlatMap<PeerId, Bucket>,
-    /// Connected peers that speak the protocol.
-    peers: FlatSet<PeerId>,
-    /// The next requests: for which room, and to which peer.
-    queue: VecDeque<(Room, PeerId)>,
+    questions: Questions,
+    /// See [`Self::stay_in_memory`].
+    #[cfg(test)]
+    held: Option<Vec<exchange::Question>>,
     /// When to ask again for rooms whose key no peer has confirmed, and those that did not answer.
     retry: Option<Instant>,
     /// Until the time after that.
     pause: Duration,
-    failed: Vec<(Room, PeerId)>,
-    /// When to change what an owner has to.
+    /// This node, as an owner, has to update a notice: [`Self::poll`] sets a time for that.
+    is_untidy: bool,
+    /// That time.
     tidy: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
     file: StateFile,
@@ -99,11 +106,12 @@ impl PrivateRooms {
             rooms,
             protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, !config.plain),
             paces: FlatMap::default(),
-            peers: FlatSet::default(),
-            queue: VecDeque::new(),
+            questions: Questions::default(),
+            #[cfg(test)]
+            held: None,
             retry: None,
             pause: Duration::ZERO,
-            failed: Vec::new(),
+            is_untidy: false,
             tidy: None,
             events: VecDeque::new(),
             file,
@@ -185,15 +193,8 @@ impl PrivateRooms {
             return false;
         };
         let is_admitted = access.admits(peer, admission, time);
-        if is_admitted && !access.lists(peer) && access.is_owner() {
-            self.tidy_soon();
-        }
+        self.is_untidy |= is_admitted && !access.lists(peer) && access.is_owner();
         is_admitted
-    }
-
-    fn tidy_soon(&mut self) {
-        let delay = limits::ADMISSION_DELAY.mul_f64(0.5 + fastrand::f64());
-        self.tidy.get_or_insert(Instant::now() + delay);
     }
 
     /// Takes an invitation. Returns the name under which this node knows the room.
@@ -210,7 +211,7 @@ impl PrivateRooms {
                 Entrance::Closed(lock) => *lock = Lock::new(secret.clone(), Revision::default()),
             }
             self.is_unsaved = true;
-            self.ask_all(&name);
+            self.ask_all(&name, None);
             return Ok(name);
         }
         // One of which only the name is left may be replaced.
@@ -224,7 +225,7 @@ impl PrivateRooms {
         let is_joined = self.rooms.get(name).is_some_and(|known| known.is_joined);
         let lock = Lock::new(secret.clone(), Revision::default());
         self.insert(name, Known { is_joined, ..Known::new(Entrance::Closed(lock)) })?;
-        self.ask_all(name);
+        self.ask_all(name, None);
         Ok(name.clone())
     }
 
@@ -267,8 +268,10 @@ impl PrivateRooms {
     /// Changes a room as an owner, unless there is nothing to change.
     pub(crate) fn amend(&mut self, name: &Room, change: &Change, time: Timestamp) -> Result<(), Refusal> {
         let changed = self.owned(name)?.change(change, &self.own, time);
-        if let Some(notice) = changed.map_err(|e| Refusal::Private(e.to_string()))? {
-            self.receive(name, &notice);
+        if let Some(notice) = changed.map_err(|e| Refusal::Private(e.to_string()))?
+            && let Some(event) = self.update(name, &notice)
+        {
+            self.on_update(name, event, None);
         }
         Ok(())
     }
@@ -286,7 +289,7 @@ impl PrivateRooms {
         if let Some(why) = self.why_refused(name) {
             self.events.push_back((name.clone(), PrivateEvent::Closed(why)));
         }
-        self.ask_all(name);
+        self.ask_all(name, None);
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
     }
 
@@ -315,46 +318,38 @@ impl PrivateRooms {
     pub fn on_alone(&mut self, name: &Room, now: Instant) {
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined) else { return };
         (known.is_confirmed, known.settled) = (false, None);
-        self.ask_all(name);
+        self.ask_all(name, None);
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
     }
 
     /// This machine has slept, or the program was stopped.
     pub fn on_wake(&mut self, now: Instant) {
-        let joined = self.rooms.iter().filter(|(_, known)| known.is_joined);
-        let joined: Vec<Room> = joined.map(|(name, _)| name.clone()).collect();
-        joined.iter().for_each(|name| self.on_alone(name, now));
+        self.names_of(&|known| known.is_joined).iter().for_each(|name| self.on_alone(name, now));
+    }
+
+    fn names_of(&self, is_meant: &dyn Fn(&Known) -> bool) -> Vec<Room> {
+        self.rooms.iter().filter(|(_, known)| is_meant(known)).map(|(name, _)| name.clone()).collect()
     }
 
     /// A peer speaks the protocol.
     pub fn on_peer(&mut self, peer: PeerId) {
-        if self.peers.insert(peer) {
+        if self.questions.on_peer(peer) {
             self.pause = Duration::ZERO;
             let joined = self.rooms.iter().filter(|(_, known)| known.is_joined);
-            self.queue.extend(joined.map(|(name, _)| (name.clone(), peer)));
+            joined.for_each(|(name, _)| self.questions.ask(&peer, name));
         }
     }
 
     pub fn on_disconnected(&mut self, peer: &PeerId) {
-        self.peers.remove(peer);
-        self.queue.retain(|(_, other)| other != peer);
-        self.failed.retain(|(_, other)| other != peer);
+        self.questions.on_disconnected(peer);
+        #[cfg(test)]
+        self.held.iter_mut().for_each(|held| held.retain(|question| question.peer != *peer));
     }
 
-    /// Asks all peers, members first.
-    fn ask_all(&mut self, name: &Room) {
-        self.queue.retain(|(other, _)| other != name);
-        let access = self.rooms.get(name).and_then(Known::access);
-        let (listed, mut others): (Vec<PeerId>, Vec<PeerId>) =
-            self.peers.iter().partition(|peer| access.is_some_and(|access| access.lists(peer)));
-        for peer in listed.into_iter().rev() {
-            self.queue.push_front((name.clone(), peer));
-        }
-        fastrand::shuffle(&mut others);
-        // Those that did not answer come last.
-        let (silent, others): (Vec<PeerId>, Vec<PeerId>) =
-            others.into_iter().partition(|peer| self.failed.iter().any(|(_, failed)| failed == peer));
-        self.queue.extend(others.into_iter().chain(silent).map(|peer| (name.clone(), peer)));
+    /// Asks all peers but one, members first.
+    fn ask_all(&mut self, name: &Room, but: Option<&PeerId>) {
+        let Some(known) = self.rooms.get(name).filter(|known| known.is_joined) else { return };
+        self.questions.ask_all(name, but, |peer| known.lists(peer));
     }
 
     /// Waits for the next event, which is for [`Self::on_event`].
@@ -381,11 +376,12 @@ impl PrivateRooms {
 
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let is_ready =
-            self.is_unsaved || self.has_event() || !self.queue.is_empty() && self.protocol.has_room();
-        let settled = self.rooms.values().filter_map(|known| known.settled);
-        let times = is_ready.then_some(now).into_iter().chain(settled);
-        times.chain(self.retry).chain(self.tidy).min()
+        if self.is_unsaved || self.is_untidy || self.has_event() {
+            return Some(now);
+        }
+        let question = self.questions.next_timeout(now).filter(|_| self.protocol.has_room());
+        let settled = self.rooms.values().filter_map(|known| known.settled).min();
+        [question, settled, self.retry, self.tidy].into_iter().flatten().min()
     }
 
     /// Does what is due.
@@ -394,107 +390,105 @@ impl PrivateRooms {
             self.ask_again(now);
         }
         if self.tidy.take_if(|tidy| *tidy <= now).is_some() {
-            self.tidy(time);
+            self.amend_untidy(time);
+        }
+        if std::mem::take(&mut self.is_untidy) {
+            self.tidy.get_or_insert(now + limits::ADMISSION_DELAY.mul_f64(0.5 + fastrand::f64()));
         }
         while self.protocol.has_room()
-            && let Some((name, peer)) = self.queue.pop_front()
+            && let Some((peer, name)) = self.questions.next(now)
         {
-            self.ask(name, peer);
+            match self.question(peer, &name) {
+                Some(question) => self.ask(question),
+                None => self.questions.on_end(&peer, &name, Outcome::Dropped),
+            }
         }
-        let settled = self.rooms.iter_mut().filter(|(_, known)| known.settled.is_some_and(|at| at <= now));
-        let settled: Vec<Room> = settled.map(|(name, _)| name.clone()).collect();
+        let settled = self.names_of(&|known| known.settled.is_some_and(|at| at <= now));
         settled.iter().for_each(|name| self.confirm(name));
         self.store();
     }
 
     fn ask_again(&mut self, now: Instant) {
-        let is_open = |known: &Known| known.is_joined && !known.is_confirmed;
-        let open = self.rooms.iter().filter(|(_, known)| is_open(known));
-        let open: Vec<Room> = open.map(|(name, _)| name.clone()).collect();
-        self.queue.extend(std::mem::take(&mut self.failed));
+        let open = self.names_of(&|known| known.is_joined && !known.is_confirmed);
+        self.questions.repeat_failed();
         if !open.is_empty() {
             self.pause = (self.pause * 2).clamp(limits::NOTICE_RETRY, limits::NOTICE_RETRY_MOST);
             self.retry = Some(now + self.pause);
         }
-        open.iter().for_each(|name| self.ask_all(name));
+        open.iter().for_each(|name| self.ask_all(name, None));
     }
 
     /// Has owners list newcomers and end what has expired, and asks some peer whether there is anything new. To be called now
     /// and then.
     pub fn tidy(&mut self, time: Timestamp) {
-        let is_due = |known: &Known| {
-            // Another owner may have done it already.
-            known.is_confirmed && known.access().is_some_and(|access| access.is_untidy(seconds(time)))
-        };
-        let joined: Vec<(Room, bool)> = self
-            .rooms
-            .iter()
-            .filter(|(_, known)| known.is_joined)
-            .map(|(name, known)| (name.clone(), is_due(known)))
-            .collect();
-        for (name, is_due) in joined {
-            if is_due && let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
+        self.amend_untidy(time);
+        self.names_of(&|known| known.is_joined).iter().for_each(|name| self.questions.ask_any(name));
+    }
+
+    fn amend_untidy(&mut self, time: Timestamp) {
+        let is_untidy = |access: &Access| access.is_untidy(seconds(time));
+        // Another owner may have done it already.
+        let is_due =
+            |known: &Known| known.is_joined && known.is_confirmed && known.access().is_some_and(is_untidy);
+        for name in self.names_of(&is_due) {
+            if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
                 log::warn!("the members of '{name}' cannot be listed: {refusal}");
-            }
-            let any = fastrand::usize(..self.peers.iter().count().max(1));
-            if let Some(peer) = self.peers.iter().nth(any) {
-                self.queue.push_back((name, *peer));
             }
         }
     }
 
     /// A peer has handed on a notice.
-    fn on_notice(&mut self, id: &RoomId, notice: &[u8]) {
-        let name = self.rooms.iter().find(|(_, known)| known.id() == id).map(|(name, _)| name.clone());
-        if let Some(name) = name {
-            self.receive(&name, notice);
+    fn on_push(&mut self, peer: &PeerId, id: &RoomId, notice: &[u8], now: Instant) {
+        if let Some(name) = self.names_of(&|known| known.id() == id).first() {
+            self.on_notice(peer, name, notice, now);
         }
     }
 
     /// A peer has answered, or not.
-    fn on_answer(&mut self, peer: PeerId, name: &Room, answer: io::Result<Message>) {
-        let Some(known) = self.rooms.get_mut(name) else { return };
-        known.asked = known.asked.saturating_sub(1);
-        match answer {
-            Ok(answer) => {
-                if !answer.notice.is_empty() {
-                    self.receive(name, &answer.notice);
-                }
-                if let Some(Known { entrance: Entrance::Open(access), .. }) = self.rooms.get_mut(name)
-                    && !answer.lost.is_empty()
-                {
-                    access.merge_lost(&answer.lost, &self.own);
-                    if access.is_untidy(0) {
-                        self.tidy_soon();
-                    }
-                }
-                self.on_proof(&peer, name, &answer.proof);
+    fn on_answer(&mut self, peer: &PeerId, name: &Room, answer: io::Result<Message>, now: Instant) {
+        let matters = |known: &Known| !known.is_confirmed || known.lists(peer);
+        let outcome = match &answer {
+            Ok(_) => Outcome::Answered,
+            // It does not know the room, or is busy.
+            Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
+                if self.rooms.get(name).is_some_and(matters) { Outcome::Missed } else { Outcome::Dropped }
             }
-            Err(_) if !self.peers.contains(&peer) => {}
-            // It does not know the room.
-            Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {}
             Err(e) => {
                 log::debug!("{peer} does not say whether '{name}' has a new key: {e}");
-                self.failed.retain(|failed| *failed != (name.clone(), peer));
-                self.failed.push((name.clone(), peer));
-                self.retry.get_or_insert(Instant::now() + limits::NOTICE_RETRY);
+                self.retry.get_or_insert(now + limits::NOTICE_RETRY);
+                Outcome::Failed
             }
+        };
+        self.questions.on_end(peer, name, outcome);
+        // Before a new notice has all peers asked once more.
+        let is_last = !self.questions.is_open(name);
+        if let Ok(answer) = answer {
+            if !answer.notice.is_empty() {
+                self.on_notice(peer, name, &answer.notice, now);
+            }
+            if let Some(Known { entrance: Entrance::Open(access), .. }) = self.rooms.get_mut(name)
+                && !answer.lost.is_empty()
+            {
+                access.merge_lost(&answer.lost, &self.own);
+                self.is_untidy |= access.is_untidy(0);
+            }
+            self.on_proof(peer, name, &answer.proof, now);
         }
-        if self.rooms.get(name).is_some_and(|known| known.settled.is_some() && known.asked == 0) {
+        if is_last && self.rooms.get(name).is_some_and(|known| known.settled.is_some()) {
             self.confirm(name);
         }
     }
 
-    /// A peer may have proven that it has the same key. Others that were asked may still have a later one.
-    fn on_proof(&mut self, peer: &PeerId, name: &Room, proof: &[u8]) {
+    /// A peer may have proven that it has the same key. Others that are asked may still have a later one.
+    fn on_proof(&mut self, peer: &PeerId, name: &Room, proof: &[u8], now: Instant) {
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed)
         else {
             return;
         };
         let is_proven = known.access().is_some_and(|access| access.pass(&self.own.peer, peer).accepts(proof));
         if is_proven {
-            let pause = if known.asked > 0 { limits::NOTICE_SETTLE } else { Duration::ZERO };
-            known.settled.get_or_insert(Instant::now() + pause);
+            let pause = if self.questions.is_open(name) { limits::NOTICE_SETTLE } else { Duration::ZERO };
+            known.settled.get_or_insert(now + pause);
         }
     }
 
@@ -505,12 +499,37 @@ impl PrivateRooms {
         }
     }
 
-    /// Handles a notice.
-    fn receive(&mut self, name: &Room, notice: &[u8]) {
+    /// A peer has sent a notice.
+    fn on_notice(&mut self, peer: &PeerId, name: &Room, notice: &[u8], now: Instant) {
+        let Some(event) = self.update(name, notice) else { return };
         let Some(known) = self.rooms.get_mut(name) else { return };
-        let event = match &mut known.entrance {
+        match event {
+            // The invitation is young, but another peer may know a later notice.
+            PrivateEvent::Opened => known.settled = Some(now + limits::NOTICE_SETTLE),
+            PrivateEvent::Closed(_) => drop(self.retry.get_or_insert(now + limits::NOTICE_RETRY)),
+            _ => {}
+        }
+        // That peer has the notice, but may need a proof of the new key, or the notice that lost.
+        if event != PrivateEvent::Changed || known.access().is_some_and(|access| access.lost().is_some()) {
+            self.questions.ask(peer, name);
+        }
+        self.on_update(name, event, Some(peer));
+    }
+
+    /// A room has a new notice, which all peers get but its `source`.
+    fn on_update(&mut self, name: &Room, event: PrivateEvent, source: Option<&PeerId>) {
+        self.is_untidy |= self.get(name).is_some_and(|access| access.is_untidy(0));
+        self.is_unsaved = true;
+        self.events.push_back((name.clone(), event));
+        self.ask_all(name, source);
+    }
+
+    /// Takes over a notice. `None`: it changes nothing.
+    fn update(&mut self, name: &Room, notice: &[u8]) -> Option<PrivateEvent> {
+        let known = self.rooms.get_mut(name)?;
+        Some(match &mut known.entrance {
             Entrance::Open(access) => match access.update(notice, &self.own) {
-                Ok(Update::Nothing) => return,
+                Ok(Update::Nothing) => return None,
                 Ok(Update::State) => PrivateEvent::Changed,
                 Ok(Update::Key) => PrivateEvent::NewKey,
                 Err(Denied::NotInvited) => {
@@ -525,37 +544,32 @@ impl PrivateRooms {
                     (known.is_confirmed, known.settled) = (false, None);
                     PrivateEvent::Closed(why)
                 }
-                Err(error) => return log::info!("a peer has sent no valid notice of '{name}': {error}"),
+                Err(error) => {
+                    log::info!("a peer has sent no valid notice of '{name}': {error}");
+                    return None;
+                }
             },
             Entrance::Closed(lock) => {
                 let Some(revision) = revision(notice, &lock.secret).filter(|new| *new > lock.refused) else {
-                    return log::info!("a peer has sent no valid notice of '{name}'");
+                    log::info!("a peer has sent no valid notice of '{name}'");
+                    return None;
                 };
                 match Access::open(notice, &self.own, Some(lock.secret.ticket())) {
                     Ok(access) => {
                         known.entrance = Entrance::Open(Box::new(access));
-                        // The invitation is young, but another peer may know a later notice.
-                        known.settled = Some(Instant::now() + limits::NOTICE_SETTLE);
                         PrivateEvent::Opened
                     }
                     // The peer does not know yet that this node is invited.
-                    Err(_) if seconds(Timestamp::from_bits(revision.time)) < lock.secret.issued => return,
+                    Err(_) if seconds(Timestamp::from_bits(revision.time)) < lock.secret.issued => {
+                        return None;
+                    }
                     Err(_) => {
                         lock.refused = revision;
                         PrivateEvent::Closed(lock.why(name))
                     }
                 }
             }
-        };
-        if self.get(name).is_some_and(|access| access.is_owner() && access.is_untidy(0)) {
-            self.tidy_soon();
-        }
-        if matches!(event, PrivateEvent::Closed(_)) {
-            self.retry.get_or_insert(Instant::now() + limits::NOTICE_RETRY);
-        }
-        self.is_unsaved = true;
-        self.events.push_back((name.clone(), event));
-        self.ask_all(name);
+        })
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::{io, sync::Arc, time::Instant};
 
-use futures::AsyncWriteExt;
+use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{PeerId, Stream, StreamProtocol};
 use sha2::{Digest, Sha256};
 
-use super::{Known, PrivateRooms};
+use super::{Access, Known, PrivateRooms};
 use crate::{
     limits,
     protocols::{Caller, StreamEvent, frame},
@@ -34,7 +34,7 @@ pub enum Exchanged {
     /// A peer asks.
     Asked(Caller, Message, Stream),
     /// A peer has handed on a notice.
-    Pushed(RoomId, Message),
+    Pushed(PeerId, RoomId, Message),
     Answered(NoticeAnswer),
     Nothing,
 }
@@ -44,6 +44,23 @@ pub struct NoticeAnswer {
     peer: PeerId,
     room: Room,
     result: io::Result<Message>,
+}
+
+/// The caller's side of one exchange.
+pub(super) struct Question {
+    pub(super) peer: PeerId,
+    pub(super) room: Room,
+    pub(super) ask: Message,
+    /// What only a peer that knows the room can answer.
+    expected: Vec<u8>,
+    /// `None`: the room is closed.
+    notice: Option<Arc<[u8]>>,
+}
+
+/// The other side.
+pub(super) struct Reply {
+    pub(super) room: RoomId,
+    pub(super) answer: Message,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -85,37 +102,41 @@ fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
 }
 
 impl PrivateRooms {
-    /// Asks a peer for a newer notice, and hands on a newer one.
-    pub(super) fn ask(&mut self, name: Room, peer: PeerId) {
-        let Some(known) = self.rooms.get_mut(&name).filter(|known| known.is_joined) else { return };
-        let Ok(salt) = random::<16>() else { return };
-        known.asked += 1;
-        let (ours, id) = (known.revision().clone(), *known.id());
-        let notice = known.access().map(|access| access.notice().clone());
-        let proof = known.access().map(|access| access.pass(&self.own.peer, &peer).proof().to_vec());
-        let room = hash(b"ask", &salt, &id);
-        let has_lost = known.access().is_some_and(|access| access.lost().is_some());
+    /// `None`: this node has left the room.
+    pub(super) fn question(&self, peer: PeerId, name: &Room) -> Option<Question> {
+        let known = self.rooms.get(name).filter(|known| known.is_joined)?;
+        let (salt, access) = (random::<16>().ok()?, known.access());
+        let proof = access.map(|access| access.pass(&self.own.peer, &peer).proof().to_vec());
+        let room = hash(b"ask", &salt, known.id());
         let ask = Message {
             salt: salt.to_vec(),
-            has_lost,
-            ..Message::new(ours.clone(), room, proof.unwrap_or_default())
+            has_lost: access.is_some_and(|access| access.lost().is_some()),
+            ..Message::new(known.revision().clone(), room, proof.unwrap_or_default())
         };
-        let stream = self.protocol.open(peer);
+        let (expected, notice) = (hash(b"answer", &salt, known.id()), access.map(Access::notice).cloned());
+        Some(Question { peer, room: name.clone(), ask, expected, notice })
+    }
+
+    /// Asks a peer for a newer notice, and hands on a newer one.
+    pub(super) fn ask(&mut self, question: Question) {
+        #[cfg(test)]
+        if let Some(held) = &mut self.held {
+            return held.push(question);
+        }
+        let stream = self.protocol.open(question.peer);
         self.protocol.spawn(async move {
-            let expected = hash(b"answer", &salt, &id);
-            let exchange = exchange(stream, &ask, &expected, &ours, notice);
-            let result = io_timeout(limits::NOTICE_TIMEOUT, exchange).await;
-            Exchanged::Answered(NoticeAnswer { peer, room: name, result })
+            let result = io_timeout(limits::NOTICE_TIMEOUT, question.exchange(stream)).await;
+            Exchanged::Answered(NoticeAnswer { peer: question.peer, room: question.room, result })
         });
     }
 
-    pub fn on_event(&mut self, event: Incoming) {
+    /// Handles an event of [`Self::next`].
+    pub(crate) fn on_stream(&mut self, event: Incoming, now: Instant) {
         match event {
             StreamEvent::Inbound(caller, mut stream) => {
-                let Some(pace) = PACE.take(self.paces.get(&caller.peer).copied(), Instant::now()) else {
+                if !self.may_ask(caller.peer, now) {
                     return;
-                };
-                rate_limit::store(&mut self.paces, limits::CONNECTIONS as usize, caller.peer, pace);
+                }
                 let read = async move {
                     let ask = frame::read(&mut stream, limits::NOTICE_ASK_BYTES);
                     match io_timeout(limits::NOTICE_TIMEOUT, ask).await {
@@ -125,69 +146,91 @@ impl PrivateRooms {
                 };
                 self.protocol.serve(caller, read, Exchanged::Nothing);
             }
-            StreamEvent::Done(Exchanged::Asked(caller, ask, stream)) => self.answer(caller, &ask, stream),
-            StreamEvent::Done(Exchanged::Pushed(id, push)) => self.on_notice(&id, &push.notice),
+            StreamEvent::Done(Exchanged::Asked(caller, ask, stream)) => {
+                self.answer(caller, &ask, stream, now)
+            }
+            StreamEvent::Done(Exchanged::Pushed(peer, id, push)) => {
+                self.on_push(&peer, &id, &push.notice, now)
+            }
             StreamEvent::Done(Exchanged::Answered(NoticeAnswer { peer, room, result })) => {
-                self.on_answer(peer, &room, result);
+                self.on_answer(&peer, &room, result, now);
             }
             StreamEvent::Done(Exchanged::Nothing) => {}
         }
     }
 
-    fn answer(&mut self, caller: Caller, ask: &Message, mut stream: Stream) {
-        let is_it =
-            |(_, known): &(&Room, &Known)| known.is_joined && ask.room == hash(b"ask", &ask.salt, known.id());
-        let Some((name, known)) = self.rooms.iter().find(is_it) else { return };
-        let Some(access) = known.access() else { return };
-        let (ours, theirs, id) = (access.revision().clone(), ask.revision(), *access.id());
-        let proof = access.pass(&self.own.peer, &caller.peer).proof().to_vec();
-        let mut answer = Message::new(ours.clone(), hash(b"answer", &ask.salt, &id), proof);
-        if theirs < ours {
-            answer.notice = access.notice().to_vec();
-        }
-        let lost = access.lost().filter(|_| access.is_other_owner(&caller.peer));
-        answer.lost = lost.map(|lost| lost.to_vec()).unwrap_or_default();
-        let asks_back = ask.has_lost && access.is_owner();
-        let name = name.clone();
+    /// Counts a question of a peer, unless it asks too often.
+    pub(super) fn may_ask(&mut self, peer: PeerId, now: Instant) -> bool {
+        let Some(pace) = PACE.take(self.paces.get(&peer).copied(), now) else { return false };
+        rate_limit::store(&mut self.paces, limits::CONNECTIONS as usize, peer, pace);
+        true
+    }
+
+    fn answer(&mut self, caller: Caller, ask: &Message, mut stream: Stream, now: Instant) {
+        let Some(Reply { room, answer }) = self.reply(&caller.peer, ask, now) else { return };
+        let is_behind = answer.revision() < ask.revision();
         let respond = async move {
             let exchange = async {
                 frame::write(&mut stream, &answer).await?;
-                match theirs > ours {
+                match is_behind {
                     true => frame::read(&mut stream, ANSWER_BYTES).await.map(Some),
                     false => stream.close().await.map(|()| None),
                 }
             };
             match io_timeout(limits::NOTICE_TIMEOUT, exchange).await {
-                Ok(Some(push)) => Exchanged::Pushed(id, push),
+                Ok(Some(push)) => Exchanged::Pushed(caller.peer, room, push),
                 _ => Exchanged::Nothing,
             }
         };
         self.protocol.serve(caller, respond, Exchanged::Nothing);
-        self.on_proof(&caller.peer, &name, &ask.proof);
-        if asks_back {
-            self.queue.push_back((name, caller.peer));
+    }
+
+    /// Handles a question. `None`: this node is not in that room, or cannot read it.
+    pub(super) fn reply(&mut self, peer: &PeerId, ask: &Message, now: Instant) -> Option<Reply> {
+        let is_it =
+            |(_, known): &(&Room, &Known)| known.is_joined && ask.room == hash(b"ask", &ask.salt, known.id());
+        let (name, known) = self.rooms.iter().find(is_it)?;
+        let (name, access, room) = (name.clone(), known.access()?, *known.id());
+        let proof = access.pass(&self.own.peer, peer).proof().to_vec();
+        let mut answer = Message::new(access.revision().clone(), hash(b"answer", &ask.salt, &room), proof);
+        if ask.revision() < *access.revision() {
+            answer.notice = access.notice().to_vec();
         }
+        let lost = access.lost().filter(|_| access.is_other_owner(peer));
+        answer.lost = lost.map(|lost| lost.to_vec()).unwrap_or_default();
+        let asks_back = ask.has_lost && access.is_owner();
+        self.on_proof(peer, &name, &ask.proof, now);
+        if asks_back {
+            self.questions.ask(peer, &name);
+        }
+        Some(Reply { room, answer })
     }
 }
 
-/// The caller's part. `expected`: what only a peer that knows the room can answer.
-async fn exchange(
-    stream: impl Future<Output = io::Result<Stream>>,
-    ask: &Message,
-    expected: &[u8],
-    ours: &Revision,
-    notice: Option<Arc<[u8]>>,
-) -> io::Result<Message> {
-    let mut stream = stream.await?;
-    frame::write(&mut stream, ask).await?;
-    let answer: Message = frame::read(&mut stream, ANSWER_BYTES).await?;
-    if answer.room != expected {
-        return Err(io::ErrorKind::UnexpectedEof.into());
+impl Question {
+    /// What the peer gets after its answer: this node's notice, if that is newer.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::UnexpectedEof`], as without an answer: the peer does not know the room.
+    pub(super) fn push_after(&self, answer: &Message) -> io::Result<Option<Message>> {
+        if answer.room != self.expected {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let notice = self.notice.as_ref().filter(|_| answer.revision() < self.ask.revision());
+        Ok(notice.map(|notice| Message { notice: notice.to_vec(), ..Message::default() }))
     }
-    if let Some(notice) = notice.filter(|_| answer.revision() < *ours) {
-        let push = Message { notice: notice.to_vec(), ..Message::default() };
-        frame::write(&mut stream, &push).await?;
+
+    async fn exchange(&self, stream: impl Future<Output = io::Result<Stream>>) -> io::Result<Message> {
+        let mut stream = stream.await?;
+        frame::write(&mut stream, &self.ask).await?;
+        let answer: Message = frame::read(&mut stream, ANSWER_BYTES).await?;
+        if let Some(push) = self.push_after(&answer)? {
+            frame::write(&mut stream, &push).await?;
+            // The peer ends the stream in some way when it has read all. Until then the next question would displace this one.
+            let _ = stream.read(&mut [0]).await;
+        } else {
+            stream.close().await?;
+        }
+        Ok(answer)
     }
-    stream.close().await?;
-    Ok(answer)
 }
