@@ -62,6 +62,16 @@ pub fn read_any(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// A file of `/proc` or `/sys`; empty if the system has none or hides it.
+pub(crate) fn system_text(path: &str) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+/// The word behind a name in such a file.
+pub(crate) fn system_field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.split_once(name)?.1.split_whitespace().next()
+}
+
 /// Opens a file for reading, and does not wait for a writer of a named pipe.
 fn open_any(path: &Path) -> io::Result<fs::File> {
     fs::OpenOptions::new().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)

@@ -400,7 +400,7 @@ impl Node {
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
             Command::File(command) => return self.transfers.on_command(command, answer, &self.rooms),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
-            Command::Stats => Ok(Answer::Stats(Box::new(self.stats()))),
+            Command::Stats => Ok(Answer::Stats(Box::new(self.stats()), self.api.metrics.losses())),
             Command::Status => {
                 self.connections.check_named(&self.swarm, Instant::now());
                 Ok(Answer::Status(self.who_am_i(), Box::new(self.stats()), self.diagnosis()))

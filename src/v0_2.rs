@@ -33,7 +33,7 @@ macro_rules! twins {
     };
     (
         enum $old:ident, $new:ty {
-            $($variant:ident $(($($value:ident),*))? $({ $($field:ident),* $(; $($added:tt)*)? })?,)*
+            $($variant:ident $(($($value:ident),* $(; $($more:tt)*)?))? $({ $($field:ident),* $(; $($added:tt)*)? })?,)*
         }
         $later:pat => $to:ty: $otherwise:expr
     ) => {
@@ -41,7 +41,7 @@ macro_rules! twins {
             fn from(old: $old) -> Self {
                 match old {$(
                     $old::$variant $(($($value),*))? $({ $($field),* })? => {
-                        Self::$variant $(($($value.into()),*))? $({ $($field: $field.into(),)* $($($added)*)? })?
+                        Self::$variant $(($($value.into(),)* $($($more)*)?))? $({ $($field: $field.into(),)* $($($added)*)? })?
                     }
                 )*}
             }
@@ -53,7 +53,7 @@ macro_rules! twins {
             fn from(new: $new) -> Self {
                 type New = $new;
                 match new {
-                    $(New::$variant $(($($value),*))? $({ $($field,)* .. })? => {
+                    $(New::$variant $(($($value,)* ..))? $({ $($field,)* .. })? => {
                         $old::$variant $(($($value.into()),*))? $({ $($field: $field.into()),* })?.into()
                     })*
                     $later => $otherwise,

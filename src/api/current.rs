@@ -114,8 +114,8 @@ pub(crate) enum Answer {
     WhoAmI(WhoAmI),
     /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
     Transfers(Vec<Transfer>),
-    /// To [`Command::Stats`].
-    Stats(Box<Stats>),
+    /// To [`Command::Stats`], with the lines that the gaps of each room have reported.
+    Stats(Box<Stats>, Vec<(Room, u64)>),
     /// To [`Command::Status`].
     Status(WhoAmI, Box<Stats>, Diagnosis),
     /// To [`Command::Nat`].

@@ -167,7 +167,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
-        Answer::Stats(stats) => self::stats(ok, stats),
+        Answer::Stats(stats, _) => self::stats(ok, stats),
         Answer::Status(me, stats, diagnosis) => {
             self::diagnosis(self::stats(who_am_i(ok, me), stats), diagnosis)
         }

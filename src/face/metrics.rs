@@ -16,7 +16,7 @@ use smol::Executor;
 pub use self::fleet::serve_operator;
 use super::http::{HttpServer, Outcome, Request, Response};
 use crate::{
-    api::{Handle, Snapshot},
+    api::current::{Answer, Command, Handle, Snapshot},
     features, limits,
     timeout::timeout,
 };
@@ -83,7 +83,10 @@ async fn snapshot(handle: &Handle) -> Option<Box<Snapshot>> {
 
 /// As OpenMetrics text. Writing to a string does not fail.
 async fn own_metrics(handle: &Handle) -> Option<String> {
-    encode::encode(snapshot(handle).await?, process::Usage::now()).ok()
+    // The types of a snapshot are those of 0.2, and have no place for this.
+    let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Stats)).await?;
+    let Ok(Answer::Stats(_, lost)) = answer else { return None };
+    encode::encode(snapshot(handle).await?, lost, process::Usage::now()).ok()
 }
 
 /// Metrics in the format that the client accepts.

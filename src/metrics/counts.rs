@@ -152,6 +152,11 @@ impl Metrics {
         }
     }
 
+    /// What [`lost`](Self::lost) has counted.
+    pub(crate) fn losses(&self) -> Vec<(Room, u64)> {
+        self.rooms.iter().map(|(room, counted)| (room.clone(), counted.lost)).collect()
+    }
+
     pub fn rtt(&self) -> Histogram {
         self.rtt.clone()
     }

@@ -19,6 +19,10 @@ impl Metrics {
 
     pub(crate) fn lost(&mut self, _: &Room, _: u32) {}
 
+    pub(crate) fn losses(&self) -> Vec<(Room, u64)> {
+        Vec::new()
+    }
+
     pub fn dialled(&mut self, _: DialOutcome) {}
 
     pub fn pinged(&mut self, _: Duration) {}

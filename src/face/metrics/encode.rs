@@ -13,13 +13,18 @@ use super::process::Usage;
 use crate::{
     api::{HostState, NamedHost, RoomSnapshot, Snapshot},
     features,
+    rooms::Room,
 };
 
-/// Encodes all metrics as text.
-pub(super) fn encode(snapshot: Box<Snapshot>, usage: Usage) -> std::result::Result<String, Error> {
+/// Encodes all metrics as text. `lost`: the lines in the gaps of each room.
+pub(super) fn encode(
+    snapshot: Box<Snapshot>,
+    lost: Vec<(Room, u64)>,
+    usage: Usage,
+) -> std::result::Result<String, Error> {
     let mut text = String::with_capacity(16 * 1024);
     let mut warren = Registry::with_prefix("warren");
-    warren.register_collector(Box::new(MetricSource(*snapshot)));
+    warren.register_collector(Box::new(MetricSource((*snapshot, lost))));
     text::encode_registry(&mut text, &warren)?;
     let mut process = Registry::with_prefix("process");
     process.register_collector(Box::new(MetricSource(usage)));
@@ -92,12 +97,14 @@ fn count(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
-impl Collector for MetricSource<Snapshot> {
+impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>)> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut encoder, snapshot) = (Encoder(encoder), &self.0);
+        let (mut encoder, (snapshot, lost)) = (Encoder(encoder), &self.0);
         build_info(&mut encoder)?;
         gossip(&mut encoder, snapshot)?;
         messages(&mut encoder, snapshot)?;
+        let lost = lost.iter().map(|(room, lines)| ([room.as_str()], *lines));
+        encoder.counters("lost_messages", "Messages that did not arrive", ["room"], lost)?;
         connections(&mut encoder, snapshot)?;
         nat(&mut encoder, snapshot)?;
         named(&mut encoder, &snapshot.named)?;

@@ -25,8 +25,7 @@ pub(super) struct Usage {
 
 impl Usage {
     pub(super) fn now() -> Self {
-        let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-        let stat = Stat::parse(&read("/proc/self/stat"));
+        let stat = Stat::parse(&crate::files::system_text("/proc/self/stat"));
         let hertz = rustix::param::clock_ticks_per_second().max(1) as f64;
         let page = rustix::param::page_size() as u64;
         let up = clock_gettime(ClockId::Boottime);

@@ -141,7 +141,9 @@ fn value(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> f64 {
 
 #[test]
 fn counters_are_encoded() {
-    let samples = parse(&encode::encode(snapshot(&["den", "attic"]), process::Usage::now()).expect("text"));
+    let lost = vec![("den".parse().expect("a name"), 9)];
+    let samples =
+        parse(&encode::encode(snapshot(&["den", "attic"]), lost, process::Usage::now()).expect("text"));
     let value = |name, labels: &[(&str, &str)]| value(&samples, name, labels);
     assert_eq!(value("warren_gossip_received_messages_total", &[("room", "attic")]), (1u64 << 40) as f64);
     assert_eq!(value("warren_gossip_messages_total", &[("room", "den"), ("fate", "invalid")]), 1.0);
@@ -150,6 +152,7 @@ fn counters_are_encoded() {
     assert_eq!(value("warren_peers", &relayed), 4.0);
     assert_eq!(value("warren_hole_punches_total", &[("kind", "walk"), ("outcome", "missed")]), 6.0);
     assert_eq!(value("warren_dropped_total", &[("queue", "events")]), 8.0);
+    assert_eq!(value("warren_lost_messages_total", &[("room", "den")]), 9.0);
     assert_eq!(value("warren_known_peers", &[]), 64.0);
     let relay = [("kind", "relay"), ("addr", "/ip4/192.0.2.1/tcp/1")];
     let next = value("warren_named_next_try_seconds", &relay);
@@ -168,7 +171,8 @@ fn counters_are_encoded() {
 fn a_room_can_have_any_name() {
     let names = ["a\"} 1\\n", "\\", "{le=\"+Inf\"}", "# EOF", "π"].map(|name| name.replace(' ', "_"));
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let samples = parse(&encode::encode(snapshot(&names), process::Usage::default()).expect("text"));
+    let samples =
+        parse(&encode::encode(snapshot(&names), Vec::new(), process::Usage::default()).expect("text"));
     for name in names {
         assert_eq!(value(&samples, "warren_room_members", &[("room", name)]), 3.0);
     }
@@ -176,7 +180,7 @@ fn a_room_can_have_any_name() {
 
 #[test]
 fn a_node_without_rooms_has_the_other_metrics() {
-    let page = encode::encode(snapshot(&[]), process::Usage::default()).expect("text");
+    let page = encode::encode(snapshot(&[]), Vec::new(), process::Usage::default()).expect("text");
     let samples = parse(&page);
     assert!(samples.keys().all(|(name, _)| name.starts_with("warren_")), "{page}");
     assert!(samples.len() > 20, "{page}");
@@ -187,7 +191,7 @@ fn the_largest_page_is_limited() {
     let long = |n: usize| format!("{n:02}{}", "\"".repeat(limits::ROOM_NAME_BYTES - 2));
     let names: Vec<String> = (0..limits::ROOMS).map(long).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let page = encode::encode(snapshot(&names), process::Usage::now()).expect("text");
+    let page = encode::encode(snapshot(&names), Vec::new(), process::Usage::now()).expect("text");
     assert_eq!(parse(&page).keys().filter(|(name, _)| name == "warren_mesh_peers").count(), limits::ROOMS);
     // Eleven series per room.
     assert!(

@@ -26,7 +26,7 @@ pub(super) fn answer(command: &Command, answer: &Answer, style: Style<'_>) -> Op
         }
         (Answer::Removed(peer, others), _) => Some(removed(peer, others)),
         // There are no typed commands with the other answers.
-        (Answer::Done | Answer::Joined { .. } | Answer::Sent { .. } | Answer::Stats(_), _) => None,
+        (Answer::Done | Answer::Joined { .. } | Answer::Sent { .. } | Answer::Stats(..), _) => None,
         (Answer::Status(..) | Answer::Nat(_) | Answer::Reloaded(_) | Answer::Fleet(_), _) => None,
         (Answer::Peer(peer, nick), command) => {
             let peer = plain_label(peer, nick.as_ref());
