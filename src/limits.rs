@@ -436,6 +436,9 @@ pub const KEY_LOCK_OF_CLIENT: Duration = GOODBYE.saturating_mul(4);
 /// How often a node that is built with glibc gives freed memory back to the system.
 pub const HEAP_TRIM: Duration = Duration::from_secs(30);
 
+/// The machine's memory divided by this is the default of `--keep-bytes`: a router with 128 MB gives the least, 4 MB.
+pub(crate) const HISTORY_MEMORY_SHARE: u64 = 32;
+
 /// `warren ctl` gives up on a node that is silent for this long. A publisher may wait for [`PUBLISH_PATIENCE`].
 pub const CONTROL_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -65,7 +65,7 @@ options! {
     /// minutes for connections that die (default: 72h)
     keep: Option<String> = value("time");
 
-    /// memory for the history of rooms, as 4M or 512K; one room has a quarter (default: 4M)
+    /// memory for the history of rooms, as 4M or 512K (default: a 32nd of the memory, from 4M to 256M)
     keep_bytes: Option<String> = value("size");
 
     /// directory in which the history of rooms outlasts a restart of all members (default: in memory only)
