@@ -3,7 +3,8 @@
 
 mod advice;
 pub(crate) mod current;
-mod event_bus;
+pub(crate) mod event_bus;
+pub(crate) mod feed;
 mod mail;
 mod named;
 mod nat;

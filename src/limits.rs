@@ -28,6 +28,8 @@ pub use self::{
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
 pub(crate) use self::{delivery::*, store::*};
+#[cfg(not(test))]
+pub use crate::v0_2::limits::*;
 
 // ---- rooms and messages -------------------------------------------------------------------------
 

@@ -198,7 +198,7 @@ impl Node {
                 &streams,
                 now,
             ),
-            rooms: Rooms::from_config(config, &key, nick, &streams, event_bus.clone()),
+            rooms: Rooms::from_config(config, &key, nick, &streams, event_bus.clone(), now),
             mail: Mail::new(config, &key, &streams, &event_bus),
             traversal: Traversal::from_config(config, &key, side, &streams),
             transfers: Transfers::new(config, &streams, &event_bus),
@@ -243,7 +243,9 @@ impl Node {
         let mut handled = 0;
         loop {
             self.poll();
-            match self.next().await {
+            let task = self.next().await;
+            self.rooms.set_clocks(SystemTime::now(), Instant::now());
+            match task {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
                 Some(Task::Request(request)) => {
                     if matches!(request.command, Command::Quit) {
@@ -297,6 +299,7 @@ impl Node {
             pin!(self.attestor.next().map(|(asker, stream)| Task::Attestation(asker, stream))),
             pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot)),
             pin!(self.tunnels.next().map(|(caller, stream)| Task::Tunnel(caller, stream))),
+            pin!(api.event_bus.hungry().map(|()| Task::Timer)),
         ];
         let rest = future::poll_fn(|cx| {
             let first = others.iter_mut().map(|other| other.as_mut().poll(cx)).find(Poll::is_ready);
@@ -396,7 +399,8 @@ impl Node {
             Command::History { room, before, limit, wanted } => {
                 self.rooms.list_history(room, before, limit, &wanted)
             }
-            Command::Follow { .. } | Command::Confirm { .. } => Err(Refusal::NotBuilt("cursors")),
+            Command::Follow { room, start, has_last } => self.rooms.follow(room, start, has_last, client),
+            Command::Confirm { room, lines } => return self.rooms.confirm(room, lines, answer),
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
             Command::File(command) => return self.transfers.on_command(command, answer, &self.rooms),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
@@ -424,6 +428,7 @@ impl Node {
         let Api { metrics, stats, .. } = &mut self.api;
         let mesh = &mut self.swarm.behaviour_mut().mesh;
         let ip_of = |peer: &PeerId| self.connections.table.ip_of(peer);
+        self.rooms.set_clocks(SystemTime::now(), Instant::now());
         let result = run(&mut self.rooms, &mut Context { mesh, metrics, stats, ip_of: &ip_of });
         self.on_room_events();
         result

@@ -1,5 +1,5 @@
 //! Rooms: names, the signed [`envelope`], the [`clock`] that orders messages, the [`replay`] filter, the [`members`],
-//! the [`history`] that members keep and compare, and [`plain`] rooms, each pure. [`Rooms`] is all of them, over
+//! the [`history`] that members keep and compare, the stage that restores each author's order, and [`plain`] rooms, each pure. [`Rooms`] is all of them, over
 //! [`crate::mesh`].
 
 mod authors;
@@ -13,7 +13,9 @@ mod known_names;
 pub mod members;
 mod muted;
 mod names;
+pub(crate) mod order;
 pub mod plain;
+pub(crate) mod post;
 #[cfg(feature = "private")]
 pub mod private;
 #[cfg(not(feature = "private"))]

@@ -68,6 +68,7 @@ pub(crate) mod cli;
 pub(crate) mod config;
 mod handle;
 pub(crate) mod json;
+pub(crate) mod limits;
 pub(crate) mod node;
 pub(crate) mod program;
 mod subsystems;

@@ -1,7 +1,7 @@
 //! Delivers the events of one node to many readers. A slow reader does not block the node.
 //!
-//! Each reader has its own queue, limited by count and by bytes. When it is full, new events are dropped and counted.
-//! The reader receives their number at the position where they would have been.
+//! Each reader has its own queue, limited by count and by bytes. Messages of rooms that do not fit are read from the history
+//! later: see [`Feed`]. Other events are dropped and counted, and the reader receives their number where they would have been.
 
 use std::{
     collections::VecDeque,
@@ -10,8 +10,18 @@ use std::{
     task::{Poll, Waker},
 };
 
-use super::current::{Event, MailEvent};
-use crate::{limits, rooms::Room};
+use super::{
+    current::{Event, MailEvent},
+    feed::{Delivery, Feed, event_of},
+};
+use crate::{
+    limits,
+    rooms::{
+        Room,
+        cursor::Position,
+        post::{Origin, Post},
+    },
+};
 
 /// The node's side.
 #[derive(Clone, Default)]
@@ -19,17 +29,17 @@ pub struct EventBus(Arc<Mutex<Readers>>);
 
 #[derive(Default)]
 struct Readers {
-    queues: Vec<Arc<Mutex<ReaderQueue>>>,
-    /// Events dropped so far, for all readers together.
+    queues: Vec<Arc<Mutex<Reader>>>,
+    /// Events that were dropped for readers that are gone.
     missed: u64,
     /// The rooms of the node in their order, each with whether it is private. Events name a room without that.
     rooms: Vec<(Room, bool)>,
-    /// What [`ReaderQueue::is_live`] is at first.
+    /// What [`Queue::is_live`] is at first.
     is_live: bool,
 }
 
 /// A reader's side. Dropping it ends the subscription.
-pub struct EventReader(Arc<Mutex<ReaderQueue>>);
+pub struct EventReader(Arc<Mutex<Reader>>);
 
 /// What a reader receives.
 #[derive(Clone, Debug)]
@@ -40,8 +50,16 @@ pub(crate) enum Item {
     Missed(usize),
 }
 
+struct Reader {
+    queue: Queue,
+    /// The rooms that it follows, or in which it is behind.
+    feeds: Vec<Feed>,
+    /// The node waits until it wants more of the history.
+    node: Option<Waker>,
+}
+
 #[derive(Default)]
-struct ReaderQueue {
+pub(crate) struct Queue {
     /// The reader's client.
     client: u32,
     /// The reader shows messages to its user.
@@ -52,6 +70,8 @@ struct ReaderQueue {
     has_own: bool,
     /// The reader wants no messages from before.
     is_live: bool,
+    /// It wants each message from before, and not only the latest ones.
+    has_all: bool,
     events: VecDeque<Arc<Event>>,
     /// Sum of [`size`] over `events`.
     bytes: usize,
@@ -59,6 +79,8 @@ struct ReaderQueue {
     limit: usize,
     /// Events dropped since the last queued one, reported after it.
     missed: usize,
+    /// Events dropped so far.
+    missed_ever: u64,
     waker: Option<Waker>,
     /// The node has ended, and sends no more events.
     closed: bool,
@@ -72,19 +94,107 @@ impl EventBus {
 
     /// Sends an event to the readers of all clients but one, unless that one wants its own messages, too.
     pub(crate) fn emit_except(&self, client: Option<u32>, event: Event) {
-        let mut readers = lock(&self.0);
-        // A queue without another reference has lost its reader.
-        readers.queues.retain(|queue| Arc::strong_count(queue) > 1);
         let event = Arc::new(event);
-        let is_reader = |queue: &MutexGuard<'_, ReaderQueue>| queue.has_own || Some(queue.client) != client;
-        let missed = readers.queues.iter().map(|queue| lock(queue)).filter(is_reader);
-        let missed = missed.filter_map(|mut queue| (!queue.push(&event)).then_some(())).count();
-        readers.missed += missed as u64;
+        let room = match &*event {
+            Event::Gap { room, .. } => Some(room),
+            Event::History(messages) => messages.first().map(|message| &message.room),
+            _ => None,
+        };
+        self.each(&mut |Reader { queue, feeds, .. }| {
+            let is_followed = feeds.iter().any(|feed| feed.is_follower() && Some(&feed.room) == room);
+            // A reader can ask for these later, so they are no loss. They must not push out what it cannot.
+            let is_spare = matches!(*event, Event::History(_))
+                && (queue.is_live || queue.has_all || queue.bytes + size(&event) > queue.limit / 2);
+            if !is_followed && !is_spare && (queue.has_own || Some(queue.client) != client) {
+                queue.push(&event);
+            }
+        });
+    }
+
+    /// A post of a room has its turn.
+    pub(crate) fn deliver(&self, delivery: &mut Delivery<'_>) {
+        self.each(&mut |Reader { queue, feeds, .. }| {
+            let post = &delivery.turn.post;
+            if let Some(feed) = feeds.iter_mut().find(|feed| feed.room == *delivery.room) {
+                feed.offer(delivery, queue);
+            } else if queue.has_room(post) || !queue.wants(post) {
+                queue.push_post(delivery);
+            } else {
+                let mut feed = Feed::new(delivery.room.clone(), delivery.number);
+                feed.offer(delivery, queue);
+                feeds.push(feed);
+            }
+        });
+    }
+
+    /// The reader of a client follows a room. Its queue may have `extra` bytes more.
+    pub(crate) fn follow(&self, client: u32, feed: Feed, extra: usize) {
+        let mut feed = Some(feed);
+        self.each(&mut |Reader { queue, feeds, .. }| {
+            if let Some(feed) = feed.take_if(|_| queue.client == client) {
+                feeds.retain(|other| other.room != feed.room);
+                feeds.push(feed);
+                queue.limit = queue.limit.max(limits::CONTROL_EVENT_BYTES + extra);
+            }
+        });
+    }
+
+    /// Has `read_on` fill the queues of readers that are behind, and have read most of theirs.
+    pub(crate) fn catch_up(&self, read_on: &mut dyn FnMut(&mut Feed, &mut Queue)) {
+        self.each(&mut |Reader { queue, feeds, .. }| {
+            if queue.is_hungry() {
+                feeds.iter_mut().filter(|feed| feed.bookmark.is_some()).for_each(|feed| read_on(feed, queue));
+                feeds.retain(|feed| feed.is_follower() || feed.bookmark.is_some());
+                // No room comes first each time.
+                if let Some(last) = feeds.pop() {
+                    feeds.insert(0, last);
+                }
+            }
+        });
+    }
+
+    /// Waits until [`Self::catch_up`] has something to do.
+    pub(crate) fn hungry(&self) -> impl Future<Output = ()> {
+        poll_fn(|cx| {
+            let mut result = Poll::Pending;
+            self.each(&mut |reader| {
+                let is_behind = reader.feeds.iter().any(|feed| feed.bookmark.is_some() && !feed.is_paused);
+                reader.node = is_behind.then(|| cx.waker().clone());
+                if is_behind && reader.queue.is_hungry() {
+                    result = Poll::Ready(());
+                }
+            });
+            result
+        })
     }
 
     /// The number of events that were dropped because of slow readers.
     pub fn missed(&self) -> u64 {
-        lock(&self.0).missed
+        let mut missed = 0;
+        self.each(&mut |reader| missed += reader.queue.missed_ever);
+        missed + lock(&self.0).missed
+    }
+
+    fn each(&self, visit: &mut dyn FnMut(&mut Reader)) {
+        let Readers { queues, missed, .. } = &mut *lock(&self.0);
+        queues.retain(|shared| {
+            // Without another reference it has lost its reader.
+            let (is_read, mut reader) = (Arc::strong_count(shared) > 1, lock(shared));
+            match is_read {
+                true => visit(&mut reader),
+                false => *missed += reader.queue.missed_ever,
+            }
+            is_read
+        });
+    }
+
+    /// Changes the queues of a client.
+    fn change(&self, client: u32, change: &dyn Fn(&mut Queue)) {
+        self.each(&mut |reader| {
+            if reader.queue.client == client {
+                change(&mut reader.queue);
+            }
+        });
     }
 
     /// The node has joined, left or sorted rooms.
@@ -99,32 +209,25 @@ impl EventBus {
 
     /// Ends the stream of events of every reader.
     pub fn close(&self) {
-        for queue in lock(&self.0).queues.drain(..) {
-            let mut queue = lock(&queue);
+        self.each(&mut |Reader { queue, feeds, .. }| {
+            // A follower goes on from its cursor.
+            for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
+                feed.on_end(&mut std::iter::empty(), Default::default(), queue);
+            }
             queue.closed = true;
             queue.wake();
-        }
+        });
+        lock(&self.0).queues.clear();
     }
 
     /// The readers of a client show messages to its user; `own`: also those that the client sends.
     pub fn listen(&self, client: u32, own: bool) {
-        let readers = lock(&self.0);
-        readers
-            .queues
-            .iter()
-            .map(|queue| lock(queue))
-            .filter(|queue| queue.client == client)
-            .for_each(|mut queue| (queue.is_listening, queue.has_own) = (true, own));
+        self.change(client, &|queue| (queue.is_listening, queue.has_own) = (true, own));
     }
 
     /// Whether the readers of a client do without messages from before.
     pub(crate) fn set_live(&self, client: u32, is_live: bool) {
-        for queue in &lock(&self.0).queues {
-            let mut queue = lock(queue);
-            if queue.client == client {
-                queue.is_live = is_live;
-            }
-        }
+        self.change(client, &|queue| queue.is_live = is_live);
     }
 
     /// The same for the readers that subscribe from now on.
@@ -134,32 +237,25 @@ impl EventBus {
 
     /// A client is there for one room only.
     pub fn visit(&self, client: u32, room: &Room) {
-        for queue in &lock(&self.0).queues {
-            let mut queue = lock(queue);
-            if queue.client == client {
-                queue.room = Some(room.clone());
-            }
-        }
+        self.change(client, &|queue| queue.room = Some(room.clone()));
     }
 
     /// Whether a client other than this one shows the messages of a room to its user.
     /// `is_visited`: the node is there only for visitors, so its other clients have not asked for that room.
     pub fn has_other_listener(&self, client: u32, room: &Room, is_visited: bool) -> bool {
-        let readers = lock(&self.0);
-        let is_other = |queue: &Arc<Mutex<ReaderQueue>>| {
-            let has_reader = Arc::strong_count(queue) > 1;
-            let queue = lock(queue);
+        let mut has_other = false;
+        self.each(&mut |Reader { queue, .. }| {
             let is_here = queue.room.as_ref().map_or(!is_visited, |visited| visited == room);
-            has_reader && queue.is_listening && is_here && queue.client != client
-        };
-        readers.queues.iter().any(is_other)
+            has_other |= queue.is_listening && is_here && queue.client != client;
+        });
+        has_other
     }
 
     /// Adds a reader that receives all events from the next one on. At most `limit` bytes wait for it.
     pub fn subscribe(&self, limit: usize, client: u32) -> EventReader {
         let mut readers = lock(&self.0);
-        let queue = ReaderQueue { limit, client, is_live: readers.is_live, ..ReaderQueue::default() };
-        let queue = Arc::new(Mutex::new(queue));
+        let queue = Queue { limit, client, is_live: readers.is_live, ..Queue::default() };
+        let queue = Arc::new(Mutex::new(Reader { queue, feeds: Vec::new(), node: None }));
         readers.queues.push(queue.clone());
         EventReader(queue)
     }
@@ -168,23 +264,28 @@ impl EventBus {
 impl EventReader {
     /// This reader shows messages to its user.
     pub fn listen(&self) {
-        lock(&self.0).is_listening = true;
+        lock(&self.0).queue.is_listening = true;
     }
 
     /// This reader receives messages from before, whatever the default is.
     pub(crate) fn want_history(&self) {
-        lock(&self.0).is_live = false;
+        lock(&self.0).queue.is_live = false;
+    }
+
+    /// If this reader receives messages from before, then all of them.
+    pub(crate) fn want_all_history(&self) {
+        lock(&self.0).queue.has_all = true;
     }
 
     /// Returns the next event; `None` when the node has ended and all events are read.
     pub(crate) async fn recv(&self) -> Option<Item> {
         poll_fn(|cx| {
-            let mut queue = lock(&self.0);
-            match queue.pop() {
+            let mut reader = lock(&self.0);
+            match reader.pop() {
                 Some(item) => Poll::Ready(Some(item)),
-                None if queue.closed => Poll::Ready(None),
+                None if reader.queue.closed => Poll::Ready(None),
                 None => {
-                    queue.waker = Some(cx.waker().clone());
+                    reader.queue.waker = Some(cx.waker().clone());
                     Poll::Pending
                 }
             }
@@ -198,24 +299,74 @@ impl EventReader {
     }
 }
 
-impl ReaderQueue {
-    /// Returns `false` if the event was dropped.
-    fn push(&mut self, event: &Arc<Event>) -> bool {
-        let size = size(event);
-        // A reader can ask for these later, so they are no loss. They must not push out what it cannot.
-        if matches!(**event, Event::History(_)) && (self.is_live || self.bytes + size > self.limit / 2) {
-            return true;
+impl Reader {
+    fn pop(&mut self) -> Option<Item> {
+        let item = self.queue.pop();
+        if let Some(node) = self.node.take_if(|_| self.queue.is_hungry()) {
+            node.wake();
         }
+        item
+    }
+}
+
+impl Queue {
+    /// Whether it gets a post, unless it follows the room.
+    pub(super) fn wants(&self, post: &Post) -> bool {
+        post.message.is_some()
+            && match post.origin {
+                Origin::Gossip | Origin::Recovered => true,
+                Origin::Earlier => self.has_all && !self.is_live,
+                Origin::Client(client) => self.has_own || client != self.client,
+                Origin::Configuration => false,
+            }
+    }
+
+    /// Whether a post fits, and leaves room for events that the history does not have.
+    pub(super) fn has_room(&self, post: &Post) -> bool {
+        let size = post.message.as_ref().map_or(0, |message| message.content.size());
+        let (count, bytes) = (self.events.len() + post.lines as usize, self.bytes + size);
+        self.missed == 0
+            && count <= limits::EVENTS / 8 * 7
+            && bytes + post.lines as usize * 2 * size_of::<Event>() <= self.limit / 8 * 7
+            || self.missed == 0 && self.events.is_empty()
+    }
+
+    /// Whether it has enough of the history for now.
+    pub(crate) fn is_fed(&self) -> bool {
+        self.missed > 0 || self.bytes >= limits::FEED_BYTES.min(self.limit / 2)
+    }
+
+    fn is_hungry(&self) -> bool {
+        self.missed == 0 && self.bytes < limits::FEED_BYTES.min(self.limit / 2) / 2
+    }
+
+    pub(super) fn push_post(&mut self, delivery: &mut Delivery<'_>) {
+        let post = &delivery.turn.post;
+        if let Some(message) = post.message.as_ref().filter(|_| self.wants(post)) {
+            self.push(delivery.event.get_or_insert_with(|| Arc::new(event_of(message, post.origin))));
+        }
+    }
+
+    pub(super) fn push_at(&mut self, event: Event, position: Option<Position>) {
+        self.push(&Arc::new(Event::At(Box::new(event), position)));
+    }
+
+    /// So many events are lost.
+    pub(super) fn miss(&mut self, count: usize) {
+        self.missed += count;
+        self.missed_ever += count as u64;
+        self.wake();
+    }
+
+    fn push(&mut self, event: &Arc<Event>) {
+        let size = size(event);
         // After a dropped event all events are dropped until the queue is empty, so that there is only one gap.
-        let full = self.events.len() >= limits::EVENTS || self.bytes + size > self.limit;
-        if full || self.missed > 0 {
-            self.missed += 1;
-            return false;
+        if self.events.len() >= limits::EVENTS || self.bytes + size > self.limit || self.missed > 0 {
+            return self.miss(1);
         }
         self.bytes += size;
         self.events.push_back(event.clone());
         self.wake();
-        true
     }
 
     fn pop(&mut self) -> Option<Item> {
@@ -250,6 +401,7 @@ fn size(event: &Event) -> usize {
             size_of_val(&**transfer) + transfer.name.len() + transfer.path.len() + transfer.cause.len()
         }
         Event::Problem(text) => text.len(),
+        Event::At(event, _) => size(event),
         _ => 0,
     };
     size_of::<Event>() + text

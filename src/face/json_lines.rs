@@ -82,6 +82,8 @@ pub async fn run(
     if carrier == Carrier::Remote {
         // `--live` is meant for the programs of this machine, and not for people at the page.
         events.want_history();
+    } else {
+        events.want_all_history();
     }
     let (answers, queued) = async_channel::bounded(carrier.answers());
     // How many `follow` commands were read.

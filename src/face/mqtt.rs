@@ -3,13 +3,12 @@
 //!
 //! ```text
 //!  sockets ──▶ broker ──▶ outbox ──▶ room        one task: this file has the sockets, `room` has the node,
-//!          ◀── sessions ◀── order ◀──            and all between them is pure
+//!          ◀── sessions ◀────────────            and all between them is pure
 //! ```
 //! Clients of this node get each other's messages at once, and not by way of the room.
 
 mod broker;
 mod connection;
-mod order;
 mod outbox;
 mod packet;
 mod publication;

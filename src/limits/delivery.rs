@@ -1,6 +1,8 @@
 //! Limits of the order in which messages are delivered, and of the readers that follow it.
 
-use super::{LINE_BYTES, MEMBERS};
+use std::time::Duration;
+
+use super::{CONTROL_EVENT_BYTES, DELIVERY, HISTORY_PACE, HISTORY_SYNC_BYTES, LINE_BYTES, MEMBERS};
 
 /// Authors of a room of which a cursor has a position, at 40 bytes each.
 pub(crate) const CURSOR_AUTHORS: usize = MEMBERS;
@@ -9,3 +11,54 @@ pub(crate) const CURSOR_AUTHORS: usize = MEMBERS;
 pub(crate) const CURSOR_WORD_CHARS: usize = 60;
 
 const _: () = assert!((CURSOR_AUTHORS + 1) * CURSOR_WORD_CHARS < LINE_BYTES);
+
+/// Authors of a room whose messages are put in order, at 250 bytes each. The one that was silent longest makes way.
+pub(crate) const ORDER_AUTHORS: usize = MEMBERS;
+
+/// The messages that wait for earlier ones may take this part of `--keep-bytes`, in all rooms together ...
+pub(crate) const ORDER_SHARE: usize = 4;
+
+/// ... and at least so many bytes: what one exchange brings in any order. Beyond that, the author with the most gives up a hole.
+pub(crate) const ORDER_BYTES: usize = 3 * HISTORY_SYNC_BYTES / 2;
+
+/// Bytes that a waiting message costs beside its content.
+pub(crate) const ORDER_ITEM_BYTES: usize = 448;
+
+/// How long a hole is left to gossip before neighbours are asked, and how often waiting messages are looked at. Copies that take
+/// different paths overtake each other by less.
+pub(crate) const ORDER_TICK: Duration = Duration::from_millis(100);
+
+/// Neighbours that are asked for missing messages in one round.
+pub(crate) const ORDER_ASKED: usize = 4;
+
+/// The least time between two rounds: neighbours allow one exchange in [`HISTORY_PACE`], beside a burst.
+pub(crate) const ORDER_PACE: Duration = HISTORY_PACE;
+
+/// How long the first messages of a run wait for further answers, in case something came before them.
+pub(crate) const ORDER_SETTLE: Duration = Duration::from_secs(4);
+
+/// How long a hole is waited for, unless its author has answered: a neighbour may yet get the messages from its own neighbours.
+pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);
+
+/// The same while this node has no neighbour, or while exchanges go on and on.
+pub(crate) const ORDER_PATIENCE_MOST: Duration = Duration::from_secs(10 * 60);
+
+/// Entries of the history that are passed over for one reader before other events have their turn.
+pub(crate) const FEED_PASSED: usize = 4096;
+
+/// One that is decoded counts as so many.
+pub(crate) const FEED_DECODED: usize = 32;
+
+/// Bytes of events up to which a reader's queue is filled from the history. That begins when half of them are read.
+pub(crate) const FEED_BYTES: usize = 128 * 1024;
+
+/// Bytes of the latest messages from before that a terminal or a page gets at once, beside retained values.
+pub(crate) const EARLIER_BYTES: usize = CONTROL_EVENT_BYTES / 4;
+
+/// How long a publisher that wants a confirmation waits for a member that makes no progress.
+pub(crate) const CONFIRM_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Members of a room that were left behind, and are remembered for that.
+pub(crate) const LAGGING: usize = 16;
+
+const _: () = assert!(CONFIRM_PATIENCE.as_secs() < DELIVERY.as_secs());

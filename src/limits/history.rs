@@ -9,8 +9,8 @@ use super::*;
 /// How long the messages of a room are remembered, unless the operator sets another time.
 pub const HISTORY_AGE: Duration = Duration::from_secs(72 * 60 * 60);
 
-/// Bytes of the remembered messages of all rooms, unless the operator sets another number. One room has a quarter: some
-/// 3,500 lines.
+/// Bytes of the remembered messages of all rooms on a small machine, unless the operator sets another number: some 11,000
+/// lines.
 pub const HISTORY_BYTES: usize = 4 * 1024 * 1024;
 
 /// With `--keep off`: what a dead connection took along is still made up for.
@@ -22,8 +22,20 @@ pub const HISTORY_AGE_MOST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// The same. Unit: bytes.
 pub const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
 
-/// Remembered messages of a room. Each costs 80 bytes beside its data, also after that was removed: 400 kB.
+/// Messages of a room that 0.2 remembers, and so the most that one exchange compares.
 pub const HISTORY_ENTRIES: usize = 5000;
+
+/// Messages in one window of a history, beside the retained values.
+pub(crate) const HISTORY_WINDOW: usize = HISTORY_ENTRIES - RETAINED_SUBJECTS;
+
+/// Bytes that a remembered message costs beside its own: its entry, a reserve for more, and what the allocator adds.
+pub(crate) const HISTORY_ENTRY_BYTES: usize = 128;
+
+/// A full room drops this part of its messages at once.
+pub(crate) const HISTORY_EVICTED: usize = 32;
+
+/// Authors without a remembered message of which a room knows that it has dropped some, at 40 bytes each.
+pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 
 /// Subjects of a room with a retained value. Their bytes are a sixteenth of all in one room, and a quarter in all rooms.
 pub const RETAINED_SUBJECTS: usize = 1000;
@@ -60,7 +72,7 @@ pub const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
 /// Bytes of messages that are written earlier.
 pub const HISTORY_SAVE_BYTES: usize = 256 * 1024;
 
-/// Files after which one with everything takes their place.
+/// Files after which one with everything takes their place, or twice as many as the history would fill.
 pub const HISTORY_FILES: usize = 32;
 
 /// Messages that a face gets when it asks for history, unless it names a number ...

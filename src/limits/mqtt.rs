@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{HISTORY_SECOND, HISTORY_SYNC_BYTES, TEXT_BYTES};
+use super::{HISTORY_SYNC_BYTES, TEXT_BYTES};
 
 // ---- MQTT ---------------------------------------------------------------------------------------
 
@@ -93,18 +93,6 @@ pub const MQTT_USERS_BYTES: u64 = 64 * 1024;
 /// Iterations of PBKDF2 for a password. The node does nothing else meanwhile; `mosquitto_passwd` 2.0 uses 101.
 pub const MQTT_ITERATIONS: u32 = 20_000;
 
-/// Other nodes whose envelopes are put in order. The one that was silent longest makes way.
-pub const MQTT_SERIES: usize = 64;
-
-/// Series of one node among those. Each of its starts begins one.
-pub const MQTT_SERIES_PER_AUTHOR: usize = 4;
-
-/// How long envelopes wait for an earlier one: until histories were compared, also at a second try.
-pub const MQTT_GAP: Duration = Duration::from_secs(20);
-
-/// Bytes of the envelopes that wait so. Beyond it, the series with the most gives up its gap.
-pub const MQTT_HELD_BYTES: usize = 2 * HISTORY_SYNC_BYTES;
-
 /// Bytes that a retained message costs a private room beside its own: envelope and admission before it is padded, and the frame after.
 pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
 
@@ -114,5 +102,4 @@ pub const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
 /// The least time between two warnings about clients. Those in between have the level info.
 pub const MQTT_REPORT: Duration = Duration::from_secs(10);
 
-const _: () = assert!(MQTT_GAP.as_secs() > 2 * HISTORY_SECOND.as_secs());
 const _: () = assert!(MQTT_CONGESTED_BYTES + MQTT_TURN_BYTES < MQTT_QUEUE_BYTES);

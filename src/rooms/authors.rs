@@ -47,10 +47,6 @@ impl Authors {
         features::MODERATION.is_built && self.denied.contains(author)
     }
 
-    pub(super) fn has_rate(&self) -> bool {
-        features::MODERATION.is_built && self.rate.is_some()
-    }
-
     /// Whether the author of a new message may send it now.
     pub(super) fn take(&mut self, author: &PeerId, now: Instant) -> bool {
         !features::MODERATION.is_built

@@ -71,6 +71,9 @@ const PLAUSIBLE_MS: u64 = 1_793_491_200_000;
 const LAST_PLAUSIBLE_MS: u64 = 4_102_444_800_000;
 
 impl Timestamp {
+    /// Later than all others.
+    pub(crate) const END: Self = Self(u64::MAX);
+
     /// From its 64 bits on the wire.
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)

@@ -20,7 +20,7 @@ pub(crate) type Author = u64;
 /// Where a line stands in what its author has said in a room.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// The timestamp at which the author began to count, with 16 random bits at the end. 0: the author does not count.
+    /// The timestamp at which the author began to count, anew each time that it joins. 0: the author does not count.
     pub(crate) run: u64,
     /// Of lines, from 0.
     pub(crate) number: u32,

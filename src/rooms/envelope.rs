@@ -20,6 +20,7 @@
 //!   bytes   bytes   = 10;
 //!   bool    retain  = 11; // members keep the last one of its subject
 //!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
+//!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`; 0.1 and 0.2 have none
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
 //! }
 //! ```
@@ -42,6 +43,7 @@ use prost::Message as _;
 use super::{
     Content as Said, Data, Nick, Room,
     clock::Timestamp,
+    cursor::Place,
     history::{Class, Key},
     weak_key,
 };
@@ -177,6 +179,8 @@ struct Content {
     retain: bool,
     #[prost(bytes = "vec", tag = "12")]
     card: Vec<u8>,
+    #[prost(bytes = "vec", tag = "13")]
+    place: Vec<u8>,
     #[prost(bytes = "vec", tag = "15")]
     series: Vec<u8>,
 }
@@ -191,6 +195,17 @@ pub fn seal(
     room: &Room,
     nick: &Nick,
     time: Timestamp,
+    body: &Body,
+) -> Result<Vec<u8>, SigningError> {
+    seal_at(key, room, nick, (time, Place::default()), body)
+}
+
+/// The same with the place of its first line, or of the author's next line if it has none.
+pub(crate) fn seal_at(
+    key: &Keypair,
+    room: &Room,
+    nick: &Nick,
+    (time, place): (Timestamp, Place),
     body: &Body,
 ) -> Result<Vec<u8>, SigningError> {
     let (kind, addrs) = match body {
@@ -218,6 +233,7 @@ pub fn seal(
         bytes: data.map_or_else(Vec::new, |data| data.bytes.clone()),
         retain: data.is_some_and(|data| data.is_retained),
         card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
+        place: if place.run == 0 { Vec::new() } else { place.encode() },
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
     }
     .encode_to_vec();
@@ -272,6 +288,12 @@ pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
     Ok(Unverified { key, room, nick, content, signed, signature })
 }
 
+/// The time that a message names, or 0. It is cheap, and proves nothing.
+pub(crate) fn time_of(data: &[u8]) -> Timestamp {
+    let content = Sealed::decode(data).and_then(|sealed| Content::decode(&*sealed.content));
+    Timestamp::from_bits(content.map_or(0, |content| content.time))
+}
+
 impl Unverified {
     /// The author that the message names.
     pub fn author(&self) -> PeerId {
@@ -281,6 +303,11 @@ impl Unverified {
     /// The time that the message names.
     pub fn time(&self) -> Timestamp {
         Timestamp::from_bits(self.content.time)
+    }
+
+    /// The place that the message names.
+    pub(crate) fn place(&self) -> Place {
+        Place::decode(&self.content.place)
     }
 
     /// Checks for which topic the message is. `room`: the name that this node has for it.

@@ -1,12 +1,16 @@
 //! The rooms of a node: joining, publishing, validating what gossipsub delivers, and the members.
 
 mod confidential;
+mod delivering;
 mod joining;
+mod lagging;
 mod letters;
 mod muting;
 mod peers;
 mod privacy;
 mod publishing;
+mod reading;
+mod recovering;
 mod remembering;
 mod validation;
 mod visits;
@@ -15,7 +19,7 @@ use std::{
     collections::VecDeque,
     io,
     net::IpAddr,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use heapless::LinearMap;
@@ -23,16 +27,23 @@ use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
 pub(crate) use self::privacy::Stored;
-use self::{publishing::Outgoing, remembering::Memory};
+use self::{
+    delivering::Backlog,
+    lagging::{Confirmation, Lagging},
+    publishing::Outgoing,
+    remembering::Memory,
+};
 use super::{
     Collector, Nick, Room,
     authors::Authors,
     clock::{PersistentClock, Timestamp},
+    cursor::Place,
     envelope::Body,
     history::{disk::Saved, service::ExchangeResult},
     known_names::KnownNames,
     members::{self, Announcer, MemberChange, Members, Sign},
     muted::Muted,
+    order::Order,
     plain::Signer,
     private::{Incoming, PrivateRooms},
     replay::{Replay, Seen},
@@ -59,9 +70,14 @@ pub struct Rooms {
     order: Vec<Room>,
     /// Rooms that this node leaves when the last of these clients disconnects.
     visits: Vec<(Room, u32)>,
-    /// Boxed, since a full table has 6 kB.
-    joined: Box<LinearMap<Room, JoinedRoom, { limits::ROOMS }>>,
+    /// Boxed, so that rooms that are not joined take little.
+    joined: Box<LinearMap<Room, Box<JoinedRoom>, { limits::ROOMS }>>,
+    /// The time of what is being handled: see [`Self::set_clocks`].
+    now: Instant,
     clock: PersistentClock,
+    /// How many messages have had their turns.
+    turns: u32,
+    confirmations: Vec<Confirmation>,
     replay: Replay,
     /// Messages of plain rooms that were shown.
     plain_seen: Seen,
@@ -106,12 +122,19 @@ struct JoinedRoom {
     has_history: bool,
     /// When all neighbours were last asked for it, because there was something new.
     compared: Instant,
+    /// Of this node's next line. It has no run before the first envelope.
+    place: Place,
+    order: Order,
+    backlog: Backlog,
+    /// Until when some followers wait for the first comparison with a neighbour.
+    pause: Option<Instant>,
+    lagging: Vec<Lagging>,
 }
 
 impl JoinedRoom {
-    /// The time from which on messages are wanted. `now`: by this node's clock.
-    fn since(&self, now: Timestamp) -> Timestamp {
-        if self.has_history { Timestamp::default() } else { now.back(self.joined.elapsed()) }
+    /// The time from which on messages are wanted. `time`: by this node's clock.
+    fn since(&self, time: Timestamp, now: Instant) -> Timestamp {
+        if self.has_history { Timestamp::default() } else { time.back(now - self.joined) }
     }
 }
 
@@ -155,12 +178,13 @@ impl Rooms {
         nick: Nick,
         streams: &Streams,
         event_bus: EventBus,
+        now: Instant,
     ) -> Self {
         let clock = PersistentClock::from_config(config);
         let private = PrivateRooms::from_config(config, key, streams);
         let mut names = KnownNames::open(config.private_rooms.as_deref(), config.kept.is_some());
         private.names().for_each(|name| names.note(name, true));
-        let memory = Memory::new(config, streams, &private, &names, clock.time());
+        let memory = Memory::new(config, streams, &private, &names, (clock.time(), now));
         Rooms {
             key: key.clone(),
             local: key.public().to_peer_id(),
@@ -170,7 +194,10 @@ impl Rooms {
             order: Vec::new(),
             visits: Vec::new(),
             joined: Box::default(),
+            now,
             clock,
+            turns: 0,
+            confirmations: Vec::new(),
             replay: Replay::default(),
             plain_seen: Seen::default(),
             private,
@@ -185,10 +212,16 @@ impl Rooms {
             latest_sent: None,
             invitations: Collector::default(),
             publish: config.publish.clone(),
-            expire_due: Instant::now() + limits::PRESENCE_REPEAT,
+            expire_due: now + limits::PRESENCE_REPEAT,
             event_bus,
             events: VecDeque::new(),
         }
+    }
+
+    /// To be called before each thing that the rooms handle: they read no clock themselves.
+    pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
+        self.now = now;
+        self.clock.set_clocks(wall, now);
     }
 
     /// To be called once, before a room is joined.
@@ -233,7 +266,7 @@ impl Rooms {
 
     pub fn set_nick(&mut self, nick: Nick) {
         self.nick = nick;
-        self.announce_soon(Instant::now());
+        self.announce_soon(self.now);
     }
 
     /// Announces this node again in all rooms, as soon as the interval between announcements allows it.
@@ -258,8 +291,8 @@ impl Rooms {
     ) {
         match result {
             StreamResult::History(event) => self.on_exchange(*event, is_connected, cx),
-            StreamResult::Private(event) => self.private.on_stream(*event, Instant::now()),
-            StreamResult::Saved(saved) => self.memory.on_saved(saved),
+            StreamResult::Private(event) => self.private.on_stream(*event, self.now),
+            StreamResult::Saved(saved) => self.memory.on_saved(saved, self.now),
             StreamResult::Muted(_) => {}
         }
     }
@@ -282,6 +315,7 @@ impl Rooms {
                 log::info!(
                     "{peer} accepts no data: {messages} messages were dropped, and are offered again later"
                 );
+                self.on_stalled(peer);
             }
         }
     }
@@ -317,7 +351,8 @@ impl Rooms {
             state.members.disconnected(peer);
             if had_neighbour && !state.members.has_neighbour() {
                 self.memory.exchanges.on_alone(room);
-                self.private.on_alone(room, Instant::now());
+                state.order.unsettle();
+                self.private.on_alone(room, self.now);
             }
             if !state.members.has_neighbour() && state.members.member(peer).is_some() {
                 left.push(room.clone());
@@ -336,7 +371,15 @@ impl Rooms {
         let memory = self.memory.next_timeout(now);
         let former = self.joined.values().filter_map(|state| Some(state.former?.1));
         let private = self.private.next_timeout(now).into_iter().chain(former);
-        announcements.chain(retry).chain(memory).chain(private).chain([self.expire_due]).min()
+        let others = [
+            retry,
+            memory,
+            self.next_turn(),
+            self.next_reading(),
+            self.next_confirmation(),
+            Some(self.expire_due),
+        ];
+        announcements.chain(private).chain(others.into_iter().flatten()).min()
     }
 
     /// Whether this node announces itself at the next [`Self::poll`].
@@ -348,7 +391,10 @@ impl Rooms {
     pub fn poll(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
         self.poll_privacy();
         self.poll_private(now, cx);
-        self.remember(now, cx);
+        self.poll_lagging(cx);
+        self.remember(cx);
+        self.poll_order(cx);
+        self.poll_readers();
         if let Some(outgoing) = self.outgoing.take_if(|outgoing| outgoing.give_up <= now) {
             self.try_send(outgoing, cx);
         }
@@ -403,12 +449,13 @@ impl Rooms {
         self.clock.end();
         for room in self.order.clone() {
             self.publish_gone(&room, cx);
+            self.end_order(&room, cx);
         }
     }
 
     fn announce(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
-        let due = |(room, state): (&Room, &JoinedRoom)| state.announcer.is_due(now).then(|| room.clone());
-        let rooms: Vec<Room> = self.joined.iter().filter_map(due).collect();
+        let due = self.joined.iter().filter(|(_, state)| state.announcer.is_due(now));
+        let rooms: Vec<Room> = due.map(|(room, _)| room.clone()).collect();
         for room in rooms {
             let Some(state) = self.joined.get_mut(&room) else { continue };
             // The next newcomer makes it due again.
@@ -446,7 +493,7 @@ impl Rooms {
             self.on_neighbour(room, peer, cx);
         } else if let Some(state) = self.joined.get_mut(&room) {
             // Both have to prove that they are members: an announcement does, and so does an exchange.
-            let now = Instant::now();
+            let now = self.now;
             state.announcer.answer(now, Duration::ZERO);
             self.memory.on_neighbour(&room, &self.local, peer, now);
         }
@@ -454,7 +501,7 @@ impl Rooms {
 
     /// A connected peer is in a room.
     fn on_neighbour(&mut self, room: Room, peer: PeerId, cx: &mut Context<'_>) {
-        let now = Instant::now();
+        let now = self.now;
         if let Some(state) = self.joined.get_mut(&room) {
             let is_full = state.members.is_full();
             let is_new = state.members.subscribed(peer, now) == MemberChange::Joined;
@@ -477,7 +524,7 @@ impl Rooms {
 
     /// A member sent a message.
     fn on_member(&mut self, room: &Room, peer: PeerId, sign: Sign<'_>) {
-        let (now, nick) = (Instant::now(), sign.nick.clone());
+        let (now, nick) = (self.now, sign.nick.clone());
         let Some(state) = self.joined.get_mut(room) else { return };
         match state.members.heard(peer, sign, now) {
             MemberChange::Joined => {
@@ -513,7 +560,7 @@ impl Rooms {
         let Some(state) = self.joined.get_mut(&room) else { return };
         if state.members.left(&peer) {
             if had_neighbour && !state.members.has_neighbour() {
-                self.private.on_alone(&room, Instant::now());
+                self.private.on_alone(&room, self.now);
             }
             self.event_bus.emit(Event::MemberLeft { room, peer, nick });
         }

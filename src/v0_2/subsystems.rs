@@ -141,7 +141,7 @@ impl PrivateRooms {
 impl Rooms {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, nick: Nick, streams: &Streams, event_bus: EventBus) -> Self {
-        Self::from_config(&config.to_current(), key, nick, streams, event_bus)
+        Self::from_config(&config.to_current(), key, nick, streams, event_bus, Instant::now())
     }
 
     /// Applies a configuration that was read again.

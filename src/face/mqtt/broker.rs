@@ -9,7 +9,6 @@ use std::{fmt, sync::Arc, time::Duration};
 use super::{
     Uptime,
     connection::Connection,
-    order::Order,
     outbox::Outbox,
     packet::{self, CONNECT, PUBLISH, Properties, Reason, SUBSCRIBE},
     publication::Publication,
@@ -24,7 +23,6 @@ pub(super) struct Broker {
     sessions: Vec<Session>,
     users: Users,
     retained: Retained,
-    order: Order,
     pub(super) outbox: Outbox,
     pub(super) room: RoomState,
     /// Publishers wait for a subscriber, at most until then.
@@ -69,7 +67,6 @@ impl Broker {
             sessions: Vec::new(),
             users: Users::new(users),
             retained: Retained::new(retained_bytes),
-            order: Order::default(),
             outbox: Outbox::new(series),
             room: RoomState::Unknown,
             congested: None,
@@ -96,12 +93,11 @@ impl Broker {
                 }
             }
         }
-        self.release();
     }
 
     /// The server is about to sleep. Returns when [`Self::begin`] has something to do.
     pub(super) fn rest(&mut self) -> Option<Uptime> {
-        let mut due = Uptime::first(self.users.pardon, self.order.due().filter(|_| self.congested.is_none()));
+        let mut due = self.users.pardon;
         for session in &mut self.sessions {
             session.queue.shrink();
             due = Uptime::first(due, session.due());
@@ -204,8 +200,8 @@ impl Broker {
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.retained.on_stored(data.subject.as_str(), own.number, version(message));
-        } else if self.order.push(message, is_history, self.now) {
-            self.release();
+        } else if !is_history && data.position().is_some() {
+            self.accept(message, Provenance::InOrder);
         } else if !is_history || data.is_retained {
             self.accept(message, Provenance::Unordered);
         }
@@ -259,23 +255,6 @@ impl Broker {
     /// The slot of a connection's session, unless another connection has taken it over.
     fn slot(&self, connection: &Connection) -> Option<usize> {
         connection.session.filter(|slot| self.sessions[*slot].connection == connection.number)
-    }
-
-    /// Delivers the envelopes whose turn it is.
-    fn release(&mut self) {
-        while self.is_ready()
-            && let Some((message, missing)) = self.order.next(self.now)
-        {
-            if let Some(missing @ 1..) = missing {
-                self.report(format_args!(
-                    "{missing} envelopes of a member are missing; raise its --keep-bytes"
-                ));
-            }
-            self.accept(
-                &message,
-                if missing.is_some() { Provenance::InOrder } else { Provenance::Unordered },
-            );
-        }
     }
 
     /// Takes the values of an envelope.

@@ -70,6 +70,11 @@ impl RoomLink {
             let (messages, is_history) = match &*event {
                 Event::Data(message) => (std::slice::from_ref(message), false),
                 Event::History(messages) => (&messages[..], true),
+                Event::Gap { room, count, .. } if *room == self.room => {
+                    broker
+                        .report(format_args!("{count} messages of a member are missing; raise --keep-bytes"));
+                    continue;
+                }
                 Event::RoomFounded(room) | Event::RoomOpened(room) if *room == self.room => {
                     broker.check_room_again();
                     continue;

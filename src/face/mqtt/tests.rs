@@ -119,16 +119,12 @@ fn a_silent_client_leaves_its_will_after_the_delay() {
 }
 
 #[test]
-fn envelopes_wait_for_earlier_ones_but_not_for_ever() {
-    let (broker, envelopes) = (&mut broker(1), envelopes::<6>(0));
+fn an_old_command_is_not_carried_out_again() {
+    let (broker, envelopes) = (&mut broker(1), envelopes::<3>(0));
     let client = &mut connect(broker, &[hello("a"), subscribe("#")]);
     broker.on_message(&envelopes[0], true);
-    [3, 1, 5, 2].into_iter().for_each(|n| broker.on_message(&envelopes[n], false));
-    assert_eq!(talk(broker, client, &[]), numbers(&[1, 2, 3]), "history is not repeated");
-    broker.now = broker.rest().expect("a timeout");
-    assert_eq!(talk(broker, client, &[]), numbers(&[5]));
-    broker.on_message(&envelopes[4], false);
-    assert_eq!(talk(broker, client, &[]), numbers(&[4]), "late rather than lost");
+    envelopes[1..].iter().for_each(|envelope| broker.on_message(envelope, false));
+    assert_eq!(talk(broker, client, &[]), numbers(&[1, 2]));
 }
 
 #[test]
@@ -234,15 +230,6 @@ fn expired_values_make_way_and_a_refused_update_leaves_no_old_value() {
     assert!(talk(broker, client, &subscribe("#")).is_ok_and(|got| got.ends_with(&small)));
     assert_eq!(talk(broker, client, &publish(RETAIN, "t", &[0; 2000])), Ok(publish(0, "t", &[0; 2000])));
     assert_eq!(talk(broker, client, &subscribe("#")), Ok(vec![0x90, 3, 0, 1, 1]));
-}
-
-#[test]
-fn each_gap_has_its_own_deadline() {
-    let (broker, envelopes) = (&mut broker(1), envelopes::<4>(0));
-    broker.on_message(&envelopes[1], false);
-    broker.now = Uptime(19_000);
-    [3, 0].into_iter().for_each(|n| broker.on_message(&envelopes[n], false));
-    assert!(broker.rest() == Some(broker.now.after(limits::MQTT_GAP)));
 }
 
 proptest! {

@@ -23,6 +23,8 @@ pub struct PersistentClock {
     file: StateFile,
     /// See [`Self::wait_for_time`].
     waits_until: Option<Instant>,
+    /// What the system clock and the monotonic one show in this turn of the node. `None`: they are read each time.
+    clocks: Option<(SystemTime, Instant)>,
 }
 
 impl PersistentClock {
@@ -35,20 +37,29 @@ impl PersistentClock {
         if persisted.is_some_and(|(_, is_same_boot)| is_same_boot || Path::new(SYNCHRONIZED).exists()) {
             clock.trust(SystemTime::now());
         }
-        PersistentClock { clock, file, waits_until: None }
+        PersistentClock { clock, file, waits_until: None, clocks: None }
+    }
+
+    pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
+        self.clocks = Some((wall, now));
+    }
+
+    fn clocks(&self) -> (SystemTime, Instant) {
+        self.clocks.unwrap_or_else(|| (SystemTime::now(), Instant::now()))
     }
 
     /// Until when a message that can wait should do so, because a neighbour or NTP may yet confirm the time. The wait begins
     /// with the first call.
     pub fn wait_for_time(&mut self, now: Instant) -> Option<Instant> {
-        self.clock.check_step(SystemTime::now(), now);
+        self.clock.check_step(self.clocks().0, now);
         let until = *self.waits_until.get_or_insert(now + limits::CLOCK_WAIT);
         (self.clock.is_unsure() && now < until).then_some(until)
     }
 
     /// Writes the first upper bound, and waits for it: this run has not sent anything yet.
     pub fn begin(&mut self) {
-        if let Some(bound) = self.clock.begin(SystemTime::now(), Instant::now()) {
+        let (wall, now) = self.clocks();
+        if let Some(bound) = self.clock.begin(wall, now) {
             self.persist(Renewal { bound, is_urgent: true });
         }
     }
@@ -60,8 +71,9 @@ impl PersistentClock {
 
     /// The timestamp of the next message.
     pub fn tick(&mut self) -> Timestamp {
+        let (wall, now) = self.clocks();
         let before = self.clock.latest;
-        let time = self.clock.tick(SystemTime::now(), Instant::now());
+        let time = self.clock.tick(wall, now);
         if time.ahead(limits::CLOCK_AHEAD) < before {
             log::warn!("the message clock is set back: it was days ahead of the time, which is known now");
         }
@@ -71,17 +83,20 @@ impl PersistentClock {
 
     /// See [`Clock::now`].
     pub fn now(&self) -> Timestamp {
-        self.clock.now(SystemTime::now(), Instant::now())
+        let (wall, now) = self.clocks();
+        self.clock.now(wall, now)
     }
 
     /// See [`Clock::time`].
     pub fn time(&self) -> Timestamp {
-        self.clock.time(SystemTime::now(), Instant::now())
+        let (wall, now) = self.clocks();
+        self.clock.time(wall, now)
     }
 
     /// A neighbour at `ip` issued this timestamp and sent it just now.
     pub fn on_neighbour(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp) {
-        self.clock.on_neighbour(peer, ip, time, SystemTime::now(), Instant::now());
+        let (wall, now) = self.clocks();
+        self.clock.on_neighbour(peer, ip, time, wall, now);
     }
 
     /// A neighbour disconnected.
@@ -91,14 +106,16 @@ impl PersistentClock {
 
     /// A new message has this timestamp.
     pub fn follow(&mut self, time: Timestamp) {
-        self.clock.follow(time, SystemTime::now(), Instant::now());
+        let (wall, now) = self.clocks();
+        self.clock.follow(time, wall, now);
         self.persist_bound();
     }
 
     /// The clock has advanced: writes a higher bound if little is left of the last one.
     fn persist_bound(&mut self) {
+        let (wall, now) = self.clocks();
         if self.file.is_on_disk()
-            && let Some(renewal) = self.clock.wanted_bound(SystemTime::now(), Instant::now())
+            && let Some(renewal) = self.clock.wanted_bound(wall, now)
         {
             self.persist(renewal);
         }

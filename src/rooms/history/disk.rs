@@ -226,8 +226,9 @@ impl Disk {
         let mut messages = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
         let left = self.slack.checked_sub(encoded_bytes(&messages)).filter(|_| !self.is_whole);
-        self.is_replacing =
-            std::mem::take(&mut self.is_whole) || left.is_none() && self.files.len() >= limits::HISTORY_FILES;
+        // So no message is written more than twice on average, however long the history is.
+        let most = limits::HISTORY_FILES.max(2 * history.bytes() / limits::HISTORY_SAVE_BYTES);
+        self.is_replacing = std::mem::take(&mut self.is_whole) || left.is_none() && self.files.len() >= most;
         let mut replaced = Vec::new();
         if self.is_replacing {
             (messages, replaced) = (history.stored().collect(), self.files.clone());
@@ -243,7 +244,8 @@ impl Disk {
         };
         match on_thread(write) {
             Ok(receiver) => self.saving = Some(receiver),
-            Err(e) => self.on_saved(Saved { result: Err(e), number: None }, Instant::now()),
+            Err(e) => self
+                .on_saved(Saved { result: Err(e), number: None }, self.written.unwrap_or_else(Instant::now)),
         }
     }
 }

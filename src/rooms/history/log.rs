@@ -1,10 +1,12 @@
 //! What this node remembers of its rooms: their messages of the last days, within limits. Pure.
 //!
-//! Members compare the IDs of what they remember, so their sets of IDs have to end up equal, also if their memories are
-//! not equally large. So a message whose data no longer fits leaves its ID. And if a room has too many messages, the author
-//! with the most loses the oldest: everywhere the same ones, in whatever order they arrived.
+//! The only limits are an age and a number of bytes. When the bytes are used up, the largest room drops the oldest messages of the
+//! authors that have most there, so that one flooder evicts nobody else.
 //!
 //! The last value of a retained subject stays beside them for as long as it is the last one.
+
+mod comparing;
+mod shares;
 
 use std::{
     collections::{VecDeque, vec_deque::Iter},
@@ -14,11 +16,17 @@ use std::{
 
 use libp2p::PeerId;
 
+pub use self::comparing::Remembered;
 use crate::{
     api::MessageId,
     flat::FlatMap,
     limits,
-    rooms::{Room, clock::Timestamp},
+    rooms::{
+        Room,
+        clock::Timestamp,
+        cursor::{Author, author_of},
+        post::Origin,
+    },
 };
 
 /// A message of a room.
@@ -28,11 +36,14 @@ pub struct Entry {
     pub time: Timestamp,
     /// The SHA-256 of the data.
     pub id: MessageId,
+    /// The lowest two bits are a [`Class`].
     author: Author,
     /// As in [`Key`].
     subject: u64,
-    /// The envelope. `None`: it no longer fits.
+    /// The envelope. `None`: it is unwanted, or it is a retained value that no longer fits.
     pub data: Option<Arc<[u8]>>,
+    /// Which turn of this node it had, and how it came. `None`: it waits for earlier messages.
+    pub(crate) turn: Option<(u32, Origin)>,
 }
 
 /// What a message names.
@@ -55,15 +66,12 @@ pub enum Class {
     Deletion,
 }
 
-/// The beginning of an author's public key or of its hash: enough for fair shares. The last two bits are a [`Class`].
-type Author = u32;
-
 /// How much is remembered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keep {
     /// The greatest age of a message.
     pub age: Duration,
-    /// Bytes of the messages of all rooms. One room has a quarter.
+    /// Bytes of the messages of all rooms.
     pub bytes: usize,
 }
 
@@ -76,15 +84,16 @@ pub struct History {
     retained: FlatMap<Room, Log>,
 }
 
-/// What a member compares with another one.
-#[derive(Clone, Debug, Default)]
-pub struct Remembered {
-    /// Up to an age, the oldest first.
-    messages: Vec<Entry>,
-    /// Some of them, and older ones.
-    retained: Vec<Entry>,
-    /// The last values of subjects are wanted.
-    pub has_last: bool,
+/// How far back the history of a room reaches.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Reach {
+    /// The time of the oldest message, in milliseconds since 1970.
+    pub(crate) oldest_ms: Option<u64>,
+    /// Messages up to this time were dropped for want of room, before their age was over.
+    pub(crate) whole_since_ms: Option<u64>,
+    pub(crate) messages: usize,
+    /// What it takes of the budget.
+    pub(crate) bytes: usize,
 }
 
 /// The messages of one room, by time and ID.
@@ -96,6 +105,8 @@ pub struct Log {
     authors: FlatMap<Author, Share>,
     /// It has last values: deletions make way first.
     is_retained: bool,
+    /// The time of the latest message that was dropped for want of room, until that would have expired.
+    evicted: Timestamp,
 }
 
 /// What an author has in a log.
@@ -113,6 +124,14 @@ impl Entry {
     /// Logs are ordered by this.
     fn place(&self) -> (Timestamp, &MessageId) {
         (self.time, &self.id)
+    }
+
+    pub(crate) fn author(&self) -> Author {
+        self.author & !0b11
+    }
+
+    fn new(Key { author, time, id, subject, class }: Key<'_>, data: Option<Arc<[u8]>>) -> Self {
+        Entry { time, id, author: author_of(author) | class as Author, subject, data, turn: None }
     }
 }
 
@@ -157,36 +176,42 @@ impl History {
         if !self.is_on() {
             return false;
         }
-        let Key { author, time, id, subject, class } = key;
-        let entry =
-            Entry { time, id, author: short(author) | class as Author, subject, data: Some(data.into()) };
+        let (Key { time, subject, .. }, entry) = (key, Entry::new(key, Some(data.into())));
         // One from the future would keep later ones out.
         let is_last =
             subject != 0 && time <= now.ahead(limits::CLOCK_RESERVE) && self.retain(room, entry.clone());
-        if time < since {
-            return is_last;
-        }
-        let log = self.logs.get_or_insert(room.clone(), Log::default());
-        log.expire(since);
-        if !log.insert(entry) {
-            return is_last;
-        }
-        log.shrink(limits::HISTORY_ENTRIES, self.keep.bytes / 4);
-        shrink(&mut self.logs, self.keep.bytes);
-        true
+        self.add(room, entry, since) || is_last
     }
 
     /// Remembers only that there is such a message, so that neighbours do not send it again.
     pub fn insert_id(&mut self, room: &Room, key: Key<'_>, now: Timestamp) {
-        let since = self.since(now);
-        if !self.is_on() || key.time < since {
-            return;
+        if self.is_on() {
+            self.add(room, Entry::new(Key { subject: 0, ..key }, None), self.since(now));
         }
-        let Key { author, time, id, class, .. } = key;
+    }
+
+    fn add(&mut self, room: &Room, entry: Entry, since: Timestamp) -> bool {
+        if entry.time < since {
+            return false;
+        }
         let log = self.logs.get_or_insert(room.clone(), Log::default());
         log.expire(since);
-        if log.insert(Entry { time, id, author: short(author) | class as Author, subject: 0, data: None }) {
-            log.shrink(limits::HISTORY_ENTRIES, self.keep.bytes / 4);
+        let is_new = log.insert(entry);
+        while self.logs.values().map(Log::cost).sum::<usize>() > self.keep.bytes
+            && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
+        {
+            // A part at once, because that looks at each entry.
+            largest.evict(largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED));
+        }
+        is_new
+    }
+
+    /// A message has had its turn.
+    pub(crate) fn set_turn(&mut self, room: &Room, time: Timestamp, id: &MessageId, turn: (u32, Origin)) {
+        if let Some(log) = self.logs.get_mut(room)
+            && let Ok(at) = log.find(time, id)
+        {
+            log.entries[at].turn = Some(turn);
         }
     }
 
@@ -228,7 +253,7 @@ impl History {
     /// Whether a message of an author from a time is remembered.
     pub fn has_of(&self, room: &Room, time: Timestamp, author: &PeerId) -> bool {
         let mut entries = self.entries(room, time).take_while(|entry| entry.time == time);
-        entries.any(|entry| entry.author & !0b11 == short(author))
+        entries.any(|entry| entry.author() == author_of(author))
     }
 
     /// The messages of a room since a time, the oldest first.
@@ -241,11 +266,28 @@ impl History {
         self.retained.get(room).map(|log| log.entries.iter()).unwrap_or_default()
     }
 
-    /// What to compare with another member that remembers a room, too.
-    pub fn remembered(&self, room: &Room, since: Timestamp, has_last: bool) -> Remembered {
-        let retained = if has_last { self.retained(room) } else { Iter::default() };
-        let messages = self.entries(room, since);
-        Remembered { messages: messages.cloned().collect(), retained: retained.cloned().collect(), has_last }
+    /// The messages of a room behind the one with a time and an ID.
+    pub(crate) fn behind(&self, room: &Room, (time, id): &(Timestamp, MessageId)) -> Iter<'_, Entry> {
+        let behind = |log: &Log| log.find(*time, id).map_or_else(|at| at, |at| at + 1);
+        self.logs.get(room).map(|log| log.entries.range(behind(log)..)).unwrap_or_default()
+    }
+
+    /// Whether a message is the last value of its subject.
+    pub(crate) fn is_last(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
+        self.retained.get(room).is_some_and(|log| log.find(time, id).is_ok())
+    }
+
+    pub(crate) fn keep(&self) -> Keep {
+        self.keep
+    }
+
+    pub(crate) fn reach(&self, room: &Room) -> Reach {
+        self.logs.get(room).map_or_else(Reach::default, |log| Reach {
+            oldest_ms: log.entries.front().map(|entry| entry.time.ms()),
+            whole_since_ms: Some(log.evicted.ms()).filter(|ms| *ms > 0),
+            messages: log.entries.len(),
+            bytes: log.cost(),
+        })
     }
 
     /// All messages that are remembered with their data.
@@ -278,34 +320,11 @@ impl History {
     }
 }
 
-impl Remembered {
-    /// What both members compare, if the other one remembers messages since `time`: as one that returns after a month needs the
-    /// last values, age does not count for them, if both want them.
-    pub fn since(self, time: Timestamp, has_last: bool) -> Vec<Entry> {
-        let Remembered { mut messages, retained, .. } = self;
-        messages.drain(..messages.partition_point(|entry| entry.time < time));
-        let mut others = Vec::new();
-        for last in retained.into_iter().filter(|_| has_last) {
-            match messages.binary_search_by_key(&last.place(), Entry::place) {
-                // It may fit in only one of the two.
-                Ok(at) => messages[at].data = messages[at].data.take().or(last.data),
-                Err(_) => others.push(last),
-            }
-        }
-        // A sort allocates as much again.
-        if !others.is_empty() {
-            messages.extend(others);
-            messages.sort_by(|one, other| one.place().cmp(&other.place()));
-        }
-        messages
-    }
-}
-
 fn entries(logs: &FlatMap<Room, Log>) -> impl Iterator<Item = (&Room, &Entry)> {
     logs.iter().flat_map(|(room, log)| log.entries.iter().map(move |entry| (room, entry)))
 }
 
-/// Makes the largest rooms smaller until all fit.
+/// Makes the retained values of the largest rooms fewer until all fit.
 fn shrink(logs: &mut FlatMap<Room, Log>, most_bytes: usize) {
     while logs.values().map(|log| log.bytes).sum::<usize>() > most_bytes {
         let Some(largest) = logs.values_mut().max_by_key(|log| log.bytes) else { break };
@@ -358,8 +377,13 @@ impl Log {
                 share.bytes -= size;
             }
         }
-        if count > 0 {
+        if self.evicted < since {
+            self.evicted = Timestamp::default();
+        }
+        // Rarely, because it looks at each author.
+        if count > 0 && (self.entries.is_empty() || self.authors.len() > self.entries.len()) {
             self.authors.retain(|_, share| share.entries > 0 || share.removed >= since);
+            self.entries.shrink_to(2 * self.entries.len());
         }
     }
 
@@ -370,7 +394,8 @@ impl Log {
         }
     }
 
-    /// Removes what is too much, one message of the author with the most after the other.
+    /// Removes the retained values that are too many, one of the author with the most after the other. One whose data does not fit
+    /// leaves its ID, so that members with different budgets compare the same.
     fn shrink(&mut self, most: usize, most_bytes: usize) {
         while self.entries.len() > most {
             let Some(author) = self.greediest(|share| share.entries) else { break };
@@ -381,7 +406,7 @@ impl Log {
             self.remove(at);
         }
         // Each costs 40 bytes. What was removed of them may come back once.
-        if self.authors.len() > 2 * limits::HISTORY_ENTRIES {
+        if self.authors.len() > most.saturating_add(limits::HISTORY_FORMER_AUTHORS) {
             self.authors.retain(|_, share| share.entries > 0);
         }
         while self.bytes > most_bytes {
@@ -424,11 +449,6 @@ impl Log {
 
 fn size(entry: &Entry) -> usize {
     entry.data.as_ref().map_or(0, |data| data.len())
-}
-
-/// The last bytes, which are random in each kind of peer ID.
-fn short(author: &PeerId) -> Author {
-    author.to_bytes().iter().rev().take(4).fold(0, |sum, byte| sum << 8 | Author::from(*byte)) << 2
 }
 
 #[cfg(test)]

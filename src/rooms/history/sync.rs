@@ -10,12 +10,13 @@
 //!              ◀─ Step ───                   ranges, messages that were wanted
 //!              ...                           until nothing is left
 //!
-//!   message Hello { string room = 1; bytes nonce = 2; fixed64 since = 3; bytes digest = 4; bool last = 5; bytes proof = 6; }
+//!   message Hello { string room = 1; bytes nonce = 2; fixed64 since = 3; bytes digest = 4; bool last = 5; bytes proof = 6;
+//!                   bytes window = 7; }
 //!   message Step  { bytes ranges = 1; bytes wanted = 2; bytes envelopes = 3; uint32 handled = 4; }
 //! ```
 //! In `envelopes` each stands behind its length in two bytes.
 //!
-//! Both compare only what is younger than both of their earliest times, and the last values of subjects if both want them. They do not compare message IDs, but their
+//! Both compare only what is in their window (see `window.rs`) and younger than both of their earliest times, and the last values of subjects if both want them. They do not compare message IDs, but their
 //! hashes with both nonces: the fingerprint of a range is a sum, and a peer that could choose IDs could cancel a part of it.
 //! `since` is in milliseconds since 1970. An envelope proves its author, whichever peer sends it.
 
@@ -24,7 +25,7 @@ use std::{collections::VecDeque, sync::Arc};
 use negentropy::{Id, Negentropy, NegentropyStorageVector};
 use sha2::{Digest, Sha256};
 
-use super::{log::Entry, pass::Pass};
+use super::{log::Entry, pass::Pass, window::Window};
 use crate::{
     limits,
     rooms::{Room, clock::Timestamp},
@@ -45,7 +46,10 @@ pub struct Hello {
     last: bool,
     /// Of a private room: see [`Pass`].
     #[prost(bytes = "vec", tag = "6")]
-    pub(super) proof: Vec<u8>,
+    pub(crate) proof: Vec<u8>,
+    /// An encoded [`Window`]. 0.2 has none.
+    #[prost(bytes = "vec", tag = "7")]
+    window: Vec<u8>,
 }
 
 /// Each later message.
@@ -82,7 +86,17 @@ impl Hello {
             digest: Vec::new(),
             last,
             proof: pass.proof.clone(),
+            window: Vec::new(),
         }
+    }
+
+    /// The same for a window. A peer of 0.2 knows only the earliest time.
+    pub(super) fn with(self, window: &Window) -> Self {
+        Hello { since: self.since.max(window.from.ms()), window: window.encode(), ..self }
+    }
+
+    pub(crate) fn window(&self) -> Window {
+        Window::decode(&self.window)
     }
 
     /// The room, if the message is valid.
@@ -215,12 +229,21 @@ impl Initiator {
         Ok(Some(Initiator { side, state: Some(state), ranges, wanted, to_send, sent_bytes: 0 }))
     }
 
+    /// Whether it has sent as much as the responder takes unasked.
+    pub(super) fn has_pushed(&self) -> bool {
+        self.sent_bytes >= limits::HISTORY_PUSH_BYTES
+    }
+
+    pub(super) fn push_nothing(&mut self) {
+        self.sent_bytes = limits::HISTORY_PUSH_BYTES;
+    }
+
     /// The next step to send. `None`: nothing is left.
     pub fn next_step(&mut self) -> Option<Step> {
         if self.side.is_full() {
             self.wanted.clear();
         }
-        if self.sent_bytes >= limits::HISTORY_PUSH_BYTES {
+        if self.has_pushed() {
             self.to_send.clear();
         }
         let envelopes = take_bytes(&mut self.to_send);

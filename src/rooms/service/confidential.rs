@@ -15,10 +15,11 @@ use crate::{
         Role, Room,
         clock::Timestamp,
         envelope::{self, Body, Envelope, OpenError, Unverified},
-        history::Key,
+        history::{Entry, Key},
         members::Members,
         muted::MuteError,
         names::PeerName,
+        post::{Origin, Post},
         private::{Access, Admission, Change, PrivateEvent, PrivateRooms, Secret, Source},
     },
 };
@@ -43,6 +44,18 @@ fn read(
 /// A message that this node remembers: it was valid.
 pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
     read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
+}
+
+/// The same for readers.
+pub(super) fn recall_post(
+    private: &PrivateRooms,
+    room: &Room,
+    entry: &Entry,
+    origin: Origin,
+) -> Option<Post> {
+    let (message, _) = read(private, room, entry.data.as_ref()?, Source::Memory).ok()?;
+    let place = message.place();
+    Some(Post::new(message.trust(), place, entry.id, origin))
 }
 
 impl Rooms {
@@ -198,8 +211,9 @@ impl Rooms {
         Ok(None)
     }
 
-    /// This machine has slept: owners may have changed keys.
+    /// This machine has slept: owners may have changed keys, and neighbours have left it behind.
     pub fn on_wake(&mut self, now: Instant) {
+        self.compare_all();
         self.private.on_wake(now);
     }
 

@@ -1,16 +1,16 @@
 //! Joining and leaving rooms.
 
-use std::time::Instant;
-
 use libp2p::PeerId;
 
-use super::{Context, JoinedRoom, RoomEvent, Rooms};
+use super::{Context, JoinedRoom, RoomEvent, Rooms, delivering::Backlog};
 use crate::{
     api::current::{Event, Refusal},
     features,
     rooms::{
         Room,
+        cursor::Place,
         members::{Announcer, Members},
+        order::Order,
     },
 };
 
@@ -47,7 +47,7 @@ impl Rooms {
         if self.joined.is_full() {
             return Err(Refusal::TooManyRooms);
         }
-        let now = Instant::now();
+        let now = self.now;
         let topic = match topic {
             Some(topic) => Some(cx.mesh.subscribe(topic.as_str(), now).ok_or(Refusal::TooManyRooms)?),
             None => None,
@@ -70,9 +70,14 @@ impl Rooms {
             joined: now,
             has_history: true,
             compared: now,
+            place: Place::default(),
+            order: Order::new(self.clock.time(), now),
+            backlog: Backlog::default(),
+            pause: None,
+            lagging: Vec::new(),
         };
         // The table is not full, as was checked above.
-        let _ = self.joined.insert(room.clone(), state);
+        let _ = self.joined.insert(room.clone(), Box::new(state));
         self.order.push(room.clone());
         self.show_rooms();
         cx.metrics.joined(&room);
@@ -113,9 +118,10 @@ impl Rooms {
         }
         self.visits.retain(|(visited, _)| visited != room);
         self.publish_gone(room, cx);
+        self.end_order(room, cx);
         if let Some(left) = self.joined.remove(room) {
             for topic in left.topic.into_iter().chain(left.former.map(|(topic, _)| topic)) {
-                cx.mesh.unsubscribe(topic, Instant::now());
+                cx.mesh.unsubscribe(topic, self.now);
             }
         }
         self.private.on_left(room);

@@ -1,22 +1,21 @@
 //! Whose messages are not shown. A face mutes a peer, and until one of them ends that, no face shows its messages. The operator
 //! denies a peer, and this node ignores its messages.
 
-use std::time::Instant;
-
 use libp2p::PeerId;
 
-use super::{Rooms, confidential::recall};
+use super::{Context, Rooms, confidential::recall};
 use crate::{
-    api::current::{Answer, Earlier, Message, MessageId, Refusal, Stats},
+    api::current::{Answer, Earlier, Message, Refusal},
     config::current::Config,
     features, limits,
     rooms::{
         Nick, Room,
         authors::Authors,
-        envelope::Envelope,
+        history::{Class, Key},
         members::Members,
         muted::MuteError,
         names::{self, PeerName, PeerNameError},
+        post::Post,
     },
 };
 
@@ -83,7 +82,7 @@ impl Rooms {
 
     /// Whether the author of a new message may send it now.
     pub(super) fn take(&mut self, author: &PeerId) -> bool {
-        let now = Instant::now();
+        let now = self.now;
         let is_taken = self.authors.take(author, now);
         if !is_taken && let Some(count) = self.authors.report(now) {
             log::warn!("ignored {count} messages above --author-rate, the last one of {author}");
@@ -92,12 +91,17 @@ impl Rooms {
     }
 
     /// Ignores a valid message. Neighbours remember it, and need not send it again.
-    pub(super) fn ignore(&mut self, room: &Room, envelope: &Envelope, id: MessageId, stats: &mut Stats) {
-        stats.ignored = stats.ignored.wrapping_add(1);
-        log::debug!("a message of {} is ignored", envelope.author);
-        if envelope.body.is_said() && !self.is_future(envelope.time) {
-            let now = self.clock.time();
-            self.memory.history.insert_id(room, envelope.key(id), now);
+    pub(super) fn ignore(&mut self, mut post: Post, room: &Room, cx: &mut Context<'_>) {
+        cx.stats.ignored = cx.stats.ignored.wrapping_add(1);
+        log::debug!("a message of {} is ignored", post.author);
+        if let Some(message) = post.message.take().filter(|_| !self.is_future(post.time)) {
+            let class = if message.content.data().is_some() { Class::Data } else { Class::Chat };
+            let key = Key { class, ..Key::new(&post.author, post.time, message.id) };
+            self.memory.history.insert_id(room, key, self.clock.time());
+        }
+        // Its author's next message need not wait for it.
+        if !self.authors.denies(&post.author) {
+            self.post(room, post, false, cx);
         }
     }
 
@@ -115,13 +119,6 @@ impl Rooms {
         let is_others = || self.members(room).is_some_and(|members| members.is_taken(look, peer));
         let is_taken = *peer != self.local && (look == names::look_of(&self.nick) || is_others());
         Nick { is_taken, ..nick }
-    }
-
-    /// The same for the author of a message.
-    pub(super) fn mark_author(&self, message: &mut Message) {
-        if let (Some(author), Some(nick)) = (&message.author, message.nick.take()) {
-            message.nick = Some(self.mark_taken(&message.room, author, nick));
-        }
     }
 
     /// Looks for a name among the authors of the latest messages, which may have left.

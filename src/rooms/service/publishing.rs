@@ -7,15 +7,16 @@ use libp2p::identity::SigningError;
 
 use super::{Context, Rooms};
 use crate::{
-    api::current::{Answer, Event, Message, MessageId, Refusal},
+    api::current::{Answer, Event, MessageId, Refusal},
     limits,
     mesh::{PublishError, RawMessage, message_id},
     rooms::{
         Content, Room,
         clock::Timestamp,
-        envelope::{self, Body},
-        history::Key,
+        cursor::Place,
+        envelope::{self, Body, Envelope},
         members::Members,
+        post::{Origin, Post},
     },
 };
 
@@ -31,10 +32,11 @@ pub(super) struct Outgoing {
     pub(super) give_up: Instant,
 }
 
-/// A message's data, and the time that it names.
+/// A message's data, and the time and the place that it names.
 pub(super) struct SealedMessage {
     data: Vec<u8>,
     time: Timestamp,
+    place: Place,
 }
 
 /// Why a message was not published.
@@ -87,7 +89,7 @@ impl Rooms {
         });
         match sealed {
             Ok((room, body, sealed)) => {
-                let give_up = Instant::now() + limits::PUBLISH_PATIENCE;
+                let give_up = self.now + limits::PUBLISH_PATIENCE;
                 self.try_send(Outgoing { room, body, client, sealed, answer, give_up }, cx);
             }
             // Nothing may wait for the answer any more.
@@ -97,15 +99,11 @@ impl Rooms {
 
     /// Whether a message was sent a moment ago, and may still be on its way.
     pub fn has_just_sent(&self) -> bool {
-        self.latest_sent.is_some_and(|sent| sent.elapsed() < limits::DELIVERY)
+        self.latest_sent.is_some_and(|sent| self.now < sent + limits::DELIVERY)
     }
 
     fn check(&mut self, room: Option<Room>, content: Content) -> Result<(Room, Body), Refusal> {
-        let room = match room {
-            Some(room) if self.joined.contains_key(&room) => room,
-            Some(room) => return Err(Refusal::NotInRoom(room)),
-            None => self.order.first().cloned().ok_or(Refusal::NoRoom)?,
-        };
+        let room = self.named(room)?;
         let size = content.size();
         if size == 0 {
             return Err(Refusal::EmptyText);
@@ -127,8 +125,7 @@ impl Rooms {
 
     /// Refuses a text for a public room that has an invitation to a private one, or a line of it.
     fn check_secret(&mut self, room: &Room, text: &str) -> Result<(), SendError> {
-        let is_secret =
-            !self.is_private(room) && self.invitations.feed(text, false, Instant::now()).is_some();
+        let is_secret = !self.is_private(room) && self.invitations.feed(text, false, self.now).is_some();
         if is_secret { Err(SendError::Secret) } else { Ok(()) }
     }
 
@@ -147,29 +144,24 @@ impl Rooms {
             Ok(id) => Ok(id),
             // A series goes on while no peer takes messages: they get it from the history, and put it in order.
             Err(error) if self.is_for_later(&outgoing, &error, cx) => {
-                let id = message_id(&outgoing.sealed.data);
-                self.store_own(&outgoing.room, &outgoing.sealed, &outgoing.body, id);
-                self.compare_room(&outgoing.room);
-                Ok(id)
+                self.compare_room(&outgoing.room, self.now + limits::HISTORY_PACE);
+                Ok(message_id(&outgoing.sealed.data))
             }
-            Err(SendError::Busy | SendError::Away) if Instant::now() < outgoing.give_up => {
+            Err(SendError::Busy | SendError::Away) if self.now < outgoing.give_up => {
                 self.outgoing = Some(outgoing);
                 return;
             }
+            // Members that come later get it, too.
             Err(SendError::NoPeers | SendError::Away) if self.is_wanted_here(&outgoing) => {
-                // Members that come later get it, too.
-                let id = message_id(&outgoing.sealed.data);
-                self.store_own(&outgoing.room, &outgoing.sealed, &outgoing.body, id);
-                Ok(id)
+                Ok(message_id(&outgoing.sealed.data))
             }
             Err(SendError::NoPeers | SendError::Away) => Err(Refusal::NoPeers(outgoing.room.clone())),
             Err(e) => Err(Refusal::Publish(e.to_string())),
         };
         let Outgoing { room, body, client, answer, sealed, .. } = outgoing;
         let answered = result.map(|id| {
-            self.latest_sent = Some(Instant::now());
-            cx.stats.sent = cx.stats.sent.wrapping_add(1);
-            self.show_own(&room, body, (sealed.time, id), client);
+            self.latest_sent = Some(self.now);
+            self.on_sent(&room, body, &sealed, (id, Origin::Client(client)), cx);
             Answer::Sent { room, id }
         });
         // Nothing may wait for the answer any more.
@@ -191,38 +183,32 @@ impl Rooms {
             })
     }
 
-    /// Shows a message of this node to all clients but the one that sent it.
-    fn show_own(&self, room: &Room, body: Body, (time, id): (Timestamp, MessageId), client: u32) {
-        let Body::Said(content) = body else { return };
-        let message = Message {
-            room: room.clone(),
-            author: Some(self.local),
-            nick: self.plain.is_none().then(|| self.nick.clone()),
-            content,
-            time_ms: time.ms(),
-            id,
-        };
-        let event = match message.content {
-            Content::Data(_) => Event::Data(message),
-            _ => Event::Said(message),
-        };
-        self.event_bus.emit_except(Some(client), event);
-    }
-
-    /// Remembers a message of this node.
-    fn store_own(
+    /// A message of this node is accepted: it takes its numbers, is remembered, and is shown to the other clients.
+    fn on_sent(
         &mut self,
         room: &Room,
-        SealedMessage { data, time }: &SealedMessage,
-        body: &Body,
-        id: MessageId,
+        body: Body,
+        sealed: &SealedMessage,
+        (id, origin): (MessageId, Origin),
+        cx: &mut Context<'_>,
     ) {
-        let author = self.local;
-        self.store(
-            room,
-            Key { author: &author, time: *time, id, subject: body.retained(), class: body.class() },
-            data,
-        );
+        cx.stats.sent = cx.stats.sent.wrapping_add(1);
+        if let (Some(_), Body::Said(content)) = (&self.plain, &body) {
+            return self.deliver_plain(room, self.local, content.text().0.to_owned(), (id, origin), cx);
+        }
+        let envelope = Envelope {
+            author: self.local,
+            room: room.clone(),
+            nick: self.nick.clone(),
+            time: sealed.time,
+            body,
+        };
+        self.store(room, envelope.key(id), &sealed.data);
+        let post = Post::new(envelope, sealed.place, id, origin);
+        if let Some(state) = self.joined.get_mut(room) {
+            state.place = sealed.place.after(post.lines);
+        }
+        self.post(room, post, true, cx);
     }
 
     /// Whether this node is in a room only for as long as its clients are there.
@@ -237,9 +223,13 @@ impl Rooms {
         let is_ready = has_neighbour && self.private.is_confirmed(room) && !self.clock.is_unsure();
         if self.order.first() == Some(room) && is_ready {
             for text in std::mem::take(&mut self.publish) {
-                match self.check_secret(room, &text).and_then(|()| self.publish(room, &Body::text(text), cx))
-                {
-                    Ok(_) => cx.stats.sent = cx.stats.sent.wrapping_add(1),
+                let checked = self.check_secret(room, &text);
+                let body = Body::text(text);
+                match checked.and_then(|()| self.publish(room, &body, cx)) {
+                    Ok((sealed, id)) => {
+                        self.on_sent(room, body, &sealed, (id, Origin::Configuration), cx);
+                        self.reseal(room);
+                    }
                     Err(e) => {
                         let trouble = format!("--publish failed in '{room}': {e}");
                         self.event_bus.emit(Event::Problem(trouble));
@@ -255,23 +245,30 @@ impl Rooms {
         room: &Room,
         body: &Body,
         cx: &mut Context<'_>,
-    ) -> Result<MessageId, SendError> {
+    ) -> Result<(SealedMessage, MessageId), SendError> {
         let sealed = self.seal(room, body)?.ok_or(SendError::NoPeers)?;
-        self.hand_over(room, &sealed, body, cx)
+        self.hand_over(room, &sealed, body, cx).map(|id| (sealed, id))
     }
 
     /// The data that gossipsub carries. `None`: the room is closed.
     fn seal(&mut self, room: &Room, body: &Body) -> Result<Option<SealedMessage>, SendError> {
-        let Some(topic) = self.topic(room) else { return Ok(None) };
+        let (Some(topic), Some(state)) = (self.topic(room), self.joined.get_mut(room)) else {
+            return Ok(None);
+        };
         let time = self.clock.tick();
+        // No envelope has as many lines as bytes.
+        if state.place.run == 0 || state.place.after(limits::TEXT_BYTES as u32).number == u32::MAX {
+            state.place = Place { run: time.bits(), number: 0 };
+        }
+        let place = state.place;
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
-            _ => envelope::seal(&self.key, &topic, &self.nick, time, body)?,
+            _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, place), body)?,
         };
-        Ok(Some(SealedMessage { data: self.encrypt(room, body, time, data)?, time }))
+        Ok(Some(SealedMessage { data: self.encrypt(room, body, time, data)?, time, place }))
     }
 
-    /// A room has another key: what waits is encrypted again.
+    /// A room has another key, or another message has taken the number: what waits is sealed again.
     pub(super) fn reseal(&mut self, room: &Room) {
         let Some(mut outgoing) = self.outgoing.take_if(|outgoing| outgoing.room == *room) else { return };
         if let Ok(Some(sealed)) = self.seal(room, &outgoing.body) {
@@ -280,7 +277,6 @@ impl Rooms {
         self.outgoing = Some(outgoing);
     }
 
-    /// What users say is remembered.
     fn hand_over(
         &mut self,
         room: &Room,
@@ -289,18 +285,13 @@ impl Rooms {
         cx: &mut Context<'_>,
     ) -> Result<MessageId, SendError> {
         let (topic, name) = self.may_publish(room, body, cx.mesh)?;
-        let (data, now) = (&sealed.data, Instant::now());
+        let (data, now) = (&sealed.data, self.now);
         // `warren-bench private` looks for the topic.
         log::trace!("publishes to {name}");
         let id = match &mut self.plain {
             None => {
                 let raw = RawMessage { data, topic: name.as_str().as_bytes(), ..RawMessage::default() };
-                let id =
-                    cx.mesh.publish(topic, &raw, now).map_err(|error| self.publish_error(room, error))?;
-                if body.is_said() {
-                    self.store_own(room, sealed, body, id);
-                }
-                id
+                cx.mesh.publish(topic, &raw, now).map_err(|error| self.publish_error(room, error))?
             }
             Some(signer) => {
                 let clock_ms = self.clock.now().ms();

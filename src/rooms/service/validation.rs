@@ -1,20 +1,22 @@
 //! Validation: which of the messages that gossipsub delivers are valid and new, and what they say.
 
-use std::{net::IpAddr, time::Instant};
+use std::net::IpAddr;
 
 use libp2p::PeerId;
 
 use super::{Context, RoomEvent, Rooms};
 use crate::{
-    api::current::{Event, Message, MessageId, Stats},
+    api::current::{Message, MessageId, Stats},
     features, limits,
     mesh::RawMessage,
     metrics::Validation,
     rooms::{
         Content, Room,
+        cursor::Place,
         envelope::{Body, Envelope, OpenError, Unverified},
         members::Sign,
         plain,
+        post::{Origin, Post},
         private::Source,
         replay::{Arrival, Freshness},
     },
@@ -38,21 +40,21 @@ impl Rooms {
             let Some((room, source)) = self.source_of(received.topic) else { continue };
             let (from, raw, id) = (received.from, received.message.raw(), *received.message.id());
             let result = match self.plain {
-                Some(_) => self.validate_plain(&room, &raw, &id, cx.stats),
+                Some(_) => self.validate_plain(&room, &raw, &id, cx),
                 None if self.is_kept(&room) => self.validate_kept(&room, raw.data, (id, source), cx.stats),
                 None => self.validate(&room, raw.data, Delivery { from, id, source }, cx),
             };
             match result {
                 Ok(author) => {
                     cx.metrics.validated(&room, Validation::Accepted);
-                    cx.mesh.accept(received, author.as_ref(), Instant::now());
+                    cx.mesh.accept(received, author.as_ref(), self.now);
                 }
                 Err(validation) => {
                     cx.metrics.validated(&room, validation);
                     // Other results say nothing about the peer: the message may be good for others.
                     if validation == Validation::Invalid {
                         log::debug!("{from} forwarded an invalid message");
-                        cx.mesh.reject(&received, Instant::now());
+                        cx.mesh.reject(&received, self.now);
                     }
                 }
             }
@@ -78,14 +80,17 @@ impl Rooms {
                 return Err(Validation::Known);
             }
             Ok((message, admission)) => {
+                let place = message.place();
                 let verified = message.verify_signature().map_err(|error| self.signature_error(room, error));
-                verified.map(|envelope| (envelope, admission))
+                verified.map(|envelope| (envelope, place, admission))
             }
             Err(error) => Err(error),
         };
-        let envelope = match opened {
-            Ok((envelope, admission)) if self.admits(room, &envelope.author, admission.as_ref()) => envelope,
-            Ok((envelope, _)) => {
+        let (envelope, place) = match opened {
+            Ok((envelope, place, admission)) if self.admits(room, &envelope.author, admission.as_ref()) => {
+                (envelope, place)
+            }
+            Ok((envelope, ..)) => {
                 log::debug!("{} was not invited to '{room}', and is not shown", envelope.author);
                 cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
                 return Err(Validation::Unknown);
@@ -93,7 +98,7 @@ impl Rooms {
             Err(error) => return Err(reject(&error, cx.stats)),
         };
         if self.authors.denies(&envelope.author) {
-            self.ignore(room, &envelope, delivery.id, cx.stats);
+            self.ignore(Post::new(envelope, place, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
         let is_live = delivery.from == envelope.author;
@@ -102,13 +107,15 @@ impl Rooms {
             Freshness::Fresh => {
                 let (author, id) = (envelope.author, delivery.id);
                 if !self.take(&author) {
-                    self.ignore(room, &envelope, id, cx.stats);
+                    self.ignore(Post::new(envelope, place, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
                 }
                 if envelope.body.is_said() {
                     self.store(room, envelope.key(id), data);
                 }
-                self.show(room.clone(), envelope, id, from, cx);
+                if self.note(room, &envelope, from, cx) {
+                    self.post(room, Post::new(envelope, place, id, Origin::Gossip), true, cx);
+                }
                 return Ok(Some(author));
             }
             Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
@@ -130,7 +137,7 @@ impl Rooms {
             self.clock.on_neighbour(envelope.author, from, envelope.time);
             // Announcements have waited for the time.
             if was_unsure && !self.clock.is_unsure() {
-                self.announce_soon(Instant::now());
+                self.announce_soon(self.now);
             }
             if !self.clock.time().is_near(time, limits::STALE_AFTER) {
                 self.compare_all();
@@ -143,58 +150,61 @@ impl Rooms {
                 self.clock.follow(envelope.time);
                 // The clock was far behind, and peers took this node's announcement for old: repeat it.
                 if self.clock.now().back(limits::STALE_AFTER) > before {
-                    self.announce_soon(Instant::now());
+                    self.announce_soon(self.now);
                 }
             }
             // It may be a newcomer whose clock was never set: an announcement sets it.
-            Freshness::Stale => self.answer_newcomer(&envelope.room, Instant::now()),
+            Freshness::Stale => self.answer_newcomer(&envelope.room, self.now),
             Freshness::Duplicate => {}
         }
         freshness
     }
 
-    fn show(&mut self, room: Room, envelope: Envelope, id: MessageId, from: IpAddr, cx: &mut Context<'_>) {
-        let Envelope { author, nick, time, body, .. } = envelope;
-        let sign = Sign { nick: &nick, is_chat: body.is_said(), from };
-        let content = match body {
-            Body::Said(content) => content,
-            Body::Here(addrs, card) => {
-                self.on_member(&room, author, sign);
-                self.meet(&room, author, cx);
-                if features::MAIL.is_built {
-                    self.events.push_back(RoomEvent::Card(author, card));
-                }
-                return self.events.push_back(RoomEvent::Addresses(room, author, addrs));
+    /// Notes what a new message shows of its author. Returns whether this node knows its kind.
+    fn note(&mut self, room: &Room, envelope: &Envelope, from: IpAddr, cx: &mut Context<'_>) -> bool {
+        let Envelope { author, nick, body, .. } = envelope;
+        match body {
+            Body::Said(_) | Body::Here(..) => {
+                self.on_member(room, *author, Sign { nick, is_chat: body.is_said(), from });
+                self.meet(room, *author, cx);
             }
             Body::Gone => {
-                if let Some(topic) = self.joined.get(&room).and_then(|state| state.topic) {
-                    cx.mesh.on_goodbye(&author, topic);
+                if let Some(state) = self.joined.get_mut(room) {
+                    state.lagging.retain(|lagging| lagging.peer != *author);
+                    state.topic.into_iter().for_each(|topic| cx.mesh.on_goodbye(author, topic));
                 }
-                return self.on_left(room, author);
+                self.on_left(room.clone(), *author);
             }
             Body::Unknown(_) | Body::Letter(_) => {
                 cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
-                return log::debug!("{author} sent a message of an unknown kind");
+                log::debug!("{author} sent a message of an unknown kind");
+                return false;
             }
-        };
-        self.on_member(&room, author, sign);
-        self.meet(&room, author, cx);
-        self.deliver(
-            Message { room, author: Some(author), nick: Some(nick), content, time_ms: time.ms(), id },
-            cx.stats,
-        );
+        }
+        if let Body::Here(addrs, card) = body {
+            if features::MAIL.is_built {
+                self.events.push_back(RoomEvent::Card(*author, card.clone()));
+            }
+            self.events.push_back(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
+        }
+        true
     }
 
-    pub(super) fn deliver(&self, mut message: Message, stats: &mut Stats) {
-        if !self.is_shown(message.author.as_ref()) {
-            return;
-        }
-        self.mark_author(&mut message);
-        stats.delivered = stats.delivered.wrapping_add(1);
-        self.event_bus.emit(match message.content {
-            Content::Data(_) => Event::Data(message),
-            _ => Event::Message(message),
-        });
+    /// Shows a message of a plain room, which has neither names nor numbers.
+    pub(super) fn deliver_plain(
+        &mut self,
+        room: &Room,
+        author: PeerId,
+        text: String,
+        (id, origin): (MessageId, Origin),
+        cx: &mut Context<'_>,
+    ) {
+        let (time, content) = (self.clock.tick(), Content::Text(text));
+        let message =
+            Message { room: room.clone(), author: Some(author), nick: None, content, time_ms: time.ms(), id };
+        let (place, message) = (Place::default(), Some(Box::new(message)));
+        let post = Post { author, nick: None, time, place, lines: 1, message, origin, is_goodbye: false };
+        self.deliver(room, post.into(), cx);
     }
 
     /// Validates a message of a plain room. Returns its author, if it has one.
@@ -203,8 +213,9 @@ impl Rooms {
         room: &Room,
         raw: &RawMessage<'_>,
         id: &MessageId,
-        stats: &mut Stats,
+        cx: &mut Context<'_>,
     ) -> Result<Option<PeerId>, Validation> {
+        let stats = &mut *cx.stats;
         let is_long = raw.data.len() > limits::TEXT_BYTES;
         let verified = if is_long { Err(OpenError::Oversized(raw.data.len())) } else { plain::verify(raw) };
         let (counter, validation) = match verified {
@@ -215,12 +226,8 @@ impl Rooms {
                         stats.ignored = stats.ignored.wrapping_add(1);
                         return Err(Validation::Ignored);
                     }
-                    let time_ms = self.clock.now().ms();
-                    let (room, author, id) = (room.clone(), Some(author), *id);
-                    let content = Content::Text(text.to_owned());
-                    let message = Message { room, author, nick: None, content, time_ms, id };
-                    self.deliver(message, stats);
-                    return Ok(author);
+                    self.deliver_plain(room, author, text.to_owned(), (*id, Origin::Gossip), cx);
+                    return Ok(Some(author));
                 }
                 Ok(_) => (&mut stats.duplicate, Validation::Known),
                 // The program that forwarded it may not know that messages are text.

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::rooms::history::window::{Terms, Window};
 
 const NOON: u64 = 1_790_000_000_000;
 const KEEP: Keep = Keep { age: Duration::from_secs(3600), bytes: 40_000 };
@@ -58,23 +59,70 @@ fn old_messages_are_forgotten_and_do_not_come_back() {
 }
 
 #[test]
-fn the_data_that_does_not_fit_leaves_its_id_and_a_quiet_author_keeps_all() {
+fn what_does_not_fit_is_dropped_for_good_and_a_quiet_author_keeps_all() {
     let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
     add(&mut history, &bob, 0, 100);
+    assert_eq!(history.reach(&room()).whole_since_ms, None);
     (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
-    let entries = history.entries(&room(), Timestamp::default());
-    let with_data: Vec<_> = entries.clone().filter(|entry| entry.data.is_some()).collect();
-    assert_eq!((entries.len(), with_data.len()), (100, 10), "a room has a quarter of all bytes");
-    assert_eq!((with_data[0].id, with_data[9].id), (id(0), id(99)));
-    assert!(!add(&mut history, &ada, 1, 1000), "its ID is known");
+    let (ids, reach) = (ids(&history), history.reach(&room()));
+    assert!(
+        reach.bytes <= KEEP.bytes && reach.bytes > KEEP.bytes * 9 / 10,
+        "one room may have all: {reach:?}"
+    );
+    let first = 101 - ids.len();
+    assert_eq!(ids, [0].into_iter().chain(first..100).map(id).collect::<Vec<_>>());
+    assert_eq!((reach.oldest_ms, reach.whole_since_ms), (Some(NOON), Some(NOON + first as u64 - 1)));
+    assert!(!add(&mut history, &ada, 1, 1000));
 }
 
 #[test]
-fn an_old_message_that_comes_late_loses_its_data_first() {
-    let (mut history, ada) = (History::new(KEEP), PeerId::random());
-    (2..100).chain([1]).for_each(|n| _ = add(&mut history, &ada, n, 1000));
-    let oldest = history.entries(&room(), at(0)).find(|entry| entry.data.is_some());
-    assert_eq!(oldest.map(|entry| entry.id), Some(id(90)));
+fn only_bytes_limit_how_many_messages_there_are() {
+    let (mut history, ada) = (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random());
+    (0..20_000).for_each(|n| _ = add(&mut history, &ada, n, 50));
+    assert_eq!(ids(&history).len(), 20_000);
+    (20_000..60_000).for_each(|n| _ = add(&mut history, &ada, n, 50));
+    assert!(history.bytes() <= 4 << 20, "{}", history.bytes());
+}
+
+#[test]
+fn authors_of_one_message_each_make_way_by_age() {
+    let mut history = History::new(KEEP);
+    (0..100).for_each(|n| _ = add(&mut history, &PeerId::random(), n, 1000));
+    let ids = ids(&history);
+    assert!(ids.len() > 30 && ids.into_iter().rev().zip((0..100).rev()).all(|(kept, n)| kept == id(n)));
+}
+
+/// The IDs that a sweep compares, and the number of its windows.
+fn swept(history: &History, terms: Option<Terms>) -> (Vec<MessageId>, usize) {
+    let (mut ids, mut windows, mut from) = (Vec::new(), 0, Timestamp::default());
+    while from != Timestamp::END {
+        let window =
+            Window { from, until: Timestamp::END, needed: Timestamp::END, terms, ..Window::default() };
+        let remembered = history.window(&room(), window, usize::MAX, false);
+        (from, windows) = (remembered.window.until, windows + 1);
+        ids.extend(remembered.since(Timestamp::default(), false).iter().map(|entry| entry.id));
+    }
+    (ids, windows)
+}
+
+#[test]
+fn a_sweep_has_each_message_once_and_0_2_gets_those_that_it_would_keep() {
+    let (mut history, ada, bob) =
+        (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random(), PeerId::random());
+    (0..10_000).for_each(|n| _ = add(&mut history, if n < 10 { &bob } else { &ada }, n, 8));
+    let terms = Terms { budget: history.budget(&room()), is_keeper: false };
+    assert_eq!(swept(&history, Some(terms)), (ids(&history), 3));
+    assert_eq!(swept(&history, None), ((0..10).chain(5010..10_000).map(id).collect(), 1));
+}
+
+#[test]
+fn a_sweep_gets_past_more_messages_of_one_time_than_a_window_has() {
+    let (mut history, ada) = (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random());
+    for n in 0..5000 {
+        history.insert(&room(), Key { time: at(n as u64 / 4999), ..key(&ada, n) }, b"x", at(100));
+    }
+    let (ids, _) = swept(&history, Some(Terms { budget: 4 << 20, is_keeper: false }));
+    assert_eq!(ids.last(), Some(&id(4999)));
 }
 
 #[test]
@@ -102,7 +150,7 @@ fn the_data_of_an_author_does_not_push_out_its_chat() {
     }
     let first = history.entries(&room(), at(0)).next().expect("an entry");
     assert!(first.id == id(0) && first.data.is_some());
-    assert!(history.has_of(&room(), at(100), &ada));
+    assert!(history.has_of(&room(), at(0), &ada));
 }
 
 #[test]
@@ -124,8 +172,7 @@ fn rooms_share_the_bytes() {
         assert!(history.insert(&room, key(&ada, n), &[0; 1000], at(100_000)));
         assert!(bytes(&history) <= KEEP.bytes);
     }
-    assert_eq!(bytes(&history), KEEP.bytes);
-    assert!(history.logs.values().all(|log| log.bytes == KEEP.bytes / 8));
+    assert!(history.logs.values().all(|log| (4..=5).contains(&log.entries.len())));
 }
 
 #[test]
@@ -177,7 +224,7 @@ fn a_retained_value_outlasts_the_data_that_follows_it() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     history.insert(&room(), Key { subject: 1, ..key(&ada, 0) }, b"x", at(100_000));
     (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
-    assert!(history.entries(&room(), at(0)).next().expect("an entry").data.is_none());
+    assert!(!ids(&history).contains(&id(0)));
     let compared = history.remembered(&room(), at(0), true).since(at(0), true);
     assert_eq!(compared[0].data.as_deref(), Some(&b"x"[..]));
     assert!(history.stored().any(|(_, data)| *data == *b"x"));
@@ -220,26 +267,21 @@ fn retained_values_have_a_budget_of_their_own() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(8))]
 
-    /// Whatever the order in which messages arrive, members end up with the same ones.
+    /// Otherwise the small one would fetch again and again what it has dropped.
     #[test]
-    fn too_many_messages_leave_the_same_ones_everywhere(seed: u64) {
+    fn members_with_different_budgets_compare_the_same_messages(seed: u64) {
         let authors: Vec<PeerId> = (0..5).map(|_| PeerId::random()).collect();
-        // One author has most of them.
-        let author_of = |n: usize| &authors[if n.is_multiple_of(3) { n % 5 } else { 0 }];
-        let count = limits::HISTORY_ENTRIES + 500;
         let mut random = fastrand::Rng::with_seed(seed);
-        let histories = [false, true].map(|is_mixed| {
-            let mut order: Vec<usize> = (0..count).collect();
-            if is_mixed {
-                random.shuffle(&mut order);
-            }
-            let mut history = History::new(KEEP);
-            for n in order {
-                add(&mut history, author_of(n), n, 1);
-            }
-            ids(&history)
-        });
-        prop_assert_eq!(histories[0].len(), limits::HISTORY_ENTRIES);
-        prop_assert_eq!(&histories[0], &histories[1]);
+        let [mut small, mut large] = [200_000, 4 << 20].map(|bytes| History::new(Keep { bytes, ..KEEP }));
+        for n in 0..3000_usize {
+            // One author has most of them.
+            let (author, bytes) = (&authors[if random.u8(..3) == 0 { n % 5 } else { 0 }], random.usize(1..400));
+            add(&mut small, author, n, bytes);
+            add(&mut large, author, n, bytes);
+        }
+        let terms = Some(Terms { budget: small.budget(&room()), is_keeper: false });
+        let (of_small, of_large) = (swept(&small, terms).0, swept(&large, terms).0);
+        prop_assert!(of_small.len() > 500);
+        prop_assert_eq!(of_small, of_large);
     }
 }

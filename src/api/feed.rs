@@ -1,0 +1,257 @@
+//! A reader's place in the messages of one room. Pure.
+//!
+//! A reader that keeps up gets each message when it has its turn. One whose queue is full is **behind**: it gets nothing
+//! new, reads on in the history at its own pace, and loses only what that has lost. A client that **follows** a room has a
+//! cursor from the start, gets each line with its position, and is told the gaps between them.
+
+use std::sync::Arc;
+
+use super::{
+    current::{Event, Message, MessageId},
+    event_bus::Queue,
+};
+use crate::rooms::{
+    Room,
+    clock::Timestamp,
+    cursor::{Cursor, Position, author_of},
+    history::Entry,
+    post::{Origin, Post, Turn},
+};
+
+/// Where to read on in a history: behind the entry with this time and ID.
+pub(crate) type Bookmark = (Timestamp, MessageId);
+
+pub(crate) struct Feed {
+    pub(crate) room: Room,
+    cursor: Cursor,
+    follower: Option<Follower>,
+    /// `Some`: it is behind.
+    pub(crate) bookmark: Option<Bookmark>,
+    /// It does not begin to read until the room has been compared with a neighbour.
+    pub(crate) is_paused: bool,
+    /// The first turn that it has not got because it is behind.
+    first_turn: u32,
+    /// Lines since then that it has yet to get. A follower counts only those without numbers, which leave no gap.
+    owed: u32,
+}
+
+struct Follower {
+    /// Its cursor when it began.
+    start: Cursor,
+    /// It wants retained values, however old.
+    has_last: bool,
+}
+
+/// A post, and what the readers share of it.
+pub(crate) struct Delivery<'a> {
+    pub(crate) room: &'a Room,
+    pub(crate) turn: &'a Turn,
+    /// Counts the turns of this node.
+    pub(crate) number: u32,
+    pub(crate) now: Timestamp,
+    pub(crate) event: Option<Arc<Event>>,
+}
+
+impl Feed {
+    /// For a reader that has fallen behind at a turn.
+    pub(super) fn new(room: Room, first_turn: u32) -> Self {
+        Feed {
+            room,
+            cursor: Cursor::default(),
+            follower: None,
+            bookmark: None,
+            is_paused: false,
+            first_turn,
+            owed: 0,
+        }
+    }
+
+    /// For a follower. `is_behind`: the history may have messages that it wants.
+    pub(crate) fn follow(
+        room: Room,
+        cursor: Cursor,
+        has_last: bool,
+        is_behind: bool,
+        next_turn: u32,
+    ) -> Self {
+        let follower = Some(Follower { start: cursor.clone(), has_last });
+        Feed { cursor, follower, bookmark: is_behind.then(Bookmark::default), ..Feed::new(room, next_turn) }
+    }
+
+    pub(super) fn is_follower(&self) -> bool {
+        self.follower.is_some()
+    }
+
+    /// Whether the reader may not have got an entry of the history yet.
+    pub(crate) fn wants(&self, entry: &Entry) -> bool {
+        let is_owed = entry.turn.is_some_and(|(turn, _)| self.is_follower() || self.is_since(turn));
+        is_owed && !self.cursor.is_past(entry.author(), entry.time)
+    }
+
+    /// A post has its turn.
+    pub(super) fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
+        let Turn { post, previous, is_late, .. } = delivery.turn;
+        let end = end_of(post, post.lines);
+        let read = self.cursor.position(end.author).copied();
+        let is_new = match read {
+            // An author's clock may be slow, or have been set back.
+            None => !self.cursor.has(&end) || !post.is_earlier(),
+            Some(read) => !self.cursor.has(&end) || previous.run != 0 && read.next == *previous && !is_late,
+        };
+        if post.lines > 0 && !is_new {
+            return self.offer_again(delivery, read, queue);
+        }
+        if self.bookmark.is_none() && queue.has_room(post) {
+            return self.give(delivery, true, queue);
+        }
+        if self.bookmark.is_none() {
+            self.first_turn = delivery.number;
+        }
+        let before = (post.time.previous(), [u8::MAX; _]);
+        self.bookmark = Some(self.bookmark.map_or(before, |bookmark| bookmark.min(before)));
+        if post.lines > 0 && read.is_none() && (!self.is_follower() || self.cursor.has(&end)) {
+            self.cursor.advance(Position { time: before.0, ..end_of(post, 0) }, delivery.now);
+        }
+        self.owed = self.owed.saturating_add(self.counted(post, queue));
+    }
+
+    /// Gives the reader a post of the history. Returns `false` if it has to read of a loss first.
+    pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
+        let post = &delivery.turn.post;
+        let end = end_of(post, post.lines);
+        if self.cursor.has(&end) {
+            return true;
+        }
+        let lost = self.cursor.missing(end.author, post.place).min(self.owed);
+        if !self.is_follower() && lost > 0 && !post.is_earlier() {
+            self.owed -= lost;
+            self.cursor.advance(Position { time: post.time.previous(), ..end_of(post, 0) }, delivery.now);
+            queue.miss(lost as usize);
+            return false;
+        }
+        if self.is_since(delivery.number) {
+            self.owed = self.owed.saturating_sub(self.counted(post, queue));
+        }
+        self.give(delivery, false, queue);
+        true
+    }
+
+    /// The reader has read all of the history. `heads`: how far the authors have come.
+    pub(crate) fn on_end(
+        &mut self,
+        heads: &mut dyn Iterator<Item = Post>,
+        now: Timestamp,
+        queue: &mut Queue,
+    ) {
+        self.bookmark = None;
+        let count = std::mem::take(&mut self.owed);
+        if !self.is_follower() {
+            return queue.miss(count as usize);
+        }
+        heads.for_each(|head| self.give_gap(&head, now, queue));
+        if count > 0 {
+            let gap = Event::Gap { room: self.room.clone(), peer: None, nick: None, count };
+            queue.push_at(gap, None);
+        }
+    }
+
+    /// A post that the cursor has passed, although the reader may not have got it.
+    fn offer_again(&mut self, delivery: &mut Delivery<'_>, read: Option<Position>, queue: &mut Queue) {
+        let Turn { post, is_late, .. } = delivery.turn;
+        let Some(follower) = &self.follower else { return queue.push_post(delivery) };
+        let Some(message) = &post.message else { return };
+        let was_told = read.is_some_and(|read| read.next.shares_run(post.place));
+        let (start, end) = (&follower.start, end_of(post, post.lines));
+        let is_before = start.has(&end) && (post.is_earlier() || start.position(end.author).is_some());
+        let is_last = follower.has_last && message.content.data().is_some_and(|data| data.is_retained);
+        if if is_before { is_last } else { *is_late && !was_told } {
+            queue.push_at(event_of(message, post.origin), None);
+        }
+    }
+
+    /// `is_new`: none of its lines is read, whatever their time is.
+    fn give(&mut self, delivery: &mut Delivery<'_>, is_new: bool, queue: &mut Queue) {
+        let (post, now) = (&delivery.turn.post, delivery.now);
+        if self.is_follower() {
+            self.give_gap(post, now, queue);
+        } else {
+            queue.push_post(delivery);
+        }
+        if let Some(message) = post.message.as_ref().filter(|_| self.is_follower()) {
+            let mut count = 0;
+            let mut give_line = |line: &Message| {
+                count += 1;
+                let position = end_of(
+                    post,
+                    if line.content.is_of_series() || !is_batch(message) { post.lines } else { count },
+                );
+                let is_partly_read =
+                    self.cursor.position(position.author).is_some_and(|read| read.time == post.time);
+                if is_new && !is_partly_read || !self.cursor.has(&position) {
+                    queue.push_at(event_of(line, post.origin), Some(position));
+                }
+            };
+            if is_batch(message) { message.unpack(&mut give_line) } else { give_line(message) }
+        }
+        if post.lines > 0 {
+            self.cursor.advance(end_of(post, post.lines), now);
+        }
+    }
+
+    /// Moves a follower up to the place of a post, and tells it what it has skipped.
+    fn give_gap(&mut self, post: &Post, now: Timestamp, queue: &mut Queue) {
+        let (author, place) = (author_of(&post.author), post.place);
+        let read = self.cursor.position(author).filter(|read| read.next.shares_run(place));
+        let position = Position { author, time: read.map_or(place.began(), |read| read.time), next: place };
+        if place.run == 0 || self.cursor.position(author).is_some() && self.cursor.has(&position) {
+            return;
+        }
+        let count = self.cursor.missing(author, place);
+        self.cursor.advance(position, now);
+        // A post without a nickname is that of a muted peer.
+        if count > 0 && post.nick.is_some() {
+            let gap = Event::Gap {
+                room: self.room.clone(),
+                peer: Some(post.author),
+                nick: post.nick.clone(),
+                count,
+            };
+            queue.push_at(gap, Some(position));
+        }
+    }
+
+    /// What a post adds to [`Self::owed`].
+    fn counted(&self, post: &Post, queue: &Queue) -> u32 {
+        let is_counted = match self.is_follower() {
+            true => post.place.run == 0 && post.message.is_some(),
+            // It can ask for messages from before, so they are no loss.
+            false => !post.is_earlier() && queue.wants(post),
+        };
+        if is_counted { post.lines } else { 0 }
+    }
+
+    fn is_since(&self, turn: u32) -> bool {
+        turn.wrapping_sub(self.first_turn).cast_signed() >= 0
+    }
+}
+
+/// The event that shows a message.
+pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
+    let message = message.clone();
+    match origin {
+        Origin::Earlier => Event::History(vec![message]),
+        _ if message.content.data().is_some() => Event::Data(message),
+        Origin::Client(_) | Origin::Configuration => Event::Said(message),
+        Origin::Gossip | Origin::Recovered => Event::Message(message),
+    }
+}
+
+/// The position behind so many lines of a post.
+fn end_of(post: &Post, lines: u32) -> Position {
+    Position { author: author_of(&post.author), time: post.time, next: post.place.after(lines) }
+}
+
+/// Whether faces show its values one by one.
+fn is_batch(message: &Message) -> bool {
+    message.content.is_of_series() && message.content.data().is_some_and(|data| data.is_batch())
+}

@@ -1,0 +1,63 @@
+//! One question to some neighbours for the messages that are missing. Pure.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use crate::limits;
+
+/// Whom this node can ask.
+pub(crate) struct Neighbours {
+    pub(crate) peers: Vec<PeerId>,
+    /// An exchange that this node has begun is under way.
+    pub(crate) is_exchanging: bool,
+}
+
+pub(super) struct Round {
+    pub(super) began: Instant,
+    /// When an exchange last succeeded.
+    pub(super) active: Instant,
+    pending: Vec<PeerId>,
+    answered: Vec<PeerId>,
+}
+
+impl Neighbours {
+    /// The authors of what is missing know best. The others are drawn at random.
+    pub(super) fn choose(&self, authors: &[PeerId]) -> Vec<PeerId> {
+        let (before, behind) = self.peers.split_at(fastrand::usize(..=self.peers.len()));
+        let mut chosen = Vec::new();
+        for peer in authors.iter().chain(behind).chain(before) {
+            if chosen.len() < limits::ORDER_ASKED && self.peers.contains(peer) && !chosen.contains(peer) {
+                chosen.push(*peer);
+            }
+        }
+        chosen
+    }
+}
+
+impl Round {
+    pub(super) fn new(pending: Vec<PeerId>, now: Instant) -> Self {
+        Round { began: now, active: now, pending, answered: Vec::new() }
+    }
+
+    pub(super) fn on_answer(&mut self, peer: &PeerId, is_answer: bool) {
+        if self.pending.contains(peer) && is_answer {
+            self.answered.push(*peer);
+        }
+        self.pending.retain(|other| other != peer);
+    }
+
+    pub(super) fn has_answered(&self, peer: &PeerId) -> bool {
+        self.answered.contains(peer)
+    }
+
+    /// Whether it has ended, and whether it has lasted long enough for beginnings.
+    pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> (bool, bool) {
+        let is_silent_for = |time| !neighbours.is_exchanging && now >= self.active + time;
+        let has_ended = !self.pending.iter().any(|peer| neighbours.peers.contains(peer))
+            || is_silent_for(limits::ORDER_PATIENCE)
+            || now >= self.began + limits::ORDER_PATIENCE_MOST;
+        let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
+        (has_ended, has_one_answer || is_silent_for(limits::ORDER_SETTLE))
+    }
+}

@@ -1,0 +1,90 @@
+//! What one valid envelope adds to a room, on its way from the network or the history to the readers.
+
+use libp2p::PeerId;
+
+use super::{
+    Content, Nick,
+    clock::Timestamp,
+    cursor::Place,
+    envelope::{Body, Envelope},
+};
+use crate::api::current::{Message, MessageId};
+
+/// A message, or only the news of how far its author has counted.
+#[derive(Clone, Debug)]
+pub(crate) struct Post {
+    pub(crate) author: PeerId,
+    pub(crate) nick: Option<Nick>,
+    pub(crate) time: Timestamp,
+    /// Of its first line, or of the next one if it has none.
+    pub(crate) place: Place,
+    pub(crate) lines: u32,
+    /// `None`: it has no lines, or they are not shown.
+    pub(crate) message: Option<Box<Message>>,
+    pub(crate) origin: Origin,
+    /// Nothing follows in its run.
+    pub(crate) is_goodbye: bool,
+}
+
+/// How a post reached this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Gossip,
+    /// From a neighbour's history, a moment after it was said.
+    Recovered,
+    /// From a history, and from before this node joined, or from long ago.
+    Earlier,
+    /// A client of this node has sent it.
+    Client(u32),
+    /// The node has sent it, for `--publish`.
+    Configuration,
+}
+
+/// A post whose turn has come.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    pub(crate) post: Post,
+    /// Lines before it that were given up.
+    pub(crate) gap: u32,
+    /// The place behind the author's previous post.
+    pub(crate) previous: Place,
+    /// Later lines of its author had their turn before.
+    pub(crate) is_late: bool,
+}
+
+impl Post {
+    pub(crate) fn new(envelope: Envelope, place: Place, id: MessageId, origin: Origin) -> Self {
+        let Envelope { author, room, nick, time, body } = envelope;
+        let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
+        let mut post = Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye };
+        if let Body::Said(content) = body {
+            post.lines = lines_of(&content);
+            let (author, nick) = (Some(author), post.nick.clone());
+            post.message = Some(Box::new(Message { room, author, nick, content, time_ms: time.ms(), id }));
+        }
+        post
+    }
+
+    pub(crate) fn is_earlier(&self) -> bool {
+        self.origin == Origin::Earlier
+    }
+
+    pub(crate) fn is_of_series(&self) -> bool {
+        self.message.as_ref().is_some_and(|message| message.content.is_of_series())
+    }
+
+    pub(crate) fn is_own(&self) -> bool {
+        matches!(self.origin, Origin::Client(_) | Origin::Configuration)
+    }
+}
+
+impl From<Post> for Turn {
+    fn from(post: Post) -> Self {
+        Turn { post, gap: 0, previous: Place::default(), is_late: false }
+    }
+}
+
+/// How many numbers it takes.
+fn lines_of(content: &Content) -> u32 {
+    content.data().map_or(1, |data| data.values().count().max(1) as u32)
+}

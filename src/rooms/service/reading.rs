@@ -1,0 +1,185 @@
+//! Readers of the history: clients that ask for a page of it, that follow a room, or that have fallen behind.
+
+use std::time::Instant;
+
+use super::{Rooms, confidential::recall_post};
+use crate::{
+    api::{
+        current::{Answer, Earlier, Message, Refusal, Start},
+        event_bus::Queue,
+        feed::{Delivery, Feed},
+    },
+    limits,
+    rooms::{
+        Room,
+        clock::Timestamp,
+        cursor::{Cursor, Position, author_of},
+        history::{Entry, Keep, Reach},
+        post::Origin,
+    },
+};
+
+impl Rooms {
+    /// Bytes of memory that the history of all rooms takes.
+    pub fn history_bytes(&self) -> usize {
+        self.memory.history.bytes()
+    }
+
+    pub(crate) fn keep(&self) -> Keep {
+        self.memory.history.keep()
+    }
+
+    pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
+        self.order.iter().map(|room| (room.clone(), self.memory.history.reach(room))).collect()
+    }
+
+    /// The room that a command names, or else the first one.
+    pub(super) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
+        match room {
+            Some(room) if self.joined.contains_key(&room) => Ok(room),
+            Some(room) => Err(Refusal::NotInRoom(room)),
+            None => self.order.first().cloned().ok_or(Refusal::NoRoom),
+        }
+    }
+
+    /// A client follows a room from now on.
+    pub(crate) fn follow(
+        &mut self,
+        room: Option<Room>,
+        start: Start,
+        has_last: bool,
+        client: u32,
+    ) -> Result<Answer, Refusal> {
+        let (room, now) = (self.named(room)?, self.clock.time());
+        let is_behind = !matches!(start, Start::Now);
+        let was_visited = is_behind && self.want_history(&room);
+        let state = self.joined.get_mut(&room).ok_or(Refusal::NoRoom)?;
+        let cursor = match start {
+            Start::Now => {
+                let mut cursor = Cursor::new(now.previous());
+                for head in state.order.heads() {
+                    cursor.advance(
+                        Position { author: author_of(&head.author), time: head.time, next: head.place },
+                        now,
+                    );
+                }
+                cursor
+            }
+            Start::Since(ms) => Cursor::new(Timestamp::from_ms(ms.min(Timestamp::END.ms())).previous()),
+            Start::Cursor(cursor) => cursor,
+        };
+        // What has had its turn must not overtake what this node has yet to fetch: its own lines from before a restart, which
+        // wait for nothing, or all from before a visit.
+        let own = cursor.position(author_of(&self.local)).filter(|read| read.next.run != state.place.run);
+        let is_overtaken = own.is_some() || was_visited && state.order.heads().next().is_some();
+        let mut feed = Feed::follow(room.clone(), cursor.clone(), has_last, is_behind, self.turns);
+        if is_behind && is_overtaken && !state.order.is_settled() && self.memory.history.is_on() {
+            feed.is_paused = true;
+            state.pause.get_or_insert(self.now + limits::HISTORY_FIRST);
+        }
+        self.event_bus.follow(client, feed, if has_last { self.keep().retained_bytes() } else { 0 });
+        Ok(Answer::Following(room, cursor))
+    }
+
+    /// Gives the readers that are behind some more of the history.
+    pub(super) fn poll_readers(&mut self) {
+        for (room, state) in self.joined.iter_mut() {
+            let Some(until) = &mut state.pause else { continue };
+            if self.memory.exchanges.schedule.is_fetching(room) {
+                *until = self.now + limits::ORDER_SETTLE;
+            }
+            if state.order.is_settled() || *until <= self.now {
+                state.pause = None;
+            }
+        }
+        self.event_bus.catch_up(&mut |feed, queue| self.read_on(feed, queue));
+    }
+
+    /// When [`Self::poll_readers`] has something to do, unless a reader wakes the node.
+    pub(super) fn next_reading(&self) -> Option<Instant> {
+        self.joined.values().filter_map(|state| state.pause).min()
+    }
+
+    fn read_on(&self, feed: &mut Feed, queue: &mut Queue) {
+        let (room, now) = (&feed.room.clone(), self.clock.time());
+        let state = self.joined.get(room);
+        feed.is_paused &= state.is_some_and(|state| state.pause.is_some());
+        let Some(bookmark) = feed.bookmark.filter(|_| !feed.is_paused) else { return };
+        let mut work = 0;
+        for entry in self.memory.history.behind(room, &bookmark) {
+            work += 1;
+            if work > limits::FEED_PASSED || queue.is_fed() {
+                return;
+            }
+            if feed.wants(entry)
+                && let Some((number, origin)) = entry.turn
+                && let Some(mut post) = recall_post(&self.private, room, entry, origin)
+            {
+                work += limits::FEED_DECODED;
+                self.present(room, &mut post);
+                if !feed.catch_up(&mut Delivery { room, turn: &post.into(), number, now, event: None }, queue)
+                {
+                    return;
+                }
+            }
+            feed.bookmark = Some((entry.time, entry.id));
+        }
+        let mut heads = state.into_iter().flat_map(|state| state.order.heads()).map(|mut head| {
+            self.present(room, &mut head);
+            head
+        });
+        feed.on_end(&mut heads, now, queue);
+    }
+
+    /// The latest messages of a room from before a time, at most `limit` of them.
+    pub(crate) fn list_history(
+        &mut self,
+        room: Option<Room>,
+        before: Option<u64>,
+        limit: usize,
+        wanted: &Earlier,
+    ) -> Result<Answer, Refusal> {
+        let room = self.named(room)?;
+        self.want_history(&room);
+        let messages = self.latest(&room, before, limit, wanted);
+        Ok(Answer::History(room, messages))
+    }
+
+    pub(super) fn latest(
+        &self,
+        room: &Room,
+        before: Option<u64>,
+        limit: usize,
+        wanted: &Earlier,
+    ) -> Vec<Message> {
+        let history = &self.memory.history;
+        let entries = match wanted {
+            Earlier::Last(_) => history.retained(room),
+            _ => history.entries(room, history.since(self.clock.time())),
+        };
+        let is_earlier = |entry: &&Entry| before.is_none_or(|before| entry.time.ms() < before);
+        let mut messages = Vec::new();
+        for entry in entries.rev().filter(is_earlier) {
+            let count = messages.len();
+            if count >= limit {
+                break;
+            }
+            let Some(mut post) = recall_post(&self.private, room, entry, Origin::Earlier) else { continue };
+            self.present(room, &mut post);
+            let Some(message) = post.message else { continue };
+            if message.content.is_of_series() && matches!(wanted, Earlier::Data(_)) {
+                message.unpack(&mut |value| {
+                    if wanted.includes(&value.content) {
+                        messages.push(value.clone());
+                    }
+                });
+                messages[count..].reverse();
+                messages.truncate(limit);
+            } else if wanted.includes(&message.content) {
+                messages.push(*message);
+            }
+        }
+        messages.reverse();
+        messages
+    }
+}

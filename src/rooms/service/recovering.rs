@@ -1,0 +1,312 @@
+//! Recovery: this node compares its history with its neighbours', and validates what it has missed.
+
+use std::time::{Duration, Instant};
+
+use libp2p::PeerId;
+
+use super::{Context, Rooms};
+use crate::{
+    limits,
+    mesh::message_id,
+    metrics::Recall,
+    protocols::StreamEvent,
+    rooms::{
+        Room,
+        authors::AuthorRates,
+        clock::Timestamp,
+        envelope::{self, OpenError},
+        history::{
+            Pass,
+            schedule::Sweep,
+            service::{Ended, ExchangeResult, Offer, delay},
+            sync::Hello,
+            window::{Terms, Window},
+        },
+        post::{Origin, Post, Turn},
+        private::Source,
+    },
+};
+
+/// An exchange whose envelopes are validated one after the other.
+pub(super) struct Received {
+    ended: Ended,
+    /// How many of them are.
+    done: usize,
+    /// The latest time among them, while none was new.
+    latest_old: Option<Timestamp>,
+    paces: AuthorRates,
+}
+
+impl Rooms {
+    /// Handles an event of an exchange with a neighbour.
+    pub(super) fn on_exchange(
+        &mut self,
+        event: StreamEvent<ExchangeResult>,
+        is_connected: impl Fn(&PeerId) -> bool,
+        cx: &mut Context<'_>,
+    ) {
+        let offer = match &event {
+            StreamEvent::Done(ExchangeResult::Greeted(caller, hello, _)) if is_connected(&caller.peer) => {
+                self.offer_for(&caller.peer, hello, cx)
+            }
+            _ => None,
+        };
+        if let Some(ended) = self.memory.exchanges.on_event(event, self.now, |_, _, _| offer) {
+            self.on_ended(ended, cx);
+        }
+    }
+
+    /// The room that a peer asks for, and what to bring to the exchange, if this node may share it.
+    pub(super) fn offer_for(
+        &self,
+        peer: &PeerId,
+        hello: &Hello,
+        cx: &mut Context<'_>,
+    ) -> Option<(Room, Offer)> {
+        let topic = hello.room().filter(|_| self.memory.received.len() < limits::HISTORY_RECEIVED)?;
+        // A private room without a key has no topic, and must not be taken for the public one of its name.
+        let mut open = self.joined.iter().filter(|(_, state)| state.topic.is_some()).map(|(room, _)| room);
+        let room = open.find(|room| self.private.topic(room).is_some_and(|name| name == topic))?;
+        let pass = Some(self.pass(room, peer)).filter(|pass| pass.accepts(&hello.proof))?;
+        cx.metrics.recalled(Recall::Answered);
+        let window = hello.window();
+        // So much more than the peer has fits into one exchange, with a length before each message.
+        let most = window.bytes + limits::HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES;
+        let mut offer = self.offer(room, peer, window, most, pass)?;
+        offer.own.window.terms = window.terms.map(|_| self.terms(room));
+        Some((room.clone(), offer))
+    }
+
+    /// The next exchange that this node is to begin.
+    pub(super) fn next_exchange(&mut self, cx: &mut Context<'_>) -> Option<(Room, PeerId, Offer)> {
+        while self.memory.received.len() < limits::HISTORY_RECEIVED
+            && let Some((room, peer)) = self.memory.exchanges.next_due(self.now)
+        {
+            let is_there = self.joined.get(&room).is_some_and(|state| {
+                // In a private room this may be how it proves that it is a member.
+                let mut subscribers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
+                state.members.is_neighbour(&peer) || subscribers.any(|other| *other == peer)
+            });
+            let Sweep { from, needed, terms, .. } = self.memory.exchanges.schedule.sweep(&room, peer);
+            let own = self.terms(&room);
+            let terms = terms.map_or(Some(own), |terms| terms.map(|terms| terms.and(own)));
+            let window = Window { from, until: Timestamp::END, needed, terms, ..Window::default() };
+            if is_there
+                && let Some(offer) = self.offer(&room, &peer, window, usize::MAX, self.pass(&room, &peer))
+            {
+                cx.metrics.recalled(Recall::Asked);
+                return Some((room, peer, offer));
+            }
+            self.memory.exchanges.on_gone(&room, &peer);
+            self.on_no_answer(&room, &peer);
+        }
+        None
+    }
+
+    /// `most`: bytes of the messages after which the window ends.
+    fn offer(
+        &self,
+        room: &Room,
+        peer: &PeerId,
+        mut window: Window,
+        most: usize,
+        pass: Pass,
+    ) -> Option<Offer> {
+        let (state, history, time) = (self.joined.get(room)?, &self.memory.history, self.clock.time());
+        let since = history.since(time).max(state.since(time, self.now));
+        let has_last = state.has_history && !self.is_kept(room) && window.from == Timestamp::default();
+        window.is_fetching = self.memory.exchanges.schedule.is_fetching(room);
+        window.progress = state.order.progress(peer);
+        Some(Offer {
+            topic: self.topic(room)?,
+            since,
+            own: history.window(room, window, most, has_last),
+            pass,
+        })
+    }
+
+    fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
+        self.private.get(room).map_or_else(Pass::default, |access| access.pass(&self.local, peer))
+    }
+
+    fn terms(&self, room: &Room) -> Terms {
+        Terms { budget: self.memory.history.budget(room), is_keeper: self.is_kept(room) }
+    }
+
+    pub(super) fn on_ended(&mut self, mut ended: Ended, cx: &mut Context<'_>) {
+        let (room, peer) = (&ended.room, ended.peer);
+        if ended.is_proven() && self.admits(room, &peer, None) {
+            self.meet(room, peer, cx);
+        }
+        self.on_progress(&ended);
+        let time_of = |data: &[u8]| match self.private.has(room) {
+            true => self.private.time_of(room, data).unwrap_or_default(),
+            false => envelope::time_of(data),
+        };
+        ended.envelopes.sort_by_cached_key(|data| time_of(data));
+        let latest_old = Some(ended.envelopes.last().map_or_else(Timestamp::default, |data| time_of(data)));
+        let received = Received { ended, done: 0, latest_old, paces: AuthorRates::default() };
+        match received.ended.envelopes.len() {
+            0 => self.on_validated(received, cx),
+            count => {
+                log::debug!("{peer} sends {count} messages of '{}' from before", received.ended.room);
+                self.memory.received.push_back(received);
+            }
+        }
+    }
+
+    /// Validates some of what was received: each costs a check of a signature.
+    pub(super) fn validate_recovered(&mut self, cx: &mut Context<'_>) {
+        for _ in 0..limits::HISTORY_PER_TURN {
+            let Some(mut received) = self.memory.received.pop_front() else { return };
+            let is_left = !self.joined.contains_key(&received.ended.room);
+            if is_left || received.done == received.ended.envelopes.len() {
+                self.on_validated(received, cx);
+                continue;
+            }
+            match self.accept_old(&mut received, cx) {
+                Ok(is_new) => {
+                    received.latest_old.take_if(|_| is_new);
+                    received.done += 1;
+                }
+                Err(error) => {
+                    let ended = &mut received.ended;
+                    log::info!("{} sends what is no message of '{}': {error}", ended.peer, ended.room);
+                    // It is not asked again.
+                    ended.result = Err(std::io::ErrorKind::Unsupported.into());
+                    received.done = ended.envelopes.len();
+                }
+            }
+            self.memory.received.push_front(received);
+        }
+    }
+
+    /// Goes on with the sweep, and compares with the other neighbours: they may have missed the same.
+    fn on_validated(&mut self, Received { ended, latest_old, .. }: Received, cx: &mut Context<'_>) {
+        let (room, peer, now) = (&ended.room, &ended.peer, self.now);
+        let Some(state) = self.joined.get_mut(room) else { return };
+        let is_last = self.memory.exchanges.schedule.on_ended(&ended, latest_old, now);
+        let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
+        if is_complete {
+            state.order.on_compared(ended.until, now);
+        }
+        if is_last && ended.sweep.is_some() {
+            state.order.on_answer(peer, ended.began, is_complete, now);
+        }
+        if latest_old.is_none() {
+            // However often peers have something new, members do not compare all the time.
+            let at = state.compared.max(now);
+            state.compared = at.max(now + limits::HISTORY_FIRST);
+            let sweep = Sweep::since(ended.sweep.map_or(ended.window.from, |sweep| sweep.from));
+            for neighbour in state.members.iter_neighbours().filter(|neighbour| *neighbour != peer) {
+                self.memory.exchanges.sweep(room, *neighbour, at + delay(), sweep);
+            }
+        }
+        self.take_turns(room, cx);
+    }
+
+    /// Compares a room with all neighbours at a time.
+    pub(super) fn compare_room(&mut self, room: &Room, at: Instant) {
+        for peer in self.joined.get(room).into_iter().flat_map(|state| state.members.iter_neighbours()) {
+            self.memory.exchanges.request(room, *peer, at);
+        }
+    }
+
+    /// This node has slept, or its time has changed much, and with it what of the neighbours' messages is young enough.
+    pub(super) fn compare_all(&mut self) {
+        for room in self.order.clone() {
+            self.compare_room(&room, self.now + delay());
+        }
+    }
+
+    /// Messages from before are wanted, too. Returns `true` if they were not, and neighbours are asked.
+    pub(super) fn want_history(&mut self, room: &Room) -> bool {
+        let Some(state) = self.joined.get_mut(room).filter(|state| !state.has_history) else { return false };
+        state.has_history = true;
+        state.order.unsettle();
+        self.compare_room(room, self.now);
+        true
+    }
+
+    /// Validates the next message that a neighbour has sent, remembers it and posts it. Returns whether it is new.
+    ///
+    /// # Errors
+    /// Honest peers do not remember it.
+    fn accept_old(&mut self, received: &mut Received, cx: &mut Context<'_>) -> Result<bool, OpenError> {
+        let Received { ended: Ended { peer, room, began, envelopes, .. }, paces, done, .. } = received;
+        let data = &envelopes[*done];
+        let (id, now) = (message_id(data), self.clock.time());
+        let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
+        if self.is_kept(room) {
+            // Honest members do not send others, but may have some of an earlier epoch.
+            return Ok(self.validate_kept(room, data, (id, Source::Neighbour), cx.stats).is_ok());
+        }
+        let here = self.joined.get(room).map_or(Duration::ZERO, |state| self.now - state.joined);
+        let opened = self.read(room, data, Source::Neighbour).and_then(|(message, admission)| {
+            let (author, time, place) = (message.author(), message.time(), message.place());
+            if self.memory.history.has(room, time, &id) {
+                return Ok(None);
+            }
+            let is_old = time < self.memory.history.since(now) && !message.is_retained();
+            if is_old || self.is_future(time) {
+                count(&mut cx.stats.stale);
+                return Ok(None);
+            }
+            // In a private room a member could wrap another one's message as often as it likes.
+            let is_twin = self.is_confidential(room) && self.memory.history.has_of(room, time, &author);
+            if is_twin || !self.admitted(room, &author, admission.as_ref(), time) {
+                return Err(OpenError::Unreadable);
+            }
+            let verified = message.verify_signature().map_err(|error| self.signature_error(room, error));
+            Ok(Some((verified?, place)))
+        });
+        let (envelope, place) = match opened {
+            Ok(Some(opened)) if opened.0.body.is_said() => opened,
+            Ok(_) => return Ok(false),
+            // Other nodes may not know these keys, or may know later versions.
+            Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
+                self.refuse(room, data, peer);
+                return Ok(false);
+            }
+            Err(error) => {
+                count(if error == OpenError::Forged {
+                    &mut cx.stats.forged
+                } else {
+                    &mut cx.stats.malformed
+                });
+                return Err(error);
+            }
+        };
+        let (author, time) = (&envelope.author, envelope.time);
+        let may_send = *author == self.local || self.authors.take_old(author, time, paces, *began);
+        if self.authors.denies(author) || !may_send {
+            self.ignore(Post::new(envelope, place, id, Origin::Earlier), room, cx);
+            return Ok(false);
+        }
+        // Or was, before this node left the room and came back.
+        let was_shown = time >= now.back(here) && self.replay.has(author, time);
+        let is_stored = self.memory.insert(room, envelope.key(id), data, now, self.now);
+        if is_stored {
+            log::trace!("missed {} bytes", data.len());
+        }
+        if is_stored && !was_shown {
+            cx.metrics.recalled(Recall::Recovered);
+        }
+        let mut post = Post::new(envelope, place, id, Origin::Earlier);
+        // What was said a moment ago, and since this node is here, was not missed: it was only late. A series is delivered in
+        // full, however long the outage was.
+        let young = if post.is_of_series() { here } else { limits::HISTORY_YOUNG.min(here) };
+        if (now.back(young).ms()..=now.ahead(limits::HISTORY_YOUNG).ms()).contains(&time.ms()) {
+            post.origin = Origin::Recovered;
+        }
+        if time < self.memory.history.since(now) {
+            // A retained value has outlasted those around it, so it has no place in an order.
+            if is_stored {
+                self.deliver(room, Turn { is_late: true, ..post.into() }, cx);
+            }
+        } else {
+            self.post(room, post, is_stored && !was_shown, cx);
+        }
+        Ok(is_stored)
+    }
+}
