@@ -24,6 +24,12 @@ impl Rate {
         (full <= now + self.interval * self.burst).then_some(full)
     }
 
+    /// From when on a bucket has a token, but `earliest` at the earliest.
+    pub(crate) fn next_token(&self, bucket: Option<Bucket>, earliest: Instant) -> Instant {
+        let first = bucket.and_then(|full| full.checked_sub(self.interval * (self.burst - 1)));
+        first.map_or(earliest, |first| first.max(earliest))
+    }
+
     /// The tokens that a bucket lacks.
     fn used(&self, bucket: Option<Bucket>, now: Instant) -> u32 {
         let lack = bucket.map_or(Duration::ZERO, |full| full.saturating_duration_since(now));

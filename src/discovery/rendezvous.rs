@@ -8,7 +8,14 @@ use std::{
 use heapless::LinearMap;
 use sha2::{Digest, Sha256};
 
-use crate::{limits, rooms::Room};
+use crate::{
+    limits,
+    rate_limit::{Bucket, Rate},
+    rooms::Room,
+};
+
+/// Of the queries for all rooms.
+const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: limits::DHT_QUERY_PACE };
 
 /// The key of a room in the DHT: a hash, so that the nodes that store it do not learn the room's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +62,7 @@ pub struct Rendezvous {
     held_until: Option<Instant>,
     /// [`limits::DHT_STEADY`] with a random part, so that nodes that started together do not stay synchronised.
     steady_interval: Duration,
+    pace: Option<Bucket>,
 }
 
 /// The queries for one room.
@@ -131,7 +139,7 @@ impl Rendezvous {
     /// `jitter` is random in 0..1.
     pub fn new(jitter: f64) -> Self {
         let steady_interval = limits::DHT_STEADY.mul_f64(0.5 + jitter.clamp(0.0, 1.0));
-        Rendezvous { rooms: Box::default(), routes: 0, held_until: None, steady_interval }
+        Rendezvous { rooms: Box::default(), routes: 0, held_until: None, steady_interval, pace: None }
     }
 
     /// `key`: under which its members find each other.
@@ -202,6 +210,7 @@ impl Rendezvous {
         if routes == 0 || self.busy() >= limits::DHT_QUERIES {
             return None;
         }
+        let pace = PACE.take(self.pace, now)?;
         let is_held = self.held_until.is_some_and(|until| now < until);
         let is_due = |task: &Task| !task.busy && task.due <= now;
         let is_provide_due = |state: &RoomTasks| is_due(&state.provide) && !is_held;
@@ -216,6 +225,7 @@ impl Rendezvous {
             false => (&mut state.provide, DhtQuery::Provide(state.key)),
         };
         (task.busy, task.routes, task.started) = (true, routes, Some(now));
+        self.pace = Some(pace);
         Some(query)
     }
 
@@ -267,7 +277,8 @@ impl Rendezvous {
             (!state.provide.busy).then(|| self.held_until.map_or(due, |until| due.max(until)))
         };
         let lookup = |state: &RoomTasks| (!state.lookup.busy).then_some(state.lookup.due);
-        self.rooms.values().flat_map(|state| [provide(state), lookup(state)]).flatten().min()
+        let due = self.rooms.values().flat_map(|state| [provide(state), lookup(state)]).flatten().min()?;
+        Some(PACE.next_token(self.pace, due))
     }
 
     fn busy(&self) -> usize {
@@ -414,6 +425,21 @@ mod tests {
         rendezvous.done(provide, true, now + 2 * moment, 0.0);
         assert_eq!(rendezvous.next_due(), Some(now + limits::DHT_PROVIDE_LEAST));
         assert_eq!(rendezvous.next(now + limits::DHT_PROVIDE_LEAST), Some(lookup));
+    }
+
+    #[test]
+    fn queries_that_end_at_once_are_paced() {
+        let start = Instant::now();
+        let names: Vec<String> = (0..limits::ROOMS).map(|n| format!("room{n}")).collect();
+        let mut rendezvous = joined(&names.iter().map(String::as_str).collect::<Vec<_>>(), start);
+        rendezvous.routes(1, start);
+        let mut now = start;
+        for _ in 0..PACE.burst + 10 {
+            now = rendezvous.next_due().expect("more queries").max(now);
+            let query = rendezvous.next(now).expect("it is due");
+            rendezvous.done(query, true, now, 0.5);
+        }
+        assert_eq!((now - start, rendezvous.next(now)), (PACE.interval * 10, None));
     }
 
     #[test]

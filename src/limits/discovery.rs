@@ -73,6 +73,13 @@ pub const DHT_LOOKUP_SATISFIED: Duration = Duration::from_secs(20 * 60);
 /// Queries for rooms in progress. Unit: queries, each with up to [`DHT_PATHS`] requests in progress.
 pub const DHT_QUERIES: usize = 4;
 
+/// Queries for rooms that start in a row. Unit: queries, each of which opens up to two streams to a peer. In a small DHT they
+/// all go to one peer and end at once, and that peer ends the connection beyond [`STREAM_BURST`].
+pub(crate) const DHT_QUERY_BURST: u32 = 12;
+
+/// The time after which one more starts. That is a fifth of the streams that a peer accepts.
+pub(crate) const DHT_QUERY_PACE: Duration = STREAM_INTERVAL.saturating_mul(10);
+
 /// Disjoint paths of a query. Unit: paths. Kademlia's alpha.
 pub const DHT_PATHS: usize = 3;
 

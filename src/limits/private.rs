@@ -46,8 +46,8 @@ pub const NOTICE_BURST: u32 = 2 * PRIVATE_ROOMS as u32;
 pub const NOTICE_PACE: Duration = Duration::from_secs(1);
 
 /// Questions that this node puts to one peer in a row. Unit: streams. The peer ends the connection beyond [`STREAM_BURST`], of
-/// which each room needs one more to compare histories.
-pub(crate) const NOTICE_OWN_BURST: u32 = 48;
+/// which the DHT needs some, and each room one to compare histories.
+pub(crate) const NOTICE_OWN_BURST: u32 = 32;
 
 /// The time after which it puts one more. Half of the streams that a peer accepts are left for other protocols.
 pub(crate) const NOTICE_OWN_PACE: Duration = STREAM_INTERVAL.saturating_mul(2);
@@ -67,5 +67,5 @@ pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// Bytes of a question for a notice.
 pub const NOTICE_ASK_BYTES: usize = 512;
 
-const _: () = assert!(NOTICE_OWN_BURST as usize + ROOMS < STREAM_BURST as usize);
+const _: () = assert!((NOTICE_OWN_BURST + 2 * DHT_QUERY_BURST) as usize + ROOMS < STREAM_BURST as usize);
 const _: () = assert!(NOTICE_BYTES > PRIVATE_MEMBERS * 240 + PRIVATE_INVITATIONS * 160 + PRIVATE_EPOCHS * 50);

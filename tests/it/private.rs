@@ -128,6 +128,9 @@ fn a_node_joins_as_many_private_rooms_as_it_may_at_once_and_comes_back_into_all(
             assert_eq!(ada.hear(name).text("room"), name);
         }
         bob.done("quit", &[]);
+        let events = std::iter::from_fn(|| bob.next_event());
+        let connections = events.filter(|event| event.text("event") == "peer_connected").count();
+        assert_eq!(connections, 1, "one of them has opened streams too fast");
     }
 }
 

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn all_the_rooms_that_a_node_may_join_are_confirmed_within_a_second() {
+    fn all_the_rooms_that_a_node_may_join_are_confirmed_within_two_seconds() {
         let (mut owner, mut guest) = (node(), node());
         let (time, start) = (Timestamp::from_ms(1_800_000_000_000), Instant::now());
         let rooms: Vec<Room> = (0..limits::ROOMS).map(|n| format!("r{n}").parse().expect("a room")).collect();
@@ -74,7 +74,7 @@ mod tests {
         }
         owner.on_peer(guest.own.peer);
         guest.on_peer(owner.own.peer);
-        for now in (0..100).map(|step| start + Duration::from_millis(10) * step) {
+        for now in (0..200).map(|step| start + Duration::from_millis(10) * step) {
             owner.poll(time, now);
             guest.poll(time, now);
             owner.exchange_with(&mut guest, now);

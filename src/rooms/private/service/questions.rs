@@ -155,8 +155,7 @@ impl Queue {
     /// When the peer may be asked, `now` at the earliest. `None`: no question waits, or another one has to end first.
     fn due(&self, now: Instant) -> Option<Instant> {
         let may_ask = !self.waiting.is_empty() && self.running.len() < limits::STREAMS_PER_PEER;
-        let lack = self.pace.unwrap_or(now).saturating_duration_since(now);
-        may_ask.then(|| now + lack.saturating_sub(PACE.interval * (PACE.burst - 1)))
+        may_ask.then(|| PACE.next_token(self.pace, now))
     }
 }
 
