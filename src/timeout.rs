@@ -1,25 +1,52 @@
 //! Timeouts for futures.
+//!
+//! None of these is an `async fn`: each call would add a state machine to the binary, and hold the future twice.
 
-use std::{io, time::Duration};
+use std::{
+    io,
+    task::{Context, Poll},
+    time::Duration,
+};
 
+use futures::FutureExt as _;
+use smol::future;
 use warren_timer::Delay;
 
 /// The result of `future`, or `None` if it takes longer than `time`.
-pub(crate) async fn timeout<T>(time: Duration, future: impl Future<Output = T>) -> Option<T> {
-    let late = async {
-        Delay::new(time).await;
-        None
-    };
-    smol::future::or(async { Some(future.await) }, late).await
+pub(crate) fn timeout<T>(time: Duration, future: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
+    timeout_or(time, future.map(Some), || None)
 }
 
 /// The same for I/O.
 ///
 /// # Errors
 /// [`io::ErrorKind::TimedOut`]; otherwise those of `part`.
-pub(crate) async fn io_timeout<T>(
+pub(crate) fn io_timeout<T>(
     time: Duration,
     part: impl Future<Output = io::Result<T>>,
-) -> io::Result<T> {
-    timeout(time, part).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
+) -> impl Future<Output = io::Result<T>> {
+    timeout_or(time, part, || Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// The result of `future`, or that of `late` if it takes longer than `time`.
+pub(crate) fn timeout_or<T>(
+    time: Duration,
+    future: impl Future<Output = T>,
+    late: impl Fn() -> T,
+) -> impl Future<Output = T> {
+    let mut patience = Patience { time, delay: None };
+    future::or(future, future::poll_fn(move |cx| patience.poll(cx).map(|()| late())))
+}
+
+/// A timer that starts when it is first polled: a future that is ready at once costs none.
+struct Patience {
+    time: Duration,
+    delay: Option<Delay>,
+}
+
+impl Patience {
+    #[inline(never)]
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.delay.get_or_insert_with(|| Delay::new(self.time)).poll_unpin(cx)
+    }
 }

@@ -25,7 +25,7 @@ use smol::{Executor, Task, future};
 use warren_timer::Delay;
 
 pub use self::message::{Request, Response, take_request};
-use crate::{limits, task, timeout::timeout};
+use crate::{limits, task, timeout::timeout_or};
 
 /// A listening server.
 pub struct HttpServer {
@@ -223,10 +223,10 @@ async fn shut_down(mut stream: Async<TcpStream>) -> io::Result<()> {
 }
 
 /// The result of `operation`, or an error with the text `late` after `time`.
-async fn with_timeout<T>(
+fn with_timeout<T>(
     time: Duration,
     operation: impl Future<Output = io::Result<T>>,
     late: &'static str,
-) -> io::Result<T> {
-    timeout(time, operation).await.unwrap_or_else(|| Err(io::Error::new(io::ErrorKind::TimedOut, late)))
+) -> impl Future<Output = io::Result<T>> {
+    timeout_or(time, operation, move || Err(io::Error::new(io::ErrorKind::TimedOut, late)))
 }
