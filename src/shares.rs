@@ -34,38 +34,61 @@ pub(crate) fn has_slot(origin: Origin, most: usize, taken: impl Iterator<Item = 
 ///
 /// It is the largest holder, and of equal ones the youngest, in the network that has most. `None`: no network would have
 /// more than the newcomer's has then, so the newcomer is refused.
-pub(crate) fn displaced<K: Copy>(
+pub(crate) fn displaced<K>(
     newcomer: (Origin, usize),
-    taken: impl Iterator<Item = (K, Origin, usize)> + Clone,
+    mut taken: impl Iterator<Item = (K, Origin, usize)> + Clone,
 ) -> Option<K> {
-    let sizes = sizes(taken.clone().map(|(_, origin, size)| (origin, size)));
-    let (greatest, most) = sizes.iter().max_by_key(|(_, size)| **size)?;
-    if let (Some(ip), size) = newcomer {
-        let own = sizes.get(&Prefix::of_owner(ip)).copied().unwrap_or_default();
-        if *most <= own.saturating_add(size) {
-            return None;
-        }
+    let mut shares = Shares::default();
+    for (_, origin, size) in taken.clone() {
+        shares.add(origin, size);
     }
-    let of_greatest = taken.filter(|(_, origin, _)| origin.is_some_and(|ip| greatest.contains(ip)));
-    of_greatest.max_by_key(|(_, _, size)| *size).map(|(holder, _, _)| holder)
+    taken.nth(shares.displaced(newcomer)?).map(|(holder, _, _)| holder)
 }
 
 /// The network that has most of what is limited, where the holders at `taken` have one each. `None`: all are exempt.
 pub(crate) fn greatest(taken: impl Iterator<Item = Origin>) -> Option<Prefix> {
-    let sizes = sizes(taken.map(|origin| (origin, 1)));
-    sizes.iter().max_by_key(|(_, size)| **size).map(|(network, _)| *network)
+    let mut shares = Shares::default();
+    for origin in taken {
+        shares.add(origin, 1);
+    }
+    shares.greatest().map(|(network, _)| *network)
 }
 
-fn sizes(taken: impl Iterator<Item = (Origin, usize)>) -> FlatMap<Prefix, usize> {
-    let mut sizes: FlatMap<Prefix, usize> = FlatMap::default();
-    for (origin, size) in taken {
+/// What each network has. It knows holders by their numbers, so that the binary has it once.
+#[derive(Default)]
+struct Shares {
+    networks: FlatMap<Prefix, Share>,
+    /// Those that were added, also exempt ones.
+    holders: usize,
+}
+
+#[derive(Default)]
+struct Share {
+    sum: usize,
+    /// The size and the number of the holder that would make way.
+    largest: (usize, usize),
+}
+
+impl Shares {
+    fn add(&mut self, origin: Origin, size: usize) {
         if let Some(ip) = origin {
-            let owner = Prefix::of_owner(ip);
-            let sum = sizes.get(&owner).copied().unwrap_or_default();
-            sizes.insert(owner, sum.saturating_add(size));
+            let share = self.networks.get_or_insert(Prefix::of_owner(ip), Share::default());
+            share.sum = share.sum.saturating_add(size);
+            share.largest = share.largest.max((size, self.holders));
         }
+        self.holders += 1;
     }
-    sizes
+
+    fn greatest(&self) -> Option<(&Prefix, &Share)> {
+        self.networks.iter().max_by_key(|(_, share)| share.sum)
+    }
+
+    /// The number of the holder that makes way for a newcomer.
+    fn displaced(&self, (origin, size): (Origin, usize)) -> Option<usize> {
+        let (_, most) = self.greatest()?;
+        let own = |ip| self.networks.get(&Prefix::of_owner(ip)).map_or(0, |share| share.sum);
+        origin.is_none_or(|ip| most.sum > own(ip).saturating_add(size)).then_some(most.largest.1)
+    }
 }
 
 #[cfg(test)]
