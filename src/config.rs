@@ -138,7 +138,7 @@ impl NatConfig {
             Some(_) => Ok(()),
             None => Err("only a relay at an IP address or a name, and at a port, can be asked"),
         };
-        servers.extend(addresses("relay", &options.relay, can_be_asked)?.iter().filter_map(ServerName::at));
+        servers.extend(addresses("relay", &options.relay, &can_be_asked)?.iter().filter_map(ServerName::at));
         at_most("stun-server", servers.len(), limits::STUN_SERVER_NAMES)?;
         let port = match &options.udp_port {
             Some(value) => number("udp-port", value, 1, u16::MAX.into())? as u16,
@@ -177,7 +177,7 @@ fn check_node(
         true => everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports),
         false => {
             let check = |addr: &Multiaddr| listenable(&without_peer(addr), transports);
-            addresses("listen", &options.listen, check)?.iter().map(without_peer).collect()
+            addresses("listen", &options.listen, &check)?.iter().map(without_peer).collect()
         }
     };
     let listed = options.room_file.as_deref().map(room_file).transpose()?.unwrap_or_default();
@@ -197,14 +197,14 @@ fn check_node(
         is_listen_named: !options.listen.is_empty(),
         transports,
         bootstrap: [
-            addresses("bootstrap", &options.bootstrap, dialable)?,
+            addresses("bootstrap", &options.bootstrap, &dialable)?,
             invited,
             mail.mailbox.as_slice().to_vec(),
         ]
         .concat(),
         stun_servers: stun_servers(&options.stun_server)?,
         relays: relays(&options.relay)?,
-        external: addresses("external", &options.external, external)?,
+        external: addresses("external", &options.external, &external)?,
         web_origins: transports::web_origins(&options.allow_origin)?,
         lan: lan(&options.lan)?,
         dht: dht(options.dht)?.filter(|_| !options.no_discovery),

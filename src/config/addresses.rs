@@ -16,7 +16,7 @@ use crate::{
 pub(super) fn addresses(
     option: &'static str,
     values: &[String],
-    check: impl Fn(&Multiaddr) -> Result<(), &'static str>,
+    check: &dyn Fn(&Multiaddr) -> Result<(), &'static str>,
 ) -> Result<Vec<Multiaddr>, ConfigError> {
     at_most(option, values.len(), limits::ADDRESSES)?;
     let parse = |value: &String| {
@@ -183,7 +183,7 @@ pub(super) fn relays(values: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, Conf
         Some(Protocol::P2p(_)) => direct(addr),
         _ => Err("it must end with /p2p/PEER: without the peer ID, another machine could pose as the relay"),
     };
-    let addrs = addresses("relay", values, with_peer)?;
+    let addrs = addresses("relay", values, &with_peer)?;
     let peer = |addr: Multiaddr| match addr.iter().last() {
         Some(Protocol::P2p(peer)) => Some((peer, addr)),
         _ => None,

@@ -26,7 +26,7 @@ impl MailConfig {
         }
         at_most("mailbox-for", options.mailbox_for.len(), limits::MAILBOX_OWNERS)?;
         Ok(MailConfig {
-            mailbox: addresses("mailbox", options.mailbox.as_slice(), announceable)?.pop(),
+            mailbox: addresses("mailbox", options.mailbox.as_slice(), &announceable)?.pop(),
             owners: peers("mailbox-for", &options.mailbox_for)?,
             has_typing: !options.no_typing,
             is_off: false,
