@@ -44,6 +44,7 @@ pub mod relay;
 mod resolved;
 pub mod rooms;
 mod shares;
+mod sort;
 pub mod standard_streams;
 mod store;
 mod task;

@@ -41,6 +41,7 @@ use crate::{
     },
     metrics::Metrics,
     protocols::Streams,
+    sort,
     transport::{Side, egress},
 };
 
@@ -243,10 +244,10 @@ impl View<'_> {
         let (public, mut local): (Vec<_>, Vec<_>) =
             direct.filter(|addr| self.networks.may_dial(addr)).partition(is_public);
         // Peers receive only the first ones, and a host of containers has many.
-        local.sort_by_key(|addr| self.networks.rank(addr));
+        sort::by_key(&mut local, |addr| self.networks.rank(addr));
         // The swarm has them in no order.
         let mut external: Vec<&Multiaddr> = self.external.iter().collect();
-        external.sort_by_key(|addr| own_addresses::rank(addr));
+        sort::by_key(&mut external, |addr| own_addresses::rank(addr));
         let mut addrs: Vec<Multiaddr> = Vec::new();
         for addr in external.into_iter().chain(public).chain(local) {
             if !addrs.contains(addr) {

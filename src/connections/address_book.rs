@@ -14,7 +14,6 @@ mod tests;
 
 use std::{
     cmp::Reverse,
-    collections::HashMap,
     hash::{DefaultHasher, Hash, Hasher},
     time::{Duration, Instant},
 };
@@ -27,7 +26,7 @@ use super::access::AccessLists;
 use crate::{
     discovery::scope::{self, Networks, Prefix},
     flat::FlatMap,
-    limits,
+    limits, sort,
 };
 
 /// The source of an address, the least credible first.
@@ -290,7 +289,7 @@ impl Book {
     pub fn saved(&self) -> Vec<SavedPeer> {
         let mut worth: Vec<_> = self.peers.iter().filter(|(_, known)| known.is_worth_saving()).collect();
         // First by the latest run with a connection, then by the latest successful dial, membership and news.
-        worth.sort_by_key(|(peer, known)| {
+        sort::by_key(&mut worth, |(peer, known)| {
             (
                 known.missed,
                 Reverse(known.last_reached()),
@@ -299,11 +298,11 @@ impl Book {
                 **peer,
             )
         });
-        let mut counts_by_owner: HashMap<Prefix, usize> = HashMap::new();
+        let mut counts_by_owner: FlatMap<Prefix, usize> = FlatMap::default();
         let (first, rest): (Vec<_>, Vec<_>) =
             worth.into_iter().partition(|(_, known)| match known.owner(&self.networks) {
                 Some(owner) => {
-                    let count = counts_by_owner.entry(owner).or_default();
+                    let count = counts_by_owner.get_or_insert(owner, 0);
                     *count += 1;
                     *count <= limits::SAVED_PREFIX_PEERS
                 }
@@ -419,9 +418,9 @@ impl Book {
         let may_go = |known: &KnownPeer| counts(known) && !known.is_pinned();
         let least = self.peers.values().filter(|known| may_go(known)).map(KnownPeer::source).min()?;
         let candidates = self.peers.iter().filter(|(_, known)| known.source() == least && may_go(known));
-        let mut counts_by_owner: HashMap<Prefix, usize> = HashMap::new();
+        let mut counts_by_owner: FlatMap<Prefix, usize> = FlatMap::default();
         for owner in candidates.clone().filter_map(|(_, known)| known.owner(&self.networks)) {
-            *counts_by_owner.entry(owner).or_default() += 1;
+            *counts_by_owner.get_or_insert(owner, 0) += 1;
         }
         let count = |known: &KnownPeer| {
             let owner = known.owner(&self.networks);

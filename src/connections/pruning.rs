@@ -4,18 +4,14 @@
 //! one owner ([`Prefix::of_owner`]). Many nodes behind one CGNAT are honest, so this only matters when there are too many
 //! connections in all. Peers in the networks of this machine are not counted.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeSet, HashMap},
-    net::IpAddr,
-    time::Instant,
-};
+use std::{cmp::Reverse, collections::BTreeSet, net::IpAddr, time::Instant};
 
 use libp2p::PeerId;
 
 use crate::{
     discovery::scope::{Networks, Prefix},
-    limits, shares,
+    flat::FlatMap,
+    limits, shares, sort,
 };
 
 /// A connection, as far as pruning depends on it.
@@ -72,8 +68,8 @@ pub fn verdict(links: &[Link], networks: &Networks, now: Instant) -> PruneVerdic
     let age = |link: &Link| now.saturating_duration_since(link.since);
     let mut left: Vec<&Link> = links.iter().collect();
     while left.len() > limits::CONNECTIONS_LOW {
-        let mut counts: HashMap<Prefix, usize> = HashMap::new();
-        left.iter().filter_map(|link| owner(link)).for_each(|owner| *counts.entry(owner).or_default() += 1);
+        let mut counts: FlatMap<Prefix, usize> = FlatMap::default();
+        left.iter().filter_map(|link| owner(link)).for_each(|owner| *counts.get_or_insert(owner, 0) += 1);
         let count_of = |link: &Link| owner(link).and_then(|owner| counts.get(&owner).copied()).unwrap_or(1);
         let may_go = |peer: PeerId| {
             let mut all = links.iter().filter(|link| link.peer == peer);
@@ -108,7 +104,7 @@ pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option
     };
     let mut taken: Vec<&Link> = links.iter().filter(|link| link.count > 0).collect();
     // The last one goes first.
-    taken.sort_by_key(|link| (Reverse(link.worth), link.is_inbound, link.since, link.peer));
+    sort::by_key(&mut taken, |link| (Reverse(link.worth), link.is_inbound, link.since, link.peer));
     // A peer that this node dialled is one that it wants.
     let of_newcomer = origin(newcomer).filter(|_| newcomer.is_inbound);
     shares::displaced((of_newcomer, 1), taken.iter().map(|link| (link.peer, origin(link), link.count)))
@@ -126,7 +122,7 @@ pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneV
     let mut own: Vec<&Link> =
         links.iter().filter(|link| !link.is_inbound && link.worth == PeerValue::Room).collect();
     let is_relayed = |link: &Link| link.ip.is_none();
-    own.sort_by_key(|link| (may_go_at(link) > now, !is_relayed(link), Reverse(link.since), link.peer));
+    sort::by_key(&mut own, |link| (may_go_at(link) > now, !is_relayed(link), Reverse(link.since), link.peer));
     let mut verdict = PruneVerdict::default();
     for link in own {
         let shared: Vec<usize> = (0..rooms.len()).filter(|room| rooms[*room].contains(&link.peer)).collect();

@@ -14,7 +14,7 @@ use super::{
     browsers::is_for_browsers,
     pruning::{Link, PeerValue},
 };
-use crate::{api::PeerInfo, discovery::scope, features, limits, rooms::Nick, transport::address::Host};
+use crate::{api::PeerInfo, discovery::scope, features, limits, rooms::Nick, sort, transport::address::Host};
 
 /// The prefix of a warren's agent version.
 pub(crate) const AGENT: &str = "warren/";
@@ -138,7 +138,7 @@ impl ConnectionTable {
             agent: entry.agent.clone(),
         };
         let mut infos: Vec<_> = self.peers.iter().map(info).collect();
-        infos.sort_by_key(|info| info.peer);
+        sort::by_key(&mut infos, |info| info.peer);
         infos
     }
 
@@ -257,7 +257,7 @@ impl ConnectedPeer {
             (rank(&connection.addr), Reverse(*id), connection.boot_id)
         };
         let mut ranked: Vec<_> = self.connections.iter().map(ranked).collect();
-        ranked.sort();
+        sort::by(&mut ranked, &Ord::cmp);
         let mut kept: Vec<Option<u32>> = Vec::new();
         ranked.retain(|(.., boot_id)| {
             let is_same = |other: &Option<u32>| other.is_none() || boot_id.is_none() || other == boot_id;

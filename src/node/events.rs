@@ -27,7 +27,7 @@ use crate::{
     metrics::{DialOutcome, Metrics},
     nat::{self, Traversal, View, uplinks::Uplinks},
     protocols::Caller,
-    relay, rooms,
+    relay, rooms, sort,
     transport::{self, netlink::routes::gateways},
 };
 
@@ -334,7 +334,7 @@ impl Node {
         let gateways = gateways().unwrap_or_default();
         let has_gateway =
             |network: Prefix| gateways.iter().flatten().any(|gateway| network.contains(gateway.ip));
-        used.sort_by_key(|(ip, len)| !has_gateway(Prefix::of(*ip, *len)));
+        sort::by_key(&mut used, |(ip, len)| !has_gateway(Prefix::of(*ip, *len)));
         let networks = self.connections.set_networks(used, self.swarm.listeners(), now);
         self.swarm.behaviour_mut().set_networks(&networks);
         dht::set_networks(&mut self.swarm, networks);

@@ -7,7 +7,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::{Source, entry::AddressEntry};
 use crate::{
     discovery::scope::{Networks, Prefix},
-    limits,
+    limits, sort,
 };
 
 /// The record of a peer. It has an address, or is connected, or its dials have failed so that its delay has to be
@@ -194,7 +194,7 @@ impl KnownPeer {
     /// The addresses that may be dialled, best first.
     pub(super) fn best(&self, networks: &Networks) -> Vec<&AddressEntry> {
         let mut best: Vec<_> = self.entries.iter().filter(|entry| entry.may_dial(networks)).collect();
-        best.sort_by_key(|entry| entry.order());
+        sort::by_key(&mut best, |entry| entry.order());
         best
     }
 
@@ -227,7 +227,7 @@ impl KnownPeer {
 
     pub(super) fn saved_addrs(&self, peer: PeerId) -> Vec<Multiaddr> {
         let mut entries: Vec<_> = self.entries.iter().filter(|entry| entry.is_worth_saving()).collect();
-        entries.sort_by_key(|entry| entry.order());
+        sort::by_key(&mut entries, |entry| entry.order());
         let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
         entries.into_iter().filter_map(with_peer).take(limits::SAVED_ADDRESSES).collect()
     }

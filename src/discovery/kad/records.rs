@@ -19,6 +19,7 @@ use crate::{
     discovery::scope::Prefix,
     limits,
     shares::{Origin, displaced},
+    sort,
 };
 
 /// Provider records, limited by count in every direction; value records are not kept at all.
@@ -88,32 +89,32 @@ impl Records {
     /// Makes room for one more record of `provider`, which is at `origin`, under `key`.
     fn make_room(&mut self, key: &RecordKey, provider: &PeerId, origin: Origin) {
         if self.by_provider.get(provider).is_some_and(|n| *n >= limits::DHT_KEYS_PER_PROVIDER) {
-            self.drop_oldest(|kept| kept.record.provider == *provider);
+            self.drop_oldest(&|kept| kept.record.provider == *provider);
         }
         if self.by_key.get(key).is_some_and(|kept| kept.len() >= limits::DHT_PROVIDERS_PER_KEY) {
-            self.displace(origin, |kept| kept.record.key == *key);
+            self.displace(origin, &|kept| kept.record.key == *key);
         }
         if self.count >= limits::DHT_RECORDS {
             self.drop_expired(Instant::now());
         }
         if self.count >= limits::DHT_RECORDS {
-            self.displace(origin, |_| true);
+            self.displace(origin, &|_| true);
         }
     }
 
     /// Drops one of these records for a new one from `origin`.
-    fn displace(&mut self, origin: Origin, of: impl Fn(&StoredRecord) -> bool) {
+    fn displace(&mut self, origin: Origin, of: &dyn Fn(&StoredRecord) -> bool) {
         let all = self.by_key.values().flatten().filter(|kept| of(kept));
         if let Some(since) = displaced((origin, 1), all.map(|kept| (kept.since, kept.origin, 1))) {
-            return self.drop_oldest(|kept| kept.since == since);
+            return self.drop_oldest(&|kept| kept.since == since);
         }
         let own = origin.map(Prefix::of_owner);
         let is_own = |kept: &StoredRecord| kept.origin.map(Prefix::of_owner) == own;
         let has_own = self.by_key.values().flatten().any(|kept| of(kept) && is_own(kept));
-        self.drop_oldest(|kept| of(kept) && (is_own(kept) || !has_own));
+        self.drop_oldest(&|kept| of(kept) && (is_own(kept) || !has_own));
     }
 
-    fn drop_oldest(&mut self, of: impl Fn(&StoredRecord) -> bool) {
+    fn drop_oldest(&mut self, of: &dyn Fn(&StoredRecord) -> bool) {
         let all = self.by_key.values().flatten().filter(|kept| of(kept));
         // Wrapping: the distance from the newest is compared.
         let oldest = all.max_by_key(|kept| self.clock.wrapping_sub(kept.since));
@@ -165,7 +166,7 @@ impl RecordStore for Records {
         let own = self.own.iter().filter(|record| record.key == *key);
         // A response has room for only some of them: one of each network, then a second one, the newest first.
         let mut kept: Vec<&StoredRecord> = self.by_key.get(key).into_iter().flatten().collect();
-        kept.sort_by_key(|kept| self.clock.wrapping_sub(kept.since));
+        sort::by_key(&mut kept, |kept| self.clock.wrapping_sub(kept.since));
         let mut in_turn: Vec<(usize, &ProviderRecord)> = Vec::with_capacity(kept.len());
         for (at, StoredRecord { record, origin, .. }) in kept.iter().enumerate() {
             let owner = origin.map(Prefix::of_owner);
@@ -173,7 +174,7 @@ impl RecordStore for Records {
                 |newer: &&&StoredRecord| owner.is_some() && newer.origin.map(Prefix::of_owner) == owner;
             in_turn.push((kept[..at].iter().filter(is_same).count(), record));
         }
-        in_turn.sort_by_key(|(turn, _)| *turn);
+        sort::by_key(&mut in_turn, |(turn, _)| *turn);
         own.chain(in_turn.into_iter().map(|(_, record)| record)).cloned().collect()
     }
 

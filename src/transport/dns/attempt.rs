@@ -22,7 +22,7 @@ use super::{
     Error,
     resolver::{Family, Resolver},
 };
-use crate::{limits, resolved::ResolvedNames};
+use crate::{limits, resolved::ResolvedNames, sort};
 
 /// Resolves names and dials the results at the same time: an address is dialled as soon as it is known, and while one
 /// does not answer the next is dialled in parallel. The first connection wins.
@@ -87,7 +87,7 @@ where
             match poll_fn(|cx| self.poll(cx)).await {
                 Step::LookedUp(Ok(mut addrs)) => {
                     // QUIC first, as in the whole transport; otherwise in the order of the answer.
-                    addrs.sort_by_key(|addr| !addr.iter().any(|part| part == Protocol::QuicV1));
+                    sort::by_key(&mut addrs, |addr| !addr.iter().any(|part| part == Protocol::QuicV1));
                     let (names, targets): (Vec<_>, _) = addrs.into_iter().partition(has_name);
                     self.names.extend(names);
                     self.targets.extend(targets);

@@ -11,6 +11,7 @@ use super::Config;
 use crate::{
     limits,
     nat::stun::{Family, ServerName, client::Target},
+    sort,
     transport::{
         dns,
         egress::{self, Egress},
@@ -103,7 +104,7 @@ impl Unresponsive {
 
     /// Moves these servers to the end, the one that failed the longest ago first.
     pub(super) fn sort_last(&self, targets: &mut [Target]) {
-        targets.sort_by_key(|target| self.0.iter().position(|unresponsive| *unresponsive == target.server));
+        sort::by_key(targets, |target| self.0.iter().position(|unresponsive| *unresponsive == target.server));
     }
 }
 
