@@ -21,7 +21,7 @@ impl PrivateRooms {
 
     fn put_questions(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
         let (caller, peer) = (self.own.peer, other.own.peer);
-        let held = self.held.as_mut().expect("`stay_in_memory` was called");
+        let Some(held) = &mut self.held else { return false };
         let questions: Vec<_> = held.extract_if(.., |question| question.peer == peer).collect();
         for question in &questions {
             let reply = other.may_ask(caller, now).then(|| other.reply(&caller, &question.ask, now));
@@ -37,6 +37,7 @@ impl PrivateRooms {
     }
 }
 
+#[cfg(test)]
 mod tests {
     use std::{sync::Arc, time::Duration};
 
