@@ -20,7 +20,7 @@ pub use self::{
         Send as CtlSend, SendFile as CtlSendFile,
     },
     options::NotBuilt,
-    pubsub::{Invite, Page, Publish, Subscribe},
+    pubsub::{Invite, Page, Publish},
     spec::{Mode, Needs},
     tunnels::{Ask, Forward, Serve, Ssh},
 };
@@ -29,7 +29,7 @@ use argh::{ArgsInfo, EarlyExit, FromArgs};
 
 use self::table::TABLE;
 #[cfg(not(test))]
-pub use crate::v0_2::cli::{NodeCommand, NodeOptions, Subcommand, Warren, parse, parse_line};
+pub use crate::v0_2::cli::{NodeCommand, NodeOptions, Subcommand, Subscribe, Warren, parse, parse_line};
 
 /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
 #[derive(ArgsInfo, FromArgs, Clone, Debug, Default)]

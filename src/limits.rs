@@ -6,6 +6,7 @@
 mod authors;
 mod blocks;
 mod browsers;
+mod clients;
 mod delivery;
 mod discovery;
 mod history;
@@ -27,7 +28,7 @@ pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{delivery::*, store::*};
+pub(crate) use self::{clients::*, delivery::*, store::*};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

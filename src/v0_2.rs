@@ -66,6 +66,7 @@ macro_rules! twins {
 pub(crate) mod api;
 pub(crate) mod cli;
 pub(crate) mod config;
+pub(crate) mod ctl;
 mod handle;
 pub(crate) mod json;
 pub(crate) mod limits;

@@ -3,7 +3,7 @@
 
 use argh::{ArgsInfo, FromArgs};
 
-pub(crate) use super::{node::NodeCommand, table::NodeOptions, *};
+pub(crate) use super::{node::NodeCommand, pubsub::Subscribe, table::NodeOptions, *};
 
 /// Rooms between machines behind home routers, without a server.
 #[derive(ArgsInfo, FromArgs, Debug)]

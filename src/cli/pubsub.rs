@@ -4,7 +4,7 @@ use argh::{ArgsInfo, FromArgs};
 
 /// Send messages to a room: the given text, or else each line of standard input that is not empty. With a subject, as
 /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
-/// command runs a node until it ends.
+/// command runs a node until it ends. The exit code is 4 if a member that is connected did not get all messages.
 #[derive(ArgsInfo, FromArgs, Clone, Debug)]
 #[argh(subcommand, name = "pub", help_triggers("-h", "--help"))]
 pub struct Publish {
@@ -54,54 +54,58 @@ pub struct Publish {
 /// long as it takes.
 #[derive(ArgsInfo, FromArgs, Clone, Debug)]
 #[argh(subcommand, name = "sub", help_triggers("-h", "--help"))]
-pub struct Subscribe {
+pub(crate) struct Subscribe {
     /// room whose messages to print, if its name has a slash
     #[argh(option, arg_name = "name")]
-    pub room: Option<String>,
+    pub(crate) room: Option<String>,
 
     /// end after so many messages
     #[argh(option, short = 'n', arg_name = "count")]
-    pub count: Option<String>,
+    pub(crate) count: Option<String>,
 
     /// end after this time; the exit code is 1 if fewer messages than --count came
     #[argh(option, arg_name = "seconds")]
-    pub timeout: Option<String>,
+    pub(crate) timeout: Option<String>,
 
     /// begin with what was said since then, as 2h, 3d or 30m ago
     #[argh(option, arg_name = "time")]
-    pub since: Option<String>,
+    pub(crate) since: Option<String>,
 
     /// begin with the last message of each subject, if it was sent with --retain
     #[argh(switch)]
-    pub last: bool,
+    pub(crate) last: bool,
+
+    /// note in this file what was printed, and go on from there if it exists; then --since and --last have no effect
+    #[argh(option, arg_name = "path")]
+    pub(crate) cursor: Option<String>,
 
     /// print room and author even if the output is not a terminal
     #[argh(switch)]
-    pub names: bool,
+    pub(crate) names: bool,
 
     /// print only what was sent, byte for byte, without line ends
     #[argh(switch)]
-    pub raw: bool,
+    pub(crate) raw: bool,
 
     /// print JSON lines, with the texts as their authors wrote them
     #[argh(switch)]
-    pub json: bool,
+    pub(crate) json: bool,
 
     /// address of a peer to connect to; may be repeated
     #[argh(option, arg_name = "multiaddr")]
-    pub bootstrap: Vec<String>,
+    pub(crate) bootstrap: Vec<String>,
 
     /// be a node with the key in this file, created if it is missing, although another one runs
     #[argh(option, arg_name = "path")]
-    pub identity: Option<String>,
+    pub(crate) identity: Option<String>,
 
     /// socket of the node to use (default: as for `warren ctl`)
     #[argh(option, arg_name = "path")]
-    pub control: Option<String>,
+    pub(crate) control: Option<String>,
 
     /// name of the room, with subjects after a slash or without
     #[argh(positional)]
-    pub words: Vec<String>,
+    pub(crate) words: Vec<String>,
 }
 
 /// Print a line that lets others into a room of the node that runs on this machine: they paste it into `warren run --room`,

@@ -3,6 +3,7 @@
 //! This is a separate process with one thread and one socket, so it uses blocking I/O.
 
 mod client;
+mod cursor_file;
 pub(super) mod display;
 mod fleet;
 mod forward;
@@ -11,14 +12,18 @@ mod mail;
 mod page;
 mod pubsub;
 mod requests;
+mod subscriber;
 pub(super) mod transfers;
 
+pub(crate) use self::subscriber::print_room;
 pub use self::{
     forward::{forward, ssh_command},
     page::page,
-    pubsub::{OwnNode, publish, subscribe},
+    pubsub::{OwnNode, publish},
     requests::{Spawn, ask as request, serve},
 };
+#[cfg(not(test))]
+pub use crate::v0_2::ctl::subscribe;
 
 use std::{
     env, fs, io,
@@ -134,10 +139,10 @@ pub struct RefusedCommand {
 }
 
 impl RefusedCommand {
-    /// No other member is in the room.
-    fn is_alone(&self) -> bool {
+    /// Whether the node has refused with this error code.
+    fn is(&self, code: &str) -> bool {
         let refusal = self.line.as_deref().and_then(json::read);
-        refusal.is_some_and(|refusal| refusal.text("error") == "no_peers")
+        refusal.is_some_and(|refusal| refusal.text("error") == code)
     }
 }
 
@@ -146,7 +151,8 @@ impl CtlError {
         CtlError::NotAllowed { path: path.into(), owner: owner(path) }
     }
 
-    /// 1: the node refused, or a file failed; 2: an argument is invalid; 3: no node answers.
+    /// 1: the node refused, or a file failed; 2: an argument is invalid; 3: no node answers; 4: messages were sent, and did
+    /// not arrive.
     pub fn code(&self) -> u8 {
         match self {
             CtlError::Usage(_) | CtlError::Invite | CtlError::AcceptAndCancel | CtlError::Private(_) => 2,
@@ -160,6 +166,7 @@ impl CtlError {
             | CtlError::Broken(_)
             | CtlError::Gone
             | CtlError::Full(_) => 3,
+            CtlError::Refused(refusal) if refusal.is("undelivered") => 4,
             _ => 1,
         }
     }

@@ -50,8 +50,8 @@ pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
 }
 
 /// `warren sub`.
-pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
-    client(features::CONTROL, || ctl::subscribe(args, own_node))
+pub(crate) fn subscribe(args: cli::current::Subscribe) -> Result<(), Fault> {
+    client(features::CONTROL, || ctl::print_room(args, own_node))
 }
 
 /// `warren forward`.

@@ -4,7 +4,7 @@ use argh::{ArgsInfo, CommandInfo, CommandInfoWithArgs, EarlyExit, FromArgs, SubC
 
 use crate::cli::{
     Ask, Client, Completions, Ctl, Exit, Forward, Id, Invite, Mode, Nat, Needs, NotBuilt, Page, Publish,
-    Serve, Ssh, Subscribe, current, parse_as,
+    Serve, Ssh, current, parse_as,
 };
 
 /// Rooms between machines behind home routers, without a server.
@@ -114,6 +114,61 @@ pub struct NodeOptions {
     pub verbose: u8,
 }
 
+/// Print the messages of a room, one per line, until interrupted: the texts for people, or the data of some subjects, as
+/// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
+/// long as it takes.
+#[derive(ArgsInfo, FromArgs, Clone, Debug)]
+#[argh(subcommand, name = "sub", help_triggers("-h", "--help"))]
+pub struct Subscribe {
+    /// room whose messages to print, if its name has a slash
+    #[argh(option, arg_name = "name")]
+    pub room: Option<String>,
+
+    /// end after so many messages
+    #[argh(option, short = 'n', arg_name = "count")]
+    pub count: Option<String>,
+
+    /// end after this time; the exit code is 1 if fewer messages than --count came
+    #[argh(option, arg_name = "seconds")]
+    pub timeout: Option<String>,
+
+    /// begin with what was said since then, as 2h, 3d or 30m ago
+    #[argh(option, arg_name = "time")]
+    pub since: Option<String>,
+
+    /// begin with the last message of each subject, if it was sent with --retain
+    #[argh(switch)]
+    pub last: bool,
+
+    /// print room and author even if the output is not a terminal
+    #[argh(switch)]
+    pub names: bool,
+
+    /// print only what was sent, byte for byte, without line ends
+    #[argh(switch)]
+    pub raw: bool,
+
+    /// print JSON lines, with the texts as their authors wrote them
+    #[argh(switch)]
+    pub json: bool,
+
+    /// address of a peer to connect to; may be repeated
+    #[argh(option, arg_name = "multiaddr")]
+    pub bootstrap: Vec<String>,
+
+    /// be a node with the key in this file, created if it is missing, although another one runs
+    #[argh(option, arg_name = "path")]
+    pub identity: Option<String>,
+
+    /// socket of the node to use (default: as for `warren ctl`)
+    #[argh(option, arg_name = "path")]
+    pub control: Option<String>,
+
+    /// name of the room, with subjects after a slash or without
+    #[argh(positional)]
+    pub words: Vec<String>,
+}
+
 /// Parses the whole command line, without the program's name.
 pub fn parse(args: &[String]) -> Result<Warren, Exit> {
     parse_as(args)
@@ -176,6 +231,13 @@ fn without_loss(given: &current::NodeOptions) -> Result<Box<NodeOptions>, String
     match lost.concat().first() {
         Some(name) => Err(format!("Unrecognized argument: --{name}")),
         None => Ok(Box::new(options)),
+    }
+}
+
+twins! {
+    struct Subscribe, current::Subscribe {
+        room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
+        cursor: None
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::{io, net::SocketAddr};
 
-use super::{cli::NodeOptions, node::StartError};
+use super::{
+    cli::{NodeOptions, Subscribe},
+    node::StartError,
+};
 use crate::{
     cli,
     config::ConfigError,
@@ -95,8 +98,8 @@ pub fn publish(args: cli::Publish) -> Result<(), Failure> {
 }
 
 /// `warren sub`.
-pub fn subscribe(args: cli::Subscribe) -> Result<(), Failure> {
-    Ok(clients::subscribe(args)?)
+pub fn subscribe(args: Subscribe) -> Result<(), Failure> {
+    Ok(clients::subscribe(args.into())?)
 }
 
 /// `warren forward`.

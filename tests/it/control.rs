@@ -409,7 +409,8 @@ fn nested_brackets_are_bad_json() {
 
 #[test]
 fn a_client_that_does_not_read_blocks_no_other() {
-    let (mut ada, path) = steered("ada", &[]);
+    // A larger history would make up for all.
+    let (mut ada, path) = steered("ada", &["--keep-bytes", "256K"]);
     let mut bob = Node::beside(&ada, "bob", &[]);
     bob.meets(&ada);
     ada.meets(&bob);

@@ -9,6 +9,8 @@ mod browsers;
 mod chat;
 #[cfg(feature = "control")]
 mod control;
+#[cfg(feature = "control")]
+mod cursors;
 mod dead_link;
 mod discovery;
 mod docs;

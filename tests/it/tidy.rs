@@ -46,7 +46,7 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
             subcommand = None;
         } else if line.starts_with("#[argh(option") || line.starts_with("#[argh(switch") {
             is_option = true;
-        } else if let Some(field) = line.strip_prefix("pub ")
+        } else if let Some(field) = line.strip_prefix("pub ").or(line.strip_prefix("pub(crate) "))
             && std::mem::take(&mut is_option)
             && let Some(subcommand) = subcommand
         {

@@ -18,7 +18,7 @@ _warren() {
             continue
         fi
         case $word in
-        --accept | --accept-files | --allow | --allow-files | --allow-forward | --allow-origin | --author-rate | --bootstrap | --cancel | --circuit-mib | --circuit-minutes | --config | --control | --count | --deny | --dht | --external | --file | --fleet | --from | --history | --identity | --identity-out | --jobs | --keep | --keep-bytes | --key-type | --lan | --listen | --log-format | --mailbox | --mailbox-for | --max-circuits | --max-circuits-per-peer | --max-reservations | --metrics | --mqtt | --mqtt-room | --mqtt-users | --network-mib | --nick | --operator | --peer | --port | --publish | --relay | --room | --room-file | --secret-key-seed | --since | --state-dir | --stun-server | --timeout | --udp-port | --wait | --web) skip=yes; continue ;;
+        --accept | --accept-files | --allow | --allow-files | --allow-forward | --allow-origin | --author-rate | --bootstrap | --cancel | --circuit-mib | --circuit-minutes | --config | --control | --count | --cursor | --deny | --dht | --external | --file | --fleet | --from | --history | --identity | --identity-out | --jobs | --keep | --keep-bytes | --key-type | --lan | --listen | --log-format | --mailbox | --mailbox-for | --max-circuits | --max-circuits-per-peer | --max-reservations | --metrics | --mqtt | --mqtt-room | --mqtt-users | --network-mib | --nick | --operator | --peer | --port | --publish | --relay | --room | --room-file | --secret-key-seed | --since | --state-dir | --stun-server | --timeout | --udp-port | --wait | --web) skip=yes; continue ;;
         -*) continue ;;
     esac
     case "${path:+$path }$word" in 'run' | 'relay' | 'id' | 'nat' | 'ctl' | 'ctl overview' | 'ctl status' | 'ctl peers' | 'ctl rooms' | 'ctl history' | 'ctl send' | 'ctl listen' | 'ctl msg' | 'ctl inbox' | 'ctl send-file' | 'ctl files' | 'ctl join' | 'ctl leave' | 'ctl remove' | 'ctl connect' | 'ctl disconnect' | 'ctl mute' | 'ctl nick' | 'ctl nat' | 'ctl reload' | 'ctl quit' | 'invite' | 'page' | 'pub' | 'sub' | 'ssh' | 'forward' | 'serve' | 'ask' | 'completions') path="${path:+$path }$word" ;; esac
@@ -54,6 +54,7 @@ _warren() {
         'pub:--file') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'pub:--identity') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'pub:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
+        'sub:--cursor') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'sub:--identity') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'sub:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
         'ssh:--control') compopt -o filenames; COMPREPLY=($(compgen -f -- "$current")); return ;;
@@ -93,7 +94,7 @@ _warren() {
         'invite') COMPREPLY=($(compgen -W '--help --private --owner --keeper --revoke --control' -- "$current")) ;;
         'page') COMPREPLY=($(compgen -W '--help --private --control' -- "$current")) ;;
         'pub') COMPREPLY=($(compgen -W '--help --room --retain --file --wait --keep-going --json --bootstrap --identity --control' -- "$current")) ;;
-        'sub') COMPREPLY=($(compgen -W '--help --room --count --timeout --since --last --names --raw --json --bootstrap --identity --control' -- "$current")) ;;
+        'sub') COMPREPLY=($(compgen -W '--help --room --count --timeout --since --last --cursor --names --raw --json --bootstrap --identity --control' -- "$current")) ;;
         'ssh') COMPREPLY=($(compgen -W '--help --bootstrap --control' -- "$current")) ;;
         'forward') COMPREPLY=($(compgen -W '--help --stdio --bootstrap --control' -- "$current")) ;;
         'serve') COMPREPLY=($(compgen -W '--help --from --jobs --timeout --control' -- "$current")) ;;

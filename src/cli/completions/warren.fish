@@ -215,6 +215,7 @@ complete -c warren -n '__fish_seen_subcommand_from sub; and not __fish_seen_subc
 complete -c warren -n '__fish_seen_subcommand_from sub; and not __fish_seen_subcommand_from ctl' -l timeout -x -d 'end after this time'
 complete -c warren -n '__fish_seen_subcommand_from sub; and not __fish_seen_subcommand_from ctl' -l since -x -d 'begin with what was said since then, as 2h, 3d or 30m ago'
 complete -c warren -n '__fish_seen_subcommand_from sub; and not __fish_seen_subcommand_from ctl' -l last -d 'begin with the last message of each subject, if it was sent with --retain'
+complete -c warren -n '__fish_seen_subcommand_from sub; and not __fish_seen_subcommand_from ctl' -l cursor -r -F -d 'note in this file what was printed, and go on from there if it exists'
 complete -c warren -n '__fish_seen_subcommand_from sub; and not __fish_seen_subcommand_from ctl' -l names -d 'print room and author even if the output is not a terminal'
 complete -c warren -n '__fish_seen_subcommand_from sub; and not __fish_seen_subcommand_from ctl' -l raw -d 'print only what was sent, byte for byte, without line ends'
 complete -c warren -n '__fish_seen_subcommand_from sub; and not __fish_seen_subcommand_from ctl' -l json -d 'print JSON lines, with the texts as their authors wrote them'

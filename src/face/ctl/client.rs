@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use async_signal::Signals;
 use rustix::{
     event::{PollFd, PollFlags, Timespec},
     io::Errno,
@@ -39,12 +40,24 @@ pub(super) struct ControlClient {
     pub(super) patience: Duration,
     /// The longest line.
     pub(super) line_bytes: usize,
+    /// These end a wait, instead of the process.
+    pub(super) signals: Option<Signals>,
 }
 
 /// A line from the node, and its JSON value.
 pub(super) struct ReceivedLine {
     pub(super) line: String,
     pub(super) value: JsonValue,
+}
+
+/// What a client waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited {
+    /// Bytes from the node.
+    Node,
+    /// Room in the output.
+    Output,
+    OutputDespiteSignals,
 }
 
 impl ControlClient {
@@ -58,6 +71,7 @@ impl ControlClient {
             room: None,
             patience: limits::CONTROL_TIMEOUT,
             line_bytes: limits::CONTROL_LINE_BYTES,
+            signals: None,
         }
     }
 
@@ -78,16 +92,31 @@ impl ControlClient {
 
     /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.
     pub(super) fn ask(&mut self, command: &Command) -> Result<ReceivedLine, CtlError> {
-        if let Command::Join(room) | Command::Visit(room) = command {
-            self.room = Some(format!("'{room}'"));
-        }
-        self.asked += 1;
-        self.exchange(json::command_line(command, self.asked), self.asked)
+        self.ask_together(std::slice::from_ref(command))
     }
 
-    /// The same for an upgrade.
+    /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer to the first.
+    pub(super) fn ask_together(&mut self, commands: &[Command]) -> Result<ReceivedLine, CtlError> {
+        let (mut lines, first) = (String::new(), self.asked + 1);
+        for command in commands {
+            if let Command::Join(room) | Command::Visit(room) = command {
+                self.room = Some(format!("'{room}'"));
+            }
+            self.asked += 1;
+            lines += &json::command_line(command, self.asked);
+            lines.push('\n');
+        }
+        self.exchange(&lines, first)
+    }
+
+    /// Waits for the answer to a later one of these. `after`: how many commands follow it.
+    pub(super) fn answer_before(&mut self, after: u32) -> Result<ReceivedLine, CtlError> {
+        self.answer(self.asked - after, Instant::now())
+    }
+
+    /// Sends an upgrade and waits for its answer.
     pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<ReceivedLine, CtlError> {
-        self.exchange(upgrade.line(), 0)
+        self.exchange(&(upgrade.line() + "\n"), 0)
     }
 
     /// The connection after an upgrade, without time limits.
@@ -98,10 +127,10 @@ impl ControlClient {
     }
 
     /// Clients that upgrade come in bursts, and soon make way. So a first line that is refused for them is tried again.
-    fn exchange(&mut self, line: String, id: u32) -> Result<ReceivedLine, CtlError> {
-        let (line, path, began) = (line + "\n", self.path.take(), Instant::now());
+    fn exchange(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
+        let (path, began) = (self.path.take(), Instant::now());
         loop {
-            match (self.exchange_once(&line, id), &path) {
+            match (self.exchange_once(line, id), &path) {
                 (Err(CtlError::Full(_)), Some(path)) if began.elapsed() < limits::CONTROL_PAUSE => {
                     thread::sleep(began.elapsed().min(limits::CONTROL_LOCK));
                     self.stream = Self::connect(path.clone())?.stream;
@@ -116,6 +145,10 @@ impl ControlClient {
         if let Err(e) = self.stream.get_mut().write_all(line.as_bytes()) {
             return Err(self.read_refusal().unwrap_or_else(|| broken(e, self.patience)));
         }
+        self.answer(id, began)
+    }
+
+    fn answer(&mut self, id: u32, began: Instant) -> Result<ReceivedLine, CtlError> {
         loop {
             let received = self.read(began)?.ok_or(CtlError::Gone)?;
             let is_answer = received.value.number("id") == Some(id.into());
@@ -140,37 +173,57 @@ impl ControlClient {
         is_full.then(|| CtlError::Full(received.value.text("message").into()))
     }
 
-    /// Waits for the next line; `None` when the reader of `output` has closed it, or at the deadline.
+    /// Waits for the next line; `None` when the reader of `output` has closed it, at a signal, or at the deadline.
     pub(super) fn next_event(
         &mut self,
         output: BorrowedFd<'_>,
         deadline: Option<Instant>,
     ) -> Result<Option<ReceivedLine>, CtlError> {
         // Also while messages come without a pause.
-        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+        if deadline.is_some_and(|deadline| deadline <= Instant::now())
+            || self.stream.buffer().is_empty() && !self.wait(Awaited::Node, output, deadline)?
+        {
             return Ok(None);
         }
-        if self.stream.buffer().is_empty() {
-            let stream = self.stream.get_ref().as_fd();
+        self.read(Instant::now())?.map(Some).ok_or(CtlError::Gone)
+    }
+
+    /// Returns `false` when the reader of `output` has closed it, at a signal, or at the deadline.
+    pub(super) fn wait(
+        &self,
+        awaited: Awaited,
+        output: BorrowedFd<'_>,
+        deadline: Option<Instant>,
+    ) -> Result<bool, CtlError> {
+        let mut fds = [
             // poll(2) always reports a closed reader.
-            let mut fds = [
-                PollFd::from_borrowed_fd(stream, PollFlags::IN),
-                PollFd::from_borrowed_fd(output, PollFlags::empty()),
-            ];
-            loop {
-                let rest = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-                // The time that is left is less than the greatest one.
-                let rest = rest.and_then(|rest| Timespec::try_from(rest).ok());
-                match rustix::event::poll(&mut fds, rest.as_ref()) {
-                    Ok(0) => return Ok(None),
-                    Err(Errno::INTR) => {}
-                    Err(e) => return Err(CtlError::Broken(e.into())),
-                    Ok(_) if fds[1].revents().intersects(PollFlags::ERR) => return Ok(None),
-                    Ok(_) => break,
+            PollFd::from_borrowed_fd(output, PollFlags::empty()),
+            match awaited {
+                Awaited::Node => PollFd::new(self.stream.get_ref(), PollFlags::IN),
+                Awaited::Output | Awaited::OutputDespiteSignals => {
+                    PollFd::from_borrowed_fd(output, PollFlags::OUT)
+                }
+            },
+            match &self.signals {
+                Some(signals) if awaited != Awaited::OutputDespiteSignals => {
+                    PollFd::from_borrowed_fd(signals.as_fd(), PollFlags::IN)
+                }
+                _ => PollFd::from_borrowed_fd(output, PollFlags::empty()),
+            },
+        ];
+        loop {
+            let rest = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            // The time that is left is less than the greatest one.
+            let rest = rest.and_then(|rest| Timespec::try_from(rest).ok());
+            match rustix::event::poll(&mut fds, rest.as_ref()) {
+                Err(Errno::INTR) => {}
+                Err(e) => return Err(CtlError::Broken(e.into())),
+                Ok(ready) => {
+                    let is_closed = fds[0].revents().contains(PollFlags::ERR);
+                    return Ok(ready > 0 && !is_closed && !fds[2].revents().contains(PollFlags::IN));
                 }
             }
         }
-        self.read(Instant::now())?.map(Some).ok_or(CtlError::Gone)
     }
 
     /// Reads a line, however slowly it comes within the patience since `began`; `None` at the end.

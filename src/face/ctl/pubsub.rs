@@ -1,29 +1,21 @@
-//! `warren pub` and `warren sub`: messages of one room, one per line, through a running node or one in this process.
+//! `warren pub`, and what it shares with `warren sub`: both use a running node, or else one in this process.
 
 use std::{
     fs::File,
-    io::{self, Read as _},
-    os::{fd::AsFd, unix::net::UnixStream},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    io::Read as _,
+    os::unix::net::UnixStream,
+    time::{Duration, Instant},
 };
 
 use libp2p::Multiaddr;
-use tinyjson::JsonValue;
 
-use super::{
-    CtlError, InputLines, address,
-    client::{ControlClient, ReceivedLine},
-    display, existing_sockets, print, print_json,
-};
+use super::{CtlError, InputLines, address, client::ControlClient, existing_sockets, print_json};
 use crate::{
-    api::current::{Command, Earlier},
-    base64,
-    cli::{Publish, Subscribe},
-    config,
-    face::{json::Reading, local_time, text::one_line},
+    api::current::Command,
+    cli::Publish,
     limits,
-    rooms::{Content, Data, Invitation, Pattern, Room, Subject},
-    standard_streams::{print_error, write},
+    rooms::{Content, Data, Invitation, Room, Subject},
+    standard_streams::print_error,
 };
 
 /// The node that a command needs if none runs.
@@ -42,7 +34,7 @@ pub(super) type Start = fn(OwnNode) -> Result<UnixStream, String>;
 /// Sends the given text, or each line of standard input.
 ///
 /// # Errors
-/// The first line that could not be sent; with `--keep-going`, that there were some.
+/// The first line that could not be sent; with `--keep-going`, that there were some. Or that sent lines did not arrive.
 pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
     let Target { room, path, words, addrs } = target(args.room, args.words)?;
     let subject = path.map(|path| path.parse()).transpose()?;
@@ -61,6 +53,14 @@ pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
         None if words.is_empty() => publisher.send_lines(args.keep_going),
         None => publisher.send(words.join(" ").into()),
     };
+    let result = match result {
+        Ok(()) => publisher.confirm(),
+        Err(unsent @ CtlError::Unsent { .. }) => {
+            publisher.confirm().unwrap_or_else(|e| print_error(&e.to_string()));
+            Err(unsent)
+        }
+        failed => failed,
+    };
     if is_own {
         end(publisher.client);
     }
@@ -68,7 +68,7 @@ pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
 }
 
 /// Ends the node of this process, which says goodbye. It may have ended already.
-fn end(mut client: ControlClient) {
+pub(super) fn end(mut client: ControlClient) {
     let _ = client.ask(&Command::Quit);
 }
 
@@ -110,6 +110,22 @@ impl Publisher {
         if failed > 0 { Err(CtlError::Unsent { failed, sent: self.sent }) } else { Ok(()) }
     }
 
+    /// Waits until the node's neighbours have what was sent.
+    fn confirm(&mut self) -> Result<(), CtlError> {
+        if self.sent == 0 {
+            return Ok(());
+        }
+        // The node takes the command only when the last line has left its queue.
+        self.client.patience += limits::PUBLISH_PATIENCE;
+        let lines = self.sent.try_into().unwrap_or(u32::MAX);
+        match self.client.ask(&Command::Confirm { room: Some(self.room.clone()), lines }) {
+            // A node of 0.2 cannot tell.
+            Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Ok(()),
+            Err(e) if self.is_json => print_json(Err(e)),
+            answer => answer.map(drop),
+        }
+    }
+
     /// Sends a text, or data, as soon as there is a receiver.
     fn send(&mut self, bytes: Vec<u8>) -> Result<(), CtlError> {
         let content = match self.subject.clone() {
@@ -120,7 +136,7 @@ impl Publisher {
         let give_up = Instant::now() + self.wait;
         loop {
             let answer = self.client.ask(&command);
-            let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is_alone());
+            let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
             if is_alone && Instant::now() < give_up {
                 std::thread::sleep(limits::PUBLISH_RETRY);
                 continue;
@@ -139,177 +155,18 @@ impl Publisher {
     }
 }
 
-/// Prints the messages of a room.
-///
-/// # Errors
-/// Fewer messages than asked for came in time, or the node has ended.
-pub fn subscribe(args: Subscribe, start: Start) -> Result<(), CtlError> {
-    let Target { room, path, words, addrs } = target(args.room, args.words)?;
-    if let Some(word) = words.first() {
-        return Err(CtlError::Word(word.clone()));
-    }
-    let pattern: Option<Pattern> = path.map(|path| path.parse()).transpose()?;
-    if args.last && pattern.is_none() {
-        return Err(CtlError::NoSubject("last"));
-    }
-    let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
-    let count = args.count.as_deref().map(|value| number("count", value)).transpose()?;
-    let deadline = seconds("timeout", args.timeout.as_deref())?.map(|timeout| Instant::now() + timeout);
-    let (mut client, is_own) = open(args.control, own, start)?;
-    let since = args.since.map(|value| config::time(&value).ok_or(CtlError::Since(value))).transpose()?;
-    let is_terminal = super::is_terminal();
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let mut printer = Printer {
-        room,
-        pattern,
-        has_last: args.last,
-        has_names: args.names || is_terminal,
-        is_json: args.json,
-        is_terminal,
-        since: now.saturating_sub(since.unwrap_or_default()).as_millis() as f64,
-        has_since: since.is_some(),
-        is_raw: args.raw,
-        earlier: Vec::new(),
-        printed: 0,
-    };
-    let result = printer.print_messages(&mut client, count, deadline);
-    match (is_own, result) {
-        // A signal ended the node, and it said goodbye.
-        (true, Err(CtlError::Gone)) => Ok(()),
-        (true, result) => {
-            end(client);
-            result
-        }
-        (false, result) => result,
-    }
-}
-
-/// Prints messages, one per line.
-struct Printer {
-    room: Room,
-    /// Data under these subjects; otherwise texts.
-    pattern: Option<Pattern>,
-    /// Retained messages are printed, however old.
-    has_last: bool,
-    has_names: bool,
-    is_json: bool,
-    /// Messages have their times, and say whether the room is private.
-    is_terminal: bool,
-    /// Messages from before are printed from this time on, in milliseconds since 1970: what a dead connection took along comes as
-    /// such, too.
-    since: f64,
-    has_since: bool,
-    /// Only the bytes are printed, without line ends.
-    is_raw: bool,
-    /// The IDs of those that were printed.
-    earlier: Vec<String>,
-    printed: usize,
-}
-
-impl Printer {
-    /// Prints `count` messages, or all until the deadline.
-    fn print_messages(
-        &mut self,
-        client: &mut ControlClient,
-        count: Option<usize>,
-        deadline: Option<Instant>,
-    ) -> Result<(), CtlError> {
-        client.ask(&Command::Listen { own: false, live: Some(false) })?;
-        client.ask(&Command::Visit(self.room.clone()))?;
-        let last = self.pattern.clone().filter(|_| self.has_last).map(Earlier::Last);
-        let since = || self.pattern.clone().map_or(Earlier::Conversation, Earlier::Data);
-        let since = self.has_since.then(since);
-        for wanted in last.into_iter().chain(since) {
-            let (room, limit) = (Some(self.room.clone()), limits::HISTORY_SHOWN_MOST);
-            let answer = client.ask(&Command::History { room, before: None, limit, wanted })?;
-            let mut messages = answer.value.list("messages").iter();
-            messages.try_for_each(|message| self.print_earlier(message, count))?;
-        }
-        let output = io::stdout();
-        while count.is_none_or(|count| self.printed < count) {
-            let Some(received) = client.next_event(output.as_fd(), deadline)? else {
-                return match (deadline.filter(|deadline| *deadline <= Instant::now()), count) {
-                    (Some(_), Some(count)) => Err(CtlError::Few { received: self.printed, count }),
-                    _ => Ok(()),
-                };
-            };
-            let value = &received.value;
-            match value.text("event") {
-                "message" | "data" if value.has("history") => self.print_earlier(value, count)?,
-                "message" | "said" | "data" if self.is_wanted(value) => self.print(&received)?,
-                "lagged" => {
-                    return Err(CtlError::Lagged(value.number("missed").unwrap_or_default() as usize));
-                }
-                "stopped" => return Err(CtlError::Gone),
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether it belongs to what is subscribed to, and was not printed.
-    fn is_wanted(&self, message: &JsonValue) -> bool {
-        let is_selected = match &self.pattern {
-            None => !message.has("subject"),
-            Some(pattern) => message.has("subject") && pattern.matches(message.text("subject")),
-        };
-        let is_printed = || self.earlier.iter().any(|id| id == message.text("messageId"));
-        is_selected && message.text("room") == self.room.as_str() && !is_printed()
-    }
-
-    fn print(&mut self, ReceivedLine { line, value }: &ReceivedLine) -> Result<(), CtlError> {
-        self.print_message(value, line, || local_time::stamp(SystemTime::now()))
-    }
-
-    /// Prints a message from before, if that is wanted, and once.
-    fn print_earlier(&mut self, message: &JsonValue, count: Option<usize>) -> Result<(), CtlError> {
-        let time = message.number("timeMs").unwrap_or_default();
-        let is_young = time >= self.since;
-        let is_enough = count.is_some_and(|count| self.printed >= count);
-        let is_last = self.has_last && message.has("retain");
-        if is_enough || !self.is_wanted(message) || !(is_young || is_last) {
-            return Ok(());
-        }
-        self.earlier.push(message.text("messageId").to_owned());
-        let line = message.stringify().unwrap_or_default();
-        self.print_message(message, &line, || local_time::date(time as u64))
-    }
-
-    fn print_message(
-        &mut self,
-        message: &JsonValue,
-        line: &str,
-        time: impl FnOnce() -> String,
-    ) -> Result<(), CtlError> {
-        self.printed += 1;
-        if self.is_raw {
-            let bytes = base64::decode(message.text("bytes")).filter(|_| message.has("bytes"));
-            let bytes = bytes.as_deref().unwrap_or(message.text("text").as_bytes());
-            return write(bytes).map_err(CtlError::Stdio);
-        }
-        match (self.is_json, self.has_names) {
-            (true, _) => print(line),
-            (false, true) => {
-                let time = if self.is_terminal { time() } else { String::new() };
-                print(&(time + &one_line(&display::message(message, self.is_terminal))))
-            }
-            (false, false) => print(&one_line(display::words(message))),
-        }
-    }
-}
-
 /// What the command line names.
-struct Target {
-    room: Room,
+pub(super) struct Target {
+    pub(super) room: Room,
     /// What follows a slash behind the room: a subject, or a pattern of them.
-    path: Option<String>,
+    pub(super) path: Option<String>,
     /// What follows that.
-    words: Vec<String>,
+    pub(super) words: Vec<String>,
     /// Members that an invitation names.
-    addrs: Vec<Multiaddr>,
+    pub(super) addrs: Vec<Multiaddr>,
 }
 
-fn target(named: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
+pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
     if let Some(room) = named {
         return Ok(Target { room: room.parse()?, path: None, words, addrs: Vec::new() });
     }
@@ -348,7 +205,7 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
 }
 
 /// The given peers, and those of an invitation.
-fn peers(words: Vec<String>, addrs: Vec<Multiaddr>) -> Result<Vec<Multiaddr>, CtlError> {
+pub(super) fn peers(words: Vec<String>, addrs: Vec<Multiaddr>) -> Result<Vec<Multiaddr>, CtlError> {
     words.into_iter().map(address).chain(addrs.into_iter().map(Ok)).collect()
 }
 
@@ -378,7 +235,7 @@ pub(super) fn open(
     Ok((ControlClient::new(stream), true))
 }
 
-fn seconds(option: &'static str, value: Option<&str>) -> Result<Option<Duration>, CtlError> {
+pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Option<Duration>, CtlError> {
     Ok(value
         .map(|value| number(option, value))
         .transpose()?

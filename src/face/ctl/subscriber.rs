@@ -1,0 +1,246 @@
+//! `warren sub`: follows one room, and prints its messages one per line.
+
+use std::{
+    io,
+    time::{Instant, SystemTime, UNIX_EPOCH},
+};
+
+use async_signal::{Signal, Signals};
+use rustix::stdio::stdout;
+use tinyjson::JsonValue;
+
+use super::{
+    CtlError,
+    client::{Awaited, ControlClient, ReceivedLine},
+    cursor_file::CursorFile,
+    display,
+    pubsub::{self, OwnNode, Target},
+};
+use crate::{
+    api::current::{Command, Earlier, Start},
+    base64,
+    cli::current::Subscribe,
+    config,
+    face::{json::Reading, local_time, text::one_line},
+    files, limits, on_thread,
+    rooms::{Pattern, Room},
+    standard_streams::{print_error, write},
+};
+
+/// Prints the messages of a room.
+///
+/// # Errors
+/// Fewer messages than asked for came in time, the cursor file cannot be used, or the node has ended.
+pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start) -> Result<(), CtlError> {
+    let Target { room, path, words, addrs } = pubsub::target(args.room, args.words)?;
+    if let Some(word) = words.first() {
+        return Err(CtlError::Word(word.clone()));
+    }
+    let pattern: Option<Pattern> = path.map(|path| path.parse()).transpose()?;
+    if args.last && pattern.is_none() {
+        return Err(CtlError::NoSubject("last"));
+    }
+    let bootstrap = pubsub::peers(args.bootstrap, addrs)?;
+    let own = OwnNode { is_user: false, bootstrap, identity: args.identity };
+    let count = args.count.as_deref().map(|value| pubsub::number("count", value)).transpose()?;
+    let deadline = pubsub::seconds("timeout", args.timeout.as_deref())?.map(|time| Instant::now() + time);
+    let since = args.since.map(|value| config::time(&value).ok_or(CtlError::Since(value))).transpose()?;
+    let (file, cursor) = args.cursor.map(|path| CursorFile::open(path, &room)).transpose()?.unzip();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let (start, has_last) = match (cursor.flatten(), since) {
+        (Some(cursor), _) => (Start::Cursor(cursor), false),
+        (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), args.last),
+        (None, None) => (Start::Now, args.last),
+    };
+    let (client, is_own) = pubsub::open(args.control, own, start_node)?;
+    let is_terminal = super::is_terminal();
+    let mut subscriber = Subscriber {
+        client,
+        room,
+        pattern,
+        file,
+        count,
+        deadline,
+        has_names: args.names || is_terminal,
+        is_json: args.json && !args.raw,
+        is_terminal,
+        is_raw: args.raw,
+        printed: 0,
+    };
+    let result = subscriber.run(start, has_last);
+    match (is_own, result) {
+        // A signal ended the node, and it said goodbye.
+        (true, Err(CtlError::Gone)) => Ok(()),
+        (true, result) => {
+            pubsub::end(subscriber.client);
+            result
+        }
+        (false, result) => result,
+    }
+}
+
+struct Subscriber {
+    client: ControlClient,
+    room: Room,
+    /// Data under these subjects; otherwise texts.
+    pattern: Option<Pattern>,
+    file: Option<CursorFile>,
+    /// It ends after so many messages.
+    count: Option<usize>,
+    deadline: Option<Instant>,
+    has_names: bool,
+    is_json: bool,
+    /// Messages have their times, and say whether the room is private.
+    is_terminal: bool,
+    /// Only the bytes are printed, without line ends.
+    is_raw: bool,
+    printed: usize,
+}
+
+impl Subscriber {
+    /// `has_last`: it begins with the retained values, however old.
+    fn run(&mut self, start: Start, has_last: bool) -> Result<(), CtlError> {
+        let (room, is_plain) = (Some(self.room.clone()), matches!(start, Start::Now) && self.file.is_none());
+        let mut commands = vec![Command::Visit(self.room.clone())];
+        if let (true, Some(pattern)) = (has_last, self.pattern.clone()) {
+            let (limit, wanted) = (limits::HISTORY_SHOWN_MOST, Earlier::Last(pattern));
+            commands.push(Command::History { room: room.clone(), before: None, limit, wanted });
+        }
+        commands.push(Command::Follow { room, start, has_last });
+        // The last one, since a publisher on this node may be waiting for it.
+        commands.push(Command::Listen { own: false, live: Some(false) });
+        self.client.ask_together(&commands)?;
+        let last = if has_last { self.client.answer_before(2)?.value } else { JsonValue::Null };
+        let is_following = match (self.client.answer_before(1), &mut self.file) {
+            (Ok(answer), Some(file)) => {
+                file.begin(answer.value.text("cursor"))?;
+                self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
+                true
+            }
+            // The node is of 0.2: a package was upgraded, and its service still runs.
+            (Err(CtlError::Refused(refusal)), _) if refusal.is("bad_command") => match is_plain {
+                true => false,
+                false => {
+                    return Err(CtlError::Failed(
+                        "the node is too old for --since and --cursor; restart it".into(),
+                    ));
+                }
+            },
+            (answer, _) => answer.map(|_| true)?,
+        };
+        let last = last.list("messages");
+        let mut goes_on = true;
+        for message in last {
+            goes_on = goes_on
+                && self.wants_more()
+                && self.print(message, &message.stringify().unwrap_or_default())?;
+        }
+        while goes_on && self.wants_more() {
+            goes_on = match self.client.next_event(stdout(), self.deadline)? {
+                Some(event) => self.on_event(&event, is_following, last)?,
+                None => false,
+            };
+        }
+        match (self.deadline, self.count) {
+            (Some(deadline), Some(count)) if self.wants_more() && deadline <= Instant::now() => {
+                Err(CtlError::Few { received: self.printed, count })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn wants_more(&self) -> bool {
+        self.count.is_none_or(|count| self.printed < count)
+    }
+
+    /// Returns whether to go on. `last`: the retained values that were printed at first.
+    fn on_event(
+        &mut self,
+        event: &ReceivedLine,
+        is_following: bool,
+        last: &[JsonValue],
+    ) -> Result<bool, CtlError> {
+        let ReceivedLine { line, value } = event;
+        let position = value.text("position");
+        let is_ours = match is_following {
+            true => !position.is_empty() || value.has("unordered"),
+            false => value.text("room") == self.room.as_str() && !value.has("history"),
+        };
+        let is_selected = match &self.pattern {
+            None => !value.has("subject"),
+            Some(pattern) => value.has("subject") && pattern.matches(value.text("subject")),
+        };
+        let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
+        let is_printed = || value.has("retain") && last.iter().any(is_same);
+        let goes_on = match value.text("event") {
+            "message" | "said" | "data" if is_ours && is_selected && !is_printed() => {
+                self.print(value, line)?
+            }
+            "gap" if is_ours && self.is_json => self.write(format!("{line}\n").as_bytes())?,
+            "gap" if is_ours => {
+                print_error(&display::gap(value));
+                true
+            }
+            // What a follower misses this way are other events than those of its room.
+            "lagged" if !is_following => {
+                return Err(CtlError::Lagged(value.number("missed").unwrap_or_default() as usize));
+            }
+            "stopped" => return Err(CtlError::Gone),
+            _ => true,
+        };
+        if let Some(file) = self.file.as_mut().filter(|_| goes_on && !position.is_empty()) {
+            file.advance(position)?;
+        }
+        Ok(goes_on)
+    }
+
+    /// Returns whether the message was printed. `line`: the same in JSON.
+    fn print(&mut self, message: &JsonValue, line: &str) -> Result<bool, CtlError> {
+        let mut bytes: Vec<u8> = match (self.is_raw, self.is_json, self.has_names) {
+            (true, ..) if message.has("bytes") => base64::decode(message.text("bytes")).unwrap_or_default(),
+            (true, ..) => message.text("text").into(),
+            (_, true, _) => line.into(),
+            (.., true) => {
+                let time = message.number("timeMs").filter(|_| self.is_terminal);
+                let time = time.map(|time| local_time::date(time as u64)).unwrap_or_default();
+                (time + &one_line(&display::message(message, self.is_terminal))).into()
+            }
+            _ => one_line(display::words(message)).into(),
+        };
+        if !self.is_raw {
+            bytes.push(b'\n');
+        }
+        let is_printed = self.write(&bytes)?;
+        self.printed += usize::from(is_printed);
+        Ok(is_printed)
+    }
+
+    /// Returns whether all was written. A write that blocks would outlast a signal that is caught, so then it waits by itself.
+    fn write(&self, bytes: &[u8]) -> Result<bool, CtlError> {
+        if self.file.is_none() {
+            return write(bytes).map(|()| true).map_err(CtlError::Stdio);
+        }
+        let (mut is_begun, mut give_up) = (false, None);
+        for piece in bytes.chunks(limits::OUTPUT_PIECE_BYTES) {
+            if !self.client.wait(Awaited::Output, stdout(), self.deadline.filter(|_| !is_begun))? {
+                let give_up = *give_up.get_or_insert(Instant::now() + limits::OUTPUT_GRACE);
+                if !is_begun || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
+                    return Ok(false);
+                }
+            }
+            write(piece).map_err(CtlError::Stdio)?;
+            is_begun = true;
+        }
+        Ok(true)
+    }
+}
+
+/// So that no signal ends the process between a line and its position.
+fn catch_signals() -> io::Result<Signals> {
+    // `nohup` has SIGHUP ignored, which is the lowest bit of the mask.
+    let status = files::system_text("/proc/self/status");
+    let ignored = files::system_field(&status, "SigIgn:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
+    let hup = (ignored.unwrap_or(0) & 1 == 0).then_some(Signal::Hup);
+    on_thread::start_reactor()?;
+    Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup))
+}

@@ -1,0 +1,16 @@
+//! Limits of `warren sub --cursor`.
+
+use std::time::Duration;
+
+use super::{CURSOR_AUTHORS, CURSOR_WORD_CHARS};
+
+/// Bytes at which a cursor file is rewritten. That waits for the disk, so it is done once in some 5,000 lines.
+pub(crate) const CURSOR_FILE_BYTES: usize = 256 * 1024;
+
+const _: () = assert!(4 * CURSOR_AUTHORS * CURSOR_WORD_CHARS < CURSOR_FILE_BYTES);
+
+/// Bytes that a pipe takes without blocking once poll(2) has said that it has room: `PIPE_BUF`.
+pub(crate) const OUTPUT_PIECE_BYTES: usize = 4096;
+
+/// How long a signal waits for a reader that has got only a part of a line. Service managers kill after 5 s or more.
+pub(crate) const OUTPUT_GRACE: Duration = Duration::from_secs(3);

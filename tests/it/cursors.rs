@@ -1,0 +1,298 @@
+//! Readers that follow a room get each line once and in order, or are told; and `warren pub` tells what did not arrive.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    ops::Range,
+    os::unix::net::{UnixListener, UnixStream},
+    sync::Arc,
+    thread,
+};
+
+use rustix::process::Signal;
+
+use crate::net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, until};
+
+/// Characters of lines of which 2,000 fill every pipe and queue between a node and its reader.
+const WIDE: usize = 500;
+
+/// A node in the lobby, whose clients find it by their shared directory. It is a receiver for `warren pub`.
+struct Home {
+    dir: Arc<Dir>,
+    node: Node,
+}
+
+impl Home {
+    fn new(name: &str, options: &[&str]) -> Self {
+        Self::start_in(Arc::new(Dir::new()), name, options)
+    }
+
+    fn start_in(dir: Arc<Dir>, name: &str, options: &[&str]) -> Self {
+        let words = [&["run", "--listen", LOOPBACK, "--no-discovery", "--nick", name], options].concat();
+        Home { node: Node::start_in(dir.clone(), name, &words), dir }
+    }
+
+    fn beside(other: &mut Home, name: &str, options: &[&str]) -> Self {
+        let mut home = Self::new(name, &[&["--bootstrap", &other.node.addr], options].concat());
+        home.node.meets(&other.node);
+        other.node.meets(&home.node);
+        home
+    }
+
+    fn publish(&self, numbers: Range<usize>, width: usize) {
+        let mut publish = Program::start("pub", &self.dir, &["pub", "lobby"]);
+        publish.write(lines(numbers, width));
+        publish.close_input();
+        assert_eq!(publish.ends_within(PATIENCE), Some(0));
+    }
+
+    fn sub(&self, options: &[&str]) -> Program {
+        Program::start("sub", &self.dir, &[&["sub", "lobby"], options].concat())
+    }
+
+    fn read(&self, options: &[&str]) -> Ended {
+        finish(&self.dir, &[&["sub", "lobby"], options].concat())
+    }
+
+    /// The path of a cursor file that begins now.
+    fn cursor(&self) -> String {
+        let path = self.dir.path("cursor");
+        assert_eq!(self.read(&["--cursor", &path, "--timeout", "0"]).code, Some(0));
+        path
+    }
+}
+
+fn lines(numbers: Range<usize>, width: usize) -> String {
+    numbers.map(|number| format!("{number:0width$}\n")).collect()
+}
+
+fn numbers(text: &str) -> Vec<usize> {
+    text.lines().map(|line| line.parse().expect("a number")).collect()
+}
+
+/// Reads up to `most` lines.
+fn take(sub: &mut Program, most: usize) -> Vec<usize> {
+    std::iter::from_fn(|| sub.next_line()).take(most).map(|line| line.parse().expect("a number")).collect()
+}
+
+#[track_caller]
+fn assert_run(found: &[usize], expected: Range<usize>) {
+    let wrong = found.iter().zip(expected.clone()).find(|(found, expected)| *found != expected);
+    assert_eq!((wrong, found.len()), (None, expected.len()));
+}
+
+#[test]
+fn since_has_no_most_lines() {
+    let ada = Home::new("ada", &[]);
+    ada.publish(0..2000, 1);
+    let words = ["sub", "lobby", "--since", "1h", "-n", "2000"];
+    assert_run(&numbers(&finish(&ada.dir, &words).stdout), 0..2000);
+    let own = finish(&Dir::new(), &[&words[..], &["--bootstrap", &ada.node.addr]].concat());
+    assert_run(&numbers(&own.stdout), 0..2000);
+}
+
+#[test]
+fn a_newcomer_reads_in_order() {
+    let mut ada = Home::new("ada", &[]);
+    let bob = Home::beside(&mut ada, "bob", &[]);
+    ada.publish(0..400, 1);
+    let mut eve = Node::beside(&ada.node, "eve", &["--bootstrap", &bob.node.addr]);
+    let read: Vec<usize> = (0..400).flat_map(|_| numbers(eve.event("message").text("text"))).collect();
+    assert_run(&read, 0..400);
+}
+
+#[test]
+fn a_slow_reader_loses_nothing() {
+    let mut ada = Home::new("ada", &[]);
+    let bob = Home::beside(&mut ada, "bob", &[]);
+    let mut sub = bob.sub(&["--since", "1h", "-n", "2000"]);
+    ada.publish(0..1, WIDE);
+    assert_eq!(take(&mut sub, 1), [0]);
+    sub.pause(true);
+    ada.publish(1..2000, WIDE);
+    sub.pause(false);
+    assert_run(&take(&mut sub, 2000), 1..2000);
+    assert_eq!((sub.ends_within(PATIENCE), sub.log().as_str()), (Some(0), ""));
+}
+
+#[test]
+fn a_reader_goes_on_where_it_ended() {
+    let ada = Home::new("ada", &[]);
+    ada.publish(9000..9001, 1);
+    let cursor = ada.cursor();
+    ada.publish(0..3000, WIDE);
+    let mut read = numbers(&ada.read(&["--cursor", &cursor, "--since", "1h", "-n", "7"]).stdout);
+    for signal in [Signal::TERM, Signal::INT, Signal::HUP, Signal::KILL] {
+        let mut sub = ada.sub(&["--cursor", &cursor]);
+        let first = take(&mut sub, 1);
+        // The signal has to end it even if nobody reads.
+        sub.pause(true);
+        let second = ada.read(&["--cursor", &cursor]);
+        assert!(second.code == Some(1) && second.stderr.contains("another 'warren sub'"), "{second:?}");
+        sub.signal(signal);
+        assert_eq!(sub.ends_within(PATIENCE), (signal != Signal::KILL).then_some(0));
+        sub.pause(false);
+        read.extend(first.into_iter().chain(take(&mut sub, 3000)));
+    }
+    ada.publish(3000..3001, 1);
+    let mut sub = ada.sub(&["--cursor", &cursor]);
+    let next = take(&mut sub, 1)[0];
+    // What `kill -9` may cost.
+    read.pop_if(|last| *last == next);
+    read.push(next);
+    read.extend(take(&mut sub, 3000 - next));
+    assert_run(&read, 0..3001);
+}
+
+#[test]
+fn lines_that_are_not_wanted_move_the_cursor() {
+    let ada = Home::new("ada", &[]);
+    let cursor = ada.cursor();
+    ada.publish(0..3, 1);
+    finish(&ada.dir, &["pub", "lobby/door", "open"]);
+    ada.publish(3..4, 1);
+    assert_eq!(finish(&ada.dir, &["sub", "lobby/#", "--cursor", &cursor, "-n", "1"]).stdout, "open\n");
+    assert_eq!(ada.read(&["--cursor", &cursor, "-n", "1"]).stdout, "3\n");
+    let before = fs::read(&cursor).expect("there");
+    let other = finish(&ada.dir, &["sub", "attic", "--cursor", &cursor]);
+    assert!(other.code == Some(1) && other.stderr.contains("'warren cursor 1 lobby'"), "{other:?}");
+    assert_eq!(fs::read(&cursor).expect("there"), before);
+}
+
+#[test]
+fn a_cursor_outlasts_its_node() {
+    let mut ada = Home::new("ada", &[]);
+    let Home { dir, mut node } = Home::beside(&mut ada, "bob", &[]);
+    let cursor = dir.path("cursor");
+    let mut sub = Program::start("sub", &dir, &["sub", "lobby", "--since", "1h", "--cursor", &cursor]);
+    ada.publish(0..100, 1);
+    assert_run(&take(&mut sub, 100), 0..100);
+    node.program.signal(Signal::KILL);
+    node.program.ends_within(PATIENCE);
+    assert_eq!(sub.ends_within(PATIENCE), Some(3));
+    ada.node.event_of("peer_disconnected", &node.peer);
+    ada.publish(100..200, 1);
+    let bob = Home::start_in(dir, "bob", &["--bootstrap", &ada.node.addr]);
+    let mut sub = bob.sub(&["--cursor", &cursor]);
+    ada.publish(200..300, 1);
+    assert_run(&take(&mut sub, 200), 100..300);
+}
+
+#[test]
+fn gaps_add_up_to_what_is_missing() {
+    let mut ada = Home::new("ada", &["--keep-bytes", "64K"]);
+    let bob = Home::beside(&mut ada, "bob", &["--keep-bytes", "64K"]);
+    // A cursor counts an author's lines from the first one that it knows of.
+    ada.publish(0..1, 1);
+    assert_eq!(bob.read(&["--since", "1h", "-n", "1"]).stdout, "0\n");
+    let (cursor, copy) = (bob.cursor(), bob.dir.path("copy"));
+    fs::copy(&cursor, &copy).expect("copies");
+    ada.publish(0..1000, WIDE);
+    let mut sub = bob.sub(&["--cursor", &cursor, "--json"]);
+    let (mut next, mut missing) = (0, 0);
+    while next < 1000 {
+        let event = Json::parse(&sub.next_line().expect("a line"));
+        assert_eq!(event.text("peerId"), ada.node.peer);
+        if event.text("event") == "gap" {
+            missing += event.number("count") as usize;
+            next += event.number("count") as usize;
+        } else {
+            assert_eq!(numbers(event.text("text")), [next]);
+            next += 1;
+        }
+    }
+    assert!(next == 1000 && (800..1000).contains(&missing), "{missing} of {next}");
+    let plain = bob.read(&["--cursor", &copy, "-n", "1"]);
+    assert_eq!(numbers(&plain.stdout), [missing]);
+    assert!(plain.stderr.contains(&format!("[lobby] {missing} messages from ada")), "{plain:?}");
+}
+
+#[test]
+fn a_program_follows_and_resumes() {
+    let (mut ada, mut bob) = crate::net::pair();
+    ada.say("0");
+    bob.hear("0");
+    bob.program.write("{\"cmd\":\"follow\",\"since\":0}\n");
+    let answer = bob.wait("the answer", |event| event.has("cursor") || event.has("position"));
+    assert_eq!((answer.text("cmd"), answer.text("room")), ("follow", "lobby"), "it precedes the events");
+    let first = bob.hear("0");
+    assert!(first.has("position"), "{first:?}");
+    ada.say("1");
+    assert!(bob.hear("1").has("position"));
+    ada.done("confirm", &[]);
+
+    // A cursor means the same at every member.
+    let mut eve = Node::beside(&ada, "eve", &["--live"]);
+    eve.done("follow", &[("cursor", &format!("{} {}", answer.text("cursor"), first.text("position")))]);
+    assert_eq!(eve.wait("a line", |event| event.has("position")).text("text"), "1");
+    assert_eq!(eve.ask("follow", &[("cursor", "7 milk")]).text("error"), "bad_value");
+    assert_eq!(eve.ask("follow", &[("room", "attic")]).text("error"), "not_in_room");
+}
+
+/// A control socket for one client after the other. It answers `refused` with an error, and all else with `ok`.
+fn stand_in(dir: &Dir, refused: &'static str, code: &'static str) -> String {
+    let path = dir.path("stand-in");
+    let listener = UnixListener::bind(&path).expect("binds");
+    let serve = move |mut stream: &UnixStream| {
+        for line in BufReader::new(stream).lines() {
+            let command = Json::parse(&line?);
+            let id = command.number("id");
+            match command.text("cmd") {
+                cmd if cmd == refused => {
+                    let lines = command.number("lines");
+                    writeln!(
+                        stream,
+                        r#"{{"event":"error","id":{id},"error":"{code}","message":"of {lines}"}}"#
+                    )?
+                }
+                "listen" => writeln!(stream, r#"{{"event":"message","room":"den","text":"hello"}}"#)?,
+                _ => writeln!(stream, r#"{{"event":"ok","id":{id}}}"#)?,
+            }
+        }
+        std::io::Result::Ok(())
+    };
+    // A client may end before it has read all.
+    thread::spawn(move || listener.incoming().flatten().for_each(|stream| _ = serve(&stream)));
+    path
+}
+
+#[test]
+fn what_did_not_arrive_has_its_own_exit_code() {
+    let dir = Dir::new();
+    let control = stand_in(&dir, "confirm", "undelivered");
+    let mut publish = Program::start("pub", &dir, &["pub", "--control", &control, "den"]);
+    publish.write("a\n\nb\n");
+    publish.close_input();
+    assert_eq!((publish.ends_within(PATIENCE), publish.log().as_str()), (Some(4), "warren: of 2\n"));
+    let json = finish(&dir, &["pub", "--control", &control, "--json", "den", "a"]);
+    assert!(json.code == Some(4) && json.stdout.contains("undelivered"), "{json:?}");
+}
+
+#[test]
+fn a_node_of_0_2_still_serves_what_it_can() {
+    let (dir, other) = (Dir::new(), Dir::new());
+    let control = stand_in(&dir, "follow", "bad_command");
+    assert_eq!(finish(&dir, &["sub", "--control", &control, "-n", "1", "den"]).stdout, "hello\n");
+    let since = finish(&dir, &["sub", "--control", &control, "--since", "1h", "den"]);
+    assert!(since.code == Some(1) && since.stderr.contains("restart"), "{since:?}");
+    let control = stand_in(&other, "confirm", "bad_command");
+    let sent = finish(&dir, &["pub", "--control", &control, "--json", "den", "a"]);
+    assert_eq!((sent.code, sent.stdout.lines().count()), (Some(0), 1));
+}
+
+#[test]
+fn a_signal_lets_the_own_node_say_goodbye() {
+    let mut ada = Home::new("ada", &[]);
+    let (dir, cursor) = (Dir::new(), ada.dir.path("cursor"));
+    for (number, signal) in [Signal::TERM, Signal::HUP].into_iter().enumerate() {
+        let words = ["sub", "lobby", "--bootstrap", &ada.node.addr, "--cursor", &cursor];
+        let mut sub = Program::start("sub", &dir, &words);
+        let peer = ada.node.event("member_joined").text("peerId").to_owned();
+        until("the cursor", || fs::read(&cursor).ok().filter(|bytes| !bytes.is_empty()));
+        ada.publish(number..number + 1, 1);
+        assert_eq!(take(&mut sub, 1), [number]);
+        sub.signal(signal);
+        assert_eq!(sub.ends_within(PATIENCE), Some(0));
+        ada.node.event_of("member_left", &peer);
+    }
+}
