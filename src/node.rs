@@ -407,7 +407,8 @@ impl Node {
             Command::Stats => Ok(Answer::Stats(Box::new(self.stats()), self.api.metrics.losses())),
             Command::Status => {
                 self.connections.check_named(&self.swarm, Instant::now());
-                Ok(Answer::Status(self.who_am_i(), Box::new(self.stats()), self.diagnosis()))
+                let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
+                Ok(Answer::Status(self.who_am_i(), stats, self.diagnosis(), budget, self.rooms.reaches()))
             }
             Command::Nat => Ok(Answer::Nat(self.nat_info())),
             Command::Reload => return self.reload(answer),

@@ -11,6 +11,7 @@ use crate::{
     rooms::{
         Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Role, Room,
         cursor::{Cursor, Position},
+        history::Reach,
     },
 };
 
@@ -116,8 +117,8 @@ pub(crate) enum Answer {
     Transfers(Vec<Transfer>),
     /// To [`Command::Stats`], with the lines that the gaps of each room have reported.
     Stats(Box<Stats>, Vec<(Room, u64)>),
-    /// To [`Command::Status`].
-    Status(WhoAmI, Box<Stats>, Diagnosis),
+    /// To [`Command::Status`], with the bytes that all history may take, and how far back that of each room reaches.
+    Status(WhoAmI, Box<Stats>, Diagnosis, Option<usize>, Vec<(Room, Reach)>),
     /// To [`Command::Nat`].
     Nat(NatInfo),
     /// To [`Command::Invite`].

@@ -33,7 +33,7 @@ use crate::{
     },
     base64, features,
     nat_report::NatReport,
-    rooms::{Content, Invitation, Nick, PeerName, Role, Room, is_fragment},
+    rooms::{Content, Invitation, Nick, PeerName, Role, Room, history::Reach, is_fragment},
 };
 
 /// A parsed command, with what its answer repeats.
@@ -168,8 +168,10 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
         Answer::Stats(stats, _) => self::stats(ok, stats),
-        Answer::Status(me, stats, diagnosis) => {
+        Answer::Status(me, stats, diagnosis, budget, reaches) => {
             self::diagnosis(self::stats(who_am_i(ok, me), stats), diagnosis)
+                .maybe_number("keepBytes", budget.map(|bytes| bytes as f64))
+                .array("histories", reaches.iter().map(reach))
         }
         Answer::Nat(info) => nat_info(ok, info),
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
@@ -439,6 +441,16 @@ fn room_info(info: &RoomInfo) -> String {
     let object = Object::new().show("room", &info.room);
     let object = if info.is_private { object.flag("private", true) } else { object };
     object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh).line()
+}
+
+fn reach((room, reach): &(Room, Reach)) -> String {
+    Object::new()
+        .show("room", room)
+        .number("messages", reach.messages)
+        .number("bytes", reach.bytes)
+        .maybe_number("oldestMs", reach.oldest_ms.map(|time| time as f64))
+        .maybe_number("wholeSinceMs", reach.whole_since_ms.map(|time| time as f64))
+        .line()
 }
 
 fn nat_info(object: Object, info: &NatInfo) -> Object {

@@ -166,7 +166,7 @@ async fn notice_solitude(handle: Handle, replies: Sender<Shown>) -> io::Result<(
 async fn status(handle: &Handle) -> (String, Option<String>) {
     let answer = handle.request(Command::Status).await;
     let advice = match &answer {
-        Ok(Answer::Status(.., diagnosis)) if diagnosis.members == 0 => Some(diagnosis.advice.clone()),
+        Ok(Answer::Status(_, _, diagnosis, ..)) if diagnosis.members == 0 => Some(diagnosis.advice.clone()),
         Ok(_) => None,
         Err(refusal) => return (format!("! {refusal}"), None),
     };

@@ -202,6 +202,12 @@ fn gaps_add_up_to_what_is_missing() {
         }
     }
     assert!(next == 1000 && (800..1000).contains(&missing), "{missing} of {next}");
+    let status = Json::parse(&finish(&bob.dir, &["ctl", "status", "--json"]).stdout);
+    let reach = &status.list("histories")[0];
+    assert_eq!((status.number("keepBytes"), reach.number("messages")), (65_536.0, (1000 - missing) as f64));
+    assert!(reach.number("wholeSinceMs") <= reach.number("oldestMs"), "{reach:?}");
+    let status = finish(&bob.dir, &["ctl", "status"]).stdout;
+    assert!(status.contains(" of 65536 bytes") && status.contains(" did not fit"), "{status}");
     let plain = bob.read(&["--cursor", &copy, "-n", "1"]);
     assert_eq!(numbers(&plain.stdout), [missing]);
     assert!(plain.stderr.contains(&format!("[lobby] {missing} messages from ada")), "{plain:?}");

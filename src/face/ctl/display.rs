@@ -133,10 +133,28 @@ fn status(status: &JsonValue) -> String {
         .map(|(name, count)| format!("{count} {name}"))
         .collect();
     row("not shown", or_none(bad.join(", ")));
+    if status.has("keepBytes") {
+        row("history", format!("{} of {} bytes (--keep-bytes)", count("historyBytes"), count("keepBytes")));
+        status.list("histories").iter().for_each(|room| row("history", reach(room)));
+    }
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
     row("advice", status.text("advice").into());
     text.truncate(text.trim_end().len());
+    text
+}
+
+/// How far back a room reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did not fit`.
+fn reach(room: &JsonValue) -> String {
+    let mut text = format!("{}: {} messages", room.text("room"), room.number("messages").unwrap_or_default());
+    for (name, before, after) in
+        [("oldestMs", " since ", ""), ("wholeSinceMs", "; some up to ", " did not fit")]
+    {
+        if let Some(time) = room.number(name) {
+            // Writing to a string cannot fail.
+            let _ = write!(text, "{before}{}{after}", local_time::date(time as u64).trim_end());
+        }
+    }
     text
 }
 
@@ -305,7 +323,10 @@ mod tests {
             members: 0,
             advice: "start it".into(),
         };
-        let text = formatted(Command::Status, Answer::Status(me.clone(), Box::new(stats), diagnosis));
+        let text = formatted(
+            Command::Status,
+            Answer::Status(me.clone(), Box::new(stats), diagnosis, None, Vec::new()),
+        );
         let parts = [
             format!("ada ({})", me.peer),
             format!("listening   /ip4/127.0.0.1/tcp/4001/p2p/{}", me.peer),
