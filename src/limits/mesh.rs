@@ -22,8 +22,14 @@ const _: () = assert!(MESH_DIALLED < MESH[1]);
 /// peers outside of them, so a peer that missed a message gets it this much later. New members are grafted at once.
 pub const GOSSIP_HEARTBEAT: Duration = Duration::from_secs(2);
 
-/// Bytes of one RPC that is accepted: libp2p's default. A peer may put several messages into one.
+/// Bytes of one RPC that is held whole: rust-libp2p's default. A longer one is read field by field, and a longer field is
+/// skipped.
 pub const GOSSIP_RPC_BYTES: usize = 64 * 1024;
+
+/// Bytes of an RPC that is read at all. A peer that sends a longer one loses its connection.
+///
+/// go-libp2p sends up to 1 MiB. js-libp2p puts all messages that one RPC requests into one answer, and accepts 4 MiB itself.
+pub(crate) const GOSSIP_LONG_RPC_BYTES: usize = 4 * 1024 * 1024;
 
 const _: () = assert!(GOSSIP_RPC_BYTES >= 3 * ENVELOPE_BYTES);
 
@@ -154,3 +160,6 @@ pub const STREAM_TRIES: u8 = 5;
 
 /// For a peer to notice that one of its connections has ended, and to open a stream on the other one. Unit: time.
 pub const STREAM_EXPECTED: Duration = Duration::from_secs(1);
+
+/// For a peer to replace a stream that was reset. Then its connection is closed: js-libp2p would stay silent on it. Unit: time.
+pub(crate) const STREAM_REPLACED: Duration = Duration::from_secs(10);

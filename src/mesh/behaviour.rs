@@ -11,8 +11,8 @@ use libp2p::{
     Multiaddr, PeerId,
     core::{Endpoint, transport::PortUse},
     swarm::{
-        ConnectionClosed, ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, NotifyHandler,
-        ToSwarm, behaviour::ConnectionEstablished,
+        CloseConnection, ConnectionClosed, ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour,
+        NotifyHandler, ToSwarm, behaviour::ConnectionEstablished,
     },
 };
 use warren_timer::Delay;
@@ -25,15 +25,16 @@ use super::{
 pub struct Behaviour {
     router: Router,
     timer: Delay,
-    /// Peers that had several connections a moment ago, and have one now.
-    narrowed: Vec<PeerId>,
+    /// Peers that this node may not hear. With a connection: its stream cannot be read. Without: the peer had several
+    /// connections a moment ago, and has one now.
+    unheard: Vec<(PeerId, Option<ConnectionId>)>,
 }
 
 impl Behaviour {
     /// `is_signed`: see [`Router::with_signatures`].
     pub fn new(is_signed: bool) -> Self {
         let router = Router::new(fastrand::u64(..), Instant::now()).with_signatures(is_signed);
-        Behaviour { router, timer: Delay::never(), narrowed: Vec::new() }
+        Behaviour { router, timer: Delay::never(), unheard: Vec::new() }
     }
 }
 
@@ -96,7 +97,7 @@ impl NetworkBehaviour for Behaviour {
             }) => {
                 self.router.on_disconnected(&peer_id, connection_id, now);
                 if remaining_established == 1 {
-                    self.narrowed.push(peer_id);
+                    self.unheard.push((peer_id, None));
                 }
             }
             _ => {}
@@ -113,13 +114,20 @@ impl NetworkBehaviour for Behaviour {
                 log::debug!("{peer} does not support gossipsub on connection {connection}");
                 self.router.on_stream_lost(&peer, connection, true);
             }
+            HandlerEvent::Deaf => {
+                log::debug!("{peer} sends no readable gossipsub on connection {connection}");
+                self.unheard.push((peer, Some(connection)));
+            }
         }
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, HandlerCommand>> {
-        if let Some(peer_id) = self.narrowed.pop() {
+        if let Some((peer_id, connection)) = self.unheard.pop() {
             let (handler, event) = (NotifyHandler::Any, HandlerCommand::ExpectStream);
-            return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event });
+            return Poll::Ready(match connection {
+                Some(id) => ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) },
+                None => ToSwarm::NotifyHandler { peer_id, handler, event },
+            });
         }
         loop {
             let (peer_id, connection, event) = match self.router.poll(Instant::now()) {

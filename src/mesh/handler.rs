@@ -21,7 +21,7 @@ use libp2p::{
 };
 use warren_timer::Delay;
 
-use super::wire::{self, TooLong};
+use super::wire::Splitter;
 use crate::limits;
 
 /// The versions of gossipsub, the latest first.
@@ -33,8 +33,10 @@ const VERSIONS: [StreamProtocol; 3] = [
 
 pub struct Handler {
     inbound: Option<Stream>,
-    /// Bytes of the inbound stream: the beginning of an RPC.
-    received: Vec<u8>,
+    /// What was read of the inbound stream and is not reported yet.
+    received: Splitter,
+    /// The inbound stream was reset, and the peer has to open another one by the time of `expected`.
+    is_reset: bool,
     is_reading: bool,
     outbound: Outbound,
     /// Bytes for the outbound stream.
@@ -81,13 +83,16 @@ pub enum HandlerEvent {
     Lost,
     /// The connection has no gossipsub, or the peer keeps closing its streams.
     Unsupported,
+    /// Nothing more can be read from the peer, which may not know that. The connection has to be closed.
+    Deaf,
 }
 
 impl Handler {
     pub(super) fn new() -> Self {
         Handler {
             inbound: None,
-            received: Vec::new(),
+            received: Splitter::default(),
+            is_reset: false,
             is_reading: true,
             outbound: Outbound::Closed,
             pending: VecDeque::new(),
@@ -155,40 +160,32 @@ impl Handler {
 
     /// Reads what is there, up to about [`limits::STREAM_WRITE`], and reports whole RPCs.
     fn read(&mut self, cx: &mut Context<'_>) {
-        let (mut chunk, mut whole) = ([0; 4096], 0);
-        while let Some(stream) = &mut self.inbound {
-            let Ok(more) = whole_rpcs(&self.received[whole..]) else {
-                log::debug!("a peer sent more than {} bytes in one RPC", limits::GOSSIP_RPC_BYTES);
-                self.inbound = None;
-                break;
-            };
-            whole += more;
-            if !self.is_reading || whole >= limits::STREAM_WRITE {
-                break;
+        let (mut chunk, mut rpcs) = ([0; 4096], Vec::new());
+        let mut is_readable = true;
+        while let Some(stream) = &mut self.inbound
+            && self.is_reading
+            && rpcs.len() < limits::STREAM_WRITE
+            && let Poll::Ready(read) = Pin::new(stream).poll_read(cx, &mut chunk)
+        {
+            match read {
+                // The peer has ended it, and may open another one.
+                Ok(0) => {}
+                Ok(count) if self.received.push(&chunk[..count], &mut rpcs).is_ok() => continue,
+                Ok(_) => is_readable = false,
+                Err(_) => {
+                    (self.is_reset, self.expected) = (true, Some(Delay::new(limits::STREAM_REPLACED)));
+                    cx.waker().wake_by_ref();
+                }
             }
-            match Pin::new(stream).poll_read(cx, &mut chunk) {
-                Poll::Ready(Ok(count)) if count > 0 => self.received.extend_from_slice(&chunk[..count]),
-                // The peer may open another one.
-                Poll::Ready(_) => self.inbound = None,
-                Poll::Pending => break,
-            }
+            (self.inbound, self.received) = (None, Splitter::default());
         }
-        if whole > 0 {
-            let rest = self.received.split_off(whole);
-            let rpcs = std::mem::replace(&mut self.received, rest);
+        if !rpcs.is_empty() {
             self.events.push_back(HandlerEvent::Received(rpcs));
         }
-        if self.inbound.is_none() {
-            self.received = Vec::new();
+        if !is_readable {
+            self.events.push_back(HandlerEvent::Deaf);
         }
     }
-}
-
-/// Bytes of the whole RPCs at the beginning.
-fn whole_rpcs(bytes: &[u8]) -> Result<usize, TooLong> {
-    let mut rest = bytes;
-    while wire::next_rpc(&mut rest, limits::GOSSIP_RPC_BYTES)?.is_some() {}
-    Ok(bytes.len() - rest.len())
 }
 
 impl ConnectionHandler for Handler {
@@ -208,11 +205,13 @@ impl ConnectionHandler for Handler {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionHandlerEvent<Meshsub, (), HandlerEvent>> {
-        if self.expected.take_if(|due| Pin::new(due).poll(cx).is_ready()).is_some()
-            && self.inbound.is_none()
-            && matches!(self.outbound, Outbound::Open(..))
+        if self.expected.take_if(|due| Pin::new(due).poll(cx).is_ready()).is_some() && self.inbound.is_none()
         {
-            self.close_outbound(HandlerEvent::Lost);
+            if self.is_reset {
+                self.events.push_back(HandlerEvent::Deaf);
+            } else if matches!(self.outbound, Outbound::Open(..)) {
+                self.close_outbound(HandlerEvent::Lost);
+            }
         }
         if self.events.is_empty() {
             self.write(cx);
@@ -245,7 +244,7 @@ impl ConnectionHandler for Handler {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, _), ..
             }) => {
-                (self.inbound, self.received) = (Some(stream), Vec::new());
+                (self.inbound, self.received, self.is_reset) = (Some(stream), Splitter::default(), false);
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol: (stream, version),

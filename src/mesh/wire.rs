@@ -19,7 +19,11 @@
 //! ```
 //! Source: libp2p/specs, pubsub/README.md and pubsub/gossipsub (1.0, 1.1, 1.2).
 
+mod splitter;
+
 use std::{ops::Range, time::Duration};
+
+pub(super) use self::splitter::Splitter;
 
 /// The fields of a protobuf message, in the order of their bytes. Ends early at a malformed field.
 #[derive(Clone, Copy)]

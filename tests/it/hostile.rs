@@ -150,7 +150,7 @@ fn envelope(room: &str, text: &str, age: Duration) -> Vec<u8> {
     seal(&Keypair::generate_secp256k1(), &room, &nick, time, &Body::text(text)).expect("signs")
 }
 
-fn fresh(text: &str) -> Vec<u8> {
+pub(crate) fn fresh(text: &str) -> Vec<u8> {
     envelope("lobby", text, Duration::ZERO)
 }
 

@@ -47,6 +47,7 @@ mod pubsub;
 mod quic;
 mod reboot;
 mod repl;
+mod rpcs;
 #[cfg(feature = "default")]
 mod store;
 #[cfg(feature = "autonat")]

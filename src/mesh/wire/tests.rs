@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::limits;
 
 const ID: [u8; 32] = [7; 32];
 
@@ -82,7 +83,83 @@ fn an_rpc_is_split_off_when_it_is_whole() {
     assert_eq!(next_rpc(&mut &[0xff; 10][..], usize::MAX), Err(TooLong));
 }
 
+fn framed(rpc: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write_varint(&mut bytes, rpc.len() as u64);
+    [&bytes, rpc].concat()
+}
+
+/// A field of an RPC: a message with so many bytes of data.
+fn published(size: usize) -> Vec<u8> {
+    let (mut message, mut field) = (Vec::new(), Vec::new());
+    RawMessage { data: &vec![0; size], topic: b"den", ..RawMessage::default() }.encode(&mut message);
+    write_bytes(&mut field, 2, &message);
+    field
+}
+
+/// The sizes of the messages in a stream that arrives in pieces of `step` bytes, and the bytes of its malformed RPCs.
+fn split(stream: &[u8], step: usize) -> Result<(Vec<usize>, usize), TooLong> {
+    let (mut splitter, mut rpcs) = (Splitter::default(), Vec::new());
+    for piece in stream.chunks(step) {
+        splitter.push(piece, &mut rpcs)?;
+        assert!(splitter.held() < limits::GOSSIP_RPC_BYTES + MOST_VARINT);
+    }
+    let (mut rest, mut malformed) = (&rpcs[..], 0);
+    while let Some(rpc) = next_rpc(&mut rest, limits::GOSSIP_RPC_BYTES).expect("short") {
+        malformed += if Fields::read(rpc).is_none() { rpc.len() } else { 0 };
+    }
+    assert!(rest.is_empty());
+    Ok((RawMessage::read_all(&rpcs).map(|message| message.data.len()).collect(), malformed))
+}
+
+#[test]
+fn a_long_rpc_is_read_field_by_field() {
+    let unknown = b"\x48\x85\x01\x49\0\0\0\0\0\0\0\0\x4a\x01x\x4d\0\0\0\0";
+    let long = [&published(12_000).repeat(87)[..], unknown, &published(2)].concat();
+    let stream = [framed(&published(1)), framed(&long), framed(b""), framed(&published(3))].concat();
+    let expected = [&[1][..], &[12_000; 87], &[2, 3]].concat();
+    for step in [1, 7, 4096, stream.len()] {
+        assert_eq!(split(&stream, step), Ok((expected.clone(), 0)), "in steps of {step}");
+    }
+}
+
+#[test]
+fn a_field_that_is_too_long_is_skipped_and_counted() {
+    let long = [published(1), published(200_000), published(2)].concat();
+    for step in [1, 4096, long.len()] {
+        let (sizes, malformed) = split(&[framed(&long), framed(&published(3))].concat(), step).expect("read");
+        assert!(sizes == [1, 2, 3] && malformed > 200_000, "{sizes:?}, {malformed} bytes");
+    }
+}
+
+#[test]
+fn a_malformed_field_ends_a_long_rpc_and_not_the_stream() {
+    // No wire type; a length beyond the RPC; the longest length; a header that the RPC cuts off.
+    for end in [&b"\x0f\x12\x00"[..], b"\x12\x7f", b"\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", b"\x12"] {
+        let long = [&published(40_000).repeat(2), end].concat();
+        for step in [1, 4096] {
+            let read = split(&[framed(&long), framed(&published(3))].concat(), step);
+            assert_eq!(read.expect("read").0, [40_000, 40_000, 3], "{end:?}");
+        }
+    }
+}
+
+#[test]
+fn a_stream_with_an_impossible_length_cannot_be_read() {
+    let start = |length: usize| framed(&vec![0; length])[..MOST_VARINT].to_vec();
+    assert!(split(&start(limits::GOSSIP_LONG_RPC_BYTES), 1).is_ok());
+    assert_eq!(split(&start(limits::GOSSIP_LONG_RPC_BYTES + 1), 1), Err(TooLong));
+    assert_eq!(split(&[0xff; MOST_VARINT], 1), Err(TooLong));
+}
+
 proptest! {
+    #[test]
+    fn any_long_rpc_ends_where_its_length_says(start in proptest::collection::vec(any::<u8>(), 0..40), step in 1..5000_usize) {
+        let long = [start, published(30_000).repeat(3)].concat();
+        let read = split(&[framed(&long), framed(&published(7))].concat(), step);
+        prop_assert_eq!(read.expect("read").0.pop(), Some(7));
+    }
+
     #[test]
     fn messages_survive_their_frames(parts in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..300), 6)) {
         let [from, seqno, signature, key, data, topic] = &parts[..] else { unreachable!() };
