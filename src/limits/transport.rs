@@ -51,6 +51,12 @@ pub const TCP_KEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// just before that starts the time anew: 29 s. An outage of 6 s is always survived, one of 14 s while sending.
 pub const TCP_UNACKED: Duration = Duration::from_secs(14);
 
+/// Bytes that the kernel accepts for a connection beyond those that it has sent. Unit: bytes.
+///
+/// The rest waits in the multiplexer, where streams take turns. So a ping waits for two frames rather than for a whole window,
+/// and the writes to a slow peer move as the peer acknowledges them.
+pub(crate) const TCP_UNSENT_BYTES: u32 = 2 * YAMUX_FRAME_BYTES as u32;
+
 /// Bytes of netlink messages read at once. The kernel makes its messages fit; netlink(7) recommends at least 8192.
 pub const NETLINK_BYTES: usize = 8192;
 

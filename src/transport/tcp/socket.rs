@@ -72,6 +72,8 @@ fn new(addr: SocketAddr) -> io::Result<Socket> {
     }
     // The multiplexer writes whole frames; delaying them has no benefit.
     socket.set_tcp_nodelay(true)?;
+    // A kernel without this option only buffers more.
+    let _ = socket.set_tcp_notsent_lowat(limits::TCP_UNSENT_BYTES);
     // Detection of dead links. With the second option the kernel does not count the unanswered keep-alives.
     let keepalive =
         TcpKeepalive::new().with_time(limits::TCP_KEEP_IDLE).with_interval(limits::TCP_KEEP_INTERVAL);
