@@ -1,4 +1,4 @@
-//! What connections go through in home networks: addresses change, machines have hundreds of them, and keys are copied. Each
+//! What connections go through in home networks: addresses change, machines have hundreds, links are slow, keys are copied. Each
 //! host is on the Internet of a lab, and its number is that of its network.
 
 use std::{
@@ -12,7 +12,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use warren_lab::{
     Lab, Scratch,
-    home::{Home, obstacle},
+    home::{Home, INTERFACE, obstacle},
     kind::Kind,
     node::{Event, Node},
 };
@@ -139,7 +139,7 @@ fn a_relay_with_hundreds_of_addresses_can_be_used() -> Result {
         Home::new(&network.lab, Kind::PortRestricted, "near", 2)?,
     );
     let addrs: Vec<String> =
-        (0..200).map(|n| format!("addr add 172.20.{n}.1/24 dev {}", warren_lab::home::INTERFACE)).collect();
+        (0..200).map(|n| format!("addr add 172.20.{n}.1/24 dev {}", INTERFACE)).collect();
     network.lab.ip(&far.host, &addrs.iter().map(String::as_str).collect::<Vec<_>>())?;
     let (mut relay, addr) = network.start_relay(&far)?;
     for transport in ["tcp", "udp"] {
@@ -171,6 +171,51 @@ fn two_nodes_with_one_key_are_warned_and_stay_connected() -> Result {
     for node in [&mut ada, &mut copy] {
         let is_lost = node.said(|event| event.is("peer_disconnected")).is_some();
         assert!(!is_lost, "{} lost its connection", node.name());
+    }
+    Ok(())
+}
+
+/// ```text
+///   ada ── bob ── 256 kbit/s ── eve
+/// ```
+#[test]
+#[ignore = "needs root, iproute2 and nftables"]
+fn a_member_behind_a_slow_link_loses_nothing() -> Result {
+    // More than queues and windows hold, so that both ada and bob have to wait.
+    const LINES: usize = 500;
+    let text = |number: usize| format!("{number} {}", "x".repeat(4000));
+    let network = Network::new()?;
+    let home = |name, number| Home::new(&network.lab, Kind::Public, name, number);
+    let [first, middle, last] = [home("first", 1)?, home("middle", 2)?, home("last", 3)?];
+    let (mut bob, addr) = network.start_relay(&middle)?;
+    let args = ["run", "--tcp-only", "--no-discovery", "--bootstrap", &addr];
+    let mut eve = network.start(&last, "eve", fastrand::u64(1..), &args)?;
+    eve.members(1)?;
+    let mut ada = network.start(&first, "ada", fastrand::u64(1..), &args)?;
+    ada.members(1)?;
+    ada.send("before")?;
+    eve.wait("the first message", PATIENCE, has_text("before"))?;
+    // Only what bob sends to eve is slow.
+    let tc = |line: &str| -> Result {
+        let done = network.lab.command(&middle.host, Path::new("tc")).args(line.split(' ')).status()?;
+        Ok(done.success().then_some(()).ok_or(format!("tc {line} has failed"))?)
+    };
+    tc(&format!("qdisc add dev {INTERFACE} root handle 1: htb"))?;
+    tc(&format!("class add dev {INTERFACE} parent 1: classid 1:1 htb rate 256kbit"))?;
+    tc(&format!("filter add dev {INTERFACE} parent 1: u32 match ip dst {} flowid 1:1", last.public[0]))?;
+    let lines = (0..LINES).map(move |number| format!(r#"{{"cmd":"send","text":"{}"}}"#, text(number)));
+    let feed = ada.feed(lines, None)?;
+    for number in 0..LINES {
+        // After three steps of the window of yamux, the rest need not take long.
+        if number == 100 {
+            tc(&format!("qdisc del dev {INTERFACE} root"))?;
+        }
+        eve.wait(&format!("message {number}"), PATIENCE, has_text(&text(number)))?;
+    }
+    ada.fed(feed)?;
+    for node in [&mut ada, &mut bob, &mut eve] {
+        assert_eq!(node.command(r#"{"cmd":"stats"}"#.parse()?)?.body["dropped"], 0, "{}", node.name());
+        assert!(node.said(|event| event.is("peer_disconnected") || event.is("error")).is_none());
     }
     Ok(())
 }

@@ -508,6 +508,8 @@ impl Connections {
             }
             // Then only QUIC detects a peer that hangs. The transport detects a dead link.
             Err(ping::Failure::Unsupported) => log::debug!("{peer} does not answer pings"),
+            // It waited behind what fills a slow link.
+            Err(_) if network.is_taking(&peer, connection) => {}
             Err(e) => {
                 log::info!("{peer} does not answer, closing the connection: {e}");
                 network.close(connection);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{DEAD_LINK, ENVELOPE_BYTES, ROOM_LINKS, ROOM_NEIGHBOURS};
+use super::{DEAD_LINK, ENVELOPE_BYTES, PUBLISH_PATIENCE, ROOM_LINKS, ROOM_NEIGHBOURS, YAMUX_WINDOW};
 
 /// Peers in a room's mesh, which is about how many copies of each message arrive. Unit: peers. gossipsub's D, D_low and
 /// D_high: a mesh below the second is filled up to the first, one above the third is pruned to the first.
@@ -72,13 +72,42 @@ pub const QUEUE_BYTES: usize = (MESH[2] + 2) * FORWARD_BYTES;
 /// Bytes of messages that a peer asked for and that wait for it. Further requests are ignored.
 pub const ANSWER_BYTES: usize = 256 * 1024;
 
-/// A peer that takes fewer than [`STALLED_BYTES`] within this time while more wait leaves all meshes, and its queue is dropped.
-pub const STALLED: Duration = Duration::from_secs(2);
+/// A peer that takes nothing and sends nothing for this long while messages wait leaves all meshes, and its queue is dropped.
+///
+/// That is the time of two receipts and a repeated packet, and of the 32 KiB by which QUIC's window moves at 64 kbit/s.
+pub const STALLED: Duration = Duration::from_secs(5);
 
-/// Slower than a modem. All members wait for the slowest peer of a mesh, which could hold a room up with a byte now and then.
-pub const STALLED_BYTES: usize = 8 * 1024;
+/// The least average rate of a peer that is waited for: 32 kbit/s. Unit: bytes a second.
+///
+/// All members wait for the slowest peer of a mesh, which could otherwise hold a room up with a byte now and then.
+pub(crate) const LEAST_RATE: usize = 4 * 1024;
 
-const _: () = assert!(STALLED_BYTES <= STREAM_WRITE);
+/// Bytes that a peer has to take for each heartbeat that messages wait for it, on average.
+pub const STALLED_BYTES: usize = LEAST_RATE * GOSSIP_HEARTBEAT.as_secs() as usize;
+
+/// Bytes that a peer can have taken ahead of that average. A forwarder may read a whole window at once and then pause. So a peer
+/// that claims to read and takes nothing is waited for 64 s.
+pub(crate) const CREDIT_BYTES: usize = YAMUX_WINDOW as usize;
+
+/// Bytes from one peer within a heartbeat from which on it gets receipts. A chat stays below that, and wakes nobody for them.
+pub(crate) const RECEIPT_BYTES: usize = STALLED_BYTES / 2;
+
+/// Heartbeats with a receipt after that. Unit: receipts. While TCP repeated lost packets at 64 kbit/s, nothing could be read
+/// for 11 s.
+pub(crate) const RECEIPTS: u8 = 8;
+
+/// The same for a peer that is not read because of a slower one, and so the forwarders that a receipt passes. Few: forwarders
+/// that wait for each other in a circle do so until these are sent.
+pub(crate) const FORWARDED_RECEIPTS: u8 = 4;
+
+/// After so many heartbeats a publisher may add one message to a full queue, whose peer is slow and has not stalled. The stream
+/// of such a peer can stand still for longer than [`PUBLISH_PATIENCE`].
+pub(crate) const PUBLISH_HEARTBEATS: u8 = 4;
+
+const _: () = assert!(STALLED_BYTES <= STREAM_WRITE && 2 * GOSSIP_HEARTBEAT.as_secs() < STALLED.as_secs());
+const _: () = assert!(ENVELOPE_BYTES < STALLED_BYTES * PUBLISH_HEARTBEATS as usize);
+const _: () =
+    assert!(2 * PUBLISH_HEARTBEATS as u64 * GOSSIP_HEARTBEAT.as_secs() < PUBLISH_PATIENCE.as_secs());
 
 /// How old the messages are that a peer is offered at a heartbeat: those of the last two, and some time on the way.
 pub const OFFER_TIME: Duration = Duration::from_secs(5);

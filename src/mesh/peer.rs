@@ -57,9 +57,15 @@ pub(super) struct Peer {
     pub(super) in_flight: usize,
     /// Those of them up to the end of the last write that has a message of this node.
     pub(super) own_in_flight: usize,
-    /// When the stream had last taken [`limits::STALLED_BYTES`], and how many bytes it took since.
+    /// When the peer last showed that it takes data, and how many bytes its stream took since, up to [`limits::STALLED_BYTES`].
     pub(super) progress: Instant,
     pub(super) taken: usize,
+    /// Bytes that it has taken ahead of [`limits::LEAST_RATE`].
+    pub(super) credit: usize,
+    /// Heartbeats at which it is still told that this node takes its data.
+    pub(super) receipts: u8,
+    /// Heartbeats that it was waited for since the latest message of this node entered its queue.
+    pub(super) waited: u8,
     /// It takes next to nothing, and is in no mesh until its stream has room again.
     pub(super) is_stalled: bool,
     /// Its messages wait in the queue of a slower peer.
@@ -91,11 +97,20 @@ pub(super) struct HeartbeatBudget {
     pub(super) left: usize,
     /// Bytes that served no topic of this node.
     pub(super) useless: usize,
+    /// Bytes that served one.
+    pub(super) read: usize,
+}
+
+impl HeartbeatBudget {
+    fn new(since: Instant) -> Self {
+        HeartbeatBudget { since, ids: 0, wanted: 0, left: 0, useless: 0, read: 0 }
+    }
 }
 
 /// Subscriptions and control messages for a peer, encoded.
 #[derive(Default)]
 pub(super) struct Outbox {
+    /// With receipts, which are fields of an RPC, too.
     subscriptions: Vec<u8>,
     control: Vec<u8>,
     /// Whole RPCs.
@@ -117,7 +132,7 @@ impl Peer {
             backoff: Vec::new(),
             score: Score::new(now),
             has: Latest::default(),
-            budget: HeartbeatBudget { since: now, ids: 0, wanted: 0, left: 0, useless: 0 },
+            budget: HeartbeatBudget::new(now),
             queue: Queue::default(),
             outbox: Outbox::default(),
             is_greeted: false,
@@ -130,6 +145,9 @@ impl Peer {
             own_in_flight: 0,
             progress: now,
             taken: 0,
+            credit: limits::CREDIT_BYTES,
+            receipts: 0,
+            waited: 0,
             is_stalled: false,
             is_congesting: false,
             paused: None,
@@ -149,7 +167,7 @@ impl Peer {
         self.queue.clear();
         self.outbox.clear();
         (self.has, self.elsewhere) = Default::default();
-        (self.promise, self.is_congesting) = (None, false);
+        (self.promise, self.is_congesting, self.receipts) = (None, false, 0);
     }
 
     /// The peer has a message, and needs no copy. `id`: the beginning of its ID, with the topic if that is known.
@@ -197,7 +215,7 @@ impl Peer {
     /// The budget of the current heartbeat.
     pub(super) fn budget(&mut self, now: Instant) -> &mut HeartbeatBudget {
         if now >= self.budget.since + limits::GOSSIP_HEARTBEAT {
-            self.budget = HeartbeatBudget { since: now, ids: 0, wanted: 0, left: 0, useless: 0 };
+            self.budget = HeartbeatBudget::new(now);
         }
         &mut self.budget
     }
@@ -246,6 +264,13 @@ impl Outbox {
     pub(super) fn subscribe(&mut self, is_subscribed: bool, topic: &str) {
         wire::write_subscription(&mut self.subscriptions, is_subscribed, topic);
         self.split();
+    }
+
+    /// Anything else that waits tells the peer as well that this node is alive.
+    pub(super) fn receipt(&mut self, count: u8) {
+        if self.subscriptions.is_empty() {
+            wire::write_receipt(&mut self.subscriptions, count);
+        }
     }
 
     /// `write` encodes one entry of a control message.

@@ -57,6 +57,19 @@ impl Queue {
         self.bytes.iter().find(|(other, _)| *other == source).map_or(0, |(_, bytes)| *bytes)
     }
 
+    /// The numbers of the peers that are not read until some of their messages have left this queue.
+    pub(super) fn full_sources(&self) -> Vec<u32> {
+        let mut numbers = Vec::new();
+        for (source, bytes) in &self.bytes {
+            if let Origin::Peer(number) = source
+                && *bytes >= limits::FORWARD_BYTES
+            {
+                numbers.push(*number);
+            }
+        }
+        numbers
+    }
+
     /// Whether more bytes wait than an honest mesh can cause.
     pub(super) fn is_overfull(&self) -> bool {
         self.bytes.iter().map(|(_, bytes)| bytes).sum::<usize>() >= limits::QUEUE_BYTES

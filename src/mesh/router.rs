@@ -7,6 +7,7 @@
 mod connections;
 mod control;
 mod heartbeat;
+mod pace;
 
 use std::{collections::VecDeque, sync::Arc, time::Instant};
 
@@ -101,7 +102,7 @@ pub enum Event {
     },
     /// After [`PublishError::Busy`]: a message may be published again.
     Writable,
-    /// A peer took next to nothing for [`limits::STALLED`]. Its queue was dropped.
+    /// A peer stood still for [`limits::STALLED`], or took less than 4 KiB a second for long. Its queue was dropped.
     Stalled {
         peer: PeerId,
         messages: usize,
@@ -173,21 +174,22 @@ impl Router {
         let targets = self.targets(topic, now);
         if targets.is_empty() {
             let may_resume = |peer: &Peer| peer.subscribed.contains(topic) && peer.is_stalled;
-            self.is_awaited = self.peers.values().any(may_resume);
+            let is_busy = self.peers.values().any(may_resume);
+            // A publisher in another topic may be waiting.
+            self.is_awaited |= is_busy;
             let is_away = |(_, left, peer): &(PeerId, Instant, Peer)| {
                 now < *left + limits::PUBLISH_PATIENCE && peer.subscribed.contains(topic)
             };
             let is_starting =
                 |peer: &Peer| peer.before.contains(topic) && now < peer.latest + limits::PUBLISH_PATIENCE;
             let is_expected = self.former.iter().any(is_away) || self.peers.values().any(is_starting);
-            return Err(match self.is_awaited {
+            return Err(match is_busy {
                 true => PublishError::Busy,
                 false if is_expected => PublishError::Away,
                 false => PublishError::NoPeers,
             });
         }
-        let is_full = |peer: &Peer| peer.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES;
-        if self.peers.iter().any(|(id, peer)| targets.contains(id) && is_full(peer)) {
+        if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.is_full()) {
             self.is_awaited = true;
             return Err(PublishError::Busy);
         }
@@ -195,6 +197,7 @@ impl Router {
         self.seen.insert(topic.key(short(&id)), now);
         for (_, peer) in self.peers.iter_mut().filter(|(id, _)| targets.contains(id)) {
             peer.queue.push(Origin::Own, 0, topic, message.clone());
+            peer.waited = 0;
         }
         self.keep(StoredMessage::new(topic, message, now));
         Ok(id)
@@ -287,10 +290,11 @@ impl Router {
         while let Ok(Some(rpc)) = wire::next_rpc(&mut bytes, limits::GOSSIP_RPC_BYTES) {
             let Some(peer) = self.peers.get_mut(from) else { return };
             let is_ignored = peer.score.value(now) < Score::IGNORED;
-            let useful = match Fields::read(rpc) {
-                Some(fields) if !is_ignored => self.on_rpc(from, fields, now),
-                _ => 0,
-            };
+            let fields = Fields::read(rpc).filter(|_| !is_ignored);
+            let useful = fields.map_or(0, |fields| self.on_rpc(from, fields, now));
+            if let Some(fields) = fields {
+                self.on_read(from, useful, wire::receipt(fields), now);
+            }
             let Some(peer) = self.peers.get_mut(from) else { return };
             let budget = peer.budget(now);
             budget.useless += (RPC_COST + rpc.len()).saturating_sub(useful);
@@ -417,7 +421,7 @@ impl Router {
                 }
                 if peer.is_blocked() {
                     (peer.progress, peer.taken) = (now, 0);
-                    self.wake_at(now + limits::STALLED);
+                    self.expect_heartbeat(now);
                 }
                 return Some(Action::Send { peer: id, connection, bytes });
             }
@@ -426,8 +430,7 @@ impl Router {
     }
 
     fn report_writable(&mut self) -> Option<Action> {
-        let is_full = |peer: &Peer| peer.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES;
-        if !self.is_awaited || self.peers.values().any(is_full) {
+        if !self.is_awaited || self.peers.values().any(Peer::is_full) {
             return None;
         }
         self.is_awaited = false;

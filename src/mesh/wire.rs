@@ -7,6 +7,7 @@
 //!     repeated SubOpts subscriptions   = 1;
 //!     repeated Message publish         = 2;
 //!     ControlMessage   control         = 3;
+//!     uint32           receipt         = 0x777272;   warren's own, see `router/pace.rs`; others skip it
 //!   }
 //!   message Message { bytes from = 1; bytes data = 2; bytes seqno = 3; string topic = 4; bytes signature = 5; bytes key = 6; }
 //!   message ControlMessage {
@@ -24,6 +25,9 @@ mod splitter;
 use std::{ops::Range, time::Duration};
 
 pub(super) use self::splitter::Splitter;
+
+/// The tag of a receipt: a large one, which the specification will not need.
+const RECEIPT: u64 = 0x77_7272;
 
 /// The fields of a protobuf message, in the order of their bytes. Ends early at a malformed field.
 #[derive(Clone, Copy)]
@@ -136,6 +140,11 @@ pub(super) fn messages<'a>(rpc: Fields<'a>) -> impl Iterator<Item = RawMessage<'
     rpc.messages(2).map(RawMessage::from_fields)
 }
 
+/// The receipt of an RPC: how many more will follow at least.
+pub(super) fn receipt(rpc: Fields<'_>) -> Option<u8> {
+    rpc.number(RECEIPT)?.try_into().ok()
+}
+
 /// The entries of an RPC's control message.
 pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessage<'a>> {
     let entries = rpc.messages(3).flatten();
@@ -232,6 +241,12 @@ pub(super) fn write_subscription(rpc: &mut Vec<u8>, is_subscribed: bool, topic: 
     let mut entry = vec![1 << 3, is_subscribed.into()];
     write_bytes(&mut entry, 2, topic.as_bytes());
     write_bytes(rpc, 1, &entry);
+}
+
+/// Encodes a receipt as a field of an RPC.
+pub(super) fn write_receipt(rpc: &mut Vec<u8>, count: u8) {
+    write_varint(rpc, RECEIPT << 3);
+    write_varint(rpc, count.into());
 }
 
 /// Encodes an entry as a field of a control message.

@@ -124,12 +124,17 @@ impl Router {
         peer.in_flight = peer.in_flight.saturating_sub(bytes);
         peer.own_in_flight = peer.own_in_flight.saturating_sub(bytes);
         peer.taken += bytes;
-        if peer.taken >= limits::STALLED_BYTES {
+        peer.credit = (peer.credit + bytes).min(limits::CREDIT_BYTES);
+        let has_moved = peer.taken >= limits::STALLED_BYTES;
+        if has_moved {
             (peer.progress, peer.taken) = (now, 0);
         }
         if !peer.is_blocked() && std::mem::take(&mut peer.is_stalled) {
             (peer.is_greeted, peer.may_lack) = (false, true);
             self.expect_heartbeat(now);
+        }
+        if has_moved {
+            self.pass_receipt(id, limits::FORWARDED_RECEIPTS, now);
         }
         self.is_dirty = true;
     }

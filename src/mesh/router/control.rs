@@ -125,12 +125,12 @@ impl Router {
         self.peers.get(peer).is_some_and(|peer| peer.is_stalled)
     }
 
-    /// Whether a peer has taken much lately over this connection. If more waits, its link may be slow: then it has the time
-    /// that a window of yamux takes at 256 kbit/s.
+    /// Whether much has moved lately over this connection, in either direction: a ping or its answer may wait behind more. A
+    /// peer whose stream is full may send no receipts, and has the time that a window of yamux takes at 256 kbit/s.
     pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
         let has_taken = |peer: &Peer| {
             let is_full = peer.is_stalled || peer.is_blocked();
-            now < peer.progress + limits::STALLED * if is_full { 4 } else { 1 }
+            peer.receipts > 0 || now < peer.progress + limits::STALLED * if is_full { 2 } else { 1 }
         };
         self.peers.get(id).is_some_and(|peer| peer.connection() == Some(connection) && has_taken(peer))
     }

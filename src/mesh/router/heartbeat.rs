@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Action, Event, Router};
+use super::Router;
 use crate::{
     flat::FlatMap,
     limits,
@@ -41,33 +41,16 @@ impl Router {
         due.into_iter().flatten().for_each(|due| self.wake_at(due));
     }
 
-    /// A peer that takes next to nothing leaves all meshes until its stream has room again. Then it is offered what it lacks.
-    fn find_stalled(&mut self, now: Instant) {
-        let mut next = None;
-        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_blocked() && !peer.is_stalled) {
-            let due = peer.progress + limits::STALLED;
-            if due <= now || peer.queue.is_overfull() {
-                peer.is_stalled = true;
-                let event = Event::Stalled { peer: *id, messages: peer.queue.clear() };
-                self.actions.push_back(Action::Report(event));
-                self.heartbeat.get_or_insert(now);
-            } else {
-                next = Some(next.map_or(due, |next: Instant| next.min(due)));
-            }
-        }
-        if let Some(next) = next {
-            self.wake_at(next);
-        }
-    }
-
     /// Returns whether there will be something to do at the next one.
     fn on_heartbeat(&mut self, now: Instant) -> bool {
         let mut is_busy = !std::mem::take(&mut self.wanted).is_empty();
         for peer in self.peers.values_mut() {
-            if peer.promise.take_if(|asked| now >= *asked + limits::PROMISE).is_some() {
+            // The answer of a peer that is not read may have come.
+            if peer.promise.take_if(|asked| now >= *asked + limits::PROMISE).is_some() && !peer.is_congesting
+            {
                 peer.score.on_breach(now);
             }
-            is_busy |= peer.promise.is_some();
+            is_busy |= peer.keep_pace(now) || peer.promise.is_some();
         }
         let topics: Vec<TopicId> = self.topics.iter().map(|(topic, _)| topic).collect();
         for topic in &topics {

@@ -1,6 +1,7 @@
 //! Routers that are connected by simulated links. Time is virtual.
 
 mod hostile;
+mod pace;
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -15,7 +15,7 @@ fn a_peer_that_takes_a_trickle_has_stalled() {
         network.run(Duration::from_secs(1));
         network.nodes[0].router.on_sent(&peer, connection(slow), 10, network.now);
     }
-    assert!(sent >= 95, "{sent} of 100 messages were published");
+    assert!(sent >= 90, "{sent} of 100 messages were published");
     assert_eq!(network.texts(2).len(), sent);
 }
 
