@@ -8,8 +8,8 @@
 //! A message is stored once, as the bytes that go to each peer. All queues share it, and so does the store that
 //! answers peers that ask. A publisher is slowed down while a peer's queue is full, and so is a peer whose messages
 //! another one cannot take: nothing is dropped because a queue is full. Only a peer that stands still for
-//! [`limits::STALLED`], or takes less than 4 KiB a second for long, loses its queue; when its stream has room again, it is
-//! offered what it lacks.
+//! [`limits::STALLED`] (longer on a slow link), or takes less than 4 KiB a second for long, loses its queue; when its stream has
+//! room again, it is offered what it lacks.
 //!
 //! [`limits::STALLED`]: crate::limits::STALLED
 //!

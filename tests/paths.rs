@@ -208,7 +208,7 @@ fn a_member_behind_a_slow_link_loses_nothing() -> Result {
     for number in 0..LINES {
         // After three steps of the window of yamux, the rest need not take long.
         if number == 100 {
-            tc(&format!("qdisc del dev {INTERFACE} root"))?;
+            tc(&format!("class change dev {INTERFACE} parent 1: classid 1:1 htb rate 1gbit quantum 60000"))?;
         }
         eve.wait(&format!("message {number}"), PATIENCE, has_text(&text(number)))?;
     }

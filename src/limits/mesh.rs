@@ -77,6 +77,14 @@ pub const ANSWER_BYTES: usize = 256 * 1024;
 /// That is the time of two receipts and a repeated packet, and of the 32 KiB by which QUIC's window moves at 64 kbit/s.
 pub const STALLED: Duration = Duration::from_secs(5);
 
+/// The same for a peer that has shown to be slow. As long as TCP waits itself: the queue of a slow link can hold seconds of data,
+/// and the acknowledgements of the peer's receipts wait in it.
+pub(crate) const STALLED_IF_SLOW: Duration = super::TCP_UNACKED;
+
+/// A peer is slow after so many heartbeats in which it was alive, was waited for, and took less than a window (1 Mbit/s). A
+/// fast one that stops has two of them at most.
+pub(crate) const SLOW_HEARTBEATS: u8 = 3;
+
 /// The least average rate of a peer that is waited for: 32 kbit/s. Unit: bytes a second.
 ///
 /// All members wait for the slowest peer of a mesh, which could otherwise hold a room up with a byte now and then.

@@ -62,6 +62,9 @@ pub(super) struct Peer {
     pub(super) taken: usize,
     /// Bytes that it has taken ahead of [`limits::LEAST_RATE`].
     pub(super) credit: usize,
+    /// Bytes that it has taken since the last heartbeat, and the heartbeats that count for [`limits::SLOW_HEARTBEATS`].
+    pub(super) moved: usize,
+    pub(super) slow: u8,
     /// Heartbeats at which it is still told that this node takes its data.
     pub(super) receipts: u8,
     /// Heartbeats that it was waited for since the latest message of this node entered its queue.
@@ -146,6 +149,8 @@ impl Peer {
             progress: now,
             taken: 0,
             credit: limits::CREDIT_BYTES,
+            moved: 0,
+            slow: 0,
             receipts: 0,
             waited: 0,
             is_stalled: false,

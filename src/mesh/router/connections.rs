@@ -124,6 +124,7 @@ impl Router {
         peer.in_flight = peer.in_flight.saturating_sub(bytes);
         peer.own_in_flight = peer.own_in_flight.saturating_sub(bytes);
         peer.taken += bytes;
+        peer.moved = peer.moved.saturating_add(bytes);
         peer.credit = (peer.credit + bytes).min(limits::CREDIT_BYTES);
         let has_moved = peer.taken >= limits::STALLED_BYTES;
         if has_moved {

@@ -130,7 +130,7 @@ impl Router {
     pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
         let has_taken = |peer: &Peer| {
             let is_full = peer.is_stalled || peer.is_blocked();
-            peer.receipts > 0 || now < peer.progress + limits::STALLED * if is_full { 2 } else { 1 }
+            peer.receipts > 0 || now < peer.progress + peer.patience() + limits::STALLED * u32::from(is_full)
         };
         self.peers.get(id).is_some_and(|peer| peer.connection() == Some(connection) && has_taken(peer))
     }

@@ -3,13 +3,13 @@
 //! The writes to a stream show little: they move in steps of half a window of flow control, which takes 16 s at 64 kbit/s.
 //! So a node that reads much from a peer says so at each heartbeat, in a *receipt*. A peer whose stream is full has stalled
 //!
-//! - if it takes nothing and sends nothing for [`limits::STALLED`]: its program stands still, or its link is dead;
+//! - if it takes nothing and sends nothing for [`Peer::patience`]: its program stands still, or its link is dead;
 //! - if it takes less than [`limits::LEAST_RATE`] on average, whatever it says.
 //!
 //! A forwarder that waits for a slow peer reads nothing, and passes that peer's receipts on to the sources. Forwarders can
 //! wait for each other in a circle. A receipt therefore counts down with each heartbeat and each hop, and only reading renews it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -58,7 +58,7 @@ impl Router {
     pub(super) fn find_stalled(&mut self, now: Instant) {
         let mut next = None;
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_blocked() && !peer.is_stalled) {
-            let due = peer.progress + limits::STALLED;
+            let due = peer.progress + peer.patience();
             if due <= now || peer.credit == 0 || peer.queue.is_overfull() {
                 peer.is_stalled = true;
                 let event = Event::Stalled { peer: *id, messages: peer.queue.clear() };
@@ -92,7 +92,17 @@ impl Peer {
             self.waited = self.waited.saturating_add(1);
             self.credit = self.credit.saturating_sub(limits::STALLED_BYTES);
         }
+        if std::mem::take(&mut self.moved) >= limits::YAMUX_WINDOW as usize || !self.is_blocked() {
+            self.slow = 0;
+        } else if now < self.progress + limits::GOSSIP_HEARTBEAT {
+            self.slow = self.slow.saturating_add(1);
+        }
         is_waited_for || self.receipts > 0
+    }
+
+    /// How long the peer may take nothing and be silent.
+    pub(super) fn patience(&self) -> Duration {
+        if self.slow >= limits::SLOW_HEARTBEATS { limits::STALLED_IF_SLOW } else { limits::STALLED }
     }
 
     /// Whether a publisher has to wait for the peer.

@@ -166,8 +166,11 @@ fn a_slow_peer_slows_the_publisher_down_and_loses_nothing() {
 fn a_peer_that_stands_still_is_left_behind_and_its_forwarder_is_not() {
     let mut room = Room::new(3, &[(0, 1, 200_000), (1, 2, 32_000)]);
     room.flood(2_000, 20);
+    // On a slow link, receipts can be late.
     room.stopped = Some(2);
-    room.flood(2_000, limits::STALLED.as_secs() + 1);
+    room.flood(2_000, limits::STALLED_IF_SLOW.as_secs() - 3);
+    assert_eq!(room.stalled, []);
+    room.flood(2_000, 4);
     let stopped = room.nodes[2].id;
     assert!(room.nodes[1].router.is_peer_stalled(&stopped));
     room.flood(2_000, 15);
@@ -176,6 +179,15 @@ fn a_peer_that_stands_still_is_left_behind_and_its_forwarder_is_not() {
     room.stopped = None;
     room.run(Duration::from_secs(10));
     assert!(!room.nodes[1].router.is_peer_stalled(&stopped));
+}
+
+#[test]
+fn a_fast_peer_that_stands_still_is_left_behind_soon() {
+    let mut room = Room::new(2, &[(0, 1, 200_000)]);
+    room.flood(2_000, 10);
+    room.stopped = Some(1);
+    room.flood(2_000, limits::STALLED.as_secs() + 1);
+    assert_eq!(room.stalled, [(0, room.nodes[1].id)]);
 }
 
 #[test]
@@ -219,7 +231,7 @@ fn forwarders_that_wait_for_each_other_give_up() {
         room.tick();
         waiting += TICK;
         let receipts = limits::GOSSIP_HEARTBEAT * u32::from(limits::FORWARDED_RECEIPTS + 1);
-        assert!(waiting < receipts + limits::STALLED);
+        assert!(waiting < receipts + limits::STALLED_IF_SLOW);
     }
 }
 
