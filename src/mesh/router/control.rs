@@ -110,7 +110,6 @@ impl Router {
     }
 
     /// Whether messages of this node wait for some peer, in its queue or for its stream. No event follows when that ends.
-    #[allow(dead_code)]
     pub(crate) fn has_own_unsent(&self) -> bool {
         let waits = |peer: &Peer| {
             peer.queue.bytes(Origin::Own) > 0
@@ -120,7 +119,6 @@ impl Router {
     }
 
     /// Whether a peer is left behind: from [`Event::Stalled`] until it takes data again.
-    #[allow(dead_code)]
     pub(crate) fn is_peer_stalled(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.is_stalled)
     }
