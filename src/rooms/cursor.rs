@@ -20,7 +20,7 @@ pub(crate) type Author = u64;
 /// Where a line stands in what its author has said in a room.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// The timestamp at which the author began to count, anew each time that it joins. 0: the author does not count.
+    /// The timestamp at which the author began to count, anew when it joins and at its first line. 0: the author does not count.
     pub(crate) run: u64,
     /// Of lines, from 0.
     pub(crate) number: u32,
@@ -229,12 +229,12 @@ mod tests {
         let mut cursor = Cursor::new(Timestamp::from_ms(500));
         cursor.advance(behind(4, 700, 100, 7), NOW);
         let later = behind(4, 800, 100, 8);
-        let parsed: Cursor = format!("{cursor}\n{later}\r\n").parse().unwrap();
+        let parsed: Cursor = format!("{cursor}\n{later}\r\n").parse().expect("valid");
         cursor.advance(later, NOW);
         assert_eq!(parsed.to_string(), cursor.to_string());
         for (text, word) in [("", ""), ("hello", "hello"), ("1 1.2.3", "1.2.3"), ("1 1.2.3.4.5", "1.2.3.4.5")]
         {
-            assert_eq!(text.parse::<Cursor>().unwrap_err(), CursorError(word.into()));
+            assert_eq!(text.parse::<Cursor>().expect_err("invalid"), CursorError(word.into()));
         }
     }
 

@@ -260,7 +260,9 @@ impl Rooms {
 
     /// Sorts the rooms: those that are in `first` go first, in that order.
     pub fn sort(&mut self, first: &[Room]) {
-        self.order.sort_by_key(|room| first.iter().position(|other| other == room).unwrap_or(first.len()));
+        crate::sort::by_key(&mut self.order, |room| {
+            first.iter().position(|other| other == room).unwrap_or(first.len())
+        });
         self.show_rooms();
     }
 

@@ -182,9 +182,6 @@ fn a_cursor_outlasts_its_node() {
 fn gaps_add_up_to_what_is_missing() {
     let mut ada = Home::new("ada", &["--keep-bytes", "64K"]);
     let bob = Home::beside(&mut ada, "bob", &["--keep-bytes", "64K"]);
-    // A cursor counts an author's lines from the first one that it knows of.
-    ada.publish(0..1, 1);
-    assert_eq!(bob.read(&["--since", "1h", "-n", "1"]).stdout, "0\n");
     let (cursor, copy) = (bob.cursor(), bob.dir.path("copy"));
     fs::copy(&cursor, &copy).expect("copies");
     ada.publish(0..1000, WIDE);

@@ -102,7 +102,7 @@ impl Router {
         let [wanted, _, high] = self.mesh_sizes;
         if others.len() > high {
             self.rng.shuffle(&mut others);
-            others.sort_by_key(|(is_inbound, _)| *is_inbound);
+            crate::sort::by_key(&mut others, |(is_inbound, _)| *is_inbound);
             // Few that were dialled go to the front, the rest is as random as before.
             let dialled = others.iter().filter(|(is_inbound, _)| !is_inbound).count();
             let kept = dialled.min(limits::MESH_DIALLED);

@@ -248,15 +248,16 @@ impl Sequence {
             return post.time < self.latest;
         }
         // A run that seems older, but goes on now, is that of an author whose clock was set back.
-        let goes_on = is_live(post) || self.held.back().is_some_and(|held| held.place.shares_run(place));
-        place.run == self.former || place.run < next.run && !goes_on
+        let goes_on = is_live(post) && post.lines > 0
+            || self.held.back().is_some_and(|held| held.place.shares_run(place));
+        place.run < next.run && (place.run == self.former || !goes_on)
     }
 
     fn follows(&self, first: &Held, Setting { is_settled, is_crowded, start }: Setting) -> bool {
         match self.next {
             Some(next) if next.shares_run(first.place) => first.place.number <= next.number,
             _ if first.place.run == 0 => is_settled,
-            Some(_) => is_settled && self.has_ended && first.place.number == 0,
+            Some(next) => is_settled && (self.has_ended || next.number == 0) && first.place.number == 0,
             None => is_settled && (first.place.number == 0 || is_crowded && !self.is_gap(first, start)),
         }
     }

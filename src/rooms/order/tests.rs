@@ -42,7 +42,7 @@ impl Test {
     }
 
     fn push(&mut self, run_ms: u64, number: u32, body: Body, origin: Origin) {
-        let (room, nick) = ("den".parse().unwrap(), "ada".parse().unwrap());
+        let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_ms(run_ms + u64::from(number));
         let envelope = Envelope { author: self.author, room, nick, time, body };
         self.order.push(
@@ -136,6 +136,16 @@ fn a_lost_tail_shows_at_the_goodbye_and_the_next_run_need_not_wait() {
 }
 
 #[test]
+fn the_first_line_follows_an_announcement_at_once_and_a_late_announcement_changes_nothing() {
+    let (mut test, here) = (Test::settled(), Body::Here(Vec::new(), Vec::new()));
+    test.push(START + 50, 0, here.clone(), Origin::Gossip);
+    test.say(START + 100, &[0]);
+    test.push(START + 1, 0, here, Origin::Gossip);
+    test.say(START + 100, &[1]);
+    assert_eq!(test.turns(), "0 1");
+}
+
+#[test]
 fn a_run_after_a_killed_one_waits_for_its_tail() {
     let mut test = Test::settled();
     test.say(START + 1, &[0]);
@@ -189,7 +199,7 @@ fn a_full_stage_gives_up_one_hole() {
 fn messages_without_numbers_are_sorted_until_the_first_comparison() {
     let mut test = Test::new();
     for (count, text) in [(2, "c"), (0, "a"), (1, "b")] {
-        let (room, nick) = ("den".parse().unwrap(), "ada".parse().unwrap());
+        let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_bits(START << 16 | count);
         let envelope = Envelope { author: test.author, room, nick, time, body: Body::text(text) };
         test.order.push(Post::new(envelope, Place::default(), [0; 32], Origin::Gossip), true, test.now);
@@ -204,7 +214,7 @@ fn values_that_share_an_envelope_take_a_number_each() {
     let mut records = Vec::new();
     (0..3)
         .for_each(|_| crate::rooms::series::Value { subject: "a", ..Default::default() }.write(&mut records));
-    let batch = Data::of_records(Position { series: 1, number: 0 }, &records, false).unwrap();
+    let batch = Data::of_records(Position { series: 1, number: 0 }, &records, false).expect("valid");
     test.push(START + 1, 0, Body::Said(Content::Data(batch)), Origin::Gossip);
     test.say(START + 1, &[3]);
     assert_eq!(test.turns(), " 3");

@@ -117,9 +117,10 @@ impl Rooms {
         }
         let mut confirmations = std::mem::take(&mut self.confirmations);
         confirmations.retain(|confirmation| {
-            let verdict = self.verdict(confirmation, cx.mesh.has_own_unsent());
+            let Some(verdict) = self.verdict(confirmation, cx.mesh.has_own_unsent()) else { return true };
             // Nothing may wait for the answer any more.
-            verdict.map(|verdict| confirmation.answer.try_send(verdict)).is_none()
+            let _ = confirmation.answer.try_send(verdict);
+            false
         });
         self.confirmations = confirmations;
     }

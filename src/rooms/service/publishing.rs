@@ -256,8 +256,10 @@ impl Rooms {
             return Ok(None);
         };
         let time = self.clock.tick();
+        // The first line begins a run of its own, so that a reader which began before it knows that it should have all.
+        let is_first = state.place.run == 0 || state.place.number == 0 && body.is_said();
         // No envelope has as many lines as bytes.
-        if state.place.run == 0 || state.place.after(limits::TEXT_BYTES as u32).number == u32::MAX {
+        if is_first || state.place.after(limits::TEXT_BYTES as u32).number == u32::MAX {
             state.place = Place { run: time.bits(), number: 0 };
         }
         let place = state.place;

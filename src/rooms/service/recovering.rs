@@ -143,8 +143,10 @@ impl Rooms {
             true => self.private.time_of(room, data).unwrap_or_default(),
             false => envelope::time_of(data),
         };
-        ended.envelopes.sort_by_cached_key(|data| time_of(data));
-        let latest_old = Some(ended.envelopes.last().map_or_else(Timestamp::default, |data| time_of(data)));
+        let mut dated: Vec<_> = ended.envelopes.drain(..).map(|data| (time_of(&data), data)).collect();
+        crate::sort::by_key(&mut dated, |(time, _)| *time);
+        let latest_old = Some(dated.last().map_or_else(Timestamp::default, |(time, _)| *time));
+        ended.envelopes.extend(dated.into_iter().map(|(_, data)| data));
         let received = Received { ended, done: 0, latest_old, paces: AuthorRates::default() };
         match received.ended.envelopes.len() {
             0 => self.on_validated(received, cx),

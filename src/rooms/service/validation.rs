@@ -113,6 +113,13 @@ impl Rooms {
                 if envelope.body.is_said() {
                     self.store(room, envelope.key(id), data);
                 }
+                // A member that was killed and is back at once has never seemed to leave, but knows nobody's name.
+                let run = self.joined.get(room).map(|state| state.order.progress(&author).next.run);
+                if matches!(envelope.body, Body::Here(..))
+                    && run.is_some_and(|run| run != 0 && run != place.run)
+                {
+                    self.answer_newcomer(room, self.now);
+                }
                 if self.note(room, &envelope, from, cx) {
                     self.post(room, Post::new(envelope, place, id, Origin::Gossip), true, cx);
                 }

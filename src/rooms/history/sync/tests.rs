@@ -126,14 +126,14 @@ fn more_than_one_exchange_carries_comes_with_the_next() {
 
 #[test]
 fn a_message_without_data_is_neither_sent_nor_waited_for() {
-    let keep = Keep { bytes: 4 * 1000, ..KEEP };
-    let (mut small, author) = (History::new(keep), PeerId::random());
+    let (mut small, author) = (History::new(KEEP), PeerId::random());
     for n in 0..100 {
         let data = data(n, 100);
         let id = Sha256::digest(&data).into();
         let time = Timestamp::from_ms(NOON + n as u64 / 3);
         small.insert(&den(), Key::new(&author, time, id), &data, Timestamp::from_ms(NOON));
     }
+    small.drop_data(|_, data| data[7] < 90);
     assert_eq!(exchange(&log(0..0, 0).0, &small).received[0], (90..100).collect::<Vec<_>>());
     let cost = exchange(&small, &log(0..100, 100).0);
     assert_eq!((cost.round_trips, cost.received[0].len()), (1, 0), "the IDs are equal");
