@@ -206,7 +206,8 @@ fn publish_waits_for_a_member_and_sends_once() {
     let mut bob = Node::beside(&ada, "bob", &[]);
     bob.hear("first words");
     bob.hear("second words");
-    let mut late = Node::beside(&ada, "late", &[]);
+    // Otherwise it would get the first words from the history.
+    let mut late = Node::beside(&ada, "late", &["--live"]);
     late.meets(&ada);
     ada.meets(&late);
     ada.say("the end");
@@ -274,7 +275,7 @@ fn a_plain_node_and_one_with_envelopes_ignore_each_other() {
 ///   left ── middle (nobody reads its output) ── right
 /// ```
 #[test]
-fn a_slow_reader_receives_the_number_of_missed_events_and_blocks_no_peer() {
+fn a_slow_reader_reads_on_in_the_history_and_blocks_no_peer() {
     let (mut left, mut middle, mut right) = line();
     let text = |n: usize| format!("{n:0width$}", width = limits::TEXT_BYTES);
     // As many as are kept for a slow reader, and what fits into pipes, and then some.
@@ -289,19 +290,14 @@ fn a_slow_reader_receives_the_number_of_missed_events_and_blocks_no_peer() {
 
     middle.program.pause(false);
     let mut heard = 0;
-    let missed = loop {
+    while heard < count {
         let event = middle.next_event().expect("it lives");
-        match event.text("event") {
-            "message" => {
-                assert_eq!(event.text("text"), text(heard), "in order up to the gap");
-                heard += 1;
-            }
-            "lagged" => break event.number("missed"),
-            _ => {}
+        assert_ne!(event.text("event"), "lagged");
+        if event.text("event") == "message" && event.text("peerId") == left.peer {
+            assert_eq!(event.text("text"), text(heard), "in order");
+            heard += 1;
         }
-    };
-    assert!(heard < count, "not all of them can have been kept");
-    assert!(missed >= (count - heard) as f64, "{heard} of {count} were heard, yet only {missed} missed");
+    }
     left.say("welcome back");
     middle.hear("welcome back");
     assert_eq!(middle.stat("delivered"), (count + 2) as f64);

@@ -437,7 +437,8 @@ fn clients_above_the_limit_are_refused_until_one_leaves() {
 
 #[test]
 fn a_hanging_browser_blocks_no_other() {
-    let (mut ada, page) = served("ada", &[]);
+    // A larger history would make up for all.
+    let (mut ada, page) = served("ada", &["--keep-bytes", "256K"]);
     let mut bob = Node::beside(&ada, "bob", &[]);
     bob.meets(&ada);
     ada.meets(&bob);
