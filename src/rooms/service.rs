@@ -12,6 +12,8 @@ mod publishing;
 mod reading;
 mod recovering;
 mod remembering;
+#[cfg(test)]
+mod tests;
 mod validation;
 mod visits;
 

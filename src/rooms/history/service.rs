@@ -1,6 +1,9 @@
 //! Compares histories with neighbours, over streams of their own: with each new one, with all after it has learnt
 //! something, and with any now and then.
 
+#[cfg(test)]
+mod in_memory;
+
 use std::{io, time::Instant};
 
 use libp2p::{PeerId, Stream, StreamProtocol};
@@ -42,6 +45,9 @@ pub struct Exchanges {
     /// This node remembers something.
     is_on: bool,
     paces: SyncRates,
+    /// See [`Self::stay_in_memory`].
+    #[cfg(test)]
+    held: Option<Vec<in_memory::Begun>>,
 }
 
 /// How many exchanges peers may begin: each costs this node some milliseconds, and a slot for a while.
@@ -66,7 +72,14 @@ impl Exchanges {
     /// `is_on`: whether this node remembers anything.
     pub fn new(streams: &Streams, is_on: bool) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_on);
-        Exchanges { protocol, schedule: Schedule::default(), is_on, paces: SyncRates::default() }
+        Exchanges {
+            protocol,
+            schedule: Schedule::default(),
+            is_on,
+            paces: SyncRates::default(),
+            #[cfg(test)]
+            held: None,
+        }
     }
 
     /// Waits for the next event, which is for [`Self::on_event`].
@@ -123,6 +136,10 @@ impl Exchanges {
 
     pub(crate) fn begin_at(&mut self, room: Room, peer: PeerId, offer: Offer, now: Instant) {
         let (mut ended, end) = self.schedule.begin(room, peer, now);
+        #[cfg(test)]
+        if let Some(held) = &mut self.held {
+            return held.push((ended, offer, end));
+        }
         let stream = self.protocol.open(peer);
         self.protocol.spawn(async move {
             let exchange =

@@ -1,0 +1,129 @@
+//! Single cases: slow readers, confirmations, and cursors.
+
+use std::time::Duration;
+
+use super::{
+    clients::{Read, Reader},
+    network::Network,
+};
+use crate::{
+    api::current::{Answer, Refusal},
+    limits,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+const LARGE: usize = 64 << 20;
+const SMALL: usize = 64 << 10;
+
+/// Two members, of which the first says lines of 2 kB.
+fn pair(keep_bytes: usize) -> Network {
+    fastrand::seed(1);
+    let mut network = Network::new(&[keep_bytes; 2], &[[0, 1]], false);
+    network.machines[0].speaker.padding = 2000;
+    network
+}
+
+fn say(network: &mut Network, lines: usize) {
+    network.machines[0].speaker.backlog.extend(std::iter::repeat_n(1, lines));
+    while network.machines[0].speaker.is_busy() {
+        network.tick();
+    }
+}
+
+/// What a plain reader with a short queue gets of 200 lines, if it begins to read when all are there.
+fn read_late(keep_bytes: usize) -> Reader {
+    let mut network = pair(keep_bytes);
+    let machine = &mut network.machines[1];
+    (machine.listener, machine.paces[1]) = (Reader::listen(&machine.node, 32 << 10), 0);
+    say(&mut network, 200);
+    network.run(SECOND);
+    network.machines[1].paces[1] = 1;
+    network.run(10 * SECOND);
+    network.machines.remove(1).listener
+}
+
+/// Says 200 lines, of which the other member reads none for a time, and asks whether they have arrived.
+fn confirm(keep_bytes: usize, pause: Duration) -> Result<Answer, Refusal> {
+    fastrand::seed(1);
+    // The publisher goes on without the paused member, since a third one takes its lines.
+    let mut network = Network::new(&[keep_bytes; 3], &[[0, 1], [0, 2]], false);
+    network.machines[0].speaker.padding = 2000;
+    network.window = 32 << 10;
+    network.pause(1);
+    let end = network.now + pause;
+    say(&mut network, 200);
+    let (asker, answer) = async_channel::bounded(1);
+    network.machines[0].node.in_rooms(|rooms, _| rooms.confirm(None, 200, asker));
+    let give_up = network.now + limits::DELIVERY + SECOND;
+    while answer.is_empty() && network.now < give_up {
+        if network.now >= end {
+            network.resume(1, false);
+        }
+        network.tick();
+    }
+    let answer = answer.try_recv().expect("an answer in time");
+    if answer.is_ok() {
+        assert_eq!(network.machines[1].follower.lines_of(0), Vec::from_iter(0..200));
+    }
+    answer
+}
+
+#[test]
+fn a_slow_reader_gets_all_from_the_history() {
+    let reader = read_late(LARGE);
+    assert_eq!((reader.lines_of(0), reader.log.len()), (Vec::from_iter(0..200), 200));
+}
+
+#[test]
+fn a_slow_reader_is_told_how_many_lines_the_history_has_lost_and_where() {
+    let (mut next, mut missed) = (0, 0);
+    for read in read_late(SMALL).log {
+        match read {
+            Read::Line { index, .. } if index == next => next += 1,
+            Read::Missed(count) => (next, missed) = (next + count, missed + count),
+            other => panic!("{other:?} where line {next} is due"),
+        }
+    }
+    assert!(next == 200 && missed > 100, "{missed} of {next}");
+}
+
+#[test]
+fn lines_are_confirmed_when_a_member_that_stood_still_has_fetched_them() {
+    assert!(matches!(confirm(LARGE, 8 * SECOND), Ok(Answer::Done)));
+}
+
+#[test]
+fn lines_are_not_confirmed_while_a_member_stands_still() {
+    let answer = confirm(LARGE, 60 * SECOND);
+    assert!(matches!(&answer, Err(Refusal::Undelivered(why)) if why.contains("stands still")), "{answer:?}");
+}
+
+#[test]
+fn lines_are_not_confirmed_if_the_history_has_lost_them_meanwhile() {
+    let answer = confirm(SMALL, 8 * SECOND);
+    assert!(matches!(&answer, Err(Refusal::Undelivered(why)) if why.contains("--keep-bytes")), "{answer:?}");
+}
+
+#[cfg(feature = "mqtt")]
+#[test]
+fn a_cursor_in_the_middle_of_a_batch_goes_on_with_its_next_line() {
+    for restarts_node in [false, true] {
+        let mut network = pair(LARGE);
+        network.machines[1].paces[0] = 0;
+        network.machines[0].speaker.backlog.extend([1, 7, 1]);
+        network.run(SECOND);
+        let machine = &mut network.machines[1];
+        machine.follower.read(4);
+        assert_eq!(machine.follower.lines_of(0), [0, 1, 2, 3]);
+        machine.paces[0] = usize::MAX;
+        if restarts_node {
+            network.kill(1, false);
+            network.start(1);
+        } else {
+            machine.follower.follow(&mut machine.node);
+        }
+        network.run(15 * SECOND);
+        let follower = &network.machines[1].follower;
+        assert_eq!((follower.lines_of(0), follower.log.len()), (Vec::from_iter(0..9), 9));
+    }
+}
