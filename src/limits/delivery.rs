@@ -40,7 +40,10 @@ pub(crate) const ORDER_SETTLE: Duration = Duration::from_secs(4);
 /// How long a hole is waited for, unless its author has answered: a neighbour may yet get the messages from its own neighbours.
 pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);
 
-/// The same while this node has no neighbour, or while exchanges go on and on.
+/// The same if a neighbour that was asked does not answer. After an outage it is busy with its own recovery, and refuses.
+pub(crate) const ORDER_SILENCE: Duration = Duration::from_secs(60);
+
+/// The same while this node has no neighbour, while exchanges go on and on, or while neighbours are still fetching.
 pub(crate) const ORDER_PATIENCE_MOST: Duration = Duration::from_secs(10 * 60);
 
 /// Entries of the history that are passed over for one reader before other events have their turn.

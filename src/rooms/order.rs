@@ -138,10 +138,15 @@ impl Order {
     /// This node has all that a neighbour has of the time before `until`.
     pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
         self.is_settled |= until == Timestamp::END;
+        self.release(&|sequence, held| sequence.is_unknown() && held.post.time < until, now);
+    }
+
+    /// An exchange has succeeded. `is_fetching`: it has brought something, or the neighbour still gets messages from others.
+    pub(crate) fn on_exchanged(&mut self, is_fetching: bool, now: Instant) {
         if let Some(round) = &mut self.round {
             round.active = now;
+            round.has_hope |= is_fetching;
         }
-        self.release(&|sequence, held| sequence.is_unknown() && held.post.time < until, now);
     }
 
     /// A neighbour has nothing more to send, or cannot be asked. `began`: when it was last asked. `is_answer`: it would have the
@@ -166,12 +171,13 @@ impl Order {
             self.release(&|sequence, held| sequence.is_over_alone(held, start, now), now);
         } else if let Some(round) = self.round.take() {
             let (has_ended, ends_beginnings) = round.state(neighbours, now);
+            let patience = if round.has_hope { limits::ORDER_PATIENCE_MOST } else { limits::ORDER_PATIENCE };
             self.is_settled |= has_ended || ends_beginnings;
             let is_over = |sequence: &Sequence, held: &sequence::Held| {
                 let is_given_up = || {
                     !sequence.is_gap(held, start)
                         || round.has_answered(&sequence.author)
-                        || now >= sequence.waits_since + limits::ORDER_PATIENCE
+                        || now >= sequence.waits_since + patience
                 };
                 sequence.is_asked_for(round.began)
                     && (has_ended && is_given_up() || ends_beginnings && !sequence.is_hole(held, start))

@@ -17,6 +17,8 @@ pub(super) struct Round {
     pub(super) began: Instant,
     /// When an exchange last succeeded.
     pub(super) active: Instant,
+    /// Messages still spread, so the next round may bring more.
+    pub(super) has_hope: bool,
     pending: Vec<PeerId>,
     answered: Vec<PeerId>,
 }
@@ -37,7 +39,7 @@ impl Neighbours {
 
 impl Round {
     pub(super) fn new(pending: Vec<PeerId>, now: Instant) -> Self {
-        Round { began: now, active: now, pending, answered: Vec::new() }
+        Round { began: now, active: now, has_hope: false, pending, answered: Vec::new() }
     }
 
     pub(super) fn on_answer(&mut self, peer: &PeerId, is_answer: bool) {
@@ -55,7 +57,7 @@ impl Round {
     pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> (bool, bool) {
         let is_silent_for = |time| !neighbours.is_exchanging && now >= self.active + time;
         let has_ended = !self.pending.iter().any(|peer| neighbours.peers.contains(peer))
-            || is_silent_for(limits::ORDER_PATIENCE)
+            || is_silent_for(limits::ORDER_SILENCE)
             || now >= self.began + limits::ORDER_PATIENCE_MOST;
         let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
         (has_ended, has_one_answer || is_silent_for(limits::ORDER_SETTLE))

@@ -126,6 +126,18 @@ fn without_the_author_a_hole_is_waited_for_and_longer_while_the_node_is_alone() 
 }
 
 #[test]
+fn a_hole_outlasts_neighbours_that_are_busy_or_still_fetching() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0, 2]);
+    test.wait(2 * limits::ORDER_PATIENCE);
+    test.order.on_exchanged(true, test.now);
+    test.answer(false);
+    assert_eq!(test.turns(), "0");
+    test.answer(false);
+    assert_eq!(test.turns(), "gap:1 2");
+}
+
+#[test]
 fn a_lost_tail_shows_at_the_goodbye_and_the_next_run_need_not_wait() {
     let mut test = Test::settled();
     test.say(START + 1, &[0]);

@@ -189,6 +189,10 @@ impl Rooms {
         let Some(state) = self.joined.get_mut(room) else { return };
         let is_last = self.memory.exchanges.schedule.on_ended(&ended, latest_old, now);
         let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
+        // One that a peer begins must not keep a round going unless it brings something.
+        if ended.result.is_ok() && ended.sweep.is_some() || latest_old.is_none() {
+            state.order.on_exchanged(ended.window.is_fetching || latest_old.is_none(), now);
+        }
         if is_complete {
             state.order.on_compared(ended.until, now);
         }
