@@ -158,6 +158,13 @@ impl Order {
         }
     }
 
+    /// A neighbour is still fetching from others, so what it lacks now it may have in a moment.
+    pub(crate) fn on_fetching(&mut self) {
+        if let Some(round) = &mut self.round {
+            round.is_early = true;
+        }
+    }
+
     /// When [`Self::poll`] has something to do.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.due
@@ -172,10 +179,11 @@ impl Order {
         } else if let Some(round) = self.round.take() {
             let (has_ended, ends_beginnings) = round.state(neighbours, now);
             let patience = if round.has_hope { limits::ORDER_PATIENCE_MOST } else { limits::ORDER_PATIENCE };
-            self.is_settled |= has_ended || ends_beginnings;
+            self.is_settled |= has_ended && !round.is_early || ends_beginnings;
             let is_over = |sequence: &Sequence, held: &sequence::Held| {
                 let is_given_up = || {
-                    !sequence.is_gap(held, start)
+                    let is_early = round.is_early && now < sequence.waits_since + limits::ORDER_PATIENCE;
+                    !sequence.is_gap(held, start) && !is_early
                         || round.has_answered(&sequence.author)
                         || now >= sequence.waits_since + patience
                 };

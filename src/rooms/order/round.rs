@@ -19,6 +19,8 @@ pub(super) struct Round {
     pub(super) active: Instant,
     /// Messages still spread, so the next round may bring more.
     pub(super) has_hope: bool,
+    /// A neighbour has answered before it had all itself.
+    pub(super) is_early: bool,
     pending: Vec<PeerId>,
     answered: Vec<PeerId>,
 }
@@ -39,7 +41,7 @@ impl Neighbours {
 
 impl Round {
     pub(super) fn new(pending: Vec<PeerId>, now: Instant) -> Self {
-        Round { began: now, active: now, has_hope: false, pending, answered: Vec::new() }
+        Round { began: now, active: now, has_hope: false, is_early: false, pending, answered: Vec::new() }
     }
 
     pub(super) fn on_answer(&mut self, peer: &PeerId, is_answer: bool) {

@@ -197,6 +197,9 @@ impl Rooms {
             state.order.on_compared(ended.until, now);
         }
         if is_last && ended.sweep.is_some() {
+            if ended.window.is_fetching {
+                state.order.on_fetching();
+            }
             state.order.on_answer(peer, ended.began, is_complete, now);
         }
         if latest_old.is_none() {
