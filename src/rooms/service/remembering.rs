@@ -202,11 +202,9 @@ impl Rooms {
         }
     }
 
-    /// Remembers a message that gossip has brought, or that this node sent.
-    pub(super) fn store(&mut self, room: &Room, key: Key<'_>, data: &[u8]) {
-        if !self.is_future(key.time) {
-            self.memory.insert(room, key, data, self.clock.time(), self.now);
-        }
+    /// Remembers a message that gossip has brought, or that this node sent. Returns `false` if the history refuses it.
+    pub(super) fn store(&mut self, room: &Room, key: Key<'_>, data: &[u8]) -> bool {
+        !self.is_future(key.time) && self.memory.insert(room, key, data, self.clock.time(), self.now)
     }
 
     /// Whether a message is so far ahead that it would be remembered for ever.

@@ -110,9 +110,9 @@ impl Rooms {
                     self.ignore(Post::new(envelope, place, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
                 }
-                if envelope.body.is_said() {
-                    self.store(room, envelope.key(id), data);
-                }
+                let is_stored = envelope.body.is_said() && self.store(room, envelope.key(id), data);
+                // One that a full history refuses may have been recovered, shown and dropped again: its number tells.
+                let is_new = is_stored || place.run == 0 || !self.memory.history.is_on();
                 // A member that was killed and is back at once has never seemed to leave, but knows nobody's name.
                 let run = self.joined.get(room).map(|state| state.order.progress(&author).next.run);
                 if matches!(envelope.body, Body::Here(..))
@@ -121,7 +121,7 @@ impl Rooms {
                     self.answer_newcomer(room, self.now);
                 }
                 if self.note(room, &envelope, from, cx) {
-                    self.post(room, Post::new(envelope, place, id, Origin::Gossip), true, cx);
+                    self.post(room, Post::new(envelope, place, id, Origin::Gossip), is_new, cx);
                 }
                 return Ok(Some(author));
             }
