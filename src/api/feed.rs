@@ -36,7 +36,7 @@ pub(crate) struct Feed {
 }
 
 struct Follower {
-    /// Its cursor when it began.
+    /// Its cursor when it began. Of an author that has begun another run since, how far it came in the run before.
     start: Cursor,
     /// It wants retained values, however old.
     has_last: bool,
@@ -161,12 +161,14 @@ impl Feed {
         let Some(follower) = &self.follower else { return queue.push_post(delivery) };
         let Some(message) = &post.message else { return };
         let was_told = read.is_some_and(|read| read.next.shares_run(post.place));
-        let (start, end) = (&follower.start, end_of(post, post.lines));
-        let is_before = start.has(&end) && (post.is_earlier() || start.position(end.author).is_some());
         let is_last = follower.has_last && message.content.data().is_some_and(|data| data.is_retained);
-        if if is_before { is_last } else { *is_late && !was_told } {
-            queue.push_at(event_of(message, post.origin), None);
-        }
+        let start = &follower.start;
+        each_line(post, &mut |line, end| {
+            let is_before = start.has(&end) && (post.is_earlier() || start.position(end.author).is_some());
+            if if is_before { is_last } else { *is_late && !was_told } {
+                queue.push_at(event_of(line, post.origin), None);
+            }
+        });
     }
 
     /// `is_new`: none of its lines is read, whatever their time is.
@@ -174,24 +176,14 @@ impl Feed {
         let (post, now) = (&delivery.turn.post, delivery.now);
         if self.is_follower() {
             self.give_gap(post, now, queue);
+            each_line(post, &mut |line, end| {
+                let is_partly_read = self.cursor.position(end.author).is_some_and(|read| read.time == post.time);
+                if is_new && !is_partly_read || !self.cursor.has(&end) {
+                    queue.push_at(event_of(line, post.origin), Some(end));
+                }
+            });
         } else {
             queue.push_post(delivery);
-        }
-        if let Some(message) = post.message.as_ref().filter(|_| self.is_follower()) {
-            let mut count = 0;
-            let mut give_line = |line: &Message| {
-                count += 1;
-                let position = end_of(
-                    post,
-                    if line.content.is_of_series() || !is_batch(message) { post.lines } else { count },
-                );
-                let is_partly_read =
-                    self.cursor.position(position.author).is_some_and(|read| read.time == post.time);
-                if is_new && !is_partly_read || !self.cursor.has(&position) {
-                    queue.push_at(event_of(line, post.origin), Some(position));
-                }
-            };
-            if is_batch(message) { message.unpack(&mut give_line) } else { give_line(message) }
         }
         if post.lines > 0 {
             self.cursor.advance(end_of(post, post.lines), now);
@@ -205,6 +197,9 @@ impl Feed {
         let position = Position { author, time: read.map_or(place.began(), |read| read.time), next: place };
         if place.run == 0 || self.cursor.position(author).is_some() && self.cursor.has(&position) {
             return;
+        }
+        if let (None, Some(former), Some(follower)) = (read, self.cursor.position(author), &mut self.follower) {
+            follower.start.advance(*former, now);
         }
         let count = self.cursor.missing(author, place);
         self.cursor.advance(position, now);
@@ -251,7 +246,16 @@ fn end_of(post: &Post, lines: u32) -> Position {
     Position { author: author_of(&post.author), time: post.time, next: post.place.after(lines) }
 }
 
-/// Whether faces show its values one by one.
-fn is_batch(message: &Message) -> bool {
-    message.content.is_of_series() && message.content.data().is_some_and(|data| data.is_batch())
+/// Visits the lines of a post as faces show them, each with the position behind it.
+fn each_line(post: &Post, visit: &mut dyn FnMut(&Message, Position)) {
+    let Some(message) = &post.message else { return };
+    if !(message.content.is_of_series() && message.content.data().is_some_and(|data| data.is_batch())) {
+        return visit(message, end_of(post, post.lines));
+    }
+    let mut count = 0;
+    message.unpack(&mut |line| {
+        count += 1;
+        // A batch without a valid value is shown whole.
+        visit(line, end_of(post, if line.content.is_of_series() { post.lines } else { count }));
+    });
 }
