@@ -177,7 +177,8 @@ impl Feed {
         if self.is_follower() {
             self.give_gap(post, now, queue);
             each_line(post, &mut |line, end| {
-                let is_partly_read = self.cursor.position(end.author).is_some_and(|read| read.time == post.time);
+                let is_partly_read =
+                    self.cursor.position(end.author).is_some_and(|read| read.time == post.time);
                 if is_new && !is_partly_read || !self.cursor.has(&end) {
                     queue.push_at(event_of(line, post.origin), Some(end));
                 }
@@ -198,7 +199,8 @@ impl Feed {
         if place.run == 0 || self.cursor.position(author).is_some() && self.cursor.has(&position) {
             return;
         }
-        if let (None, Some(former), Some(follower)) = (read, self.cursor.position(author), &mut self.follower) {
+        if let (None, Some(former), Some(follower)) = (read, self.cursor.position(author), &mut self.follower)
+        {
             follower.start.advance(*former, now);
         }
         let count = self.cursor.missing(author, place);

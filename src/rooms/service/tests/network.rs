@@ -22,6 +22,9 @@ pub(super) const TICK: Duration = Duration::from_millis(20);
 /// Bytes a second of a link that is not slow.
 pub(super) const FAST: usize = 10_000_000;
 
+/// A short queue, so that a plain reader often has to read on in the history.
+const LISTENER_BYTES: usize = 48 << 10;
+
 pub(super) struct Network {
     began: Instant,
     pub(super) now: Instant,
@@ -339,7 +342,7 @@ impl Machine {
 
     fn join(&mut self) {
         self.node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
-        self.listener = Reader::listen(&self.node, limits::EVENT_BYTES);
+        self.listener = Reader::listen(&self.node, LISTENER_BYTES);
         self.follower.follow(&mut self.node);
     }
 

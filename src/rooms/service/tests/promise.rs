@@ -14,24 +14,29 @@ type Lines = BTreeSet<(usize, usize)>;
 
 #[test]
 fn with_a_large_budget_nothing_is_lost_doubled_or_out_of_order() {
-    check_seeds(0..6, Setting { is_tight: false, is_private: false });
+    check_seeds(0..6, Setting::default());
 }
 
 #[test]
 fn with_a_small_budget_the_gaps_add_up_to_what_is_missing() {
-    check_seeds(0..6, Setting { is_tight: true, is_private: false });
+    check_seeds(0..6, Setting { is_tight: true, ..Setting::default() });
+}
+
+#[test]
+fn with_kills_during_other_faults_only_the_tail_of_a_run_is_late() {
+    check_seeds(0..3, Setting { has_late_tails: true, ..Setting::default() });
 }
 
 #[cfg(feature = "private")]
 #[test]
 fn a_private_room_with_a_large_budget_keeps_the_promise() {
-    check_seeds(6..8, Setting { is_tight: false, is_private: true });
+    check_seeds(6..8, Setting { is_private: true, ..Setting::default() });
 }
 
 #[cfg(feature = "private")]
 #[test]
 fn a_private_room_with_a_small_budget_keeps_the_promise() {
-    check_seeds(6..8, Setting { is_tight: true, is_private: true });
+    check_seeds(6..8, Setting { is_tight: true, is_private: true, ..Setting::default() });
 }
 
 fn check_seeds(usual: Range<u64>, setting: Setting) {
@@ -50,19 +55,33 @@ fn check_seeds(usual: Range<u64>, setting: Setting) {
 }
 
 fn check(network: &Network, setting: Setting) -> Result<(), String> {
-    let survived = if setting.is_tight { Lines::new() } else { remembered(network) };
+    let is_whole = !setting.is_tight && !setting.has_late_tails;
+    let survived = if is_whole { remembered(network) } else { Lines::new() };
     for (at, machine) in network.machines.iter().enumerate() {
         for author in 0..network.machines.len() {
+            let (follower, listener) = (&machine.follower, &machine.listener);
             let of =
                 |reader: &'static str| move |why| format!("the {reader} at {at}, lines of {author}: {why}");
-            check_follower(network, &machine.follower, author).map_err(of("follower"))?;
-            check_whole(&machine.follower, author, &survived).map_err(of("follower"))?;
-            check_listener(&machine.listener, author).map_err(of("listener"))?;
-            // The node's speaker is another client, so the listener gets its lines, too.
-            check_whole(&machine.listener, author, &survived).map_err(of("listener"))?;
+            check_once(follower, author).map_err(of("follower"))?;
+            check_follower(network, follower, author, is_whole).map_err(of("follower"))?;
+            check_whole(follower, author, &survived).map_err(of("follower"))?;
+            // A node's new lines do not wait for its own from before its start, and a full queue then misses those.
+            let is_in_order = is_whole && (author != at || machine.run == 0);
+            check_once(listener, author).map_err(of("listener"))?;
+            check_listener(&network.machines[author].speaker.runs, listener, author, is_in_order)
+                .map_err(of("listener"))?;
+            if is_in_order || !listener.log.iter().any(|read| matches!(read, Read::Missed(_))) {
+                check_whole(listener, author, &survived).map_err(of("listener"))?;
+            }
         }
     }
     Ok(())
+}
+
+fn check_once(reader: &Reader, author: usize) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    let doubled = reader.lines_of(author).into_iter().find(|index| !seen.insert(*index));
+    doubled.map_or(Ok(()), |index| Err(format!("{index} is doubled")))
 }
 
 /// What has reached a member that is still there.
@@ -85,29 +104,33 @@ fn check_whole(reader: &Reader, author: usize, survived: &Lines) -> Result<(), S
 }
 
 /// Lines are in order, and the gaps between two of them are what is missing there. Only the tail of a run that has ended may go
-/// untold: no later message says how long that run was.
-fn check_follower(network: &Network, reader: &Reader, wanted: usize) -> Result<(), String> {
+/// untold, since no later message says how long that run was. Unless `is_whole`, such a line may come later, marked as unordered.
+fn check_follower(network: &Network, reader: &Reader, wanted: usize, is_whole: bool) -> Result<(), String> {
     let machine = &network.machines[wanted];
     let runs = &machine.speaker.runs;
-    let (mut next, mut told) = (0, 0);
+    let (mut next, mut told, mut untold) = (0, 0, Vec::new());
     let end = Read::Line { author: wanted, index: runs.len(), is_earlier: false };
     for read in reader.log.iter().chain([&end]) {
         match *read {
             Read::Line { author, index, .. } if author == wanted => {
                 let missing =
-                    runs.get(next..index).ok_or(format!("{index} comes after {}", next.max(1) - 1))?;
+                    runs.get(next..index).ok_or_else(|| format!("{index} comes after {}", next - 1))?;
                 let run = runs.get(index).unwrap_or(&machine.run);
-                let least = missing.iter().filter(|other| *other == run).count();
-                if !(least..=missing.len()).contains(&told) {
+                let tail = missing.iter().filter(|other| *other != run).count();
+                if !(missing.len() - tail..=missing.len()).contains(&told) {
                     return Err(format!(
                         "{next}..{index} of {} are missing, and gaps tell of {told}",
                         runs.len()
                     ));
                 }
+                untold.extend((next..next + tail).filter(|_| told < missing.len()));
                 (next, told) = (index + 1, 0);
             }
             Read::Gap { peer: Some(peer), count } if peer == machine.id => told += count,
             Read::Unordered { author, .. } if author != wanted => {}
+            // The next run may have shown itself by a gap or an announcement only.
+            Read::Unordered { index, .. }
+                if !is_whole && (untold.contains(&index) || index >= next && runs[index] < machine.run) => {}
             Read::Line { .. } | Read::Gap { peer: Some(_), .. } => {}
             other => return Err(format!("{other:?} after {next} lines")),
         }
@@ -115,20 +138,17 @@ fn check_follower(network: &Network, reader: &Reader, wanted: usize) -> Result<(
     Ok(())
 }
 
-/// No line comes twice, and one that comes after later ones is shown as history.
-fn check_listener(reader: &Reader, wanted: usize) -> Result<(), String> {
-    let mut seen = BTreeSet::new();
+/// Unless `is_in_order`, a line may come after later ones if it is shown as history, or if its run has ended.
+fn check_listener(runs: &[usize], reader: &Reader, wanted: usize, is_in_order: bool) -> Result<(), String> {
+    let mut latest = 0;
     for read in &reader.log {
-        match *read {
-            Read::Line { author, index, is_earlier } if author == wanted => {
-                if !seen.insert(index) {
-                    return Err(format!("{index} is doubled"));
-                } else if !is_earlier && seen.last() != Some(&index) {
-                    return Err(format!("{index} comes after {:?}", seen.last()));
-                }
+        if let Read::Line { author, index, is_earlier } = *read
+            && author == wanted
+        {
+            if index < latest && (is_in_order || !is_earlier && runs[index] == runs[latest]) {
+                return Err(format!("{index} comes after {latest}"));
             }
-            Read::Missed(count) => return Err(format!("it has missed {count}")),
-            _ => {}
+            latest = latest.max(index);
         }
     }
     Ok(())

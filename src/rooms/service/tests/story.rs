@@ -11,11 +11,13 @@ const QUIET: Duration = Duration::from_secs(90);
 /// After a link is back, until each member has all.
 const MENDED: Duration = Duration::from_secs(45);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Setting {
     /// Budgets are too small for the faults.
     pub(super) is_tight: bool,
     pub(super) is_private: bool,
+    /// Nodes end while others are out of reach. If only those have the tail of a run, it arrives after the next run has begun.
+    pub(super) has_late_tails: bool,
 }
 
 pub(super) struct Story {
@@ -33,12 +35,12 @@ enum Fault {
     Pause(usize),
     /// A link carries so many bytes a second.
     Slow(usize, usize),
-    /// The follower of a machine reads nothing.
+    /// The readers of a machine read nothing.
     Stuck(usize),
 }
 
 impl Story {
-    pub(super) fn play(seed: u64, Setting { is_tight, is_private }: Setting) -> Self {
+    pub(super) fn play(seed: u64, Setting { is_tight, is_private, has_late_tails }: Setting) -> Self {
         fastrand::seed(seed);
         let (count, is_chain) = (fastrand::usize(3..=5), fastrand::bool());
         let pairs = (0..count).flat_map(|one| (0..one).map(move |other| [other, one]));
@@ -53,15 +55,14 @@ impl Story {
         let notes = vec![format!("links {links:?}, budgets {budgets:?}, padding {padding}")];
         let mut story = Story { network, notes, rate: 0.05 + 0.4 * fastrand::f64() };
         story.talk(seconds(1, 5));
-        for _ in 0..fastrand::usize(1..=2) {
-            if fastrand::bool() {
+        for round in 0..fastrand::usize(1..=2) {
+            if round == 0 && fastrand::bool() {
                 story.restart();
             }
-            story.disturb();
-            // The tail of a killed run is late if the only members that have it are out of reach when the next run is heard.
+            story.disturb(has_late_tails);
             if fastrand::bool() {
                 story.talk(MENDED);
-                story.restart();
+                (0..fastrand::usize(1..=2)).for_each(|_| story.restart());
             }
         }
         story.note("quiet".into());
@@ -71,7 +72,7 @@ impl Story {
     }
 
     /// Up to three faults that overlap.
-    fn disturb(&mut self) {
+    fn disturb(&mut self, has_restart: bool) {
         let mut faults: Vec<(Duration, Fault)> = Vec::new();
         for _ in 0..fastrand::usize(1..=3) {
             let (time, fault) = self.draw();
@@ -81,6 +82,9 @@ impl Story {
             faults.push((self.network.elapsed() + time, fault));
             self.talk(seconds(0, 4));
         }
+        if has_restart {
+            self.restart();
+        }
         faults.sort_by_key(|(end, _)| *end);
         for (end, fault) in faults {
             self.talk(end.saturating_sub(self.network.elapsed()));
@@ -89,9 +93,6 @@ impl Story {
             self.burst();
         }
         self.talk(seconds(0, 8));
-        if fastrand::bool() {
-            self.talk(MENDED);
-        }
     }
 
     fn draw(&self) -> (Duration, Fault) {
@@ -121,12 +122,14 @@ impl Story {
             Fault::Pause(machine) if begins => network.pause(machine),
             Fault::Pause(machine) => network.resume(machine, fastrand::bool()),
             Fault::Slow(link, rate) => network.links[link].rate = if begins { rate } else { FAST },
-            Fault::Stuck(machine) => network.machines[machine].paces[0] = usize::from(!begins),
+            Fault::Stuck(machine) => network.machines[machine].paces = [usize::from(!begins); 2],
         }
     }
 
     fn restart(&mut self) {
-        let at = fastrand::usize(..self.network.machines.len());
+        let is_running = |at: &usize| self.network.machines[*at].state == State::Running;
+        let running: Vec<_> = (0..self.network.machines.len()).filter(is_running).collect();
+        let Some(at) = fastrand::choice(running) else { return };
         let (is_clean, is_silent) = (fastrand::u8(..3) == 0, fastrand::u8(..3) == 0);
         self.burst();
         self.talk(between(Duration::ZERO, TICK * 20));
@@ -149,7 +152,7 @@ impl Story {
         self.network.machines[at].speaker.backlog.extend((0..fastrand::usize(..40)).map(|_| lines()));
     }
 
-    /// All speak, while followers change their paces and start again.
+    /// All speak, while readers change their paces, and followers start again.
     fn talk(&mut self, time: Duration) {
         let (end, tick) = (self.network.now + time, TICK.as_secs_f64());
         while self.network.now < end {
@@ -162,7 +165,7 @@ impl Story {
                     machine.follower.follow(&mut machine.node);
                 }
                 if fastrand::f64() < tick / 10.0 && machine.paces[0] > 0 {
-                    machine.paces[0] = [1, 3, usize::MAX][fastrand::usize(..3)];
+                    machine.paces[fastrand::usize(..2)] = [1, 3, usize::MAX][fastrand::usize(..3)];
                 }
             }
             self.network.tick();
