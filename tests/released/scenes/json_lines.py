@@ -91,6 +91,8 @@ def slow_reader(warren: Warren, facts: Facts) -> None:
         text = f"{number}" + "x" * 16_000
         bob.ok("send", text=text)
         ada.event("message", text=text)
+    # Otherwise the client would read on in the history.
+    ada.ok("leave", room="den")
     facts.fields("event lagged", json.loads(next(line for line in lines if b'"lagged"' in line)))
 
 
