@@ -15,6 +15,9 @@ const _: () = assert!((CURSOR_AUTHORS + 1) * CURSOR_WORD_CHARS < LINE_BYTES);
 /// Authors of a room whose messages are put in order, at 250 bytes each. The one that was silent longest makes way.
 pub(crate) const ORDER_AUTHORS: usize = MEMBERS;
 
+/// Readers of a room whose cursors tell which messages from before are worth waiting for.
+pub(crate) const ORDER_READERS: usize = 4;
+
 /// The messages that wait for earlier ones may take this part of `--keep-bytes`, in all rooms together ...
 pub(crate) const ORDER_SHARE: usize = 4;
 

@@ -6,7 +6,8 @@
 //! - **A beginning**: the first post of an author or of a run, or one without a number. Nothing tells whether something came before
 //!   it, so it waits only until the neighbours have answered.
 //! - **A hole**: numbers are missing. They are given up when the author itself does not have them, or after
-//!   [`limits::ORDER_PATIENCE`]. That is a gap, unless they were said before this node listened.
+//!   [`limits::ORDER_PATIENCE`]. That is a gap, unless they were said before this node listened. Such numbers are waited for
+//!   only if a reader that resumes would miss them.
 
 mod round;
 mod sequence;
@@ -24,7 +25,7 @@ use self::{
 };
 use super::{
     clock::Timestamp,
-    cursor::{Author, Place, author_of},
+    cursor::{Author, Cursor, Place, author_of},
     post::{Post, Turn},
 };
 use crate::{flat::FlatMap, limits};
@@ -33,6 +34,8 @@ pub(crate) struct Order {
     sequences: FlatMap<Author, Box<Sequence>>,
     /// Since then this node would have noticed what was said.
     start: Timestamp,
+    /// Where the latest readers have resumed: they have listened for longer than this node.
+    resumed: Vec<Cursor>,
     /// This node has compared its history with a neighbour since it was last alone.
     is_settled: bool,
     round: Option<Round>,
@@ -68,6 +71,7 @@ impl Order {
         Order {
             sequences: FlatMap::default(),
             start,
+            resumed: Vec::new(),
             is_settled: false,
             round: None,
             next_round: now,
@@ -126,6 +130,14 @@ impl Order {
         self.release(&|_, _| true, now);
     }
 
+    /// A reader goes on from a cursor.
+    pub(crate) fn on_resumed(&mut self, cursor: Cursor) {
+        if self.resumed.len() >= limits::ORDER_READERS {
+            self.resumed.remove(0);
+        }
+        self.resumed.push(cursor);
+    }
+
     pub(crate) fn is_settled(&self) -> bool {
         self.is_settled
     }
@@ -172,15 +184,21 @@ impl Order {
 
     /// Ends the waits that are over, and begins a round if others remain.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
-        let start = self.start;
+        let (start, resumed) = (self.start, std::mem::take(&mut self.resumed));
+        // What a reader would be told as a gap is waited for like one, whenever it was said.
+        let start_for = |post: &Post| {
+            let is_missed = |cursor: &Cursor| cursor.missing(author_of(&post.author), post.place) > 0;
+            if resumed.iter().any(is_missed) { Timestamp::default() } else { start }
+        };
         if neighbours.peers.is_empty() {
             self.round = None;
-            self.release(&|sequence, held| sequence.is_over_alone(held, start, now), now);
+            self.release(&|sequence, held| sequence.is_over_alone(held, start_for(&held.post), now), now);
         } else if let Some(round) = self.round.take() {
             let (has_ended, ends_beginnings) = round.state(neighbours, now);
             let patience = if round.has_hope { limits::ORDER_PATIENCE_MOST } else { limits::ORDER_PATIENCE };
             self.is_settled |= has_ended && !round.is_early || ends_beginnings;
             let is_over = |sequence: &Sequence, held: &sequence::Held| {
+                let start = start_for(&held.post);
                 let is_given_up = || {
                     let is_early = round.is_early && now < sequence.waits_since + limits::ORDER_PATIENCE;
                     !sequence.is_gap(held, start) && !is_early
@@ -193,6 +211,7 @@ impl Order {
             self.release(&is_over, now);
             self.round = Some(round).filter(|_| !has_ended && self.bytes > 0);
         }
+        self.resumed = resumed;
         let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
         self.due = (self.bytes > 0).then_some(now + tick);
         let may_ask = self.round.is_none() && !neighbours.peers.is_empty() && now >= self.next_round;

@@ -68,6 +68,9 @@ impl Rooms {
             Start::Since(ms) => Cursor::new(Timestamp::from_ms(ms.min(Timestamp::END.ms())).previous()),
             Start::Cursor(cursor) => cursor,
         };
+        if is_behind {
+            state.order.on_resumed(cursor.clone());
+        }
         // What has had its turn must not overtake what this node has yet to fetch: its own lines from before a restart, which
         // wait for nothing, or all from before a visit.
         let own = cursor.position(author_of(&self.local)).filter(|read| read.next.run != state.place.run);
