@@ -35,7 +35,7 @@ pub(crate) struct Sweep {
     pub(super) has_pushed: bool,
     /// Messages wait for its end, so an exchange that the neighbour begins does not replace it.
     is_awaited: bool,
-    /// The latest window has brought something new.
+    /// The latest window has brought something new, or was about to.
     is_fetching: bool,
     /// Failed exchanges since the last one that succeeded.
     failures: u32,
@@ -236,7 +236,10 @@ impl Schedule {
                 }
                 // The neighbour may have been busy with another exchange.
                 let pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
-                (now + pause, Sweep { failures, is_fetching: has_news, ..sweep })
+                // It has answered, and its messages take too long: they may yet come, so others should wait for them.
+                let is_slow = now >= ended.began + limits::HISTORY_PATIENCE && ended.until > sweep.from;
+                let is_fetching = has_news || is_slow && sweep.is_awaited;
+                (now + pause, Sweep { failures, is_fetching, ..sweep })
             }
         };
         self.request(room, peer, next.0, next.1);
