@@ -2,6 +2,9 @@
 //!
 //! `WARREN_SEEDS=0..300 cargo test --lib rooms::service::tests::promise` tries more seeds than usual. A seed gives the same run
 //! each time, but for the keys and nonces of a private room, which come from the system.
+//!
+//! A rare seed fails at a limit of the design: a hole shows, and then its lines stay out of reach of all neighbours for longer than
+//! [`ORDER_PATIENCE`](crate::limits::ORDER_PATIENCE). Readers are told of a gap, although the lines arrive later.
 
 mod clients;
 mod examples;
