@@ -1,8 +1,126 @@
-//! warren: rooms between machines behind home routers, without a server.
+//! Rooms between machines behind home routers, without a server.
 //!
-//! The library is the program in parts: [`program`] runs the subcommands, [`node`] composes the subsystems behind
-//! [`api`], [`face`] has the interfaces for humans and programs, [`discovery`] finds peers, [`transport`] carries
-//! connections on async-io, and [`rooms`] holds the messages. Dependencies point down that list only.
+//! A [`Warren`] is a node of a peer-to-peer network. Nodes meet in [rooms](Room), where each one's signed messages reach
+//! all members. A node can also open a [byte stream](Stream) to one peer, or leave it a [direct message](DirectMessage). It
+//! finds its peers, gets through their NATs, and reconnects by itself. It speaks [libp2p](https://libp2p.io), and runs on
+//! Linux. Nodes of this library and of the `warren` program are in the same rooms.
+//!
+//! # Two nodes, a private room and a stream
+//!
+//! ```
+//! use warren::Warren;
+//!
+//! fn main() -> warren::Result<()> {
+//!     smol::block_on(async {
+//!         let ada = Warren::builder().nick("ada").loopback().spawn().await?;
+//!         let home = ada.create_private("home").await?;
+//!         let mut temperatures = home.subscribe("+/temp").await?;
+//!         let log = ada.listen("log", &home).await?;
+//!
+//!         let pump = Warren::builder().nick("pump").loopback().spawn().await?;
+//!         let room = pump.join(home.invite().await?).await?;
+//!         room.publish("cellar/temp", "4.5").await?;
+//!         let message = temperatures.next().await.expect("ada runs")?;
+//!         assert_eq!((message.nick(), message.payload()), ("pump", &b"4.5"[..]));
+//!
+//!         pump.connect(ada.id(), "log").await?.write_all(b"started").await?;
+//!         let mut line = String::new();
+//!         log.accept().await?.read_to_string(&mut line).await?;
+//!         assert_eq!(line, "started");
+//!
+//!         pump.shutdown().await?;
+//!         ada.shutdown().await
+//!     })
+//! }
+//! ```
+//!
+//! Between machines, leave out [`loopback`](Builder::loopback), and pass the [`Invitation`] on as text.
+//!
+//! **Any executor will do.** Each node runs on a thread of its own, and its handles and futures are `Send`. Under tokio,
+//! put the same lines into a `#[tokio::main] async fn main`. A process can have several nodes. They log through the
+//! [`log`] crate.
+//!
+//! # Finding peers
+//!
+//! Members of a room in one local network find each other by themselves. An invitation has the addresses of the node that
+//! made it. Nodes in different homes need one node that all can reach: a member whose router opens a port for it, or a
+//! `warren relay` that you run. Give its address to [`bootstrap`](Builder::bootstrap). There are no public relays.
+//!
+//! # Messages
+//!
+//! A room is **public** unless it was [created as private](Warren::create_private): anybody who knows its name can read and
+//! write there. [`publish`](Room::publish) sends up to 16 KiB under a subject, and [`subscribe`](Room::subscribe) selects
+//! subjects as MQTT does. A [`Subscription`] gets each author's messages once and in order, or a [`Gap`] that says how many
+//! are lost. A gap is an error that you can skip.
+//!
+//! A subscription can also [start](Start) with the retained value of each subject, or where an earlier one ended:
+//!
+//! ```
+//! # smol::block_on(async {
+//! use warren::{Start, Warren};
+//!
+//! let node = Warren::builder().loopback().spawn().await?;
+//! let room = node.join("garden").await?;
+//! room.publish_retained("valve", "open").await?;
+//!
+//! let mut valve = room.subscribe_from("valve", Start::Retained).await?;
+//! assert_eq!(valve.next().await.expect("the node runs")?.text(), "open");
+//! let stored = valve.cursor().to_string();
+//! drop(valve);
+//!
+//! room.publish_retained("valve", "closed").await?;
+//! let mut valve = room.subscribe_from("valve", Start::Cursor(stored.parse()?)).await?;
+//! assert_eq!(valve.next().await.expect("the node runs")?.text(), "closed");
+//! # node.shutdown().await }).unwrap();
+//! ```
+//!
+//! # One peer
+//!
+//! [`listen`](Warren::listen) offers a service to the peers that you [allow](Allow), and [`connect`](Warren::connect) opens a
+//! [`Stream`] to it. A stream survives a change of address, and moves from a relay to a direct connection when there is
+//! one. It needs both nodes to run. A direct message instead waits in an outbox until its recipient is there:
+//!
+//! ```
+//! # smol::block_on(async {
+//! # let ada = warren::Warren::builder().loopback().spawn().await?;
+//! # let bob = warren::Warren::builder().loopback().spawn().await?;
+//! # bob.join(ada.join("den").await?.invite().await?).await?;
+//! let receipt = ada.send_direct(bob.id(), "is the door closed?").await?;
+//! receipt.delivered().await?;
+//!
+//! let message = bob.inbox().next().await.expect("bob runs");
+//! assert_eq!((message.author(), message.text()), (ada.id(), "is the door closed?"));
+//! # ada.shutdown().await?;
+//! # bob.shutdown().await }).unwrap();
+//! ```
+//!
+//! # State
+//!
+//! By default a node writes no file, so it has a new [`PeerId`] at each start, and forgets its private rooms. With
+//! [`state_dir`](Builder::state_dir) it keeps both:
+//!
+//! ```no_run
+//! # async fn example(invitation: &str) -> warren::Result<()> {
+//! let node = warren::Warren::builder().state_dir("/var/lib/pump").spawn().await?;
+//! // Once the node is a member, this also works after the invitation has expired.
+//! let room = node.join(invitation).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! # Errors
+//!
+//! Calls return an [`Error`] with an [`ErrorKind`] to match on. Beside those that a method names, each can fail with
+//! [`Stopped`](ErrorKind::Stopped), and each of a room with [`NotInRoom`](ErrorKind::NotInRoom).
+//!
+//! # Cargo features
+//!
+//! All are on by default. Without them, a node has public rooms over TCP. Private rooms need `private`, direct messages
+//! `mail`, and streams `requests`. `quic`, `dns`, `mdns`, `kad`, `stun`, `portmap` and `autonat` find and reach peers.
+//!
+//! # More
+//!
+//! [`transport`] has TCP, QUIC and DNS for a libp2p swarm of your own on smol. The folder `examples` of the source has a
+//! chat, a sensor, an echo service and such a swarm.
 #![forbid(unsafe_code)]
 // Unused code is looked for in the full build: a smaller one does not need all that its parts share.
 #![cfg_attr(not(feature = "default"), allow(dead_code))]
@@ -11,40 +129,64 @@
 #[cfg(test)]
 extern crate self as warren;
 
+// The hidden modules are the inside of the program. They are public because 0.2 published them.
+#[doc(hidden)]
 pub mod api;
 mod base64;
+#[doc(hidden)]
 pub mod cli;
+#[doc(hidden)]
 pub mod config;
+#[doc(hidden)]
 pub mod connections;
+#[doc(hidden)]
 pub mod discovery;
+mod embed;
 #[doc(hidden)]
 pub mod entry;
+#[doc(hidden)]
 pub mod face;
+#[doc(hidden)]
 pub mod features;
+#[doc(hidden)]
 pub mod files;
 mod flat;
+#[doc(hidden)]
 pub mod identity;
+#[doc(hidden)]
 pub mod limits;
+#[doc(hidden)]
 pub mod logs;
 #[cfg(feature = "mail")]
+#[doc(hidden)]
 pub mod mail;
 #[cfg(not(feature = "mail"))]
 #[path = "inert/mail.rs"]
 mod mail;
+#[doc(hidden)]
 pub mod mesh;
+#[doc(hidden)]
 pub mod metrics;
+#[doc(hidden)]
 pub mod nat;
+#[doc(hidden)]
 pub mod nat_report;
+#[doc(hidden)]
 pub mod node;
+#[doc(hidden)]
 pub mod on_thread;
+#[doc(hidden)]
 pub mod program;
 mod protocols;
 mod rate_limit;
+#[doc(hidden)]
 pub mod relay;
 mod resolved;
+#[doc(hidden)]
 pub mod rooms;
 mod shares;
 mod sort;
+#[doc(hidden)]
 pub mod standard_streams;
 mod store;
 mod task;
@@ -59,3 +201,13 @@ mod tunnels;
 // The unit tests are built without it, which proves that no other module depends on it.
 #[cfg(not(test))]
 mod v0_2;
+
+#[doc(no_inline)]
+pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
+
+#[cfg(feature = "requests")]
+pub use self::embed::{Allow, Listener, Stream};
+pub use self::embed::{
+    Builder, Cursor, DirectMessage, Error, ErrorKind, Event, Events, Gap, Inbox, Invitation, Message, Peer,
+    Receipt, Result, Room, Start, Subscription, Warren,
+};

@@ -9,6 +9,7 @@ mod browsers;
 mod clients;
 mod delivery;
 mod discovery;
+mod embed;
 mod history;
 mod mail;
 mod mesh;
@@ -28,7 +29,7 @@ pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{clients::*, delivery::*, store::*};
+pub(crate) use self::{clients::*, delivery::*, embed::*, store::*};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

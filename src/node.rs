@@ -11,6 +11,7 @@ mod dht;
 #[path = "node/inert/dht.rs"]
 mod dht;
 mod diagnosis;
+mod errands;
 mod events;
 mod listening;
 mod membership;
@@ -39,10 +40,12 @@ use libp2p::{
 use smol::{Executor, future};
 use warren_timer::Delay;
 
+pub(crate) use self::errands::Errands;
 use self::{
     behaviour::{Behaviour, BehaviourEvent},
     browsers::Browsers,
     dht::Dht,
+    errands::{Errand, ErrandQueue},
     listening::Listening,
     reload::Reloads,
 };
@@ -108,6 +111,7 @@ struct Exposure {
 /// Commands in; events and counters out.
 struct Api {
     inbox: Inbox,
+    errands: ErrandQueue,
     event_bus: EventBus,
     stats: Stats,
     metrics: Metrics,
@@ -150,6 +154,7 @@ pub(crate) enum StartFault {
 enum Task {
     Swarm(Box<SwarmEvent<BehaviourEvent>>),
     Request(Request),
+    Errand(Errand),
     Connection(manager::Event),
     Reread(reload::Reread),
     Traversal(nat::Event),
@@ -212,7 +217,14 @@ impl Node {
                 was_dialled: false,
                 advice: None,
             },
-            api: Api { inbox, event_bus, stats: Stats::default(), metrics: Metrics::default(), started: now },
+            api: Api {
+                inbox,
+                errands: ErrandQueue::default(),
+                event_bus,
+                stats: Stats::default(),
+                metrics: Metrics::default(),
+                started: now,
+            },
             timer: Timer {
                 delay: Delay::never(),
                 due: None,
@@ -253,6 +265,7 @@ impl Node {
                     }
                     self.on_request(request);
                 }
+                Some(Task::Errand(errand)) => errand(&mut self),
                 Some(Task::Connection(event)) => {
                     self.connections.on_event(event, &mut self.swarm, Instant::now());
                 }
@@ -300,6 +313,7 @@ impl Node {
             pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot)),
             pin!(self.tunnels.next().map(|(caller, stream)| Task::Tunnel(caller, stream))),
             pin!(api.event_bus.hungry().map(|()| Task::Timer)),
+            pin!(api.errands.next().map(Task::Errand)),
         ];
         let rest = future::poll_fn(|cx| {
             let first = others.iter_mut().map(|other| other.as_mut().poll(cx)).find(Poll::is_ready);

@@ -4,16 +4,13 @@ pub(crate) mod clients;
 mod named;
 
 use std::{
-    fs,
     io::{self, IsTerminal},
     net::SocketAddr,
     sync::Arc,
-    time::Duration,
 };
 
 use async_signal::{Signal, Signals};
 use futures::StreamExt;
-use libp2p::identity::Keypair;
 use smol::{Executor, Task, future};
 use warren_timer::Delay;
 
@@ -27,6 +24,7 @@ use crate::{
         self,
         current::{Config, ConfigError, IdConfig, IdentitySource, NatConfig},
     },
+    embed::Host,
     face::{
         control::{Control, ControlError},
         ctl, fleet, json,
@@ -45,7 +43,7 @@ use crate::{
     node::{Node, StartFault},
     on_thread,
     standard_streams::print,
-    store::{self, NoKey},
+    store::NoKey,
     task,
     timeout::timeout,
 };
@@ -89,6 +87,15 @@ impl Fault {
             Fault::Usage(_) | Fault::Completions(_) => 2,
             Fault::Ctl { code, .. } => *code,
             _ => 1,
+        }
+    }
+}
+
+impl From<NoKey> for Fault {
+    fn from(why: NoKey) -> Self {
+        match why {
+            NoKey::File(e) => Fault::Identity(e),
+            NoKey::InUse(path) => Fault::InUse(path),
         }
     }
 }
@@ -145,17 +152,16 @@ pub(crate) fn show_completions(args: cli::Completions) -> Result<(), Fault> {
 fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Fault> {
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
-    // Held until the end, so that no second node runs with the same peer ID.
-    let (key, _lock) = find_key(&mut config, limits::KEY_LOCK)?;
+    let host = Host::open(&mut config, limits::KEY_LOCK)?;
     if let Some(path) = &config.identity_out {
-        identity::save(&key, path)?;
+        identity::save(&host.key, path)?;
     }
-    run_node(config, key, trim)
+    run_node(config, &host, trim)
 }
 
 /// Runs a node with its faces and servers until it ends.
-fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), Fault> {
-    let executor = Arc::new(Executor::new());
+fn run_node(mut config: Config, host: &Host, trim: Option<fn()>) -> Result<(), Fault> {
+    let executor = &host.executor;
     // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
     let hup = (config.source.has_file() || io::stdin().is_terminal()).then_some(Signal::Hup);
     let signals = Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup)).map_err(Fault::Signals)?;
@@ -167,23 +173,23 @@ fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), 
     let web = bind("web", config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
     // Before the node starts, since `--history` may name the former path of this file.
     let history = config.kept.as_ref().map(|kept| repl::history_file(kept.history.clone()));
-    let (node, handle) = Node::from_config(&config, key, executor.clone())?;
+    let (node, handle) = host.start(&config)?;
     if features::MQTT.is_built
         && let Some(mqtt) = config.mqtt.take()
         && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
     {
         let bytes = config.keep.retained_bytes();
-        when_open(&executor, &handle, server, move |server, _, handle| server.serve(mqtt, bytes, handle))
+        when_open(executor, &handle, server, move |server, _, handle| server.serve(mqtt, bytes, handle))
             .detach();
     }
     if let Some(metrics) = metrics {
-        when_open(&executor, &handle, metrics, MetricsServer::run).detach();
+        when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
     if features::FLEET.is_built {
-        task::spawn(&executor, fleet::serve(handle.clone(), executor.clone())).detach();
+        task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
     }
     if let Some(trim) = trim {
-        task::spawn(&executor, keep_trimming(trim)).detach();
+        task::spawn(executor, keep_trimming(trim)).detach();
     }
     handle.set_live_default(config.live);
     let events = handle.subscribe();
@@ -192,8 +198,8 @@ fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), 
     }
     let control = control
         .filter(|_| features::CONTROL.is_built)
-        .map(|control| when_open(&executor, &handle, control, |control, _, handle| control.serve(handle)));
-    let web = web.map(|web| when_open(&executor, &handle, web, WebServer::run));
+        .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
+    let web = web.map(|web| when_open(executor, &handle, web, WebServer::run));
     let stop = handle_signals(signals, config.source.has_file(), handle.clone(), executor.clone());
     let ending = handle.clone();
     let face = async {
@@ -202,9 +208,10 @@ fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), 
             false => repl::run(handle, events, input, output, history).await,
         }
     };
-    // On the heap: a move over the stack would touch half a megabyte of it, which stays resident.
-    let run = Box::pin(async {
-        if run_to_end(node, &ending, face, stop).await? {
+    let mut result = Ok(false);
+    host.run(Box::pin(async {
+        result = run_to_end(node, &ending, face, stop).await;
+        if matches!(result, Ok(true)) {
             // The clients of the servers receive the last events, unless they do not read.
             let finished = async {
                 for server in [control, web].into_iter().flatten() {
@@ -213,9 +220,8 @@ fn run_node(mut config: Config, key: Keypair, trim: Option<fn()>) -> Result<(), 
             };
             timeout(limits::GOODBYE, finished).await;
         }
-        Ok(())
-    });
-    warren_timer::block_on(executor.run(run))
+    }));
+    result.map(drop)
 }
 
 async fn keep_trimming(trim: fn()) {
@@ -330,12 +336,4 @@ async fn handle_signals(
             }
         }
     }
-}
-
-/// The key and its lock. `patience`: how long another node may take to release that.
-fn find_key(config: &mut Config, patience: Duration) -> Result<(Keypair, Option<fs::File>), Fault> {
-    store::open_directory(config, patience).map_err(|why| match why {
-        NoKey::File(e) => Fault::Identity(e),
-        NoKey::InUse(path) => Fault::InUse(path),
-    })
 }

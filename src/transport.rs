@@ -1,4 +1,29 @@
-//! The transports: how bytes reach another machine, and the [`build`] that adds security and multiplexing.
+//! TCP, QUIC and DNS for any libp2p swarm, without tokio.
+//!
+//! These are the transports of a warren node. They run on [`async_io`], and so under smol or any other executor.
+//!
+//! - [`tcp::Transport`] and [`quic::Transport`] take the places of `libp2p-tcp` and `libp2p-quic`.
+//! - [`dns::Transport`] resolves names before another transport dials.
+//! - [`beside`] returns TCP with Noise and yamux, and QUIC, ready for a swarm.
+//!
+//! Depend on the same version of `libp2p` as this crate does. `examples/swarm.rs` is a whole program.
+//!
+//! ```
+//! use futures::StreamExt;
+//! use libp2p::{Swarm, Transport as _, identity::Keypair, ping, swarm};
+//! use warren::transport::{self, TransportSet, dns};
+//!
+//! # smol::block_on(async {
+//! let key = Keypair::generate_ed25519();
+//! let (direct, driver) = transport::beside(&key, TransportSet::All)?;
+//! smol::spawn(driver).detach();
+//! let transport = dns::Transport::new(direct, dns::Config::default()).boxed();
+//! let config = swarm::Config::with_executor(|task| smol::spawn(task).detach());
+//! let mut swarm = Swarm::new(transport, ping::Behaviour::default(), key.public().to_peer_id(), config);
+//! swarm.listen_on("/ip4/127.0.0.1/udp/0/quic-v1".parse()?)?;
+//! println!("{:?}", swarm.select_next_some().await);
+//! # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
+//! ```
 
 pub(crate) mod address;
 #[cfg(feature = "dns")]
@@ -30,8 +55,10 @@ mod with_quic;
 #[cfg(not(feature = "quic"))]
 #[path = "transport/inert/with_quic.rs"]
 mod with_quic;
+#[doc(hidden)]
 pub mod yamux;
 
+#[doc(hidden)]
 pub use self::{
     netlink::local_networks,
     with_quic::{Datagrams, WebTransport},
@@ -106,6 +133,7 @@ pub enum BuildError {
 }
 
 /// A transport, and what has to run beside it.
+#[doc(hidden)]
 pub struct Built {
     pub transport: Authenticated,
     /// Sends and receives for QUIC; has to run as a task beside the swarm.
@@ -121,6 +149,7 @@ pub struct Built {
 }
 
 /// What else the sockets of QUIC serve: the datagrams of STUN and of UDP hole punching, and WebTransport.
+#[doc(hidden)]
 pub struct Side {
     stun: Datagrams,
     punch: Datagrams,
@@ -135,6 +164,7 @@ impl Side {
 
 /// TCP with Noise XX and yamux, QUIC, and circuits through relays. Names are resolved before dialling where this build
 /// can do that.
+#[doc(hidden)]
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
     let budget = Budget::new(limits::UNREAD_BYTES);
     let (relayed, circuits) = circuit::new(key.public().to_peer_id());
@@ -149,7 +179,7 @@ pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildErro
     Ok(Built { transport, driver, circuits, side, handshakes, budget })
 }
 
-/// Direct connections by TCP and QUIC for dials beside the swarm, and a driver that has to run until the transport is
+/// Direct connections by TCP and QUIC for any swarm, or for dials beside that of a node, and a driver that has to run until the transport is
 /// dropped. A dial with [`PortUse::New`](libp2p::core::transport::PortUse::New) comes from a port of its own. Names are
 /// not resolved.
 pub fn beside(

@@ -18,3 +18,8 @@ mod service;
 mod session;
 
 pub(crate) use self::service::Tunnels;
+#[cfg(feature = "requests")]
+pub(crate) use self::{
+    endpoint::{Calls, Failure},
+    session::Reason,
+};

@@ -221,6 +221,11 @@ pub(crate) enum Refusal {
     Ended,
 }
 
+impl Refusal {
+    /// The end of the one [`Refusal::Mail`] that passes.
+    pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
+}
+
 /// An event of the node.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
@@ -279,6 +284,18 @@ impl Handle {
     /// Readers that subscribe from now on do without [`Event::History`], or not, until their client says otherwise.
     pub(crate) fn set_live_default(&self, is_live: bool) {
         self.event_bus.set_live_default(is_live);
+    }
+
+    /// Subscribes another client, whose number is returned, to the events that `wants` selects. It gets messages only by
+    /// following their room.
+    pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (u32, EventReader) {
+        let client = self.requests.clone().client();
+        (client, self.event_bus.subscribe_to(limits::CONTROL_EVENT_BYTES, client, Some(wants)))
+    }
+
+    /// Ends the events of those of them that follow a room.
+    pub(crate) fn end_followers(&self, room: &Room) {
+        self.event_bus.end_followers(room);
     }
 
     /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure

@@ -36,6 +36,8 @@ struct Readers {
     rooms: Vec<(Room, bool)>,
     /// What [`Queue::is_live`] is at first.
     is_live: bool,
+    /// The node has ended.
+    is_closed: bool,
 }
 
 /// A reader's side. Dropping it ends the subscription.
@@ -72,6 +74,8 @@ pub(crate) struct Queue {
     is_live: bool,
     /// It wants each message from before, and not only the latest ones.
     has_all: bool,
+    /// It wants only these events, and no messages of rooms that it does not follow.
+    filter: Option<fn(&Event) -> bool>,
     events: VecDeque<Arc<Event>>,
     /// Sum of [`size`] over `events`.
     bytes: usize,
@@ -209,6 +213,7 @@ impl EventBus {
 
     /// Ends the stream of events of every reader.
     pub fn close(&self) {
+        lock(&self.0).is_closed = true;
         self.each(&mut |Reader { queue, feeds, .. }| {
             // A follower goes on from its cursor.
             for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
@@ -218,6 +223,17 @@ impl EventBus {
             queue.wake();
         });
         lock(&self.0).queues.clear();
+    }
+
+    /// Ends the events of the readers that have a filter and follow a room.
+    pub(super) fn end_followers(&self, room: &Room) {
+        self.each(&mut |Reader { queue, feeds, .. }| {
+            if queue.filter.is_some() && feeds.iter().any(|feed| feed.room == *room) {
+                feeds.clear();
+                queue.closed = true;
+                queue.wake();
+            }
+        });
     }
 
     /// The readers of a client show messages to its user; `own`: also those that the client sends.
@@ -253,8 +269,24 @@ impl EventBus {
 
     /// Adds a reader that receives all events from the next one on. At most `limit` bytes wait for it.
     pub fn subscribe(&self, limit: usize, client: u32) -> EventReader {
+        self.subscribe_to(limit, client, None)
+    }
+
+    pub(super) fn subscribe_to(
+        &self,
+        limit: usize,
+        client: u32,
+        filter: Option<fn(&Event) -> bool>,
+    ) -> EventReader {
         let mut readers = lock(&self.0);
-        let queue = Queue { limit, client, is_live: readers.is_live, ..Queue::default() };
+        let queue = Queue {
+            limit,
+            client,
+            filter,
+            closed: readers.is_closed,
+            is_live: readers.is_live,
+            ..Queue::default()
+        };
         let queue = Arc::new(Mutex::new(Reader { queue, feeds: Vec::new(), node: None }));
         readers.queues.push(queue.clone());
         EventReader(queue)
@@ -265,6 +297,12 @@ impl EventReader {
     /// This reader shows messages to its user.
     pub fn listen(&self) {
         lock(&self.0).queue.is_listening = true;
+    }
+
+    /// This reader shows the messages of one room to its users, also its client's own, and those from before.
+    pub(crate) fn attend(&self, room: Room) {
+        let queue = &mut lock(&self.0).queue;
+        (queue.is_listening, queue.has_own, queue.is_live, queue.room) = (true, true, false, Some(room));
     }
 
     /// This reader receives messages from before, whatever the default is.
@@ -313,6 +351,7 @@ impl Queue {
     /// Whether it gets a post, unless it follows the room.
     pub(super) fn wants(&self, post: &Post) -> bool {
         post.message.is_some()
+            && self.filter.is_none()
             && match post.origin {
                 Origin::Gossip | Origin::Recovered => true,
                 Origin::Earlier => self.has_all && !self.is_live,
@@ -359,6 +398,9 @@ impl Queue {
     }
 
     fn push(&mut self, event: &Arc<Event>) {
+        if self.filter.is_some_and(|wants| !wants(event)) {
+            return;
+        }
         let size = size(event);
         // After a dropped event all events are dropped until the queue is empty, so that there is only one gap.
         if self.events.len() >= limits::EVENTS || self.bytes + size > self.limit || self.missed > 0 {

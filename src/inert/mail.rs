@@ -6,7 +6,7 @@ use async_channel::Sender;
 use libp2p::{PeerId, identity::Keypair};
 
 use crate::{
-    api::current::{Answer, Command, EventBus, MailCommand, Refusal},
+    api::current::{Answer, Command, Direct, EventBus, MailCommand, Refusal},
     config::current::Config,
     connections::Connections,
     features,
@@ -34,6 +34,10 @@ impl Mail {
     ) {
         // The client may be gone.
         let _ = answer.try_send(Err(Refusal::NotBuilt(features::MAIL.noun)));
+    }
+
+    pub(crate) fn take_unread(&mut self, _: &Rooms) -> Option<Direct> {
+        None
     }
 
     pub(crate) fn resolve(&self, _: &PeerName, _: &Rooms) -> Result<PeerId, Refusal> {

@@ -258,7 +258,7 @@ impl Mail {
         let data = wire::sign(&self.key, &to, rooms.nick(), time, text).ok_or_else(invalid)?;
         let letter = Letter::new(self.store.local, to, MailState::Sent, data);
         while !self.store.has_room(&letter) {
-            let full = || refusal("the outbox is full; wait until earlier messages are delivered");
+            let full = || refusal(Refusal::OUTBOX_FULL);
             let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
             self.show(expired, rooms);
         }
@@ -286,6 +286,16 @@ impl Mail {
             }
         }
         Ok(Answer::Inbox(listed))
+    }
+
+    /// The oldest unread letter, which is read from now on.
+    pub(crate) fn take_unread(&mut self, rooms: &Rooms) -> Option<Direct> {
+        let letters = self.store.letters.iter().enumerate();
+        let mut unread = letters.filter(|(_, letter)| letter.state == MailState::Unread);
+        let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.direct(letter, rooms)?)))?;
+        self.store.letters[at].set(MailState::Read);
+        (self.is_unsaved, self.due) = (true, Some(Instant::now()));
+        Some(direct)
     }
 
     /// Finds a peer among the members and the peers that this node has written to, so that a member cannot take the name of one

@@ -75,6 +75,11 @@ impl Listening {
         is_new
     }
 
+    /// An address that does not work, and why.
+    pub(super) fn failure(&self) -> Option<(&Multiaddr, &str)> {
+        self.0.iter().find_map(|wanted| Some((&wanted.addr, wanted.error.as_deref()?)))
+    }
+
     pub(super) fn omit(&mut self, place: usize) {
         self.0[place].state = ListenState::Omitted;
     }

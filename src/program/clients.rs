@@ -1,29 +1,23 @@
 //! The subcommands that are clients of a node, and the node that some of them run if there is none.
 
-use std::{
-    fs::File,
-    io,
-    os::unix::net::UnixStream,
-    sync::{Arc, Mutex},
-    thread::{self, JoinHandle},
-};
+use std::{io, os::unix::net::UnixStream, sync::Mutex, thread::JoinHandle};
 
 use async_signal::{Signal, Signals};
-use libp2p::identity::Keypair;
-use smol::{Executor, future};
+use smol::future;
 
-use super::{Fault, find_key, handle_signals};
+use super::{Fault, handle_signals};
 use crate::{
     api::Handle,
     cli,
     config::current::{Config, IdentitySource},
+    embed::Host,
     face::{
         control,
         ctl::{self, CtlError, OwnNode},
     },
     features::{self, Feature},
     identity, limits, logs,
-    node::Node,
+    store::NoKey,
 };
 
 /// The node of this process, if its client has upgraded and so cannot ask it to quit.
@@ -100,12 +94,7 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    let args = cli::current::NodeOptions {
-        bootstrap,
-        identity,
-        control: Some("off".into()),
-        ..cli::current::NodeOptions::default()
-    };
+    let args = cli::current::NodeOptions { bootstrap, identity, ..cli::current::NodeOptions::default() };
     let mut config = Config { rooms: Vec::new(), ..Config::new(args).map_err(|e| e.to_string())? };
     logs::set(config.log);
     // A temporary identity would have no rights.
@@ -114,14 +103,12 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
     {
         config.identity = IdentitySource::File(path.clone());
     }
-    let (key, lock) = match has_identity {
-        true => user_key(&mut config, is_user)?,
-        false => (identity::generate(), None),
+    let host = match has_identity {
+        true => user_host(&mut config, is_user)?,
+        false => Host::with_key(&mut config, identity::generate()),
     };
-    config.kept.take_if(|_| !has_identity);
     config.mail.is_off = true;
-    let executor = Arc::new(Executor::new());
-    let (node, handle) = Node::from_config(&config, key, executor.clone()).map_err(|e| e.to_string())?;
+    let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
     // So that an interrupted command says goodbye, too. ssh ends its ProxyCommand by SIGHUP.
     let hup = is_user.then_some(Signal::Hup);
@@ -129,18 +116,13 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
         Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup)).map_err(|e| e.to_string())?;
     let ending = handle.clone();
     let run = move || {
-        let _lock = lock;
-        let stop = handle_signals(signals, false, handle.clone(), executor.clone());
+        let stop = handle_signals(signals, false, handle.clone(), host.executor.clone());
         let served = async {
             future::zip(node.run(), control::serve_client(theirs, handle)).await;
         };
-        warren_timer::block_on(executor.run(Box::pin(future::or(served, stop))));
+        host.run(Box::pin(future::or(served, stop)));
     };
-    // As much as the main thread has: debug builds need it.
-    let thread = thread::Builder::new()
-        .stack_size(8 * 1024 * 1024)
-        .spawn(run)
-        .map_err(|e| format!("the system refuses a thread ({e})"))?;
+    let thread = Host::thread(Box::new(run)).map_err(|e| format!("the system refuses a thread ({e})"))?;
     if is_user && let Ok(mut node) = OWN_NODE.lock() {
         *node = Some((ending, thread));
     }
@@ -148,11 +130,11 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
 }
 
 /// The node of the command before may still be saying goodbye: ssh does not wait for its `ProxyCommand`.
-fn user_key(config: &mut Config, is_user: bool) -> Result<(Keypair, Option<File>), String> {
-    find_key(config, limits::KEY_LOCK_OF_CLIENT).map_err(|failure| match failure {
-        Fault::InUse(path) if is_user => format!(
+fn user_host(config: &mut Config, is_user: bool) -> Result<Host, String> {
+    Host::open(config, limits::KEY_LOCK_OF_CLIENT).map_err(|failure| match failure {
+        NoKey::InUse(path) if is_user => format!(
             "another warren uses '{path}'; several commands at once need 'warren run' with its control socket"
         ),
-        failure => failure.to_string(),
+        failure => Fault::from(failure).to_string(),
     })
 }

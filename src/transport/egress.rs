@@ -1,9 +1,11 @@
 //! How IPv4 packets leave this machine where the kernel's choice does not work: by another uplink, or through a NAT64.
 //!
-//! Sockets ask here, and everything above them sees plain IPv4. [`crate::nat::uplinks`] keeps the table. There is one for
-//! the process, as there is one routing table; a machine with one uplink pays the load of a flag for a packet.
+//! Sockets ask here, and everything above them sees plain IPv4. [`crate::nat::uplinks`] keeps the table. A node with a
+//! thread of its own has [its own](own_table), and all other threads share one. A machine with one uplink pays the load of a
+//! flag for a packet.
 
 use std::{
+    cell::Cell,
     io::{self, IoSlice},
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     num::NonZeroU32,
@@ -93,27 +95,72 @@ struct EgressState {
     waker: Option<Waker>,
 }
 
-/// Whether the table has anything to say.
-static IS_USED: AtomicBool = AtomicBool::new(false);
+struct Shared {
+    /// Whether the table has anything to say.
+    is_used: AtomicBool,
+    state: Mutex<EgressState>,
+}
 
-static SHARED: Mutex<EgressState> = Mutex::new(EgressState {
-    table: Table { default: Egress::Kernel, active: None, exits: Vec::new(), routed: Vec::new() },
-    silence: Silence { sent: None },
-    is_suspect: false,
-    has_received: false,
-    waker: None,
-});
+impl Shared {
+    const fn new() -> Self {
+        Shared { is_used: AtomicBool::new(false), state: Mutex::new(EgressState::NEW) }
+    }
+}
+
+impl EgressState {
+    const NEW: Self = EgressState {
+        table: Table { default: Egress::Kernel, active: None, exits: Vec::new(), routed: Vec::new() },
+        silence: Silence { sent: None },
+        is_suspect: false,
+        has_received: false,
+        waker: None,
+    };
+}
+
+static OF_PROCESS: Shared = Shared::new();
+
+/// Those of nodes that have ended, for the next ones: their memory is never freed.
+static SPARE: Mutex<Vec<&'static Shared>> = Mutex::new(Vec::new());
+
+thread_local! {
+    static OF_THREAD: Cell<Option<&'static Shared>> = const { Cell::new(None) };
+}
+
+/// While this exists, its thread has a table of its own.
+pub(crate) struct OwnTable(&'static Shared);
+
+/// For a thread that runs one node with all its sockets. Nodes that shared a table would overwrite each other's choice, and
+/// take each other's signs of a dead uplink.
+pub(crate) fn own_table() -> OwnTable {
+    let spare = SPARE.lock().unwrap_or_else(PoisonError::into_inner).pop();
+    let shared = spare.unwrap_or_else(|| Box::leak(Box::new(Shared::new())));
+    OF_THREAD.set(Some(shared));
+    OwnTable(shared)
+}
+
+impl Drop for OwnTable {
+    fn drop(&mut self) {
+        self.0.is_used.store(false, Relaxed);
+        *lock() = EgressState::NEW;
+        OF_THREAD.set(None);
+        SPARE.lock().unwrap_or_else(PoisonError::into_inner).push(self.0);
+    }
+}
+
+fn shared() -> &'static Shared {
+    OF_THREAD.get().unwrap_or(&OF_PROCESS)
+}
 
 fn lock() -> MutexGuard<'static, EgressState> {
-    SHARED.lock().unwrap_or_else(PoisonError::into_inner)
+    shared().state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn used() -> Option<MutexGuard<'static, EgressState>> {
-    (IS_BUILT && IS_USED.load(Relaxed)).then(lock)
+    (IS_BUILT && shared().is_used.load(Relaxed)).then(lock)
 }
 
 pub(crate) fn set(table: Table) {
-    IS_USED.store(table.default != Egress::Kernel || !table.exits.is_empty(), Relaxed);
+    shared().is_used.store(table.default != Egress::Kernel || !table.exits.is_empty(), Relaxed);
     lock().table = table;
 }
 
@@ -231,6 +278,23 @@ mod tests {
         }
         table.default = Egress::Kernel;
         assert!(table.lookup(ip("11.0.0.1"), Some(ip("10.0.2.2"))) == Egress::Uplink(lte));
+    }
+
+    #[test]
+    #[cfg(feature = "stun")]
+    fn the_choice_of_a_node_steers_neither_its_neighbour_nor_its_successor() {
+        let lte = Egress::Uplink(Exit { interface: NonZeroU32::MIN, ip: [10, 0, 2, 2].into() });
+        let chosen = || lookup([11, 0, 0, 1].into(), None);
+        let table = own_table();
+        set(Table { default: lte, active: None, exits: Vec::new(), routed: Vec::new() });
+        let neighbour = std::thread::spawn(move || {
+            let _table = own_table();
+            chosen()
+        });
+        assert!(neighbour.join().expect("no panic") == Egress::Kernel && chosen() == lte);
+        drop(table);
+        let _table = own_table();
+        assert!(chosen() == Egress::Kernel);
     }
 
     #[test]

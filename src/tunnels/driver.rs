@@ -10,20 +10,19 @@ use std::{
     time::Instant,
 };
 
-use async_channel::Sender;
 use futures::{StreamExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 use warren_timer::Delay;
 
 use super::{
-    endpoint::TunnelEnd,
+    endpoint::{Calls, TunnelEnd},
     link::{Link, LinkError, Opener},
     session::{Reason, Session},
 };
-use crate::{api::Call, config::Service, limits, protocols::Lease};
+use crate::{config::Service, limits, protocols::Lease};
 
 /// A service that the peer may use, and the face that serves it unless it is a port.
-pub(super) type Right = (Service, Option<Sender<Call>>);
+pub(super) type Right = (Service, Option<Arc<dyn Calls>>);
 
 /// From the node to a tunnel. The tunnel ends when the node closes the queue.
 pub(super) enum TunnelInput {
@@ -188,7 +187,7 @@ impl Tunnel {
             if endpoint.is_none() {
                 let connected = match find(rights, &channel.service).filter(|_| channel.reset.is_none()) {
                     Some(_) if free == 0 => Err(Reason::Busy),
-                    Some((service, calls)) => TunnelEnd::of_service(*peer, service, calls.as_ref(), now),
+                    Some((service, calls)) => TunnelEnd::of_service(*peer, service, calls.as_deref(), now),
                     None => Err(Reason::Denied),
                 };
                 log::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));

@@ -3,7 +3,7 @@
 use std::{
     io::{self, Read},
     net::Shutdown,
-    sync::Arc,
+    sync::{Arc, Mutex},
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
@@ -24,11 +24,46 @@ use crate::{
 /// Where the answer to a command goes.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
+/// The face that serves a service.
+pub(crate) trait Calls: Send + Sync {
+    /// Whether it takes new calls.
+    fn is_open(&self) -> bool;
+
+    /// Whether its channels go on.
+    fn is_used(&self) -> bool {
+        self.is_open()
+    }
+
+    /// Hands it a call. It may want to know if that fails.
+    fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason>;
+}
+
+impl Calls for Sender<Call> {
+    fn is_open(&self) -> bool {
+        !self.is_closed()
+    }
+
+    fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason> {
+        self.try_send(call).map(|()| None).map_err(|_| Reason::Busy)
+    }
+}
+
+/// Why a channel has ended before the peer finished, for a face in this process: a Unix socket shows no reset.
+#[derive(Default)]
+pub(crate) struct Failure(Mutex<Option<Reason>>);
+
+impl Failure {
+    pub(crate) fn get(&self) -> Option<Reason> {
+        *self.0.lock().ok()?
+    }
+}
+
 pub(super) struct TunnelEnd {
     socket: PolledSocket,
     service: Service,
     /// At the initiator: the face that opened the channel.
     reply: Option<Reply>,
+    failure: Option<Arc<Failure>>,
     /// Until the channel is accepted.
     greeting: Option<String>,
     /// The socket takes no more data. It may still have an answer to read.
@@ -43,11 +78,16 @@ pub(super) struct TunnelEnd {
 
 impl TunnelEnd {
     /// At the initiator.
-    pub(super) fn of_face(open: OpenChannel, reply: Reply, now: Instant) -> io::Result<Self> {
+    pub(super) fn of_face(
+        open: OpenChannel,
+        failure: Option<Arc<Failure>>,
+        reply: Reply,
+        now: Instant,
+    ) -> io::Result<Self> {
         Ok(TunnelEnd {
             reply: Some(reply),
             greeting: Some(open.greeting),
-            ..Self::new(open.socket, open.service, now)?
+            ..Self::new(open.socket, open.service, failure, now)?
         })
     }
 
@@ -55,29 +95,34 @@ impl TunnelEnd {
     pub(super) fn of_service(
         peer: PeerId,
         service: &Service,
-        calls: Option<&Sender<Call>>,
+        calls: Option<&dyn Calls>,
         now: Instant,
     ) -> Result<Self, Reason> {
-        let socket = match (service, calls) {
-            (Service::Port(port), _) => connect(port).map_err(|_| Reason::Refused)?,
-            (_, Some(calls)) if !calls.is_closed() => {
+        let (socket, failure) = match (service, calls) {
+            (Service::Port(port), _) => (connect(port).map_err(|_| Reason::Refused)?, None),
+            (_, Some(calls)) if calls.is_open() => {
                 let (ours, socket) =
                     Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
-                calls.try_send(Call { peer, service: service.clone(), socket }).map_err(|_| Reason::Busy)?;
-                ours
+                (ours, calls.offer(Call { peer, service: service.clone(), socket })?)
             }
             _ => return Err(Reason::Denied),
         };
-        Self::new(Arc::new(socket), service.clone(), now).map_err(|_| Reason::Busy)
+        Self::new(Arc::new(socket), service.clone(), failure, now).map_err(|_| Reason::Busy)
     }
 
-    fn new(socket: Arc<Socket>, service: Service, now: Instant) -> io::Result<Self> {
+    fn new(
+        socket: Arc<Socket>,
+        service: Service,
+        failure: Option<Arc<Failure>>,
+        now: Instant,
+    ) -> io::Result<Self> {
         // The sender has waited to fill its segments already, if it wanted to. Other sockets than TCP's refuse this.
         let _ = socket.set_tcp_nodelay(true);
         Ok(TunnelEnd {
             socket: PolledSocket::new(socket)?,
             service,
             reply: None,
+            failure,
             greeting: None,
             is_broken: false,
             is_shut_down: false,
@@ -133,6 +178,9 @@ impl TunnelEnd {
 
     /// The channel has ended. A face that still waits learns why, and a TCP peer does not take a reset for the end of the data.
     pub(super) fn close(&self, peer: PeerId, reason: Reason) {
+        if let Some(Ok(mut failure)) = self.failure.as_ref().map(|failure| failure.0.lock()) {
+            *failure = Some(reason).filter(|_| !self.is_shut_down);
+        }
         match (&self.reply, &self.greeting) {
             // The face may not wait any more.
             (Some(reply), Some(_)) => drop(reply.try_send(Err(refusal(peer, &self.service, reason)))),

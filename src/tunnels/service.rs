@@ -8,18 +8,17 @@ use std::{
     time::Instant,
 };
 
-use async_channel::Sender;
 use futures::{AsyncReadExt, AsyncWriteExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 
 use super::{
     driver::{Right, Tunnel, TunnelInput},
-    endpoint::{Reply, TunnelEnd, refusal},
+    endpoint::{Calls, Failure, Reply, TunnelEnd, refusal},
     link::PROTOCOL,
     session::{REFUSAL, Reason},
 };
 use crate::{
-    api::current::{Answer, Call, OpenChannel, Refusal, TunnelCommand},
+    api::current::{Answer, OpenChannel, Refusal, TunnelCommand},
     config::current::{Config, Grantee, Service, TunnelConfig},
     limits,
     protocols::{Caller, Protocol, StreamEvent, Streams},
@@ -51,7 +50,7 @@ struct Running {
 struct Served {
     service: Service,
     from: Vec<Grantee>,
-    calls: Sender<Call>,
+    calls: Arc<dyn Calls>,
 }
 
 impl Tunnels {
@@ -77,20 +76,14 @@ impl Tunnels {
     /// Whether the operator has granted something to this peer or room.
     pub(crate) fn names(&self, grantee: &Grantee) -> bool {
         self.config.grants.iter().any(|(_, named)| named == grantee)
-            || self.served.iter().any(|served| !served.calls.is_closed() && served.from.contains(grantee))
+            || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
     }
 
     pub(crate) fn on_command(&mut self, command: TunnelCommand, reply: &Reply, rooms: &Rooms) {
         let result = match command {
-            TunnelCommand::Open(open) => {
-                let (peer, service) = (open.peer, open.service.clone());
-                if self.open(open, reply).is_some() {
-                    return;
-                }
-                Err(refusal(peer, &service, Reason::Busy))
-            }
+            TunnelCommand::Open(open) => return self.open(open, None, reply),
             TunnelCommand::Serve { service, from, calls } => {
-                self.serve(Served { service, from, calls }, rooms)
+                self.serve(service, from, Arc::new(calls), rooms)
             }
             TunnelCommand::Resolve(name) => {
                 rooms.resolve_peer(&name).map(|peer| Answer::Peer(peer, rooms.nick_of(&peer)))
@@ -147,34 +140,47 @@ impl Tunnels {
         self.tunnels.clear();
     }
 
-    /// `None`: a limit is reached.
-    fn open(&mut self, open: OpenChannel, reply: &Reply) -> Option<()> {
-        if self.memory.load(Ordering::Relaxed) >= limits::TUNNEL_BYTES {
-            return None;
-        }
+    /// See [`TunnelCommand::Open`].
+    pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
         let (peer, service) = (open.peer, open.service.clone());
-        let endpoint = TunnelEnd::of_face(open, reply.clone(), Instant::now()).ok()?;
-        self.send(peer, true, TunnelInput::Open(service, Box::new(endpoint)))
+        let is_begun = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES
+            && TunnelEnd::of_face(open, failure, reply.clone(), Instant::now()).is_ok_and(|endpoint| {
+                self.send(peer, true, TunnelInput::Open(service.clone(), Box::new(endpoint))).is_some()
+            });
+        if !is_begun {
+            // The face may not wait any more.
+            let _ = reply.try_send(Err(refusal(peer, &service, Reason::Busy)));
+        }
     }
 
-    fn serve(&mut self, new: Served, rooms: &Rooms) -> Result<Answer, Refusal> {
-        self.served.retain(|served| !served.calls.is_closed());
-        if self.served.iter().any(|served| served.service == new.service) {
-            return Err(Refusal::Tunnel(format!(
-                "'{}' is served here already; choose another name",
-                new.service
-            )));
+    /// See [`TunnelCommand::Serve`].
+    pub(crate) fn serve(
+        &mut self,
+        service: Service,
+        from: Vec<Grantee>,
+        calls: Arc<dyn Calls>,
+        rooms: &Rooms,
+    ) -> Result<Answer, Refusal> {
+        self.served.retain(|served| served.calls.is_used());
+        if self.face(&service).is_some() {
+            return Err(Refusal::Tunnel(format!("'{service}' is served here already; choose another name")));
         }
-        for grantee in &new.from {
+        for grantee in &from {
             if let Grantee::Room(room) = grantee
                 && !rooms.is_private(room)
             {
                 return Err(Refusal::NotPrivate(room.clone()));
             }
         }
-        self.served.push(new);
+        self.served.push(Served { service, from, calls });
         self.review(rooms);
         Ok(Answer::Done)
+    }
+
+    /// The face that takes the calls of a service now.
+    fn face(&self, service: &Service) -> Option<&Arc<dyn Calls>> {
+        let mut open = self.served.iter().filter(|served| served.calls.is_open());
+        open.find(|served| served.service == *service).map(|served| &served.calls)
     }
 
     fn fleet(&self, or_members: bool, rooms: &Rooms) -> Result<Answer, Refusal> {
@@ -203,16 +209,19 @@ impl Tunnels {
     }
 
     fn rights(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Right> {
-        let served = || self.served.iter().filter(|served| !served.calls.is_closed());
         let mut rights = Vec::new();
-        let mut grant = |service: &Service, grantee: &Grantee| {
+        let mut grant = |service: &Service, grantee: &Grantee, face: Option<&Arc<dyn Calls>>| {
             if rooms.includes(grantee, peer) {
-                let face = served().find(|served| served.service == *service);
-                rights.push((service.clone(), face.map(|face| face.calls.clone())));
+                rights.push((service.clone(), face.cloned()));
             }
         };
-        self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee));
-        served().for_each(|served| served.from.iter().for_each(|grantee| grant(&served.service, grantee)));
+        self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee, self.face(service)));
+        // The latest first: a face that only finishes its channels may have a successor, with other grantees.
+        for Served { service, from, calls } in
+            self.served.iter().rev().filter(|served| served.calls.is_used())
+        {
+            from.iter().for_each(|grantee| grant(service, grantee, Some(calls)));
+        }
         rights
     }
 

@@ -51,7 +51,7 @@ type SessionId = [u8; 8];
 
 /// Why a channel or a tunnel ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reason {
+pub(crate) enum Reason {
     /// A socket has failed, or the other node has ended.
     Lost = 0,
     /// The peer has no right to the service, or there is no such service.

@@ -1,8 +1,7 @@
 //! The server's side of the node: it joins the room, sends the broker's envelopes there, and brings it the room's messages.
 
 use std::{
-    pin::{Pin, pin},
-    sync::Arc,
+    pin::pin,
     task::{Context, Poll},
 };
 
@@ -11,20 +10,18 @@ use super::{
     broker::{Broker, RoomState},
 };
 use crate::{
-    api::current::{Answer, Command, Earlier, Event, EventReader, Handle, Item, Refusal},
+    api::current::{Answer, Event, EventReader, Handle, Item, Refusal},
+    embed::{Reply, RoomClient},
     limits,
     rooms::{Content, Room},
 };
 
-type Request = Pin<Box<dyn Future<Output = Result<Answer, Refusal>> + Send>>;
-
 pub(super) struct RoomLink {
-    /// Shared with the request: a clone would be another client.
-    node: Arc<Handle>,
+    client: RoomClient,
+    /// The broker's own envelopes come back with their time.
     events: EventReader,
-    room: Room,
     step: NextCommand,
-    request: Option<Request>,
+    request: Option<Reply>,
     /// When to repeat what the node has refused, if an envelope waits.
     retry: Uptime,
     /// The log says that clients are refused.
@@ -34,21 +31,18 @@ pub(super) struct RoomLink {
 /// What to ask of the node next.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum NextCommand {
-    Listen,
     Join,
-    Visit,
     LoadRetained,
     Send,
 }
 
 impl RoomLink {
     pub(super) fn new(node: Handle, room: Room) -> Self {
-        let events = node.subscribe();
+        let client = RoomClient::new(node, room);
         RoomLink {
-            node: Arc::new(node),
-            events,
-            room,
-            step: NextCommand::Listen,
+            events: client.envelopes(),
+            client,
+            step: NextCommand::Join,
             request: None,
             retry: Uptime(0),
             has_warned: false,
@@ -70,18 +64,18 @@ impl RoomLink {
             let (messages, is_history) = match &*event {
                 Event::Data(message) => (std::slice::from_ref(message), false),
                 Event::History(messages) => (&messages[..], true),
-                Event::Gap { room, count, .. } if *room == self.room => {
+                Event::Gap { room, count, .. } if *room == self.client.room => {
                     broker
                         .report(format_args!("{count} messages of a member are missing; raise --keep-bytes"));
                     continue;
                 }
-                Event::RoomFounded(room) | Event::RoomOpened(room) if *room == self.room => {
+                Event::RoomFounded(room) | Event::RoomOpened(room) if *room == self.client.room => {
                     broker.check_room_again();
                     continue;
                 }
                 _ => continue,
             };
-            for message in messages.iter().filter(|message| message.room == self.room) {
+            for message in messages.iter().filter(|message| message.room == self.client.room) {
                 broker.on_message(message, is_history);
                 // History does not say which values were deleted.
                 if is_history && message.content.data().is_some() {
@@ -100,9 +94,8 @@ impl RoomLink {
                 self.request = None;
                 self.on_answer(answer, broker);
             }
-            let Some(command) = self.next_command(broker) else { return };
-            let node = self.node.clone();
-            self.request = Some(Box::pin(async move { node.request(command).await }));
+            let Some(request) = self.next_request(broker) else { return };
+            self.request = Some(request);
         }
     }
 
@@ -112,24 +105,14 @@ impl RoomLink {
         Some(if broker.room == RoomState::Closed { due.max(self.retry) } else { due })
     }
 
-    fn next_command(&self, broker: &mut Broker) -> Option<Command> {
+    fn next_request(&self, broker: &mut Broker) -> Option<Reply> {
         if broker.room == RoomState::Closed && self.due(broker)? > broker.now {
             return None;
         }
-        let room = self.room.clone();
         Some(match self.step {
-            // The broker's own envelopes come back with their time.
-            NextCommand::Listen => Command::Listen { own: true, live: Some(false) },
-            NextCommand::Join => Command::Join(room),
-            // It listens in this room only.
-            NextCommand::Visit => Command::Visit(room),
-            NextCommand::LoadRetained => {
-                let wanted = Earlier::Last("#".parse().ok()?);
-                Command::History { room: Some(room), before: None, limit: limits::RETAINED_SUBJECTS, wanted }
-            }
-            NextCommand::Send => {
-                Command::Send { room: Some(room), content: Content::Data(broker.outbox.next(broker.now)?) }
-            }
+            NextCommand::Join => self.client.join(),
+            NextCommand::LoadRetained => self.client.retained("#".parse().ok()?),
+            NextCommand::Send => self.client.send(Content::Data(broker.outbox.next(broker.now)?)),
         })
     }
 
@@ -144,8 +127,6 @@ impl RoomLink {
                 broker.on_retained(messages);
                 (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
             }
-            Ok(Answer::Joined { .. }) => self.step = NextCommand::Visit,
-            Ok(_) if self.step == NextCommand::Listen => self.step = NextCommand::Join,
             Ok(_) => self.step = NextCommand::LoadRetained,
             Err(refusal) => {
                 let advice = match refusal {
@@ -161,7 +142,7 @@ impl RoomLink {
         }
         if broker.room == RoomState::Open && std::mem::take(&mut self.has_warned) {
             // At the level of the refusal.
-            log::warn!("MQTT: '{}' is open, and clients are accepted now", self.room);
+            log::warn!("MQTT: '{}' is open, and clients are accepted now", self.client.room);
         }
     }
 }

@@ -270,21 +270,34 @@ impl Rooms {
         role: Option<Role>,
         cx: &mut Context<'_>,
     ) -> Result<Option<Secret>, Refusal> {
+        if role.is_none() && !self.private.has(name) {
+            return if self.is_keyless(name) { Err(self.why_closed(name)) } else { Ok(None) };
+        }
+        self.found(name, cx)?;
+        let time = self.clock.tick();
+        self.private.invite_to(name, role.unwrap_or(Role::Member), time).map(Some)
+    }
+
+    /// Joins a private room, and founds it first if this node has none of that name.
+    pub(crate) fn found(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let was_keyless = self.is_keyless(name);
         // A new room of that name would not be the one that its members are in.
-        if was_keyless && (role.is_none() || self.names.is_private(name).is_some()) {
+        if was_keyless && self.names.is_private(name).is_some() {
             return Err(self.why_closed(name));
         }
         if !self.private.has(name) {
-            if role.is_none() {
-                return Ok(None);
-            }
             self.check_private(name)?;
             self.private.found_room(name, self.clock.tick())?;
         }
-        self.join_private(name, was_keyless, cx)?;
-        let time = self.clock.tick();
-        self.private.invite_to(name, role.unwrap_or(Role::Member), time).map(Some)
+        self.join_private(name, was_keyless, cx)
+    }
+
+    /// Whether this node is in a private room whose owners have yet to list it.
+    pub(crate) fn is_newcomer(&self) -> bool {
+        self.order.iter().filter(|room| self.is_confidential(room)).any(|room| match self.private.get(room) {
+            Some(access) => !access.lists(&self.local),
+            None => self.private.why_refused(room).is_none(),
+        })
     }
 
     /// Removes a member of a private room.

@@ -50,10 +50,11 @@ class Unnameable(Exception):
 
 
 def document(checkout: Path) -> Json:
-    """Runs rustdoc with the default features. Items with `#[doc(hidden)]` are left out."""
+    """Runs rustdoc with the default features, for hidden items too."""
     cargo = os.environ.get("CARGO", "cargo")
+    options = ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
     subprocess.run(
-        [cargo, "rustdoc", "--quiet", "--locked", "--lib", "--", "-Zunstable-options", "--output-format=json"],
+        [cargo, "rustdoc", "--quiet", "--locked", "--lib", "--", *options],
         cwd=checkout,
         env={**os.environ, "RUSTDOC": str(Path(__file__).resolve().with_name("rustdoc"))},
         check=True,
@@ -67,10 +68,19 @@ def tagged(value: Json) -> tuple[str, Json]:
     return (value, None) if isinstance(value, str) else next(iter(value.items()))
 
 
-class Crate:
-    """Items by their public paths. A path has no `warren::` in front."""
+def is_hidden(item: Json) -> bool:
+    return "doc(hidden)" in json.dumps(item["attrs"])
 
-    def __init__(self, document: Json) -> None:
+
+class Crate:
+    """Items by their public paths. A path has no `warren::` in front.
+
+    One with `#[doc(hidden)]` counts only if a release has `promised` its path.
+    """
+
+    def __init__(self, document: Json, promised: set[str]) -> None:
+        self.promised = promised
+        self.hidden: set[str] = set()
         self.index: dict[str, Json] = document["index"]
         self.definitions: dict[str, Json] = document["paths"]
         self.items: dict[str, Json] = dict(sorted(self._walk(self.item(document["root"]), "")))
@@ -93,31 +103,46 @@ class Crate:
             return [self.item(number) for number in content["fields"]], not content["has_stripped_fields"]
         return [self.item(number) for number in content if number is not None], None not in content
 
-    def members(self, item: Json) -> list[str]:
-        """The names of an item's fields, variants, methods and constants."""
+    def members(self, item: Json) -> list[Json]:
+        """An item's fields, variants, methods and constants."""
         kind, inner = tagged(item["inner"])
         if kind == "trait":
-            return [self.item(number)["name"] for number in inner["items"]]
+            return [self.item(number) for number in inner["items"]]
         if kind not in ("struct", "enum"):
             return []
         parts = self.fields(inner["kind"])[0] if kind == "struct" else [self.item(n) for n in inner["variants"]]
         parts += [self.item(n) for block in self.impls(item) if not block["trait"] for n in block["items"]]
-        return [part["name"] for part in parts]
+        return parts
 
     def names(self) -> set[str]:
         """The path of every item and of every member."""
-        members = {f"{path}::{name}" for path, item in self.items.items() for name in self.members(item)}
-        return members | set(self.items)
+        return set(self._with_members())
 
-    def _walk(self, module: Json, prefix: str) -> Iterator[tuple[str, Json]]:
+    def documented(self) -> set[str]:
+        """Those of them that the crate's documentation shows, with a text. A foreign item has its text in its own crate."""
+        described = {path for path, item in self._with_members().items() if item["docs"] or "use" in item["inner"]}
+        return {path for path in described if not any(f"{path}::".startswith(f"{above}::") for above in self.hidden)}
+
+    def _with_members(self) -> dict[str, Json]:
+        members = {f"{path}::{part['name']}": part for path, item in self.items.items() for part in self.members(item)}
+        return {path: part for path, part in members.items() if self._counts(path, is_hidden(part))} | self.items
+
+    def _counts(self, path: str, hidden: bool) -> bool:
+        if hidden:
+            self.hidden.add(path)
+        return not hidden or path in self.promised
+
+    def _walk(self, module: Json, prefix: str, all_hidden: bool = False) -> Iterator[tuple[str, Json]]:
         for number in module["inner"]["module"]["items"]:
             item = self.item(number)
-            name = item["name"]
+            name, hidden = item["name"], all_hidden or is_hidden(item)
             if use := item["inner"].get("use"):
                 item, name = self.index.get(str(use["id"]), item), use["name"]
                 if use["is_glob"] and "module" in item["inner"]:
-                    yield from self._walk(item, prefix)
+                    yield from self._walk(item, prefix, hidden)
                     continue
+            if not self._counts(prefix + name, hidden or is_hidden(item)):
+                continue
             yield prefix + name, item
             if "module" in item["inner"]:
                 yield from self._walk(item, f"{prefix}{name}::")

@@ -1,0 +1,34 @@
+//! The documented interface: what the crate's front page shows, and how any node is started.
+//!
+//! These types are clients of a node, as faces are. Each wraps its internal counterpart, so that the inside can change
+//! without breaking a program.
+#![warn(missing_docs, missing_debug_implementations)]
+
+mod builder;
+mod client;
+mod direct;
+mod error;
+mod events;
+mod host;
+mod invitation;
+mod room;
+#[cfg(feature = "requests")]
+mod stream;
+mod subscription;
+mod warren;
+
+#[cfg(feature = "mqtt")]
+pub(crate) use self::client::{Reply, RoomClient};
+pub(crate) use self::host::Host;
+#[cfg(feature = "requests")]
+pub use self::stream::{Allow, Listener, Stream};
+pub use self::{
+    builder::Builder,
+    direct::{DirectMessage, Inbox, Receipt},
+    error::{Error, ErrorKind, Result},
+    events::{Event, Events},
+    invitation::Invitation,
+    room::Room,
+    subscription::{Cursor, Gap, Message, Start, Subscription},
+    warren::{Peer, Warren},
+};

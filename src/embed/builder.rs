@@ -1,0 +1,268 @@
+//! The settings of a node, and its thread.
+
+use std::{
+    fmt,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use libp2p::identity::{KeyType, Keypair};
+
+use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
+use crate::{
+    cli::current::NodeOptions,
+    config::current::{Config, IdentitySource},
+    features, identity, limits,
+    node::Node,
+    on_thread,
+    transport::egress,
+};
+
+/// The settings of a node, from [`Warren::builder`]. [`spawn`](Self::spawn) checks them, and starts the node.
+///
+/// By default a node has a new identity, touches no file, listens at free ports of all interfaces, finds peers in the
+/// local network, and asks the home router to open its ports. It contacts no server that you have not named.
+///
+/// Addresses are [multiaddrs](crate::Multiaddr), given as such or as text: `/ip4/192.0.2.1/tcp/4001`,
+/// `/dns4/relay.example.net/udp/4001/quic-v1`.
+///
+/// ```no_run
+/// # async fn example() -> warren::Result<()> {
+/// let node = warren::Warren::builder()
+///     .nick("pump")
+///     .state_dir("/var/lib/pump")
+///     .bootstrap("/dns4/relay.example.net/tcp/4001")
+///     .spawn()
+///     .await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Default)]
+#[must_use = "a builder does nothing until `spawn` is awaited"]
+pub struct Builder {
+    options: NodeOptions,
+    key: Option<Keypair>,
+    state_dir: Option<PathBuf>,
+    history_dir: Option<PathBuf>,
+    history: Option<(Duration, usize)>,
+}
+
+impl Builder {
+    /// The name that members see: 1 to 32 bytes. It proves nothing. The default is the end of the peer ID.
+    pub fn nick(mut self, nick: impl Into<String>) -> Self {
+        self.options.nick = Some(nick.into());
+        self
+    }
+
+    /// Stores the identity, the keys of private rooms, known peers and direct messages in a directory, which is created
+    /// if it is missing.
+    ///
+    /// It has the format of the program's `--state-dir`, and the same lock: while another node uses the directory,
+    /// [`spawn`](Self::spawn) fails with [`ErrorKind::InUse`]. After a restart, [join](Warren::join) your rooms again
+    /// by their names.
+    pub fn state_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.state_dir = Some(dir.into());
+        self
+    }
+
+    /// Uses a key that you store yourself, Ed25519 or secp256k1. It cannot be combined with
+    /// [`state_dir`](Self::state_dir), whose files belong to the key in that directory.
+    pub fn key(mut self, key: Keypair) -> Self {
+        self.key = Some(key);
+        self
+    }
+
+    /// Listens at this address, and no longer at all interfaces. Call it once for each address. Port 0 is any free port.
+    pub fn listen(mut self, addr: impl ToString) -> Self {
+        self.options.listen.push(addr.to_string());
+        self
+    }
+
+    /// Listens at 127.0.0.1 only, and neither searches the local network nor asks the router. This is for tests, and for
+    /// nodes on one machine.
+    pub fn loopback(self) -> Self {
+        self.listen("/ip4/127.0.0.1/tcp/0")
+    }
+
+    /// Stays connected to a peer, and finds the members of rooms through it. Nodes in different homes need one that all
+    /// can reach, such as `warren relay`. Call it once for each peer.
+    pub fn bootstrap(mut self, addr: impl ToString) -> Self {
+        self.options.bootstrap.push(addr.to_string());
+        self
+    }
+
+    /// Always keeps a reservation at this relay, through which peers can dial this node. The address ends with
+    /// `/p2p/PEER`.
+    pub fn relay(mut self, addr: impl ToString) -> Self {
+        self.options.relay.push(addr.to_string());
+        self
+    }
+
+    /// Tells peers an address at which they can dial this node, such as a port that you have forwarded.
+    pub fn external(mut self, addr: impl ToString) -> Self {
+        self.options.external.push(addr.to_string());
+        self
+    }
+
+    /// Has a peer hold direct messages while this node is off. The address ends with `/p2p/PEER`, and that peer runs with
+    /// `--mailbox-for` and the ID of this node.
+    pub fn mailbox(mut self, addr: impl ToString) -> Self {
+        self.options.mailbox = Some(addr.to_string());
+        self
+    }
+
+    /// Whether to find peers in the local network by mDNS. The default is `true`.
+    pub fn mdns(mut self, is_on: bool) -> Self {
+        self.options.no_mdns = !is_on;
+        self
+    }
+
+    /// Whether to dial peers that you have not named, but that mDNS, the DHT or members tell of. The default is `true`.
+    pub fn discovery(mut self, is_on: bool) -> Self {
+        self.options.no_discovery = !is_on;
+        self
+    }
+
+    /// Whether to ask the home router to open ports, by PCP, NAT-PMP or UPnP. The default is `true`.
+    pub fn port_mapping(mut self, is_on: bool) -> Self {
+        self.options.no_portmap = !is_on;
+        self
+    }
+
+    /// How long the node remembers the messages of its rooms, up to 30 days, and in how many bytes, up to 256 MiB.
+    /// Slow readers and members that were away catch up from this history. The default is 72 hours and a 32nd of the
+    /// machine's memory.
+    pub fn history(mut self, age: Duration, bytes: usize) -> Self {
+        self.history = Some((age, bytes));
+        self
+    }
+
+    /// Also writes the history and retained values to a directory, so that they outlast a restart of all members.
+    pub fn history_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.history_dir = Some(dir.into());
+        self
+    }
+
+    /// Starts the node on a thread of its own, and returns when it listens. It is in no room yet.
+    ///
+    /// # Errors
+    /// [`Invalid`](ErrorKind::Invalid) for a setting, [`InUse`](ErrorKind::InUse) or [`Storage`](ErrorKind::Storage) for
+    /// the state directory, and [`Network`](ErrorKind::Network) for an address of [`listen`](Self::listen).
+    pub async fn spawn(self) -> Result<Warren> {
+        let (started, start) = async_channel::bounded(1);
+        let run = move || {
+            let _table = egress::own_table();
+            // Dropped last: whoever waits for the end may then use the directory and the ports.
+            let (_running, over) = async_channel::bounded(1);
+            let was_orderly = Arc::new(OnceLock::new());
+            match self.start(Ending { over, was_orderly: was_orderly.clone() }) {
+                Ok((host, node, warren)) => {
+                    // If the caller has given up, no handle is left, and the node ends at once.
+                    drop((started.try_send(Ok(warren)), started));
+                    host.run(Box::pin(node.run()));
+                    host.finish();
+                    was_orderly.get_or_init(|| ());
+                }
+                // The caller may have given up.
+                Err(error) => drop(started.try_send(Err(error))),
+            }
+        };
+        Host::thread(Box::new(run)).map_err(no_thread)?;
+        start.recv().await.unwrap_or_else(|_| Err(Error::crashed()))
+    }
+
+    fn start(self, ending: Ending) -> Result<(Host, Box<Node>, Warren)> {
+        let mut config = self.config()?;
+        on_thread::start_reactor().map_err(no_thread)?;
+        let host = match self.state_dir {
+            Some(_) => Host::open(&mut config, limits::KEY_LOCK)?,
+            None => Host::with_key(&mut config, self.key.unwrap_or_else(identity::generate)),
+        };
+        let started = host.start(&config).and_then(|(node, handle)| {
+            let mut node = Box::new(node);
+            node.settle(config.is_listen_named).map(|()| (node, handle))
+        });
+        match started {
+            Ok((mut node, handle)) => {
+                let warren = Warren::new(host.key.public().to_peer_id(), handle, node.errands(), ending);
+                Ok((host, node, warren))
+            }
+            Err(fault) => {
+                host.finish();
+                Err(Error::new(ErrorKind::Network, fault))
+            }
+        }
+    }
+
+    /// The program's configuration, without the user's files and without its default room.
+    fn config(&self) -> Result<Config> {
+        match &self.key {
+            Some(_) if self.state_dir.is_some() => {
+                return Err(Error::invalid(
+                    "a state directory has its own key; give key or state_dir, not both",
+                ));
+            }
+            Some(key) if !matches!(key.key_type(), KeyType::Ed25519 | KeyType::Secp256k1) => {
+                let kind = identity::kind(key);
+                return Err(Error::invalid(format!("the key is {kind}; give a secp256k1 or Ed25519 key")));
+            }
+            _ => {}
+        }
+        if self.history_dir.is_some() && !features::HISTORY.is_built {
+            return Err(Error::not_built(features::HISTORY));
+        }
+        let mut options = self.options.clone();
+        options.state_dir = text("state_dir", self.state_dir.as_ref())?;
+        options.history = text("history_dir", self.history_dir.as_ref())?;
+        // No terminal shows problems or direct messages.
+        options.no_stdin = true;
+        let mut config = Config::new(options).map_err(of_setting)?;
+        config.rooms.clear();
+        match &config.identity {
+            // The program would go on with a temporary identity if another node has this one.
+            IdentitySource::State(key) if self.state_dir.is_some() => {
+                config.identity = IdentitySource::File(key.clone());
+            }
+            _ => (config.identity, config.private_rooms) = (IdentitySource::Temporary, None),
+        }
+        if let Some((age, bytes)) = self.history {
+            if age > limits::HISTORY_AGE_MOST || bytes as u64 > limits::HISTORY_BYTES_MOST {
+                return Err(Error::invalid(format!(
+                    "a history of {age:?} and {bytes} bytes is too long; at most {:?} and {} bytes fit",
+                    limits::HISTORY_AGE_MOST,
+                    limits::HISTORY_BYTES_MOST
+                )));
+            }
+            (config.keep.age, config.keep.bytes) = (age.max(limits::HISTORY_AGE_LEAST), bytes);
+        }
+        Ok(config)
+    }
+}
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder")
+            .field("nick", &self.options.nick)
+            .field("state_dir", &self.state_dir)
+            .field("listen", &self.options.listen)
+            .field("bootstrap", &self.options.bootstrap)
+            .finish_non_exhaustive()
+    }
+}
+
+fn text(setting: &str, path: Option<&PathBuf>) -> Result<Option<String>> {
+    let Some(path) = path else { return Ok(None) };
+    match path.to_str() {
+        Some(text) if !text.is_empty() => Ok(Some(text.into())),
+        _ => {
+            Err(Error::invalid(format!("{setting} '{}' is empty or not UTF-8; give another", path.display())))
+        }
+    }
+}
+
+fn no_thread(why: std::io::Error) -> Error {
+    Error::new(
+        ErrorKind::Limit,
+        format!("cannot start a thread: {why}; raise the limit on processes or memory"),
+    )
+}

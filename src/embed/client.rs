@@ -1,0 +1,54 @@
+//! The commands of one room, for [`Room`](super::Room) and for the MQTT server.
+
+use std::sync::Arc;
+
+use smol::future::Boxed;
+
+use crate::{
+    api::current::{Answer, Command, Earlier, EventReader, Handle, Refusal},
+    limits,
+    rooms::{Content, Pattern, Room},
+};
+
+/// The answer to a command. The command is given when this is first polled.
+pub(crate) type Reply = Boxed<Result<Answer, Refusal>>;
+
+/// One client of the node, whose commands are handled in their order. A clone is the same client.
+#[derive(Clone)]
+pub(crate) struct RoomClient {
+    node: Arc<Handle>,
+    pub(crate) room: Room,
+}
+
+impl RoomClient {
+    pub(crate) fn new(node: Handle, room: Room) -> Self {
+        RoomClient { node: Arc::new(node), room }
+    }
+
+    pub(crate) fn join(&self) -> Reply {
+        self.ask(Command::Join(self.room.clone()))
+    }
+
+    pub(crate) fn send(&self, content: Content) -> Reply {
+        self.ask(Command::Send { room: Some(self.room.clone()), content })
+    }
+
+    /// The retained values, as [`Answer::History`].
+    pub(crate) fn retained(&self, pattern: Pattern) -> Reply {
+        let (room, wanted) = (Some(self.room.clone()), Earlier::Last(pattern));
+        self.ask(Command::History { room, before: None, limit: limits::RETAINED_SUBJECTS, wanted })
+    }
+
+    /// The node's events, with whole envelopes, the client's own ones, and those from before. While the reader exists,
+    /// other clients can send to this room without a peer.
+    pub(crate) fn envelopes(&self) -> EventReader {
+        let events = self.node.subscribe();
+        events.attend(self.room.clone());
+        events
+    }
+
+    pub(super) fn ask(&self, command: Command) -> Reply {
+        let node = self.node.clone();
+        Box::pin(async move { node.request(command).await })
+    }
+}

@@ -1,0 +1,181 @@
+//! Direct messages: texts to one peer, which wait until it is there.
+
+use std::{
+    fmt,
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+    time::SystemTime,
+};
+
+use futures::StreamExt;
+use libp2p::PeerId;
+use smol::future::Boxed;
+
+use super::{Error, ErrorKind, Result, Warren, subscription::time};
+use crate::{
+    api::current::{Answer, Command, Direct, Event, EventReader, MailCommand, MailState, MessageId, Refusal},
+    rooms::{Nick, PeerName},
+};
+
+/// A text that a peer has sent to this node only. The node has checked its signature.
+#[derive(Clone, Debug)]
+pub struct DirectMessage(Direct);
+
+/// The unread direct messages, the oldest first, from [`Warren::inbox`]. It is also a [`futures::Stream`].
+///
+/// Each message is returned once, by one inbox of the node.
+#[must_use = "an inbox does nothing until it is read"]
+pub struct Inbox {
+    node: Warren,
+    /// Tells when to look again.
+    changes: EventReader,
+    /// `None`: the node had no unread message at the last look.
+    look: Option<Boxed<Result<Option<Direct>, Refusal>>>,
+}
+
+/// A direct message in the outbox, from [`Warren::send_direct`]. The node delivers the message also if you drop this.
+#[derive(Clone, Debug)]
+pub struct Receipt {
+    node: Warren,
+    peer: PeerId,
+    id: MessageId,
+}
+
+impl Warren {
+    /// Puts a text of up to 16 KiB for one peer into the outbox. The node delivers it when it reaches that peer or its
+    /// [mailbox](crate::Builder::mailbox), with a [state directory](crate::Builder::state_dir) also after a restart.
+    ///
+    /// A peer takes direct messages from members of its rooms, and from peers that it has written to: 64 at once, and
+    /// then one a second. For more, use a stream.
+    ///
+    /// # Errors
+    /// [`Invalid`](ErrorKind::Invalid), [`TooLarge`](ErrorKind::TooLarge), and [`Limit`](ErrorKind::Limit) if the outbox
+    /// is full.
+    pub async fn send_direct(&self, peer: PeerId, text: impl Into<String>) -> Result<Receipt> {
+        let command = Command::Mail(MailCommand::Send(PeerName::Id(peer), text.into()));
+        match self.handle().clone().request(command).await {
+            Ok(Answer::Direct(direct)) => Ok(Receipt { node: self.clone(), peer, id: direct.id }),
+            Ok(_) => Err(Error::unexpected()),
+            Err(Refusal::Mail(why)) if why.contains(Refusal::OUTBOX_FULL) => {
+                Err(Error::new(ErrorKind::Limit, why))
+            }
+            Err(Refusal::Mail(why)) => Err(Error::invalid(why)),
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+
+    /// The direct messages that are unread, and those that arrive from now on.
+    pub fn inbox(&self) -> Inbox {
+        Inbox { changes: self.mail_events(), look: Some(self.take_unread()), node: self.clone() }
+    }
+
+    fn mail_events(&self) -> EventReader {
+        self.handle().subscribe_to(|event| matches!(event, Event::Mail(_))).1
+    }
+
+    fn take_unread(&self) -> Boxed<Result<Option<Direct>, Refusal>> {
+        let node = self.clone();
+        Box::pin(async move { node.errands().take_unread().await })
+    }
+}
+
+impl Inbox {
+    /// Waits for the next message, which counts as read then. `None`: the node has ended.
+    ///
+    /// Dropping the future loses nothing as long as you keep the inbox, so you can use it in a `select!`.
+    pub async fn next(&mut self) -> Option<DirectMessage> {
+        StreamExt::next(self).await
+    }
+}
+
+impl futures::Stream for Inbox {
+    type Item = DirectMessage;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<DirectMessage>> {
+        loop {
+            if let Some(look) = &mut self.look {
+                let found = ready!(look.as_mut().poll(cx));
+                self.look = None;
+                match found {
+                    Ok(Some(direct)) => {
+                        // It begins when it is polled, so no message is taken before it is wanted.
+                        self.look = Some(self.node.take_unread());
+                        return Poll::Ready(Some(DirectMessage(direct)));
+                    }
+                    Ok(None) => {}
+                    Err(_) => return Poll::Ready(None),
+                }
+            }
+            if ready!(pin!(self.changes.recv()).poll(cx)).is_none() {
+                return Poll::Ready(None);
+            }
+            while self.changes.try_recv().is_some() {}
+            self.look = Some(self.node.take_unread());
+        }
+    }
+}
+
+impl fmt::Debug for Inbox {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Inbox").finish_non_exhaustive()
+    }
+}
+
+impl Receipt {
+    /// Waits until the peer, or its mailbox, has stored the message. That takes as long as both are away.
+    ///
+    /// # Errors
+    /// [`Undelivered`](ErrorKind::Undelivered) if the message has made way in a full outbox, or if the node no longer
+    /// remembers it because 128 KiB of others have followed.
+    pub async fn delivered(&self) -> Result<()> {
+        let changes = self.node.mail_events();
+        let list = MailCommand::Inbox { peer: Some(PeerName::Id(self.peer)), peek: true };
+        loop {
+            let Answer::Inbox(all) = self.node.ask(Command::Mail(list.clone())).await? else {
+                return Err(Error::unexpected());
+            };
+            match all.iter().find(|direct| direct.id == self.id).map(|direct| direct.state) {
+                Some(MailState::Held | MailState::Delivered) => return Ok(()),
+                Some(MailState::Sent) => {}
+                _ => {
+                    let why = format!("the message to {} has left the outbox without a receipt", self.peer);
+                    return Err(Error::new(ErrorKind::Undelivered, why));
+                }
+            }
+            changes.recv().await.ok_or(Refusal::Ended)?;
+            while changes.try_recv().is_some() {}
+        }
+    }
+
+    /// The hash that the recipient sees as [`DirectMessage::id`].
+    pub fn id(&self) -> [u8; 32] {
+        self.id
+    }
+}
+
+impl DirectMessage {
+    /// The peer that has signed it.
+    pub fn author(&self) -> PeerId {
+        self.0.peer
+    }
+
+    /// The name that its author has given itself. Anybody can use any name.
+    pub fn nick(&self) -> &str {
+        self.0.nick.as_ref().map_or("", Nick::as_str)
+    }
+
+    /// Its text. It may contain control characters, so escape it before you show it at a terminal.
+    pub fn text(&self) -> &str {
+        &self.0.text
+    }
+
+    /// When it was sent, by its author's clock.
+    pub fn time(&self) -> SystemTime {
+        time(self.0.time_ms)
+    }
+
+    /// A hash that is the same at both peers.
+    pub fn id(&self) -> [u8; 32] {
+        self.0.id
+    }
+}

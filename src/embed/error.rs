@@ -1,0 +1,192 @@
+//! One error for all calls, with a kind to match on.
+
+use std::{fmt, io};
+
+use super::Gap;
+use crate::{
+    api::current::Refusal,
+    config::ConfigError,
+    features::Feature,
+    rooms::{Invitation, MuteError},
+    store::NoKey,
+};
+
+/// The result of a call, with [`Error`] by default.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why a call failed. [`kind`](Self::kind) is for programs. The text is for people: it quotes the input, says what to
+/// do, and never contains the secret of an invitation.
+///
+/// It converts from and to [`io::Error`], so that `?` works on streams, too.
+///
+/// ```
+/// # smol::block_on(async {
+/// use warren::{ErrorKind, Warren};
+///
+/// let error = Warren::builder().listen("127.0.0.1:4001").spawn().await.unwrap_err();
+/// assert_eq!(error.kind(), ErrorKind::Invalid);
+/// assert_eq!(error.to_string(), "listen '127.0.0.1:4001' is not a multiaddr; write /ip4/127.0.0.1/tcp/4001");
+/// # });
+/// ```
+#[derive(Clone, Debug)]
+pub struct Error {
+    kind: ErrorKind,
+    message: String,
+}
+
+/// The kinds of [`Error`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// A name, address, invitation, message or setting cannot be used as it is.
+    Invalid,
+    /// A message has more than 16 KiB.
+    TooLarge,
+    /// A state directory, or the name of a room or a service, is taken.
+    InUse,
+    /// The node is not in the room.
+    NotInRoom,
+    /// No other member was reached in time, so the message was not sent.
+    NoMembers,
+    /// The node lacks the right: it is no owner, was removed, has an expired invitation, or may not use a service.
+    Denied,
+    /// A peer does not answer.
+    Unreachable,
+    /// A message was sent, but is not known to have arrived.
+    Undelivered,
+    /// A subscription has lost messages: a [`Gap`] that `?` has converted.
+    Gap,
+    /// There are too many rooms, invitations, streams or waiting messages, here or at the peer.
+    Limit,
+    /// A file of the state directory cannot be read or written.
+    Storage,
+    /// The node cannot listen or send.
+    Network,
+    /// This build lacks a Cargo feature, or the peer is too old.
+    Unsupported,
+    /// The node has ended.
+    Stopped,
+    /// An [`io::Error`] that `?` has converted.
+    Io(io::ErrorKind),
+    /// Any other failure. It may get a kind of its own in a later release.
+    Other,
+}
+
+impl Error {
+    /// What went wrong, for programs.
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    pub(super) fn new(kind: ErrorKind, message: impl ToString) -> Self {
+        Error { kind, message: Invitation::hide_secrets(&message.to_string()) }
+    }
+
+    pub(super) fn invalid(message: impl ToString) -> Self {
+        Error::new(ErrorKind::Invalid, message)
+    }
+
+    pub(super) fn not_built(feature: Feature) -> Self {
+        let Feature { noun, name, .. } = feature;
+        Error::new(ErrorKind::Unsupported, format!("this build has no {noun}; turn on the feature '{name}'"))
+    }
+
+    pub(super) fn crashed() -> Self {
+        Error::new(ErrorKind::Stopped, "the thread of the node has panicked")
+    }
+
+    /// The node has answered another command than the one it got.
+    pub(super) fn unexpected() -> Self {
+        Error::new(ErrorKind::Other, "the node gave an unexpected answer; this is a bug in warren")
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<Gap> for Error {
+    fn from(gap: Gap) -> Self {
+        Error::new(ErrorKind::Gap, gap)
+    }
+}
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        error.downcast().unwrap_or_else(|error| Error::new(ErrorKind::Io(error.kind()), error))
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        let kind = match error.kind {
+            ErrorKind::Invalid | ErrorKind::TooLarge => io::ErrorKind::InvalidInput,
+            ErrorKind::InUse => io::ErrorKind::ResourceBusy,
+            ErrorKind::Denied => io::ErrorKind::PermissionDenied,
+            ErrorKind::NoMembers | ErrorKind::Unreachable => io::ErrorKind::TimedOut,
+            ErrorKind::Unsupported => io::ErrorKind::Unsupported,
+            ErrorKind::Io(kind) => kind,
+            _ => io::ErrorKind::Other,
+        };
+        io::Error::new(kind, error)
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        let kind = match &refusal {
+            Refusal::Closed(room) => {
+                let why = format!("the private room '{room}' is not open yet: no member was reached");
+                return Error::new(ErrorKind::NoMembers, why);
+            }
+            Refusal::Ended => return Error::new(ErrorKind::Stopped, "the node has ended"),
+            Refusal::NoPeers(_) => ErrorKind::NoMembers,
+            Refusal::NotInRoom(_) | Refusal::NoRoom => ErrorKind::NotInRoom,
+            Refusal::TooLong(_) => ErrorKind::TooLarge,
+            Refusal::TooManyRooms | Refusal::TooManyInvitations => ErrorKind::Limit,
+            Refusal::EmptyText
+            | Refusal::Dial { .. }
+            | Refusal::PeerName(_)
+            | Refusal::Mute(MuteError::Name(_))
+            | Refusal::Itself(_)
+            | Refusal::NotPrivate(_)
+            | Refusal::NotAMember(_) => ErrorKind::Invalid,
+            Refusal::NameTaken(_) => ErrorKind::InUse,
+            Refusal::NotAdmitted(_) | Refusal::NotOwner(_) | Refusal::Expired(_) | Refusal::IsOwner(_) => {
+                ErrorKind::Denied
+            }
+            Refusal::Undelivered(_) => ErrorKind::Undelivered,
+            Refusal::NotStored(_) => ErrorKind::Storage,
+            Refusal::NotBuilt(_) => ErrorKind::Unsupported,
+            _ => ErrorKind::Other,
+        };
+        Error::new(kind, refusal)
+    }
+}
+
+impl From<NoKey> for Error {
+    fn from(why: NoKey) -> Self {
+        match why {
+            NoKey::File(error) => {
+                // What follows may name an option of the program.
+                let text = error.to_string();
+                Error::new(ErrorKind::Storage, text.trim_end_matches("; --identity names another one"))
+            }
+            NoKey::InUse(path) => Error::new(
+                ErrorKind::InUse,
+                format!("another node uses '{path}'; give this one a state directory of its own"),
+            ),
+        }
+    }
+}
+
+/// The methods of the builder have the names of the program's options, without their dashes.
+pub(super) fn of_setting(error: ConfigError) -> Error {
+    let kind =
+        if matches!(error, ConfigError::NotBuilt(_)) { ErrorKind::Unsupported } else { ErrorKind::Invalid };
+    Error::new(kind, error.to_string().trim_start_matches("--"))
+}

@@ -1,0 +1,143 @@
+//! What happens to a node, beside messages.
+
+use std::{
+    fmt,
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+};
+
+use futures::StreamExt;
+use libp2p::{Multiaddr, PeerId};
+
+use super::{Peer, Warren};
+use crate::api::current::{self as api, EventReader, Item};
+
+/// The events of a node, from [`Warren::events`]. It is also a [`futures::Stream`].
+#[must_use = "dropping it ends the events"]
+pub struct Events {
+    /// Keeps the node running.
+    _node: Warren,
+    events: EventReader,
+}
+
+/// Something that has happened to a node. Later releases may add variants and fields, so match with `..` and `_`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// The node listens at another address, such as one at a relay.
+    #[non_exhaustive]
+    Listening {
+        /// It ends with the ID of this node.
+        addr: Multiaddr,
+    },
+    /// The first connection to a peer is established.
+    #[non_exhaustive]
+    Connected {
+        /// That peer.
+        peer: PeerId,
+        /// Whether the connection goes through a relay.
+        is_relayed: bool,
+    },
+    /// The last connection to a peer is closed.
+    #[non_exhaustive]
+    Disconnected {
+        /// That peer.
+        peer: PeerId,
+    },
+    /// A private room that the node has joined can be read from now on, since a member was reached.
+    #[non_exhaustive]
+    RoomOpened {
+        /// Its name.
+        room: String,
+    },
+    /// A member of a room is online.
+    #[non_exhaustive]
+    MemberJoined {
+        /// The name of the room.
+        room: String,
+        /// Its nickname may not be known yet.
+        member: Peer,
+    },
+    /// A member has a new nickname, or its first known one.
+    #[non_exhaustive]
+    MemberRenamed {
+        /// The name of the room.
+        room: String,
+        /// With that nickname.
+        member: Peer,
+    },
+    /// A member has left a room, or is offline.
+    #[non_exhaustive]
+    MemberLeft {
+        /// The name of the room.
+        room: String,
+        /// That member.
+        member: Peer,
+    },
+    /// There is a problem that the operator should know, such as that this node was removed from a room.
+    #[non_exhaustive]
+    Warning {
+        /// For people.
+        text: String,
+    },
+    /// The reader was too slow, and events were dropped here.
+    #[non_exhaustive]
+    Lagged {
+        /// How many.
+        count: usize,
+    },
+}
+
+impl Events {
+    /// Waits for the next event. `None`: the node has ended.
+    ///
+    /// Dropping the future loses nothing, so you can use it in a `select!`.
+    pub async fn next(&mut self) -> Option<Event> {
+        StreamExt::next(self).await
+    }
+
+    pub(super) fn new(node: Warren) -> Self {
+        let (_, events) = node.handle().subscribe_to(|event| convert(event).is_some());
+        Events { _node: node, events }
+    }
+}
+
+impl futures::Stream for Events {
+    type Item = Event;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        Poll::Ready(ready!(pin!(self.events.recv()).poll(cx)).and_then(|item| match item {
+            // The queue has only those that convert.
+            Item::Event(event) => convert(&event),
+            Item::Missed(count) => Some(Event::Lagged { count }),
+        }))
+    }
+}
+
+impl fmt::Debug for Events {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Events").finish_non_exhaustive()
+    }
+}
+
+fn convert(event: &api::Event) -> Option<Event> {
+    Some(match event {
+        api::Event::Listening(addr) => Event::Listening { addr: addr.clone() },
+        api::Event::PeerConnected { peer, is_relayed, .. } => {
+            Event::Connected { peer: *peer, is_relayed: *is_relayed }
+        }
+        api::Event::PeerDisconnected { peer, .. } => Event::Disconnected { peer: *peer },
+        api::Event::RoomOpened(room) => Event::RoomOpened { room: room.to_string() },
+        api::Event::MemberJoined { room, peer, nick } => {
+            Event::MemberJoined { room: room.to_string(), member: Peer::new(*peer, nick.clone()) }
+        }
+        api::Event::MemberRenamed { room, peer, nick } => {
+            Event::MemberRenamed { room: room.to_string(), member: Peer::new(*peer, Some(nick.clone())) }
+        }
+        api::Event::MemberLeft { room, peer, nick } => {
+            Event::MemberLeft { room: room.to_string(), member: Peer::new(*peer, nick.clone()) }
+        }
+        api::Event::Problem(text) => Event::Warning { text: text.clone() },
+        _ => return None,
+    })
+}

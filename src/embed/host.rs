@@ -1,0 +1,73 @@
+//! The start of a node, for the program and for [`Builder`](super::Builder) alike.
+
+use std::{
+    fs::File,
+    io,
+    pin::Pin,
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+use libp2p::identity::Keypair;
+use smol::{Executor, future};
+use warren_timer::Delay;
+
+use crate::{
+    api::Handle,
+    config::current::Config,
+    limits,
+    node::{Node, StartFault},
+    store::{self, NoKey},
+};
+
+/// What a node needs for as long as it runs.
+pub(crate) struct Host {
+    /// For the tasks of the node, and of its faces.
+    pub(crate) executor: Arc<Executor<'static>>,
+    pub(crate) key: Keypair,
+    /// Keeps a second node from using the same peer ID and files.
+    _lock: Option<File>,
+}
+
+impl Host {
+    /// Loads the key that `config` names, and locks it. `patience`: how long another node may take to release it.
+    pub(crate) fn open(config: &mut Config, patience: Duration) -> Result<Self, NoKey> {
+        store::open_directory(config, patience).map(|(key, lock)| Self::new(key, lock))
+    }
+
+    /// For a key without a file. The files of `config` belong to another identity, so the node gets none.
+    pub(crate) fn with_key(config: &mut Config, key: Keypair) -> Self {
+        config.kept = None;
+        Self::new(key, None)
+    }
+
+    fn new(key: Keypair, lock: Option<File>) -> Self {
+        Host { executor: Arc::new(Executor::new()), key, _lock: lock }
+    }
+
+    pub(crate) fn start(&self, config: &Config) -> Result<(Node, Handle), StartFault> {
+        Node::from_config(config, self.key.clone(), self.executor.clone())
+    }
+
+    /// Runs `work` and all tasks on this thread. It is on the heap, since a move of a node over the stack would touch half
+    /// a megabyte of that, which stays resident.
+    pub(crate) fn run(&self, work: Pin<Box<dyn Future<Output = ()> + '_>>) {
+        warren_timer::block_on(self.executor.run(work));
+    }
+
+    /// Lets the tasks of a node that has ended close their sockets, for a process that goes on.
+    pub(super) fn finish(self) {
+        let finished = async {
+            while !self.executor.is_empty() {
+                self.executor.tick().await;
+            }
+        };
+        warren_timer::block_on(future::or(finished, Delay::new(limits::GOODBYE)));
+    }
+
+    /// Starts a thread that can run a node.
+    pub(crate) fn thread(work: Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>> {
+        thread::Builder::new().name("warren".into()).stack_size(limits::NODE_STACK_BYTES).spawn(work)
+    }
+}

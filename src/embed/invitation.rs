@@ -1,0 +1,66 @@
+//! An invitation, as a value and as a line of text.
+
+use std::{fmt, str::FromStr};
+
+use super::Error;
+use crate::rooms;
+
+/// A room and the ways to it, on one line that begins with `warren:`. [`Room::invite`](crate::Room::invite) makes one, and
+/// [`Warren::join`](crate::Warren::join) takes it, or its text. The program and the web pages take the same text.
+///
+/// An invitation to a private room contains a secret, so send it over a channel that you trust. `Display` shows the
+/// secret, and `Debug` does not.
+///
+/// ```
+/// let invitation: warren::Invitation = "warren:den".parse()?;
+/// assert_eq!((invitation.room(), invitation.is_private()), ("den", false));
+/// # Ok::<(), warren::Error>(())
+/// ```
+#[derive(Clone, PartialEq, Eq)]
+pub struct Invitation {
+    parts: rooms::Invitation,
+    text: String,
+}
+
+impl Invitation {
+    /// The name of its room.
+    pub fn room(&self) -> &str {
+        self.parts.room.as_str()
+    }
+
+    /// Whether it opens a private room.
+    pub fn is_private(&self) -> bool {
+        self.parts.secret.is_some()
+    }
+
+    pub(super) fn new(parts: rooms::Invitation) -> Self {
+        Invitation { text: parts.to_string(), parts }
+    }
+}
+
+impl FromStr for Invitation {
+    type Err = Error;
+
+    /// Also takes an invitation that a mail program has wrapped or quoted.
+    fn from_str(text: &str) -> Result<Self, Error> {
+        text.parse().map(Invitation::new).map_err(Error::invalid)
+    }
+}
+
+impl AsRef<str> for Invitation {
+    fn as_ref(&self) -> &str {
+        &self.text
+    }
+}
+
+impl fmt::Display for Invitation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl fmt::Debug for Invitation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Invitation").field(&rooms::Invitation::hide_secrets(&self.text)).finish()
+    }
+}

@@ -1,0 +1,244 @@
+//! The handle of a room.
+
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use libp2p::PeerId;
+use warren_timer::Delay;
+
+use super::{Error, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient};
+use crate::{
+    api::current::{Answer, Command, Refusal},
+    limits,
+    rooms::{self, Content, Data, PeerName, Role},
+};
+
+/// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not
+/// [leave](Self::leave) the room.
+///
+/// A room carries two kinds of messages, each up to 16 KiB: **data** for programs under a subject, with
+/// [`publish`](Self::publish) and [`subscribe`](Self::subscribe), and **chat** for people, with [`say`](Self::say) and
+/// [`chat`](Self::chat).
+#[derive(Clone)]
+pub struct Room {
+    node: Warren,
+    client: RoomClient,
+    is_private: bool,
+    patience: Duration,
+    /// Messages that this handle and its clones have sent since the last flush.
+    unconfirmed: Arc<AtomicU32>,
+}
+
+impl Room {
+    /// Its name at this node.
+    pub fn name(&self) -> &str {
+        self.client.room.as_str()
+    }
+
+    /// Whether it is encrypted, and only for invited peers.
+    pub fn is_private(&self) -> bool {
+        self.is_private
+    }
+
+    /// Sets how long this handle waits for another member before a message fails. The default is 30 seconds.
+    /// [`Duration::MAX`] waits for ever.
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Self {
+        Room { patience, ..self }
+    }
+
+    /// Sends data to all members.
+    ///
+    /// A subject has levels with a slash between them, as `cellar/temp`: up to 256 bytes without `+` and `#`.
+    ///
+    /// It returns when the message is on its way. Until then it waits for a first member, and for slow ones, so a loop
+    /// cannot flood the room. If you drop the future, the message may or may not be sent.
+    ///
+    /// # Errors
+    /// [`NoMembers`](crate::ErrorKind::NoMembers) if no other member is reached [in time](Self::with_patience),
+    /// [`Invalid`](crate::ErrorKind::Invalid), [`TooLarge`](crate::ErrorKind::TooLarge), and
+    /// [`Denied`](crate::ErrorKind::Denied) if the node was removed from the room.
+    pub async fn publish(&self, subject: impl AsRef<str>, payload: impl Into<Vec<u8>>) -> Result<()> {
+        self.send(data(subject.as_ref(), payload.into(), false)?).await
+    }
+
+    /// The same as [`publish`](Self::publish), but members keep the value as the last one of its subject, for
+    /// [`Start::Retained`]. An empty payload deletes it.
+    ///
+    /// It does not wait for a member of a room that is open, since this node hands the value to those that come later.
+    pub async fn publish_retained(
+        &self,
+        subject: impl AsRef<str>,
+        payload: impl Into<Vec<u8>>,
+    ) -> Result<()> {
+        self.send(data(subject.as_ref(), payload.into(), true)?).await
+    }
+
+    /// Sends a line of chat, which terminals and web pages show. It waits and fails as [`publish`](Self::publish) does.
+    pub async fn say(&self, text: impl Into<String>) -> Result<()> {
+        self.send(Content::Text(text.into())).await
+    }
+
+    /// Waits until the connections to all neighbours have taken what this handle and its clones have sent. It knows
+    /// nothing of members that are offline, or that are reached only through others.
+    ///
+    /// # Errors
+    /// [`Undelivered`](crate::ErrorKind::Undelivered) if a neighbour was too slow, and has not caught up in 20 seconds.
+    pub async fn flush(&self) -> Result<()> {
+        let lines = self.unconfirmed.load(Relaxed);
+        self.ask(Command::Confirm { room: Some(self.id()), lines }).await?;
+        // Another flush may have counted the same ones.
+        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |now| Some(now.saturating_sub(lines)));
+        Ok(())
+    }
+
+    /// Receives the data that is published from now on under the subjects of a pattern.
+    ///
+    /// As in MQTT, `+` matches one level and `#` at the end matches all others: `+/temp`, `cellar/#`, `#`.
+    pub async fn subscribe(&self, pattern: impl AsRef<str>) -> Result<Subscription> {
+        self.subscribe_from(pattern, Start::Now).await
+    }
+
+    /// The same as [`subscribe`](Self::subscribe), beginning with retained values or with earlier messages.
+    pub async fn subscribe_from(&self, pattern: impl AsRef<str>, start: Start) -> Result<Subscription> {
+        let pattern = pattern.as_ref().parse().map_err(Error::invalid)?;
+        Subscription::new(self.node.clone(), self.id(), Some(pattern), start).await
+    }
+
+    /// Receives what is said from now on.
+    pub async fn chat(&self) -> Result<Subscription> {
+        self.chat_from(Start::Now).await
+    }
+
+    /// The same as [`chat`](Self::chat), beginning with earlier messages.
+    pub async fn chat_from(&self, start: Start) -> Result<Subscription> {
+        Subscription::new(self.node.clone(), self.id(), None, start).await
+    }
+
+    /// The retained values under the subjects of a pattern that this node has now. Just after joining it has none yet;
+    /// [`Start::Retained`] also delivers those that it fetches later.
+    pub async fn retained(&self, pattern: impl AsRef<str>) -> Result<Vec<Message>> {
+        let pattern = pattern.as_ref().parse().map_err(Error::invalid)?;
+        let Answer::History(_, values) = self.client.retained(pattern).await? else {
+            return Err(Error::unexpected());
+        };
+        Ok(values.into_iter().filter_map(Message::new).collect())
+    }
+
+    /// The other members that are online, as far as this node knows.
+    pub async fn members(&self) -> Result<Vec<Peer>> {
+        let Answer::Rooms(rooms) = self.node.ask(Command::Rooms).await? else {
+            return Err(Error::unexpected());
+        };
+        let room = rooms.into_iter().find(|info| info.room == self.client.room);
+        let members = room.ok_or_else(|| Refusal::NotInRoom(self.id()))?.members;
+        Ok(members.into_iter().map(|(id, nick)| Peer::new(id, nick)).collect())
+    }
+
+    /// Makes an invitation, which has the addresses at which this node can be dialled now.
+    ///
+    /// To a private room only an owner can invite. Any number of peers can use that invitation for 7 days, and each of
+    /// them has to meet an owner once in that time to stay a member.
+    ///
+    /// # Errors
+    /// [`Denied`](crate::ErrorKind::Denied) if the node is no owner, and [`Limit`](crate::ErrorKind::Limit) beyond 64 open
+    /// invitations.
+    pub async fn invite(&self) -> Result<Invitation> {
+        self.invite_as(None).await
+    }
+
+    /// Invites another owner of a private room, who can invite and remove members. Nobody can remove an owner.
+    pub async fn invite_owner(&self) -> Result<Invitation> {
+        self.invite_as(Some(Role::Owner)).await
+    }
+
+    /// Invites a keeper of a private room: a node that is always on, and stores the history without being able to read it.
+    pub async fn invite_keeper(&self) -> Result<Invitation> {
+        self.invite_as(Some(Role::Keeper)).await
+    }
+
+    /// As an owner, ends all open invitations to a private room. Members stay.
+    pub async fn revoke_invitations(&self) -> Result<()> {
+        self.ask(Command::Revoke { room: Some(self.id()), keepers: false }).await.map(drop)
+    }
+
+    /// As an owner, removes a member of a private room. The room gets a new key, and the invitation that the member used
+    /// ends.
+    pub async fn remove(&self, member: PeerId) -> Result<()> {
+        self.ask(Command::Remove { room: Some(self.id()), peer: PeerName::Id(member) }).await.map(drop)
+    }
+
+    /// Leaves the room, for all its handles, and ends its subscriptions. The node keeps the key of a private room that
+    /// it has opened, and can [join](Warren::join) it again by its name.
+    pub async fn leave(self) -> Result<()> {
+        // Leaving a second time would delete the key.
+        self.check_joined()?;
+        self.ask(Command::Leave(self.id())).await?;
+        self.node.handle().end_followers(&self.client.room);
+        Ok(())
+    }
+
+    pub(super) fn new(node: Warren, client: RoomClient, is_private: bool) -> Self {
+        Room { node, client, is_private, patience: limits::PUBLISH_WAIT, unconfirmed: Arc::default() }
+    }
+
+    pub(super) fn id(&self) -> rooms::Room {
+        self.client.room.clone()
+    }
+
+    async fn ask(&self, command: Command) -> Result<Answer> {
+        Ok(self.client.ask(command).await?)
+    }
+
+    /// The node may have left this room, and joined a public one of the same name since, or the other way round.
+    fn check_joined(&self) -> Result<()> {
+        match self.node.handle().room(Some(&self.client.room)) {
+            Some((_, is_private)) if is_private == self.is_private => Ok(()),
+            _ => Err(Refusal::NotInRoom(self.id()).into()),
+        }
+    }
+
+    async fn send(&self, content: Content) -> Result<()> {
+        let began = Instant::now();
+        loop {
+            self.check_joined()?;
+            match self.client.send(content.clone()).await {
+                Ok(_) => break,
+                Err(Refusal::NoPeers(_) | Refusal::Closed(_)) if began.elapsed() < self.patience => {
+                    Delay::new(limits::PUBLISH_RETRY).await;
+                }
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        // It cannot fail.
+        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(1)));
+        Ok(())
+    }
+
+    async fn invite_as(&self, role: Option<Role>) -> Result<Invitation> {
+        self.check_joined()?;
+        if role.is_some() && !self.is_private {
+            return Err(Refusal::NotPrivate(self.id()).into());
+        }
+        match self.ask(Command::Invite { room: Some(self.id()), role }).await? {
+            Answer::Invitation(invitation) => Ok(Invitation::new(invitation)),
+            _ => Err(Error::unexpected()),
+        }
+    }
+}
+
+impl fmt::Debug for Room {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Room").field("name", &self.name()).field("is_private", &self.is_private).finish()
+    }
+}
+
+fn data(subject: &str, bytes: Vec<u8>, is_retained: bool) -> Result<Content> {
+    Ok(Content::Data(Data::new(subject.parse().map_err(Error::invalid)?, bytes, is_retained)))
+}

@@ -1,0 +1,343 @@
+//! Streams to a peer: channels of a tunnel, whose local ends are pairs of Unix sockets.
+
+use std::{
+    fmt, io,
+    net::Shutdown,
+    os::{fd::OwnedFd, unix::net::UnixStream},
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    task::{Context, Poll, ready},
+    time::Instant,
+};
+
+use async_channel::{Receiver, Sender};
+use async_io::Async;
+use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use libp2p::PeerId;
+use warren_timer::Delay;
+
+use super::{Error, ErrorKind, Result, Room, Warren};
+use crate::{
+    api::current::{Call, OpenChannel, Refusal},
+    config::{Grantee, Service},
+    limits,
+    tunnels::{Calls, Failure, Reason},
+};
+
+/// A reliable byte stream with one peer, from [`Warren::connect`] or [`Listener::accept`]. It is encrypted from end to end.
+///
+/// It outlasts connections: when one breaks, or a better one is found, the stream goes on over the next without losing a
+/// byte. It fails if there is no connection for 5 minutes, if either node ends, or if the caller loses its right. A read
+/// then returns an error, so the end of the data always means that the peer has finished.
+///
+/// [`finish`](Self::finish) ends one direction, and dropping the stream ends both. What was written is still delivered
+/// while the node runs. Before a [shutdown](Warren::shutdown), wait for the peer's answer.
+///
+/// It implements [`AsyncRead`] and [`AsyncWrite`] of `futures`, also through `&Stream`, so that one task can read while
+/// another writes. The usual methods need no import. Where tokio's traits are required, wrap it with `tokio_util::compat`.
+pub struct Stream {
+    /// Keeps the node running.
+    _node: Warren,
+    peer: PeerId,
+    socket: Async<UnixStream>,
+    failure: Arc<Failure>,
+}
+
+/// A service that peers can open streams to, from [`Warren::listen`]. Dropping it ends the service, but not the streams that
+/// it has accepted.
+#[must_use = "dropping a listener ends the service"]
+pub struct Listener {
+    node: Warren,
+    calls: Receiver<(Call, Arc<Failure>)>,
+}
+
+/// The peers that may use a service: single ones, and the members of private rooms. A [`PeerId`] and a [`&Room`](Room)
+/// convert to it.
+///
+/// ```no_run
+/// # async fn example(node: warren::Warren, home: warren::Room, admin: warren::PeerId) -> warren::Result<()> {
+/// let log = node.listen("log", &home).await?;
+/// let update = node.listen("update", admin).await?;
+/// let status = node.listen("status", warren::Allow::from(&home).and(admin)).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Allow(Vec<Grantee>);
+
+/// The node's side of a [`Listener`].
+struct Backlog {
+    calls: Sender<(Call, Arc<Failure>)>,
+    /// One for each channel, which lives as long as that does.
+    channels: Mutex<Vec<Weak<Failure>>>,
+}
+
+impl Warren {
+    /// Opens a stream to a service of a peer: to its [`listen`](Self::listen), or its `warren serve`.
+    ///
+    /// The node finds the peer if they share a room, a bootstrap peer or a relay. Just after joining a private room, this
+    /// also waits until an owner has listed the node as a member.
+    ///
+    /// # Errors
+    /// [`Denied`](ErrorKind::Denied) if the peer has no such service or does not allow this node, and
+    /// [`Unreachable`](ErrorKind::Unreachable) if it does not answer in 20 seconds.
+    pub async fn connect(&self, peer: PeerId, service: impl AsRef<str>) -> Result<Stream> {
+        let service = Service::named(service.as_ref()).map_err(Error::invalid)?;
+        if peer == self.id() {
+            return Err(Refusal::Itself(peer).into());
+        }
+        let began = Instant::now();
+        let mut give_up = began + limits::STREAM_REFUSED;
+        loop {
+            let was_newcomer = self.errands().is_newcomer().await?;
+            let result = self.open(peer, &service).await;
+            if was_newcomer {
+                give_up = (Instant::now() + limits::STREAM_REFUSED).min(began + limits::TUNNEL_OPEN);
+            }
+            match result {
+                Err(e) if e.kind() == ErrorKind::Denied && Instant::now() < give_up => {
+                    Delay::new(limits::STREAM_RETRY).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Offers a service to the peers that `allow` names. Its name has up to 64 letters, digits and `-_.`, a letter first.
+    ///
+    /// # Errors
+    /// [`InUse`](ErrorKind::InUse) if the name has a listener already. [`Invalid`](ErrorKind::Invalid) for a public room,
+    /// since anybody can join that.
+    pub async fn listen(&self, service: impl AsRef<str>, allow: impl Into<Allow>) -> Result<Listener> {
+        let service = Service::named(service.as_ref()).map_err(Error::invalid)?;
+        let Allow(from) = allow.into();
+        if from.len() > limits::GRANTS {
+            let why = format!("'{service}' allows more than {} peers; allow a private room", limits::GRANTS);
+            return Err(Error::new(ErrorKind::Limit, why));
+        }
+        let (sender, calls) = async_channel::bounded(limits::TUNNEL_CHANNELS);
+        let listener = Listener { node: self.clone(), calls };
+        let backlog = Arc::new(Backlog { calls: sender, channels: Mutex::default() });
+        match self.errands().serve(service, from, backlog).await {
+            Ok(_) => Ok(listener),
+            Err(Refusal::Tunnel(why)) => Err(Error::new(ErrorKind::InUse, why)),
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+
+    async fn open(&self, peer: PeerId, service: &Service) -> Result<Stream> {
+        let (ours, theirs) = UnixStream::pair()?;
+        let stream = Stream::new(self.clone(), peer, ours, Arc::default())?;
+        let socket = Arc::new(OwnedFd::from(theirs).into());
+        let open = OpenChannel { peer, service: service.clone(), socket, greeting: String::new() };
+        let (kind, why) =
+            match (self.errands().open(open, stream.failure.clone()).await, stream.failure.get()) {
+                (Ok(_), _) => return Ok(stream),
+                (Err(Refusal::Ended), _) => return Err(Refusal::Ended.into()),
+                (_, Some(reason)) => explain(reason),
+                // This node has refused it.
+                (_, None) => explain(Reason::Busy),
+            };
+        Err(Error::new(kind, format!("cannot open '{service}' at {peer}: {why}")))
+    }
+}
+
+impl Listener {
+    /// Waits for the next stream. Up to 128 wait to be accepted, and further callers are refused.
+    ///
+    /// Dropping the future loses nothing, so you can use it in a `select!`.
+    ///
+    /// # Errors
+    /// [`Stopped`](ErrorKind::Stopped) when the node has ended.
+    pub async fn accept(&self) -> Result<Stream> {
+        let (Call { peer, socket, .. }, failure) = self.calls.recv().await.map_err(|_| Refusal::Ended)?;
+        Ok(Stream::new(self.node.clone(), peer, OwnedFd::from(socket).into(), failure)?)
+    }
+}
+
+/// Its queue is never pinned.
+impl Unpin for Listener {}
+
+impl Drop for Listener {
+    /// The queue outlives this, and would keep the callers in it waiting.
+    fn drop(&mut self) {
+        self.calls.close();
+        while self.calls.try_recv().is_ok() {}
+    }
+}
+
+impl fmt::Debug for Listener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Listener").finish_non_exhaustive()
+    }
+}
+
+impl Backlog {
+    fn channels(&self) -> MutexGuard<'_, Vec<Weak<Failure>>> {
+        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        channels.retain(|channel| channel.strong_count() > 0);
+        channels
+    }
+}
+
+impl Calls for Backlog {
+    fn is_open(&self) -> bool {
+        !self.calls.is_closed()
+    }
+
+    fn is_used(&self) -> bool {
+        self.is_open() || !self.channels().is_empty()
+    }
+
+    fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason> {
+        let failure = Arc::<Failure>::default();
+        self.calls.try_send((call, failure.clone())).map_err(|_| Reason::Busy)?;
+        self.channels().push(Arc::downgrade(&failure));
+        Ok(Some(failure))
+    }
+}
+
+impl Allow {
+    /// Also allows another peer, or the members of another room.
+    #[must_use]
+    pub fn and(mut self, other: impl Into<Allow>) -> Self {
+        self.0.extend(other.into().0);
+        self
+    }
+}
+
+impl From<PeerId> for Allow {
+    fn from(peer: PeerId) -> Self {
+        Allow(vec![Grantee::Peer(peer)])
+    }
+}
+
+impl From<&Room> for Allow {
+    fn from(room: &Room) -> Self {
+        Allow(vec![Grantee::Room(room.id())])
+    }
+}
+
+impl FromIterator<PeerId> for Allow {
+    fn from_iter<I: IntoIterator<Item = PeerId>>(peers: I) -> Self {
+        Allow(peers.into_iter().map(Grantee::Peer).collect())
+    }
+}
+
+impl Stream {
+    /// The peer at the other end. The connection has proven its identity.
+    pub fn peer(&self) -> PeerId {
+        self.peer
+    }
+
+    /// Reads some bytes, and returns their number. It is 0 when the peer has finished.
+    pub async fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        AsyncReadExt::read(self, buffer).await
+    }
+
+    /// Fills the buffer.
+    pub async fn read_exact(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+        AsyncReadExt::read_exact(self, buffer).await
+    }
+
+    /// Appends all that the peer sends until it finishes, however much that is, and returns the number of bytes.
+    pub async fn read_to_end(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        AsyncReadExt::read_to_end(self, buffer).await
+    }
+
+    /// The same for text.
+    pub async fn read_to_string(&mut self, text: &mut String) -> io::Result<usize> {
+        AsyncReadExt::read_to_string(self, text).await
+    }
+
+    /// Writes all bytes. It waits while the peer does not read, and needs no flush.
+    pub async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        AsyncWriteExt::write_all(self, bytes).await
+    }
+
+    /// Tells the peer that no more bytes follow, as [`AsyncWrite::poll_close`] does. You can still read its answer, unless
+    /// it stays silent for 5 minutes.
+    pub fn finish(&self) -> io::Result<()> {
+        self.socket.get_ref().shutdown(Shutdown::Write)
+    }
+
+    fn new(node: Warren, peer: PeerId, socket: UnixStream, failure: Arc<Failure>) -> io::Result<Self> {
+        Ok(Stream { _node: node, peer, socket: Async::new(socket)?, failure })
+    }
+
+    /// A Unix socket cannot tell why it was closed, so the tunnel leaves the reason beside it.
+    fn broken(&self) -> Option<io::Error> {
+        let (kind, why) = match self.failure.get()? {
+            Reason::Denied => (io::ErrorKind::PermissionDenied, "the right to use it has ended"),
+            Reason::TimedOut => (io::ErrorKind::TimedOut, "the peer was away or silent for too long"),
+            _ => (io::ErrorKind::ConnectionReset, "one of the nodes has ended, or the peer has dropped it"),
+        };
+        Some(io::Error::new(kind, format!("the stream with {} is broken: {why}", self.peer)))
+    }
+}
+
+impl AsyncRead for &Stream {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        Poll::Ready(match ready!(Pin::new(&mut &self.socket).poll_read(cx, buffer)) {
+            Ok(length) if length > 0 || buffer.is_empty() => Ok(length),
+            end => self.broken().map_or(end, Err),
+        })
+    }
+}
+
+impl AsyncWrite for &Stream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut &self.socket).poll_write(cx, bytes).map_err(|error| self.broken().unwrap_or(error))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.broken().map_or(Ok(()), Err))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.finish())
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut &*self).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut &*self).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut &*self).poll_flush(cx)
+    }
+
+    fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut &*self).poll_close(cx)
+    }
+}
+
+impl fmt::Debug for Stream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stream").field("peer", &self.peer).finish_non_exhaustive()
+    }
+}
+
+/// Why a stream was not opened.
+fn explain(reason: Reason) -> (ErrorKind, &'static str) {
+    match reason {
+        Reason::Denied | Reason::Refused => {
+            (ErrorKind::Denied, "it has no such service, or does not allow this node to use it")
+        }
+        Reason::Busy => (ErrorKind::Limit, "there are too many streams; try again later"),
+        Reason::TimedOut => (
+            ErrorKind::Unreachable,
+            "no answer; it is off, or shares neither a room nor a relay with this node",
+        ),
+        Reason::Lost => (ErrorKind::Unreachable, "one of the nodes has ended"),
+        Reason::Unsupported => {
+            (ErrorKind::Unsupported, "its warren is too old, or was built without streams")
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! The messages of a room, in order, with the gaps between them.
+
+use std::{
+    fmt,
+    pin::{Pin, pin},
+    str::FromStr,
+    task::{Context, Poll, ready},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+    vec,
+};
+
+use futures::StreamExt;
+use libp2p::PeerId;
+
+use super::{Error, Result, Warren};
+use crate::{
+    api::current::{self as api, Event, EventReader, Item, MessageId},
+    rooms::{self, Content, Nick, Pattern, clock::Timestamp, cursor},
+};
+
+/// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
+/// also a [`futures::Stream`].
+///
+/// You get each author's messages once and in order, including those of this node. The node fetches from other members
+/// what the network has lost, and what was published while it was cut off. A reader that is slow reads on in the
+/// [history](crate::Builder::history), and never slows the room. Only what no history has any more is lost, and then you
+/// get a [`Gap`] in its place. The subscription goes on after a gap:
+///
+/// ```no_run
+/// # async fn example(room: warren::Room) -> warren::Result<()> {
+/// let mut temperatures = room.subscribe("+/temp").await?;
+/// while let Some(next) = temperatures.next().await {
+///     match next {
+///         Ok(message) => println!("{}: {}", message.subject(), message.text()),
+///         Err(gap) => eprintln!("{gap}"),
+///     }
+/// }
+/// # Ok(()) }
+/// ```
+#[must_use = "dropping a subscription ends it"]
+pub struct Subscription {
+    /// Keeps the node running.
+    _node: Warren,
+    events: EventReader,
+    /// `None`: chat.
+    pattern: Option<Pattern>,
+    cursor: cursor::Cursor,
+    /// The retained values that come first, and the IDs of all of them, since the node may deliver one again.
+    retained: vec::IntoIter<api::Message>,
+    retained_ids: Vec<MessageId>,
+}
+
+/// Where a subscription begins.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Start {
+    /// With the next message.
+    Now,
+    /// With the [retained](crate::Room::publish_retained) value of each subject, however old, and then the next message.
+    Retained,
+    /// With what was sent since this time, as far as the members' histories reach.
+    Since(SystemTime),
+    /// Where an earlier subscription to the same room ended.
+    Cursor(Cursor),
+}
+
+/// How far a subscription has read, from [`Subscription::cursor`]. It holds after a restart, and at any member of the room.
+/// Store it as text, with `to_string` and `parse`.
+#[derive(Clone)]
+pub struct Cursor(cursor::Cursor);
+
+/// A message of a room. The node has checked its author's signature.
+#[derive(Clone)]
+pub struct Message {
+    author: PeerId,
+    inner: api::Message,
+}
+
+/// Messages that a subscription will never get, because no reachable member has them. `?` converts it to an [`Error`].
+///
+/// A lost message has no subject, so the gap may be one in subjects that you have not subscribed to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    room: rooms::Room,
+    author: Option<PeerId>,
+    count: u32,
+}
+
+impl Subscription {
+    /// Waits for the next message or gap. `None`: the node has left the room, or has ended.
+    ///
+    /// Dropping the future loses nothing, so you can use it in a `select!`.
+    pub async fn next(&mut self) -> Option<Result<Message, Gap>> {
+        StreamExt::next(self).await
+    }
+
+    /// The place behind the last message or gap that [`next`](Self::next) has returned, for [`Start::Cursor`].
+    pub fn cursor(&self) -> Cursor {
+        Cursor(self.cursor.clone())
+    }
+
+    pub(super) async fn new(
+        node: Warren,
+        room: rooms::Room,
+        pattern: Option<Pattern>,
+        start: Start,
+    ) -> Result<Self> {
+        let (start, last) = match start {
+            Start::Now => (api::Start::Now, None),
+            Start::Retained => (api::Start::Now, pattern.clone()),
+            Start::Since(time) => {
+                let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+                (api::Start::Since(ms.try_into().unwrap_or(u64::MAX)), None)
+            }
+            Start::Cursor(cursor) => (api::Start::Cursor(cursor.0), None),
+        };
+        let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
+        let (cursor, retained) = node.errands().follow(room, start, last, client).await?;
+        let retained_ids = retained.iter().map(|message| message.id).collect();
+        Ok(Subscription {
+            _node: node,
+            events,
+            pattern,
+            cursor,
+            retained: retained.into_iter(),
+            retained_ids,
+        })
+    }
+
+    fn select(&self, event: &Event) -> Option<Result<Message, Gap>> {
+        match event {
+            Event::Message(message) | Event::Said(message) | Event::Data(message) => {
+                self.take(message).map(Ok)
+            }
+            // A follower gets one at a time.
+            Event::History(messages) => self.take(messages.first()?).map(Ok),
+            Event::Gap { room, peer, count, .. } => {
+                Some(Err(Gap { room: room.clone(), author: *peer, count: *count }))
+            }
+            _ => None,
+        }
+    }
+
+    fn take(&self, message: &api::Message) -> Option<Message> {
+        let is_wanted = match (&self.pattern, message.content.data()) {
+            (Some(pattern), Some(data)) => {
+                pattern.matches(data.subject.as_str())
+                    && !(data.is_retained && self.retained_ids.contains(&message.id))
+            }
+            (pattern, data) => pattern.is_none() && data.is_none(),
+        };
+        is_wanted.then(|| Message::new(message.clone()))?
+    }
+}
+
+impl futures::Stream for Subscription {
+    type Item = Result<Message, Gap>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if let Some(value) = self.retained.find_map(Message::new) {
+            return Poll::Ready(Some(Ok(value)));
+        }
+        loop {
+            let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else { return Poll::Ready(None) };
+            // The node tells a follower what it misses by gaps.
+            let Item::Event(event) = item else { continue };
+            let Event::At(event, position) = &*event else { continue };
+            if let Some(position) = position {
+                self.cursor.advance(*position, Timestamp::from_wall(SystemTime::now()));
+            }
+            if let Some(next) = self.select(event) {
+                return Poll::Ready(Some(next));
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Subscription {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pattern = self.pattern.as_ref().map(Pattern::as_str);
+        f.debug_struct("Subscription").field("pattern", &pattern).finish_non_exhaustive()
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        text.parse().map(Cursor).map_err(Error::invalid)
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl fmt::Debug for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Cursor({self})")
+    }
+}
+
+impl Message {
+    /// The peer that has signed it.
+    pub fn author(&self) -> PeerId {
+        self.author
+    }
+
+    /// The name that its author has given itself. Anybody can use any name.
+    pub fn nick(&self) -> &str {
+        self.inner.nick.as_ref().map_or("", Nick::as_str)
+    }
+
+    /// The name of its room.
+    pub fn room(&self) -> &str {
+        self.inner.room.as_str()
+    }
+
+    /// The subject of data. That of chat is empty.
+    pub fn subject(&self) -> &str {
+        self.inner.content.data().map_or("", |data| data.subject.as_str())
+    }
+
+    /// The data, or the text of chat.
+    pub fn payload(&self) -> &[u8] {
+        self.inner.content.data().map_or(self.inner.content.text().0.as_bytes(), |data| &data.bytes)
+    }
+
+    /// The payload as text, with `�` for bytes that are not UTF-8. It may contain control characters, so escape it
+    /// before you show it at a terminal.
+    pub fn text(&self) -> std::borrow::Cow<'_, str> {
+        String::from_utf8_lossy(self.payload())
+    }
+
+    /// Whether members keep it as the last value of its subject.
+    pub fn is_retained(&self) -> bool {
+        self.inner.content.data().is_some_and(|data| data.is_retained)
+    }
+
+    /// Whether it is chat that describes what its author does, as after `/me`.
+    pub fn is_action(&self) -> bool {
+        matches!(self.inner.content, Content::Action(_))
+    }
+
+    /// When it was sent, by its author's clock.
+    pub fn time(&self) -> SystemTime {
+        time(self.inner.time_ms)
+    }
+
+    /// A hash that is the same at all members.
+    pub fn id(&self) -> [u8; 32] {
+        self.inner.id
+    }
+
+    /// `None`: it is unsigned, which only a node with `--plain` accepts.
+    pub(super) fn new(inner: api::Message) -> Option<Self> {
+        Some(Message { author: inner.author?, inner })
+    }
+}
+
+impl fmt::Debug for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Message")
+            .field("room", &self.room())
+            .field("author", &self.author)
+            .field("subject", &self.subject())
+            .field("payload", &self.text())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Gap {
+    /// Whose messages are lost. `None`: of authors that run warren 0.2 or earlier, which do not number theirs.
+    pub fn author(&self) -> Option<PeerId> {
+        self.author
+    }
+
+    /// How many are lost.
+    pub fn count(&self) -> u64 {
+        self.count.into()
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Gap { room, author, count } = self;
+        let author = author.map(|author| format!(" of {author}")).unwrap_or_default();
+        let (messages, are) = if *count == 1 { ("message", "is") } else { ("messages", "are") };
+        write!(f, "{count} {messages}{author} in '{room}' {are} lost")
+    }
+}
+
+impl std::error::Error for Gap {}
+
+/// A time of an envelope, which has 48 bits and so cannot overflow.
+pub(super) fn time(ms: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(ms)
+}

@@ -1,0 +1,196 @@
+//! The handle of a node.
+
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
+
+use async_channel::Receiver;
+use libp2p::{Multiaddr, PeerId};
+
+use super::{Builder, Error, Events, Result, Room, client::RoomClient};
+use crate::{
+    api::current::{Answer, Command, Handle},
+    config::AddressError,
+    discovery::scope,
+    features,
+    node::Errands,
+    rooms::{self, Nick},
+};
+
+/// A running node. Clones are cheap, and control the same node.
+///
+/// The node runs on a thread of its own until [`shutdown`](Self::shutdown), or until this and all rooms, subscriptions
+/// and streams that came from it are dropped.
+#[derive(Clone)]
+pub struct Warren(Arc<Shared>);
+
+struct Shared {
+    id: PeerId,
+    handle: Handle,
+    errands: Errands,
+    ending: Ending,
+}
+
+/// How the thread of a node tells that it has ended.
+pub(super) struct Ending {
+    /// Is closed then.
+    pub(super) over: Receiver<()>,
+    /// Is set before, unless the thread panics.
+    pub(super) was_orderly: Arc<OnceLock<()>>,
+}
+
+/// Another node: a member of a room, or one that is connected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    id: PeerId,
+    nick: Option<Nick>,
+}
+
+impl Warren {
+    /// The default settings of a node.
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
+
+    /// The identity of this node: the hash of its public key.
+    pub fn id(&self) -> PeerId {
+        self.0.id
+    }
+
+    /// Joins a room by its name or by an [`Invitation`](crate::Invitation), and returns without waiting for a member.
+    ///
+    /// A name has 1 to 64 bytes and no white space. **It leads to a public room, which anybody can read**, unless this
+    /// node has the key of a private room of that name: because it has joined that by an invitation or created it, now or
+    /// earlier with the same [state directory](Builder::state_dir). [`Room::is_private`] tells which it is.
+    ///
+    /// # Errors
+    /// [`Invalid`](crate::ErrorKind::Invalid), [`Denied`](crate::ErrorKind::Denied) for an expired invitation,
+    /// [`InUse`](crate::ErrorKind::InUse) if another room here has the invitation's name, and
+    /// [`Limit`](crate::ErrorKind::Limit) beyond 64 rooms.
+    pub async fn join(&self, room: impl AsRef<str>) -> Result<Room> {
+        let text = room.as_ref();
+        let answer = match rooms::Invitation::is_meant(text) {
+            true => self.ask(Command::Accept(text.parse().map_err(Error::invalid)?)).await?,
+            false => self.client(text.parse().map_err(Error::invalid)?).join().await?,
+        };
+        self.joined(answer)
+    }
+
+    /// Creates an encrypted room of which this node is the owner. Others need an [invitation](Room::invite) to join it.
+    ///
+    /// If the node has a private room of this name already, it joins that one. So a program with a
+    /// [state directory](Builder::state_dir) can call this at each start.
+    ///
+    /// # Errors
+    /// [`InUse`](crate::ErrorKind::InUse) if the node is in a public room of this name, and
+    /// [`Storage`](crate::ErrorKind::Storage) if the key cannot be written to the state directory.
+    pub async fn create_private(&self, name: impl AsRef<str>) -> Result<Room> {
+        let name = name.as_ref();
+        if !features::PRIVATE.is_built {
+            return Err(Error::not_built(features::PRIVATE));
+        }
+        if rooms::Invitation::is_meant(name) {
+            return Err(Error::invalid("an invitation is not the name of a new room; give it to join"));
+        }
+        let name = name.parse().map_err(Error::invalid)?;
+        self.joined(self.errands().found(name).await?)
+    }
+
+    /// The addresses at which peers may dial this node now, each with its ID at the end. They are for another node's
+    /// [`dial`](Self::dial) or [`Builder::bootstrap`].
+    pub async fn addrs(&self) -> Result<Vec<Multiaddr>> {
+        let Answer::WhoAmI(me) = self.ask(Command::WhoAmI).await? else { return Err(Error::unexpected()) };
+        let mut addrs = Vec::new();
+        // Each reservation at a relay is among the external ones.
+        let direct = me.listening.into_iter().filter(|addr| !scope::is_circuit(addr));
+        for addr in me.external.into_iter().chain(direct).filter_map(|addr| addr.with_p2p(me.peer).ok()) {
+            if !addrs.contains(&addr) {
+                addrs.push(addr);
+            }
+        }
+        Ok(addrs)
+    }
+
+    /// Begins to dial an address, once. [`Event::Connected`](crate::Event::Connected) follows if that works. To stay
+    /// connected to a peer, use [`Builder::bootstrap`].
+    pub async fn dial(&self, addr: impl ToString) -> Result<()> {
+        let text = addr.to_string();
+        let addr = text.parse().map_err(|why| Error::invalid(AddressError::new(&text, &why)))?;
+        self.ask(Command::Connect(addr)).await.map(drop)
+    }
+
+    /// The peers to which this node has a connection now.
+    pub async fn peers(&self) -> Result<Vec<Peer>> {
+        let Answer::Peers(peers) = self.ask(Command::Peers).await? else { return Err(Error::unexpected()) };
+        Ok(peers.into_iter().map(|peer| Peer::new(peer.peer, peer.nick)).collect())
+    }
+
+    /// What happens to connections and members from now on.
+    pub fn events(&self) -> Events {
+        Events::new(self.clone())
+    }
+
+    /// Ends the node for all its handles. It waits up to 20 seconds until its neighbours have what it has just published,
+    /// saves its state, and says goodbye. Open streams are aborted. Afterwards the ports and the state directory are free.
+    ///
+    /// Call this before the process ends, which would otherwise cut the node off.
+    ///
+    /// # Errors
+    /// [`Stopped`](crate::ErrorKind::Stopped) if the node's thread has panicked. A second call is no error.
+    pub async fn shutdown(&self) -> Result<()> {
+        // It is refused only if the node ends already.
+        let _ = self.ask(Command::Quit).await;
+        // Nothing is ever sent.
+        let _ = self.0.ending.over.recv().await;
+        self.0.ending.was_orderly.get().copied().ok_or_else(Error::crashed)
+    }
+
+    pub(super) fn new(id: PeerId, handle: Handle, errands: Errands, ending: Ending) -> Self {
+        Warren(Arc::new(Shared { id, handle, errands, ending }))
+    }
+
+    /// Each call is another client, so that it does not wait behind a message for a slow peer.
+    pub(super) async fn ask(&self, command: Command) -> Result<Answer> {
+        Ok(self.handle().clone().request(command).await?)
+    }
+
+    pub(super) fn handle(&self) -> &Handle {
+        &self.0.handle
+    }
+
+    pub(super) fn errands(&self) -> &Errands {
+        &self.0.errands
+    }
+
+    fn client(&self, room: rooms::Room) -> RoomClient {
+        RoomClient::new(self.handle().clone(), room)
+    }
+
+    fn joined(&self, answer: Answer) -> Result<Room> {
+        let Answer::Joined { room, is_private } = answer else { return Err(Error::unexpected()) };
+        Ok(Room::new(self.clone(), self.client(room), is_private))
+    }
+}
+
+impl fmt::Debug for Warren {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Warren").field(&self.0.id).finish()
+    }
+}
+
+impl Peer {
+    /// Its identity, which signatures and connections prove.
+    pub fn id(&self) -> PeerId {
+        self.id
+    }
+
+    /// The name that it has given itself, once that is known. Anybody can use any name.
+    pub fn nick(&self) -> Option<&str> {
+        self.nick.as_ref().map(Nick::as_str)
+    }
+
+    pub(super) fn new(id: PeerId, nick: Option<Nick>) -> Self {
+        Peer { id, nick }
+    }
+}

@@ -1,0 +1,16 @@
+//! Limits of a node that runs inside of another program.
+
+use std::time::Duration;
+
+use super::TUNNEL_OPEN;
+
+/// Bytes of stack for the thread of a node: as many as a main thread has, since debug builds need them.
+pub(crate) const NODE_STACK_BYTES: usize = 8 * 1024 * 1024;
+
+/// How long a peer that refuses a stream is asked again. It may learn of a new member a moment later than that member does.
+pub(crate) const STREAM_REFUSED: Duration = Duration::from_secs(1);
+
+/// The pause between these attempts.
+pub(crate) const STREAM_RETRY: Duration = Duration::from_millis(250);
+
+const _: () = assert!(STREAM_REFUSED.as_millis() < TUNNEL_OPEN.as_millis());
