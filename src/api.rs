@@ -6,7 +6,6 @@ pub(crate) mod current;
 pub(crate) mod event_bus;
 pub(crate) mod feed;
 mod mail;
-mod named;
 mod nat;
 mod requests;
 #[cfg(feature = "metrics")]
@@ -28,7 +27,6 @@ pub use self::{
     advice::{Forwarding, Picture},
     event_bus::{EventBus, EventReader},
     mail::{Direct, MailCommand, MailEvent, MailState},
-    named::{Health, HostError, HostKind, HostState, NamedHost},
     nat::{NatInfo, NatSummary, Reachability, RouterReport, StunCounts, Support, quic_addr},
     requests::Requests,
     snapshot::*,
@@ -40,7 +38,11 @@ pub use self::{
 pub use crate::v0_2::api::{Answer, Command, Event, Item, Refusal, Request};
 use crate::{
     limits,
-    rooms::{Content, Nick, Pattern, Room},
+    model::{Content, Nick, Pattern, Room},
+};
+pub use crate::{
+    model::{Message, MessageId},
+    named_hosts::{Health, HostError, HostKind, HostState, NamedHost},
 };
 
 /// Which messages from before a face wants.
@@ -66,26 +68,6 @@ impl Earlier {
             (_, None) => false,
         }
     }
-}
-
-/// SHA-256 of a message's gossip data.
-pub type MessageId = [u8; 32];
-
-/// A message for display.
-#[derive(Clone, Debug)]
-pub struct Message {
-    /// Its room.
-    pub room: Room,
-    /// Its author; unknown for unsigned messages of other programs in plain rooms.
-    pub author: Option<PeerId>,
-    /// The author's nickname; none in plain rooms.
-    pub nick: Option<Nick>,
-    /// As the author wrote it: a text may contain anything a `String` can.
-    pub content: Content,
-    /// Milliseconds since 1970 by the author's clock; in plain rooms by the clock of this node.
-    pub time_ms: u64,
-    /// SHA-256 of the gossip data.
-    pub id: MessageId,
 }
 
 /// A connected peer.

@@ -27,7 +27,7 @@ pub use self::{
     grantee::{Grantee, GranteeError},
     mail::MailConfig,
     mqtt::{MqttConfig, MqttUser},
-    relay::{RELAY_PORT, RelayLimits},
+    relay::RELAY_PORT,
     reload::{ConfigSource, OptionChanges},
     server_name::{NameError as ServerNameError, ServerName},
     service::{ControlSocket, control_dirs},
@@ -46,14 +46,15 @@ use self::{
     state::usual_state_dir,
     transports::{everywhere, transports},
 };
+pub use crate::relay::settings::RelayLimits;
 #[cfg(not(test))]
 pub use crate::v0_2::config::Config;
 use crate::{
     cli::{self, current::NodeOptions},
-    discovery::scope::Prefix,
     files, identity, limits,
     logs::LogConfig,
-    rooms::{Invitation, Room, private::Secret},
+    model::{Invitation, Room, Secret},
+    net::scope::Prefix,
     transport::TransportSet,
 };
 

@@ -17,12 +17,5 @@ pub mod same_key;
 pub mod table;
 
 pub use self::manager::Connections;
-use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
-
-/// The peer that an address names at its end.
-pub fn peer_of(addr: &Multiaddr) -> Option<PeerId> {
-    match addr.iter().last() {
-        Some(Protocol::P2p(peer)) => Some(peer),
-        _ => None,
-    }
-}
+#[doc(hidden)]
+pub use crate::net::peer_of;

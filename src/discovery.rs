@@ -1,11 +1,12 @@
-//! Peer discovery: mDNS, the DHT, and the policy for addresses from other peers.
+//! Peer discovery: mDNS, the DHT, and the addresses that peers report.
 
 pub mod hearsay;
 #[cfg(feature = "kad")]
 pub mod kad;
 #[cfg(feature = "mdns")]
 pub mod mdns;
-pub mod own_addresses;
 #[cfg(feature = "kad")]
 pub mod rendezvous;
-pub mod scope;
+
+#[doc(hidden)]
+pub use crate::net::{own_addresses, scope};

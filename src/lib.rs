@@ -167,10 +167,13 @@ mod mail;
 pub mod mesh;
 #[doc(hidden)]
 pub mod metrics;
+mod model;
+mod named_hosts;
 #[doc(hidden)]
 pub mod nat;
 #[doc(hidden)]
 pub mod nat_report;
+mod net;
 #[doc(hidden)]
 pub mod node;
 #[doc(hidden)]
@@ -188,6 +191,7 @@ mod shares;
 mod sort;
 #[doc(hidden)]
 pub mod standard_streams;
+mod state_dir;
 mod store;
 mod task;
 mod timeout;
@@ -198,6 +202,7 @@ mod tunnels;
 #[cfg(not(any(feature = "fleet", feature = "forward", feature = "requests")))]
 #[path = "tunnels/inert.rs"]
 mod tunnels;
+mod unread;
 // The unit tests are built without it, which proves that no other module depends on it.
 #[cfg(not(test))]
 mod v0_2;

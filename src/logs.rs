@@ -12,7 +12,7 @@ use async_channel::Sender;
 use env_logger::{Builder, Logger};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
-use crate::rooms::{Invitation, unprintable};
+use crate::model::{Invitation, unprintable};
 
 /// Log level and format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

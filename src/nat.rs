@@ -35,11 +35,11 @@ use crate::{
     api::{NatSummary, Reachability},
     config::current::Config,
     connections::table::ConnectionTable,
-    discovery::{
+    metrics::Metrics,
+    net::{
         own_addresses,
         scope::{self, Networks},
     },
-    metrics::Metrics,
     protocols::Streams,
     sort,
     transport::{Side, egress},
@@ -140,7 +140,8 @@ impl Traversal {
         let Self { stun, port_mapping, autonat, hole_punch, .. } = self;
         match event {
             Event::Stun(event) => {
-                stun.on_event(event, hole_punch, view, actions);
+                hole_punch.on_stun(&event, view);
+                stun.record(event, actions);
                 autonat.addresses_changed();
             }
             Event::PortMapping(event) => {

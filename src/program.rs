@@ -43,7 +43,7 @@ use crate::{
     node::{Node, StartFault},
     on_thread,
     standard_streams::print,
-    store::NoKey,
+    state_dir::NoKey,
     task,
     timeout::timeout,
 };

@@ -9,6 +9,7 @@ mod inert;
 mod proto;
 pub mod reservations;
 pub mod server;
+pub(crate) mod settings;
 
 use libp2p::StreamProtocol;
 
@@ -16,6 +17,7 @@ use libp2p::StreamProtocol;
 pub use self::attestation::Attestor;
 #[cfg(not(feature = "relay-server"))]
 pub use self::inert::Attestor;
+pub(crate) use self::settings::RelayLimits;
 
 /// A client asks a relay for a reservation or a circuit on a stream of this protocol.
 pub const HOP: StreamProtocol = StreamProtocol::new("/libp2p/circuit/relay/0.2.0/hop");

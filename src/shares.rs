@@ -7,7 +7,7 @@
 
 use std::net::IpAddr;
 
-use crate::{discovery::scope::Prefix, flat::FlatMap};
+use crate::{flat::FlatMap, net::scope::Prefix};
 
 /// The IP address of a peer. `None`: it is exempt, as a peer in a network of this machine is.
 pub(crate) type Origin = Option<IpAddr>;

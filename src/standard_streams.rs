@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::rooms::{Invitation, unprintable};
+use crate::model::{Invitation, unprintable};
 
 /// Prints a text to standard output. A reader that has closed its end, such as `head`, has read enough: that is no
 /// error.

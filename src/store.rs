@@ -8,20 +8,38 @@
 //! A format names its version in its first line, as `warren private rooms 1` or `# warren clock 1`. The formats without such a
 //! line are of version 1, and gain the line with version 2.
 
-mod directory;
 mod file;
 
 use std::{
     fs,
     io::{self, Read, Write},
+    os::fd::AsFd,
     path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
 };
 
-pub(crate) use self::{
-    directory::{NoKey, lock, open_directory},
-    file::StateFile,
-};
+use rustix::{fs::FlockOperation, io::Errno};
+
+pub(crate) use self::file::StateFile;
 use crate::{files, limits};
+
+/// Another process holds a lock.
+pub(crate) struct InUse;
+
+/// Locks a file or a directory until the result is dropped. A file system without locks is not an error.
+pub(crate) fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
+    let Ok(file) = fs::File::open(path) else { return Ok(None) };
+    let began = Instant::now();
+    while rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
+    {
+        if began.elapsed() >= patience {
+            return Err(InUse);
+        }
+        thread::sleep(limits::CONTROL_LOCK);
+    }
+    Ok(Some(file))
+}
 
 /// Reads at most `most` bytes of a regular file.
 pub(crate) fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {

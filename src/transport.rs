@@ -25,7 +25,6 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
 //! ```
 
-pub(crate) mod address;
 #[cfg(feature = "dns")]
 pub mod dns;
 #[cfg(not(feature = "dns"))]
@@ -43,7 +42,6 @@ pub mod quic;
 mod quic_preference;
 pub(crate) mod readiness;
 pub mod tcp;
-pub(crate) mod unread;
 mod waiting;
 #[cfg(feature = "websocket")]
 mod websocket;
@@ -83,11 +81,8 @@ use libp2p::{
     noise,
 };
 
-use self::{
-    handshakes::{Endable, Handshakes},
-    unread::Budget,
-};
-use crate::{discovery::scope, features, limits, rate_limit::Rate, relay::client as circuit};
+use self::handshakes::{Endable, Handshakes};
+use crate::{features, limits, net::scope, rate_limit::Rate, relay::client as circuit, unread::Budget};
 
 /// A transport that is ready for a swarm: every connection is authenticated and multiplexed.
 pub type Authenticated = Boxed<(PeerId, StreamMuxerBox)>;

@@ -5,7 +5,7 @@ use std::{fmt, net::IpAddr};
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{HostKind, HostState, NamedHost, Reachability, RouterReport, Support};
-use crate::{discovery::scope, metrics::DialOutcome, rooms::Room};
+use crate::{metrics::DialOutcome, model::Room, net::scope};
 
 /// What the advice depends on.
 #[derive(Clone, Debug)]

@@ -8,10 +8,9 @@ pub(crate) use super::{event_bus::Item, requests::Request, *};
 use crate::{
     config::OptionChanges,
     limits,
-    rooms::{
-        Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Role, Room,
+    model::{
+        Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Reach, Role, Room,
         cursor::{Cursor, Position},
-        history::Reach,
     },
 };
 

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     limits,
-    rooms::{
+    model::{
         Room,
         cursor::Position,
         post::{Origin, Post},

@@ -10,11 +10,9 @@ use super::{
     current::{Event, Message, MessageId},
     event_bus::Queue,
 };
-use crate::rooms::{
-    Room,
-    clock::Timestamp,
-    cursor::{Cursor, Position, author_of},
-    history::Entry,
+use crate::model::{
+    Room, Timestamp,
+    cursor::{Author, Cursor, Position, author_of},
     post::{Origin, Post, Turn},
 };
 
@@ -83,9 +81,9 @@ impl Feed {
     }
 
     /// Whether the reader may not have got an entry of the history yet.
-    pub(crate) fn wants(&self, entry: &Entry) -> bool {
-        let is_owed = entry.turn.is_some_and(|(turn, _)| self.is_follower() || self.is_since(turn));
-        is_owed && !self.cursor.is_past(entry.author(), entry.time)
+    pub(crate) fn wants(&self, author: Author, time: Timestamp, turn: Option<(u32, Origin)>) -> bool {
+        let is_owed = turn.is_some_and(|(turn, _)| self.is_follower() || self.is_since(turn));
+        is_owed && !self.cursor.is_past(author, time)
     }
 
     /// A post has its turn.

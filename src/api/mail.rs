@@ -3,7 +3,7 @@
 use libp2p::PeerId;
 
 use super::MessageId;
-use crate::rooms::{Nick, PeerName};
+use crate::model::{Nick, PeerName};
 
 /// A command about messages to one peer.
 #[derive(Clone, Debug)]

@@ -113,7 +113,7 @@ mod tests {
     use smol::future::{block_on, poll_once};
 
     use super::*;
-    use crate::rooms::Content;
+    use crate::model::Content;
 
     fn send(client: &RequestSender, command: Command) {
         let (answer, _) = async_channel::bounded(1);

@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 
 use super::{Handle, NamedHost, NatSummary, Stats, StunCounts};
 pub use crate::metrics::{Histogram, RoomCounts};
-use crate::rooms::Room;
+use crate::model::Room;
 
 /// A request for a snapshot: the channel for the answer.
 pub type SnapshotRequest = Sender<SnapshotAnswer>;

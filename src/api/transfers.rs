@@ -2,7 +2,7 @@
 
 use libp2p::PeerId;
 
-use crate::rooms::{Nick, PeerName};
+use crate::model::{Nick, PeerName};
 
 /// A command about files. The answer is [`Answer::Transfers`](super::Answer::Transfers).
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use socket2::Socket;
 
 use crate::{
     config::{Grantee, Service},
-    rooms::PeerName,
+    model::PeerName,
 };
 
 /// A channel that a peer has opened, as a Unix stream socket in blocking mode.

@@ -1,7 +1,7 @@
 //! Messages with several values, for faces that show one value at a time.
 
 use super::Message;
-use crate::rooms::{Content, Data};
+use crate::model::{Content, Data};
 
 impl Message {
     /// Calls `each` with a message for each value of a [batch](crate::rooms::series), or else with this one. The ID of a value is

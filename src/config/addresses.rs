@@ -6,11 +6,10 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{ConfigError, ServerName, at_most};
 use crate::{
-    connections::browsers::is_for_browsers,
-    discovery::scope,
     features, limits,
-    rooms::Invitation,
-    transport::{TransportSet, address::Host},
+    model::Invitation,
+    net::{address::Host, is_for_browsers, scope},
+    transport::TransportSet,
 };
 
 pub(super) fn addresses(

@@ -11,9 +11,9 @@ use libp2p::{Multiaddr, PeerId};
 pub(crate) use super::*;
 use crate::{
     cli::current::NodeOptions,
-    discovery::scope::Prefix,
     logs::LogConfig,
-    rooms::{Keep, Nick, Room, private::Secret},
+    model::{Keep, Nick, Room, Secret},
+    net::scope::Prefix,
     transport::TransportSet,
 };
 

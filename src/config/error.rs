@@ -7,9 +7,9 @@ use libp2p::PeerId;
 use super::{AddressError, ServerNameError};
 use crate::{
     cli::NotBuilt,
-    discovery::scope::PrefixError,
     limits,
-    rooms::{InvitationError, NameError},
+    model::{InvitationError, NameError},
+    net::scope::PrefixError,
 };
 
 /// An option that cannot be used. Each message quotes the value and says what to do.

@@ -6,7 +6,7 @@ use libp2p::PeerId;
 
 use crate::{
     limits,
-    rooms::{PeerName, Room},
+    model::{PeerName, Room},
 };
 
 /// Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it cannot have a right.

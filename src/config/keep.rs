@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ConfigError;
-use crate::{files, limits, rooms::Keep};
+use crate::{files, limits, model::Keep};
 
 /// From `--keep` and `--keep-bytes`.
 pub(super) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {

@@ -3,7 +3,7 @@
 use libp2p::{Multiaddr, PeerId};
 
 use super::{ConfigError, access::peers, addresses::addresses, at_most, dialable};
-use crate::{cli, connections::peer_of, features, limits};
+use crate::{cli, features, limits, net::peer_of};
 
 /// How a node handles messages to one peer.
 #[derive(Clone, Debug, Default)]

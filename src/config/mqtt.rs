@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, num::NonZeroU32, path::Path};
 
 use super::{ConfigError, service};
-use crate::{base64, cli, features, files, limits, rooms::Room};
+use crate::{base64, cli, features, files, limits, model::Room};
 
 /// The MQTT server.
 #[derive(Clone, Debug)]

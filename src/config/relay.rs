@@ -3,47 +3,10 @@
 use std::time::Duration;
 
 use super::{ConfigError, check_node, current::Config, number};
-use crate::{cli, limits};
+use crate::{cli, limits, relay::RelayLimits};
 
 /// The default port of `warren relay`, as of most libp2p programs.
 pub const RELAY_PORT: u16 = 4001;
-
-/// Limits on what a relay gives to its peers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RelayLimits {
-    /// Reservations at once, one per peer.
-    pub reservations: usize,
-    /// Circuits at once.
-    pub circuits: usize,
-    /// Circuits from one peer, and the same number to one peer.
-    pub circuits_per_peer: usize,
-    /// Longest duration of a circuit.
-    pub circuit_time: Duration,
-    /// Bytes through one circuit, both directions together.
-    pub circuit_bytes: u64,
-    /// Bytes through the circuits of one network in an hour, after which they are slow.
-    pub network_bytes: u64,
-}
-
-impl Default for RelayLimits {
-    fn default() -> Self {
-        Self {
-            reservations: limits::RELAY_RESERVATIONS as usize,
-            circuits: limits::RELAY_CIRCUITS as usize,
-            circuits_per_peer: limits::RELAY_CIRCUITS_PER_PEER as usize,
-            circuit_time: Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES * 60),
-            circuit_bytes: limits::RELAY_CIRCUIT_MIB << 20,
-            network_bytes: limits::RELAY_NETWORK_MIB << 20,
-        }
-    }
-}
-
-impl RelayLimits {
-    /// Connections that a relay may have at once: those of any node, one per reservation, and one per circuit.
-    pub fn connections(&self) -> u32 {
-        limits::CONNECTIONS.saturating_add((self.reservations + self.circuits) as u32)
-    }
-}
 
 pub(super) fn check_relay(options: cli::current::NodeOptions) -> Result<Config, ConfigError> {
     if options.port.is_some() && !options.listen.is_empty() {

@@ -4,7 +4,7 @@ use std::{fmt, net::IpAddr, str::FromStr};
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
-use crate::discovery::scope;
+use crate::net::scope;
 
 /// RFC 8489, section 18.6.
 const PORT: u16 = 3478;

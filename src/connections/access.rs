@@ -2,8 +2,7 @@
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
-use super::peer_of;
-use crate::{config::current::Config, features, flat::FlatSet};
+use crate::{config::current::Config, features, flat::FlatSet, net::peer_of};
 
 /// The lists of the operator. Without any, every peer may connect.
 #[derive(Clone, Debug, Default)]

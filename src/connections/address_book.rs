@@ -24,9 +24,10 @@ use self::file::SavedPeer;
 use self::{entry::AddressEntry, peer::KnownPeer};
 use super::access::AccessLists;
 use crate::{
-    discovery::scope::{self, Networks, Prefix},
     flat::FlatMap,
-    limits, sort,
+    limits,
+    net::scope::{self, Networks, Prefix},
+    sort,
 };
 
 /// The source of an address, the least credible first.

@@ -21,9 +21,9 @@ use libp2p::{
 
 use super::access::AccessLists;
 use crate::{
-    discovery::scope::{self, Networks, Prefix},
     flat::FlatMap,
     limits,
+    net::scope::{self, Networks, Prefix},
     shares::{self, Origin},
     transport::handshakes::Handshakes,
 };

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
-use super::peer_of;
 use crate::{
-    api::{Health, HostError, HostKind, NamedHost},
     limits,
+    named_hosts::{Health, HostError, HostKind, NamedHost},
+    net::peer_of,
 };
 
 /// The bootstrap peers of a node.
@@ -237,7 +237,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{api::HostState, metrics::DialOutcome};
+    use crate::{metrics::DialOutcome, named_hosts::HostState};
 
     #[test]
     fn dials_are_rare_while_a_node_is_calm() {

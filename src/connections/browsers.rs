@@ -10,12 +10,16 @@ use libp2p::{
     swarm::{ExpiredListenAddr, FromSwarm, NewListenAddr},
 };
 
+#[doc(hidden)]
+pub use crate::net::is_for_browsers;
+
 use crate::{
-    discovery::{
+    features, limits,
+    net::{
+        is_browser_suffix,
         own_addresses::OwnAddresses,
         scope::{self, Networks},
     },
-    features, limits,
 };
 
 #[derive(Default)]
@@ -91,16 +95,7 @@ impl BrowserAddresses {
     }
 }
 
-/// Whether an address is a direct one of WebSocket or WebTransport.
-pub fn is_for_browsers(addr: &Multiaddr) -> bool {
-    features::HAS_BROWSERS && addr.iter().any(|part| is_suffix(&part)) && !scope::is_circuit(addr)
-}
-
-fn is_suffix(part: &Protocol<'_>) -> bool {
-    matches!(part, Protocol::Ws(_) | Protocol::WebTransport)
-}
-
 /// The address of TCP or QUIC with which an address begins.
 fn native(addr: &Multiaddr) -> Multiaddr {
-    addr.iter().take_while(|part| !is_suffix(part) && !matches!(part, Protocol::P2p(_))).collect()
+    addr.iter().take_while(|part| !is_browser_suffix(part) && !matches!(part, Protocol::P2p(_))).collect()
 }

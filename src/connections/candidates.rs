@@ -14,7 +14,7 @@ use std::time::Instant;
 use heapless::LinearMap;
 use libp2p::PeerId;
 
-use crate::{flat::FlatMap, limits, rooms::Room, sort};
+use crate::{flat::FlatMap, limits, model::Room, sort};
 
 /// What the candidates need to know of connections and rooms.
 pub trait ConnectionView {

@@ -6,7 +6,7 @@ use libp2p::{TransportError, swarm::DialError};
 use rustix::io::Errno;
 
 use super::admission::Denied;
-use crate::{api::HostError, metrics::DialOutcome, transport::dns::LookupError};
+use crate::{metrics::DialOutcome, named_hosts::HostError, transport::dns::LookupError};
 
 /// Whether an address has an IP family that this machine lacks.
 pub fn is_missing_family(error: &TransportError<io::Error>) -> bool {

@@ -13,8 +13,12 @@ use libp2p::{
     },
 };
 
-use super::browsers::{BrowserAddresses, is_for_browsers};
-use crate::{discovery::own_addresses::OwnAddresses, features, limits, protocols::preferred::Preferred};
+use super::browsers::BrowserAddresses;
+use crate::{
+    features, limits,
+    net::{is_for_browsers, own_addresses::OwnAddresses},
+    protocols::preferred::Preferred,
+};
 
 pub struct Behaviour {
     inner: identify::Behaviour,

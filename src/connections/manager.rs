@@ -23,20 +23,21 @@ use super::{
     bootstrap::BootstrapPeers,
     candidates::{Candidates, ConnectionView},
     checks::{Checked, Checks, NetworkWatch},
-    peer_of,
     same_key::{self, SameKey},
     table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
 };
 use crate::{
     config::current::Config,
-    discovery::{
-        hearsay::Hearsay,
+    discovery::hearsay::Hearsay,
+    limits,
+    model::Room,
+    net::{
+        peer_of,
         scope::{self, Networks, Prefix},
     },
-    limits,
     protocols::{Leases, Streams},
     relay,
-    rooms::{Room, RoomEvent, Rooms, history},
+    rooms::{RoomEvent, Rooms, history},
     transport::egress,
 };
 

@@ -9,16 +9,17 @@ use std::{cmp::Reverse, collections::BTreeSet, net::IpAddr, time::Instant};
 use libp2p::PeerId;
 
 use crate::{
-    discovery::scope::{Networks, Prefix},
     flat::FlatMap,
-    limits, shares, sort,
+    limits,
+    net::scope::{Networks, Prefix},
+    shares, sort,
 };
 
 /// A connection, as far as pruning depends on it.
 #[derive(Clone, Debug)]
 pub struct Link {
     pub peer: PeerId,
-    /// The IP address of the peer ([`crate::discovery::scope::ip_of`]); `None` behind a relay.
+    /// The IP address of the peer ([`crate::net::scope::ip_of`]); `None` behind a relay.
     pub ip: Option<IpAddr>,
     /// The same, or the IP address of its relay.
     pub hop: Option<IpAddr>,

@@ -10,11 +10,14 @@ use std::{
 use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
-use super::{
-    browsers::is_for_browsers,
-    pruning::{Link, PeerValue},
+use super::pruning::{Link, PeerValue};
+use crate::{
+    api::PeerInfo,
+    features, limits,
+    model::Nick,
+    net::{address::Host, is_for_browsers, scope},
+    sort,
 };
-use crate::{api::PeerInfo, discovery::scope, features, limits, rooms::Nick, sort, transport::address::Host};
 
 /// The prefix of a warren's agent version.
 pub(crate) const AGENT: &str = "warren/";

@@ -13,10 +13,10 @@ use std::{
 
 use libp2p::Multiaddr;
 
-use super::scope::{self, Networks, Prefix};
 use crate::{
     flat::FlatMap,
     limits,
+    net::scope::{self, Networks, Prefix},
     rate_limit::{self, Bucket, Rate},
 };
 

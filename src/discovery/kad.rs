@@ -37,14 +37,16 @@ use libp2p::{
 use self::{backed_off::BackedOff, records::Records};
 use super::{
     hearsay::Hearsay,
-    own_addresses::OwnAddresses,
     rendezvous::{DhtQuery, RoomKey},
-    scope::{self, Networks, Prefix},
 };
 use crate::{
     config::DhtNetwork,
     flat::FlatMap,
     limits,
+    net::{
+        own_addresses::OwnAddresses,
+        scope::{self, Networks, Prefix},
+    },
     protocols::preferred::Preferred,
     rate_limit::{Bucket, Rate},
 };

@@ -10,8 +10,8 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     limits,
+    model::Room,
     rate_limit::{Bucket, Rate},
-    rooms::Room,
 };
 
 /// Of the queries for all rooms.

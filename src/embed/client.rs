@@ -7,7 +7,7 @@ use smol::future::Boxed;
 use crate::{
     api::current::{Answer, Command, Earlier, EventReader, Handle, Refusal},
     limits,
-    rooms::{Content, Pattern, Room},
+    model::{Content, Pattern, Room},
 };
 
 /// The answer to a command. The command is given when this is first polled.

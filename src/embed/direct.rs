@@ -14,7 +14,7 @@ use smol::future::Boxed;
 use super::{Error, ErrorKind, Result, Warren, subscription::time};
 use crate::{
     api::current::{Answer, Command, Direct, Event, EventReader, MailCommand, MailState, MessageId, Refusal},
-    rooms::{Nick, PeerName},
+    model::{Nick, PeerName},
 };
 
 /// A text that a peer has sent to this node only. The node has checked its signature.

@@ -7,8 +7,8 @@ use crate::{
     api::current::Refusal,
     config::ConfigError,
     features::Feature,
-    rooms::{Invitation, MuteError},
-    store::NoKey,
+    model::{Invitation, MuteError},
+    state_dir::NoKey,
 };
 
 /// The result of a call, with [`Error`] by default.

@@ -18,7 +18,7 @@ use crate::{
     config::current::Config,
     limits,
     node::{Node, StartFault},
-    store::{self, NoKey},
+    state_dir::{self, NoKey},
 };
 
 /// What a node needs for as long as it runs.
@@ -33,7 +33,7 @@ pub(crate) struct Host {
 impl Host {
     /// Loads the key that `config` names, and locks it. `patience`: how long another node may take to release it.
     pub(crate) fn open(config: &mut Config, patience: Duration) -> Result<Self, NoKey> {
-        store::open_directory(config, patience).map(|(key, lock)| Self::new(key, lock))
+        state_dir::open_directory(config, patience).map(|(key, lock)| Self::new(key, lock))
     }
 
     /// For a key without a file. The files of `config` belong to another identity, so the node gets none.

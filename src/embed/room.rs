@@ -16,7 +16,8 @@ use super::{Error, Invitation, Message, Peer, Result, Start, Subscription, Warre
 use crate::{
     api::current::{Answer, Command, Refusal},
     limits,
-    rooms::{self, Content, Data, PeerName, Role},
+    model::{Content, Data, PeerName, Role},
+    rooms,
 };
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not

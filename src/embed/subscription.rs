@@ -15,7 +15,8 @@ use libp2p::PeerId;
 use super::{Error, Result, Warren};
 use crate::{
     api::current::{self as api, Event, EventReader, Item, MessageId},
-    rooms::{self, Content, Nick, Pattern, clock::Timestamp, cursor},
+    model::{Content, Nick, Pattern, Timestamp, cursor},
+    rooms,
 };
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is

@@ -12,10 +12,11 @@ use super::{Builder, Error, Events, Result, Room, client::RoomClient};
 use crate::{
     api::current::{Answer, Command, Handle},
     config::AddressError,
-    discovery::scope,
     features,
+    model::Nick,
+    net::scope,
     node::Errands,
-    rooms::{self, Nick},
+    rooms,
 };
 
 /// A running node. Clones are cheap, and control the same node.

@@ -49,7 +49,7 @@ use crate::{
         text::one_line,
     },
     limits,
-    rooms::{Content, Invitation, InvitationError, NameError, Nick, PeerNameError, Role, Room},
+    model::{Content, Invitation, InvitationError, NameError, Nick, PeerNameError, Role, Room},
     standard_streams::{print_error, write},
 };
 

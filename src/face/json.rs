@@ -32,8 +32,8 @@ use crate::{
         Refusal, RoomInfo, RouterReport, Start, Stats, Support, UplinkInfo, WhoAmI,
     },
     base64, features,
+    model::{Content, Invitation, Nick, PeerName, Reach, Role, Room, is_fragment},
     nat_report::NatReport,
-    rooms::{Content, Invitation, Nick, PeerName, Role, Room, history::Reach, is_fragment},
 };
 
 /// A parsed command, with what its answer repeats.

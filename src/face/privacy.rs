@@ -4,7 +4,7 @@ use tinyjson::JsonValue;
 
 use crate::{
     api::current::{Answer, Event, Handle, Refusal},
-    rooms::Room,
+    model::Room,
 };
 
 /// `lines`: the event in JSON.

@@ -35,7 +35,7 @@ use super::{
 use crate::{
     api::current::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal, RoomInfo},
     limits,
-    rooms::{Invitation, Room},
+    model::{Invitation, Room},
 };
 
 /// What a command changes on the screen.

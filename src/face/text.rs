@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 
-use crate::rooms::{is_invisible, unprintable};
+use crate::model::{is_invisible, unprintable};
 
 /// A connected peer, on one line.
 pub(super) fn peer(

@@ -10,8 +10,9 @@ use crate::{
     config::current::Config,
     connections::Connections,
     features,
+    model::PeerName,
     protocols::Streams,
-    rooms::{PeerName, RoomEvent, Rooms},
+    rooms::{RoomEvent, Rooms},
 };
 
 pub(crate) struct Mail;

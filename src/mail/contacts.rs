@@ -3,7 +3,7 @@
 
 use libp2p::PeerId;
 
-use crate::{limits, rooms::Nick};
+use crate::{limits, model::Nick};
 
 pub(super) struct Contact {
     pub(super) peer: PeerId,

@@ -19,7 +19,7 @@ use super::{
     store::{Letter, Store},
     wire::hash,
 };
-use crate::{api::MailState, limits, rooms::Nick, store::StateFile};
+use crate::{api::MailState, limits, model::Nick, store::StateFile};
 
 const CHECK_BYTES: usize = 4;
 

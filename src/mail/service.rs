@@ -26,10 +26,11 @@ use crate::{
     connections::Connections,
     flat::FlatMap,
     limits,
+    model::{Nick, PeerName, PeerNameError},
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rate_limit::{self, Bucket, Rate},
     rooms::{
-        Nick, PeerName, PeerNameError, RoomEvent, Rooms,
+        RoomEvent, Rooms,
         envelope::{self, Body, Envelope},
     },
 };

@@ -7,10 +7,11 @@ use libp2p::PeerId;
 
 use crate::{
     api::{MailState, MessageId},
-    discovery::scope::Prefix,
     flat::FlatMap,
     limits,
-    rooms::{clock::Timestamp, envelope},
+    model::Timestamp,
+    net::scope::Prefix,
+    rooms::envelope,
     shares::Origin,
 };
 

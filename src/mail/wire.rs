@@ -19,10 +19,9 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     api::MessageId,
-    connections::peer_of,
+    model::{Nick, Timestamp},
+    net::peer_of,
     rooms::{
-        Nick,
-        clock::Timestamp,
         envelope::{self, Body, Envelope},
         private::sealed,
     },

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{DialOutcome, PunchMethod, PunchOutcome, Recall, Validation};
-use crate::rooms::Room;
+use crate::model::Room;
 
 #[derive(Default)]
 pub struct Metrics(());

@@ -2,7 +2,7 @@
 //!
 //! The peer that was reached through the relay begins. First both peers agree on a moment ([`dcutr`]) and dial. If that
 //! fails and STUN knows both NATs, they predict or search each other's UDP ports ([`udp`]); then DCUtR is tried again.
-//! Addresses that a peer sends are dialled only if [`Networks::may_dial`](crate::discovery::scope::Networks) allows it.
+//! Addresses that a peer sends are dialled only if [`Networks::may_dial`](crate::net::scope::Networks) allows it.
 //!
 //! Two peers that reach each other through a relay at the same time both begin. Both keep only one agreement.
 //! Otherwise both would take the same role over TCP, where all four dials make one connection.
@@ -30,10 +30,10 @@ use smol::future;
 use self::udp::UdpPunch;
 use super::{Action, View};
 use crate::{
-    discovery::scope,
     flat::FlatMap,
     limits,
     metrics::{Metrics, PunchMethod, PunchOutcome},
+    net::scope,
     protocols::{Caller, Protocol, StreamEvent, Streams},
     transport::Datagrams,
 };

@@ -21,8 +21,8 @@ use self::probe::{Examination, ProbeTarget};
 use crate::{
     api::{UplinkInfo, UplinkState, quic_addr},
     config::current::Config,
-    discovery::scope,
     limits,
+    net::scope,
     transport::{
         egress::{self, Egress, Exit, Table},
         nat64,

@@ -18,11 +18,12 @@ use crate::discovery::mdns;
 use crate::{
     config::current::Config,
     connections::{self, access::AccessLists, admission::Admission, table::AGENT},
-    discovery::scope::Networks,
     features, limits, mesh,
+    net::scope::Networks,
     protocols::streams,
     relay,
-    transport::{handshakes::Handshakes, unread::Budget},
+    transport::handshakes::Handshakes,
+    unread::Budget,
 };
 
 /// The protocols of every node.

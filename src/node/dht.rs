@@ -10,11 +10,12 @@ use crate::{
         hearsay::Hearsay,
         kad,
         rendezvous::{DhtQuery, Rendezvous, RoomKey},
-        scope::Networks,
     },
     limits,
     metrics::Metrics,
-    rooms::{Room, Rooms},
+    model::Room,
+    net::scope::Networks,
+    rooms::Rooms,
 };
 
 /// Peers that a lookup found, and their addresses.

@@ -8,7 +8,7 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 use super::Node;
 use crate::{
     api::{Diagnosis, Forwarding, NamedHost, Picture, Reachability},
-    discovery::scope,
+    net::scope,
     rooms::members::Members,
 };
 

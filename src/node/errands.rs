@@ -20,7 +20,8 @@ use crate::{
 use crate::{
     api::current::{Answer, Direct, Earlier, Message, Refusal, Start},
     limits,
-    rooms::{Pattern, Room, Stored, cursor::Cursor},
+    model::{Pattern, Room, cursor::Cursor},
+    rooms::Stored,
 };
 
 pub(super) type Errand = Box<dyn FnOnce(&mut Node) + Send>;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, core::transport::ListenerId};
 
-use crate::{discovery::scope, limits};
+use crate::{limits, net::scope};
 
 /// The addresses that this node is to listen on, in the operator's order.
 pub(super) struct Listening(Vec<Wanted>);

@@ -7,9 +7,10 @@ use super::{Node, reply};
 use crate::{
     api::current::{Answer, Command, Event, Refusal},
     config::current::Config,
-    connections::peer_of,
     limits,
-    rooms::{Invitation, PeerName, Role, Room, Stored},
+    model::{Invitation, PeerName, Role, Room},
+    net::peer_of,
+    rooms::Stored,
 };
 
 impl Node {

@@ -12,8 +12,8 @@ use crate::{
     config::current::{Config, ConfigError, ConfigSource, OptionChanges},
     connections::access::AccessLists,
     limits, logs,
+    model::Room,
     on_thread::on_thread,
-    rooms::Room,
 };
 
 /// The configuration in the file, or why there is none.

@@ -75,7 +75,7 @@ fn is_open(command: &Command) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{api::current::TunnelCommand, rooms::PeerName};
+    use crate::{api::current::TunnelCommand, model::PeerName};
 
     #[test]
     fn what_the_list_does_not_name_is_closed() {

@@ -8,8 +8,8 @@ use super::Node;
 use crate::{
     api::{By, Reachability, RoomInfo, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest},
     connections::table::ConnectionTable,
-    discovery::scope,
-    rooms::Room,
+    model::Room,
+    net::scope,
 };
 
 /// Answers a face that asks for a snapshot.

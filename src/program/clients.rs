@@ -17,7 +17,7 @@ use crate::{
     },
     features::{self, Feature},
     identity, limits, logs,
-    store::NoKey,
+    state_dir::NoKey,
 };
 
 /// The node of this process, if its client has upgraded and so cannot ask it to quit.

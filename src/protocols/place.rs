@@ -5,9 +5,11 @@ use std::net::IpAddr;
 use libp2p::{Multiaddr, core::ConnectedPoint};
 
 use crate::{
-    discovery::scope::{self, Networks},
+    net::{
+        address::Host,
+        scope::{self, Networks},
+    },
     shares::Origin,
-    transport::address::Host,
 };
 
 /// The place of a peer. One behind a relay is where the relay is: only the relay knows more.

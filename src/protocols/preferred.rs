@@ -9,7 +9,7 @@ use libp2p::{
 };
 
 use super::place::Place;
-use crate::{discovery::scope::Networks, flat::FlatMap, shares::Origin};
+use crate::{flat::FlatMap, net::scope::Networks, shares::Origin};
 
 /// The connections of each peer, the one to use last.
 #[derive(Default)]

@@ -34,7 +34,7 @@ use super::{
     preferred::Preferred,
     slots::{Caller, Slots},
 };
-use crate::{discovery::scope::Networks, flat::FlatSet, limits};
+use crate::{flat::FlatSet, limits, net::scope::Networks};
 
 /// Where the result of a request goes.
 type Reply = oneshot::Sender<io::Result<Stream>>;

@@ -12,8 +12,8 @@ use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, core::transport::ListenerId};
 
 use crate::{
-    api::{Health, HostError, HostKind, HostState, NamedHost},
     limits,
+    named_hosts::{Health, HostError, HostKind, HostState, NamedHost},
 };
 
 /// The known relays.

@@ -42,15 +42,15 @@ use self::{
     message::HopRequest,
     quota::{CircuitId, PeerBuckets, Quota, QuotaRefusal},
 };
+use super::RelayLimits as Limits;
 use crate::{
-    config::RelayLimits as Limits,
-    discovery::{
+    limits,
+    net::{
         own_addresses::OwnAddresses,
         scope::{self, Networks},
     },
-    limits,
     relay::proto::Status,
-    transport::unread::Budget,
+    unread::Budget,
 };
 
 /// The relay.

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use super::clock::Timestamp;
 use crate::{
     config::current::Config,
     features,
     flat::{FlatMap, FlatSet},
     limits,
+    model::Timestamp,
     rate_limit::{self, Bucket, Rate},
 };
 

@@ -41,13 +41,17 @@ use libp2p::{
 use prost::Message as _;
 
 use super::{
-    Content as Said, Data, Nick, Room,
-    clock::Timestamp,
-    cursor::Place,
     history::{Class, Key},
     weak_key,
 };
-use crate::{api::MessageId, limits};
+use crate::{
+    limits,
+    model::{
+        Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
+        cursor::Place,
+        post::{Origin, Post},
+    },
+};
 
 /// A decoded message. [`open`] returns only those with a valid signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,13 +117,32 @@ impl Body {
         }
     }
 
-    /// [`Subject::hash`](super::Subject::hash) of the subject whose last value this may be. 0: it is not retained.
+    /// [`Subject::hash`](crate::model::Subject::hash) of the subject whose last value this may be. 0: it is not retained.
     pub fn retained(&self) -> u64 {
         match self {
             Body::Said(Said::Data(data)) if data.is_retained => data.subject.hash(),
             _ => 0,
         }
     }
+}
+
+impl Post {
+    pub(crate) fn new(envelope: Envelope, place: Place, id: MessageId, origin: Origin) -> Self {
+        let Envelope { author, room, nick, time, body } = envelope;
+        let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
+        let mut post = Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye };
+        if let Body::Said(content) = body {
+            post.lines = lines_of(&content);
+            let (author, nick) = (Some(author), post.nick.clone());
+            post.message = Some(Box::new(Message { room, author, nick, content, time_ms: time.ms(), id }));
+        }
+        post
+    }
+}
+
+/// How many numbers it takes.
+fn lines_of(content: &Said) -> u32 {
+    content.data().map_or(1, |data| data.values().count().max(1) as u32)
 }
 
 /// Why data is not a valid envelope.

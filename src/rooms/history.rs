@@ -12,10 +12,11 @@ pub mod service;
 pub mod sync;
 pub(crate) mod window;
 
-pub(crate) use self::log::Reach;
 pub use self::{
     disk::Disk,
-    log::{Class, Entry, History, Keep, Key},
+    log::{Class, Entry, History, Key},
     pass::Pass,
     service::Exchanges,
 };
+#[doc(hidden)]
+pub use crate::model::Keep;

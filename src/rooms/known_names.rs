@@ -10,9 +10,9 @@
 
 use std::path::Path;
 
-use super::Room;
 use crate::{
     limits,
+    model::Room,
     store::{self, StateFile},
 };
 

@@ -15,11 +15,16 @@ use std::{
 
 use libp2p::PeerId;
 
-use super::{
-    Nick,
-    names::{Look, UsedNames},
+use crate::{
+    features,
+    flat::FlatMap,
+    limits,
+    model::{
+        Nick,
+        names::{Look, UsedNames},
+    },
+    shares,
 };
-use crate::{features, flat::FlatMap, limits, shares};
 
 /// The members of one room, without this node.
 #[derive(Default)]
@@ -296,7 +301,7 @@ pub fn answer_chance(members: usize) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rooms::names::look_of;
+    use crate::model::names::look_of;
 
     fn nick(word: &str) -> Nick {
         word.parse().expect("valid")

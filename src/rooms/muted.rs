@@ -5,27 +5,13 @@ use std::path::Path;
 
 use libp2p::PeerId;
 
-use super::names::PeerNameError;
-use crate::{features, flat::FlatSet, limits, store::StateFile};
+use crate::{features, flat::FlatSet, limits, model::MuteError, store::StateFile};
 
 /// A list of peers, and its file.
 #[derive(Default)]
 pub(super) struct Muted {
     peers: FlatSet<PeerId>,
     pub(super) file: StateFile,
-}
-
-/// Why a peer is not muted, or still is.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MuteError {
-    #[error("{0}")]
-    Name(#[from] PeerNameError),
-    #[error("{0} is this node itself")]
-    Itself(PeerId),
-    #[error("{most} peers are muted already; unmute one first", most = limits::MUTED)]
-    Full,
-    #[error("the peer '{0}' is not muted")]
-    NotMuted(String),
 }
 
 impl Muted {

@@ -23,12 +23,15 @@ use self::{
     round::Round,
     sequence::{Sequence, Setting},
 };
-use super::{
-    clock::Timestamp,
-    cursor::{Author, Cursor, Place, author_of},
-    post::{Post, Turn},
+use crate::{
+    flat::FlatMap,
+    limits,
+    model::{
+        Timestamp,
+        cursor::{Author, Cursor, Place, author_of},
+        post::{Post, Turn},
+    },
 };
-use crate::{flat::FlatMap, limits};
 
 pub(crate) struct Order {
     sequences: FlatMap<Author, Box<Sequence>>,

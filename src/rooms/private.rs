@@ -17,7 +17,6 @@ mod keys;
 mod known;
 mod notice;
 pub(crate) mod sealed;
-mod secret;
 mod service;
 mod stored;
 
@@ -25,11 +24,11 @@ pub use self::{
     access::{Access, Change, Denied, Opened, Source, Update},
     admission::Admission,
     frame::{Frame, FrameError},
-    keys::{Identity, RoomId},
-    secret::Secret,
+    keys::Identity,
     service::{Incoming, PROTOCOL, PrivateEvent, PrivateRooms},
 };
-use super::Role;
+#[doc(hidden)]
+pub use crate::model::{Secret, secret::RoomId};
 
 /// The private rooms in the file of a node that this one can read: for tests.
 #[doc(hidden)]

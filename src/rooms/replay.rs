@@ -15,8 +15,7 @@ use std::{
 use libp2p::PeerId;
 
 use self::traces::{Hashed, Traces};
-use super::clock::Timestamp;
-use crate::{limits, shares};
+use crate::{limits, model::Timestamp, shares};
 
 /// The result of the filter for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@
 //! A single value is ordinary data under its subject, and a retained one is always single. Several values are records in the bytes
 //! of the subject [`BATCH`]. A node that knows no series forwards, remembers and shows both as any data.
 
-use super::Data;
+use crate::model::Data;
 
 /// The subject of an envelope with several values.
 pub const BATCH: &str = "$batch";

@@ -36,10 +36,8 @@ use self::{
     remembering::Memory,
 };
 use super::{
-    Collector, Nick, Room,
     authors::Authors,
-    clock::{PersistentClock, Timestamp},
-    cursor::Place,
+    clock::PersistentClock,
     envelope::Body,
     history::{disk::Saved, service::ExchangeResult},
     known_names::KnownNames,
@@ -56,6 +54,7 @@ use crate::{
     limits,
     mesh::{self, Router, TopicId},
     metrics::Metrics,
+    model::{Collector, Nick, Room, Timestamp, cursor::Place},
     protocols::{StreamEvent, Streams},
 };
 

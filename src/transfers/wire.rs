@@ -15,7 +15,7 @@ use futures::{AsyncReadExt, AsyncWriteExt, FutureExt};
 use libp2p::{Stream, StreamProtocol};
 use sha2::{Digest, Sha256};
 
-use crate::{limits, rooms::is_invisible};
+use crate::{limits, model::is_invisible};
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/1.0.0");
 pub(super) const HASH_BYTES: usize = 32;

@@ -21,7 +21,7 @@ use rustix::io::Errno;
 use socket2::{MsgHdr, SockRef};
 
 use super::nat64;
-use crate::{discovery::scope, features, limits};
+use crate::{features, limits, net::scope};
 
 /// Builds without STUN leave all to the kernel.
 pub(crate) const IS_BUILT: bool = features::STUN.is_built;

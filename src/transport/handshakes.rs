@@ -23,9 +23,9 @@ use libp2p::{
 };
 
 use crate::{
-    discovery::scope::{Networks, Prefix},
     flat::FlatMap,
     limits,
+    net::scope::{Networks, Prefix},
     rate_limit::{self, Bucket, Rate},
     shares::Origin,
 };

@@ -10,10 +10,8 @@ use warren_timer::Delay;
 use crate::{
     flat::FlatSet,
     limits,
-    transport::{
-        address::needs_zone,
-        netlink::{Assignment, Event, Watch},
-    },
+    net::address::needs_zone,
+    transport::netlink::{Assignment, Event, Watch},
 };
 
 /// A change of this machine's addresses.

@@ -89,7 +89,9 @@ pub use self::{
 };
 use crate::{
     limits,
-    transport::{address, handshakes::Handshakes, listeners::Listeners, unread::Budget},
+    net::address,
+    transport::{handshakes::Handshakes, listeners::Listeners},
+    unread::Budget,
 };
 
 type Event = TransportEvent<Connecting, Error>;

@@ -52,7 +52,8 @@ use self::listener::Listener;
 pub use self::{error::Error, stream::Stream};
 use crate::{
     limits,
-    transport::{address::Endpoint, handshakes::Handshakes, listeners::Listeners},
+    net::address::Endpoint,
+    transport::{handshakes::Handshakes, listeners::Listeners},
 };
 
 type Event = TransportEvent<Ready<Result<Stream, Error>>, Error>;

@@ -26,8 +26,8 @@ use libp2p::{
 use rustix::net::sockopt;
 
 use self::frames::Framed;
-use super::{Unsecured, address::tcp_multiaddr, handshakes::Handshakes, tcp};
-use crate::{base64, limits};
+use super::{Unsecured, handshakes::Handshakes, tcp};
+use crate::{base64, limits, net::address::tcp_multiaddr};
 
 type Upgrade = BoxFuture<'static, io::Result<Unsecured>>;
 

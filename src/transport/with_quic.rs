@@ -7,9 +7,9 @@ use libp2p::{Transport as _, core::muxing::StreamMuxerBox, identity::Keypair};
 
 use super::{
     Authenticated, BuildError, Side, TransportSet, handshakes::Handshakes, quic,
-    quic_preference::QuicPreference, unread::Budget,
+    quic_preference::QuicPreference,
 };
-use crate::{features, limits};
+use crate::{features, limits, unread::Budget};
 
 pub(super) use quic::Error;
 pub use quic::{Datagrams, WebTransport};

@@ -53,8 +53,10 @@ use self::{
     frame::{HEADER_BYTES, Header, Kind, PROTOCOL_ERROR},
 };
 pub use self::{error::Error, stream::Stream};
-use super::unread::{Budget, Holder, Share};
-use crate::limits;
+use crate::{
+    limits,
+    unread::{Budget, Holder, Share},
+};
 
 /// Bytes that are encrypted together: a full frame, or several small ones.
 const MESSAGE_BYTES: usize = limits::YAMUX_FRAME_BYTES + HEADER_BYTES;

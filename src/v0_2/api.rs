@@ -11,7 +11,7 @@ use crate::{
         NatSummary, PeerInfo, Reachability, RoomInfo, Stats, Transfer, TunnelCommand, WhoAmI, current,
     },
     config::OptionChanges,
-    rooms::{Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Role, Room},
+    model::{Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Role, Room},
 };
 
 /// A command that a face sends to the node.

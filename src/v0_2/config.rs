@@ -8,11 +8,12 @@ use super::cli::NodeOptions;
 use crate::{
     config::{
         ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdentitySource, Kept, MailConfig,
-        MqttConfig, RelayLimits, ServerName, TunnelConfig, current,
+        MqttConfig, ServerName, TunnelConfig, current,
     },
-    discovery::scope::Prefix,
     logs::LogConfig,
-    rooms::{Keep, Nick, Room, private::Secret},
+    model::{Keep, Nick, Room, Secret},
+    net::scope::Prefix,
+    relay::RelayLimits,
     transport::TransportSet,
 };
 

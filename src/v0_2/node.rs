@@ -8,8 +8,8 @@ use smol::Executor;
 use super::{api::Refusal, config::Config};
 use crate::{
     api::Handle,
+    model::Room,
     node::{Node, StartFault},
-    rooms::Room,
 };
 
 /// Why a node could not start.

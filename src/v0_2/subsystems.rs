@@ -17,12 +17,20 @@ use crate::{
         access::AccessLists,
         address_book::{Book, store::Store},
     },
-    nat::{Traversal, autonat::AutoNat, portmap::PortMapping, stun::StunService, uplinks::Uplinks},
+    model::{Content, Nick, PeerName, Role, Room, Secret, Timestamp},
+    nat::{
+        Action, Traversal, View,
+        autonat::AutoNat,
+        hole_punch::HolePunch,
+        portmap::PortMapping,
+        stun::{self, StunService},
+        uplinks::Uplinks,
+    },
     protocols::Streams,
     rooms::{
-        Content, Context, Nick, PeerName, Role, Room, Rooms,
-        clock::{PersistentClock, Timestamp},
-        private::{Change, Incoming, PrivateRooms, Secret},
+        Context, Rooms,
+        clock::PersistentClock,
+        private::{Change, Incoming, PrivateRooms},
     },
     transport::{Datagrams, Side},
 };
@@ -79,6 +87,18 @@ impl StunService {
     /// As the configuration says.
     pub fn new(config: &Config, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
         Self::from_config(&config.to_current(), datagrams, streams)
+    }
+
+    /// Handles an event of [`Self::next`].
+    pub fn on_event(
+        &mut self,
+        event: stun::Event,
+        hole_punch: &mut HolePunch,
+        view: &View<'_>,
+        actions: &mut Vec<Action>,
+    ) {
+        hole_punch.on_stun(&event, view);
+        self.record(event, actions);
     }
 
     /// Applies a configuration that was read again.

@@ -6,8 +6,8 @@ use libp2p::Multiaddr;
 
 use super::Source;
 use crate::{
-    discovery::scope::{self, Networks, Prefix},
     limits,
+    net::scope::{self, Networks, Prefix},
 };
 
 /// An address of a peer.

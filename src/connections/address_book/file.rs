@@ -13,8 +13,7 @@ use std::{fmt::Write as _, io, path::Path, time::Instant};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::super::peer_of;
-use crate::{files, limits, store};
+use crate::{files, limits, net::peer_of, store};
 
 /// The first line. Another number means another format.
 const HEADER: &str = "# warren address book 1";

@@ -6,8 +6,9 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{Source, entry::AddressEntry};
 use crate::{
-    discovery::scope::{Networks, Prefix},
-    limits, sort,
+    limits,
+    net::scope::{Networks, Prefix},
+    sort,
 };
 
 /// The record of a peer. It has an address, or is connected, or its dials have failed so that its delay has to be

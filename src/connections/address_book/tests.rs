@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::discovery::scope::ip_of;
+use crate::net::scope::ip_of;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -16,8 +16,8 @@ use crate::{
         dial_error::{describe, host_error},
         table::ConnectionTable,
     },
-    discovery::scope,
     limits,
+    net::scope,
     rooms::Rooms,
 };
 

@@ -8,7 +8,7 @@ use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
 };
-use crate::{discovery::scope, features, limits};
+use crate::{features, limits, net::scope};
 
 impl Connections {
     /// Tells each lease its best connection, and dials the peers that have none.

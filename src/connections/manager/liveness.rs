@@ -11,7 +11,7 @@ use libp2p::{
 };
 
 use super::{Connections, Network, dialer::one_circuit_each};
-use crate::{discovery::scope, limits};
+use crate::{limits, net::scope};
 
 /// A connection to a relay has moved to another uplink. A relay attests only the address at which a connection began, which
 /// the handshake has validated, so a new connection replaces it.

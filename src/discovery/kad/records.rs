@@ -16,8 +16,8 @@ use libp2p::{
 };
 
 use crate::{
-    discovery::scope::Prefix,
     limits,
+    net::scope::Prefix,
     shares::{Origin, displaced},
     sort,
 };

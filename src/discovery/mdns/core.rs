@@ -30,10 +30,7 @@ use super::{
     Event,
     message::{self, Announcement, Message, PeerAnswer, Query},
 };
-use crate::{
-    limits,
-    transport::{address::needs_zone, netlink::LinkUse},
-};
+use crate::{limits, net::address::needs_zone, transport::netlink::LinkUse};
 
 /// The port of full mDNS implementations.
 pub(super) const PORT: u16 = 5353;

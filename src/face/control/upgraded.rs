@@ -19,7 +19,7 @@ use crate::{
     config::{Grantee, Port, Service},
     face::json::{self, BadLine, Upgrade},
     features, limits,
-    rooms::PeerName,
+    model::PeerName,
     transport::readiness::PolledSocket,
 };
 

@@ -19,7 +19,7 @@ use rustix::{fs::FlockOperation, io::Errno};
 use super::CtlError;
 use crate::{
     limits,
-    rooms::{Room, cursor::Cursor},
+    model::{Room, cursor::Cursor},
 };
 
 /// A cursor file, which no other process uses.

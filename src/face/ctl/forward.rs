@@ -24,8 +24,8 @@ use crate::{
     config::{Port, Service},
     face::json::{Reading, Upgrade},
     limits,
+    model::PeerName,
     on_thread::on_thread,
-    rooms::PeerName,
     standard_streams::{print_error, write},
     timeout::timeout,
 };

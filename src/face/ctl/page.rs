@@ -5,7 +5,7 @@ use crate::{
     api::current::Command,
     cli,
     face::{json::Reading, peer_page::PeerPage},
-    rooms::Role,
+    model::Role,
     standard_streams::print_error,
 };
 

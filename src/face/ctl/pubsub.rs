@@ -14,7 +14,7 @@ use crate::{
     api::current::Command,
     cli::Publish,
     limits,
-    rooms::{Content, Data, Invitation, Room, Subject},
+    model::{Content, Data, Invitation, Room, Subject},
     standard_streams::print_error,
 };
 

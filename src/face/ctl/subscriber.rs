@@ -22,8 +22,9 @@ use crate::{
     cli::current::Subscribe,
     config,
     face::{json::Reading, local_time, text::one_line},
-    files, limits, on_thread,
-    rooms::{Pattern, Room},
+    files, limits,
+    model::{Pattern, Room},
+    on_thread,
     standard_streams::{print_error, write},
 };
 

@@ -12,7 +12,7 @@ use crate::{
     base64,
     config::{Grantee, Port, Service},
     limits,
-    rooms::{Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject},
+    model::{Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject},
 };
 
 /// The fields of a command.

@@ -6,7 +6,7 @@ use super::{value::field, *};
 use crate::{
     api::Earlier,
     limits,
-    rooms::{Data, Pattern, PeerName},
+    model::{Data, Pattern, PeerName},
 };
 
 fn parsed(line: &str) -> (Command, Option<String>) {

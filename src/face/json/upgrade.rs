@@ -9,7 +9,7 @@ use super::{
 use crate::{
     config::{Grantee, Port, Service},
     limits,
-    rooms::PeerName,
+    model::PeerName,
 };
 
 /// `{"upgrade":"open","peer":"pi","service":"22"}`. Its answer has the `id` 0.

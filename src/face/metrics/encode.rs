@@ -13,7 +13,7 @@ use super::process::Usage;
 use crate::{
     api::{HostState, NamedHost, RoomSnapshot, Snapshot},
     features,
-    rooms::Room,
+    model::Room,
 };
 
 /// Encodes all metrics as text. `lost`: the lines in the gaps of each room.

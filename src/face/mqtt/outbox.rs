@@ -3,10 +3,8 @@
 use super::{Uptime, publication::Publication};
 use crate::{
     limits,
-    rooms::{
-        Data,
-        series::{HEADER_BYTES, Position},
-    },
+    model::Data,
+    rooms::series::{HEADER_BYTES, Position},
 };
 
 pub(super) struct Outbox {

@@ -13,7 +13,7 @@ use crate::{
     api::current::{Answer, Event, EventReader, Handle, Item, Refusal},
     embed::{Reply, RoomClient},
     limits,
-    rooms::{Content, Room},
+    model::{Content, Room},
 };
 
 pub(super) struct RoomLink {

@@ -3,7 +3,7 @@
 use proptest::{collection::vec, prelude::*, sample::Index};
 
 use super::{Broker, Connection, Reason, Uptime, broker::RoomState};
-use crate::{api::Message, limits, rooms::Content};
+use crate::{api::Message, limits, model::Content};
 
 const RETAIN: u8 = 1;
 const QOS_1: u8 = 2;

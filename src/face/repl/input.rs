@@ -8,7 +8,7 @@ use super::parse::{ParsedLine, invitation, parse};
 use crate::{
     face::stdio::{Line, Lines},
     limits,
-    rooms::{Collector, Room},
+    model::{Collector, Room},
     timeout::timeout,
 };
 

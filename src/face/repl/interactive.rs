@@ -28,7 +28,7 @@ use crate::{
         text::{self, printable},
     },
     features, limits, logs,
-    rooms::{Nick, Room},
+    model::{Nick, Room},
 };
 
 pub(super) struct Interactive<'a> {

@@ -6,7 +6,7 @@ use crate::{
     api::current::{Command, Earlier, MailCommand, Refusal},
     config::AddressError,
     features, limits,
-    rooms::{Collector, Content, Invitation, InvitationError, Role, Room, is_filler},
+    model::{Collector, Content, Invitation, InvitationError, Role, Room, is_filler},
 };
 
 /// A parsed line.

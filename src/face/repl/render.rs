@@ -13,7 +13,7 @@ use crate::{
         text::{self, printable, short},
     },
     features, limits,
-    rooms::{Invitation, Nick},
+    model::{Invitation, Nick},
 };
 
 /// Formats the answer to a successful command.
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
     use crate::{
         api::current::{EventBus, Handle},
-        rooms::Content,
+        model::Content,
     };
 
     #[test]

@@ -4,7 +4,7 @@ use crate::{
     api::current::{Answer, Command, Event, FileCommand, TransferState},
     face::{ctl::transfers, json},
     features,
-    rooms::PeerNameError,
+    model::PeerNameError,
 };
 
 /// Parses one of these commands. `rest` follows its `word`.

@@ -14,8 +14,8 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::{
     api::Reachability,
-    discovery::scope::{self, Prefix},
     limits,
+    net::scope::{self, Prefix},
 };
 
 /// The addresses of this node, and the servers that can test them.

@@ -10,9 +10,9 @@ use std::{net::IpAddr, time::Instant};
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use crate::{
-    discovery::scope::{self, Networks, Prefix},
     flat::FlatMap,
     limits,
+    net::scope::{self, Networks, Prefix},
     rate_limit::{self, Bucket, Rate},
 };
 

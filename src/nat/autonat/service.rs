@@ -27,10 +27,10 @@ use super::{
 use crate::{
     api::Reachability,
     config::current::Config,
-    discovery::scope::{self, Networks},
     flat::FlatSet,
     limits,
     nat::{Action, View, portmap::PortMapping, stun::StunService},
+    net::scope::{self, Networks},
     protocols::{Caller, Protocol, StreamEvent, Streams},
     timeout::timeout,
     transport::{self, Authenticated, TransportSet},

@@ -5,10 +5,11 @@ use std::time::Instant;
 use futures::future::BoxFuture;
 use libp2p::{Multiaddr, core::ConnectedPoint, swarm::ConnectionId};
 
-use super::{Action, View, hole_punch::HolePunch};
+use super::Action;
 use crate::{
-    api::{NamedHost, NatSummary, StunCounts},
+    api::{NatSummary, StunCounts},
     config::current::Config,
+    named_hosts::NamedHost,
     protocols::Streams,
     transport::Datagrams,
 };
@@ -26,7 +27,7 @@ impl StunService {
         std::future::pending().await
     }
 
-    pub fn on_event(&mut self, event: Event, _: &mut HolePunch, _: &View<'_>, _: &mut Vec<Action>) {
+    pub(crate) fn record(&mut self, event: Event, _: &mut Vec<Action>) {
         match event {}
     }
 

@@ -4,7 +4,10 @@ use std::time::Instant;
 
 use libp2p::{PeerId, Stream};
 
-use super::super::{Action, View};
+use super::{
+    super::{Action, View, stun},
+    HolePunch,
+};
 use crate::{
     metrics::Metrics,
     protocols::{StreamEvent, Streams},
@@ -16,6 +19,12 @@ pub const IS_BUILT: bool = false;
 pub struct UdpPunch;
 
 pub enum Punched {}
+
+impl HolePunch {
+    pub(crate) fn on_stun(&mut self, event: &stun::Event, _: &View<'_>) {
+        match *event {}
+    }
+}
 
 impl UdpPunch {
     pub fn new(_: &Streams, _: Option<Datagrams>) -> Self {

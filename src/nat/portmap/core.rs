@@ -29,8 +29,8 @@ use super::{
     upnp,
 };
 use crate::{
-    discovery::scope,
     limits,
+    net::scope,
     rate_limit::{Bucket, Rate},
 };
 

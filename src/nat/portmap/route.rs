@@ -7,7 +7,7 @@ use std::{
 
 use super::{RouterReport, pcp};
 use crate::{
-    discovery::scope,
+    net::scope,
     transport::netlink::{Gateway, routes::gateways, without::source},
 };
 

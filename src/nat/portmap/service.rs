@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use libp2p::{Multiaddr, multiaddr::Protocol as Part};
 
 use super::{Doubt, Event, PortMapper, Protocol, RequestedMapping};
-use crate::{api::RouterReport, config::current::Config, discovery::scope, nat::Action, protocols::Streams};
+use crate::{api::RouterReport, config::current::Config, nat::Action, net::scope, protocols::Streams};
 
 /// The mappings at the router.
 pub struct PortMapping {

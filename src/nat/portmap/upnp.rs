@@ -23,7 +23,7 @@ use std::{
 pub(super) use self::ssdp::Presence;
 use self::{http::Url, ssdp::Search};
 use super::Protocol;
-use crate::{discovery::scope, limits, sort, timeout::timeout};
+use crate::{limits, net::scope, sort, timeout::timeout};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {

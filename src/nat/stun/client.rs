@@ -28,8 +28,8 @@ use super::{
     verdict::{FilterTest, Observation},
 };
 use crate::{
-    discovery::scope::{Prefix, is_public},
     limits,
+    net::scope::{Prefix, is_public},
 };
 
 /// A server, and the local address of requests to it: the port of the socket, and the IP address of the route.

@@ -15,9 +15,9 @@ use std::{
 use libp2p::swarm::ConnectionId;
 
 use crate::{
-    discovery::scope::Prefix,
     flat::FlatMap,
     limits,
+    net::scope::Prefix,
     rate_limit::{self, Bucket, Rate},
 };
 

@@ -18,7 +18,7 @@ use super::{
     message::{self, Class, Success},
     rate::{ConnectedHosts, RateLimiter},
 };
-use crate::{discovery::scope::is_public, limits};
+use crate::{limits, net::scope::is_public};
 
 /// A socket that receives requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,13 +15,14 @@ use super::{
     verdict::Verdict,
 };
 use crate::{
-    api::{Health, HostKind, HostState, NamedHost, NatSummary, StunCounts, quic_addr},
+    api::{NatSummary, StunCounts},
     config::current::Config,
-    discovery::scope,
     limits,
-    nat::{Action, View, hole_punch::HolePunch},
+    named_hosts::{Health, HostKind, HostState, NamedHost},
+    nat::Action,
+    net::{address::needs_zone, scope},
     protocols::Streams,
-    transport::{self, Datagrams, address::needs_zone},
+    transport::{self, Datagrams},
 };
 
 pub use driver::Event;
@@ -45,7 +46,7 @@ impl StunService {
         StunService { driver, current: named.clone(), named, verdicts: LinearMap::new() }
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event.
     pub async fn next(&mut self) -> Event {
         if let Some(driver) = &self.driver
             && let Ok(event) = driver.events.recv().await
@@ -56,28 +57,15 @@ impl StunService {
         std::future::pending().await
     }
 
-    pub fn on_event(
-        &mut self,
-        event: Event,
-        hole_punch: &mut HolePunch,
-        view: &View<'_>,
-        actions: &mut Vec<Action>,
-    ) {
+    /// Handles an event of [`Self::next`].
+    pub(crate) fn record(&mut self, event: Event, actions: &mut Vec<Action>) {
         match event {
-            Event::External { addr, .. } => {
-                log::info!("the external UDP address of this node is {addr}");
-                hole_punch.on_observed(quic_addr(addr));
-            }
+            Event::External { addr, .. } => log::info!("the external UDP address of this node is {addr}"),
             Event::Expired { addr, .. } => {
                 log::info!("the external UDP address of this node is no longer {addr}");
-                hole_punch.on_expired(&quic_addr(addr));
             }
             Event::Verdict(verdict) => {
                 actions.push(Action::Nat(NatSummary::of(&verdict)));
-                if verdict.family == Family::V4 {
-                    hole_punch.udp.on_nat(&verdict, view);
-                    hole_punch.resume(view.now);
-                }
                 // There is room for each family.
                 let _ = self.verdicts.insert(verdict.family, *verdict);
             }

@@ -11,8 +11,8 @@ use socket2::{Domain, Socket, Type};
 use warren_timer::Delay;
 
 use crate::{
-    discovery::scope,
     limits,
+    net::scope,
     transport::{dns, egress, nat64, netlink::routes::gateways},
 };
 

@@ -5,10 +5,7 @@ use std::time::Instant;
 use libp2p::{Multiaddr, PeerId, Swarm, identify, swarm::ConnectionId};
 
 use super::behaviour::Behaviour;
-use crate::{
-    discovery::{hearsay::Hearsay, scope::Networks},
-    rooms::{Room, Rooms},
-};
+use crate::{discovery::hearsay::Hearsay, model::Room, net::scope::Networks, rooms::Rooms};
 
 pub(super) struct Dht;
 

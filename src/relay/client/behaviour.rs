@@ -33,10 +33,10 @@ use super::{
     wire,
 };
 use crate::{
-    api::HostError,
-    discovery::scope,
     limits,
     metrics::DialOutcome,
+    named_hosts::HostError,
+    net::scope,
     relay::reservations::{ReservationAction, Reservations},
     resolved::ResolvedNames,
 };

@@ -11,11 +11,11 @@ use std::{
 use warren_timer::Delay;
 
 use crate::{
-    config::RelayLimits as Limits,
-    discovery::scope::Prefix,
     flat::FlatMap,
     limits,
+    net::scope::Prefix,
     rate_limit::{self, Bucket, Rate},
+    relay::RelayLimits as Limits,
     shares::Origin,
 };
 

@@ -29,9 +29,8 @@ use super::{
     quota::CircuitId,
 };
 use crate::{
-    config::RelayLimits as Limits,
     limits,
-    relay::{HOP, STOP},
+    relay::{HOP, RelayLimits as Limits, STOP},
     timeout::timeout,
 };
 

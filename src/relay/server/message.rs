@@ -18,12 +18,14 @@ use libp2p::{Multiaddr, PeerId};
 use prost::Message as _;
 
 use crate::{
-    config::RelayLimits as Limits,
     limits,
     protocols::frame,
-    relay::proto::{
-        HOP_CONNECT, HOP_STATUS, Hop, Limit, Peer, RESERVE, Reservation, STOP_CONNECT, STOP_STATUS, Status,
-        Stop,
+    relay::{
+        RelayLimits as Limits,
+        proto::{
+            HOP_CONNECT, HOP_STATUS, Hop, Limit, Peer, RESERVE, Reservation, STOP_CONNECT, STOP_STATUS,
+            Status, Stop,
+        },
     },
 };
 

@@ -10,11 +10,11 @@ use libp2p::{PeerId, swarm::ConnectionId};
 
 use super::message::HopRequest;
 use crate::{
-    config::RelayLimits as Limits,
-    discovery::scope::Prefix,
     flat::FlatMap,
     limits,
+    net::scope::Prefix,
     rate_limit::{self, Bucket, Rate},
+    relay::RelayLimits as Limits,
     shares::{Origin, has_slot},
 };
 

@@ -4,8 +4,7 @@ use std::{net::IpAddr, time::Instant};
 
 use libp2p::PeerId;
 
-use super::Timestamp;
-use crate::{discovery::scope::Prefix, flat::FlatMap, limits};
+use crate::{flat::FlatMap, limits, model::Timestamp, net::scope::Prefix};
 
 /// What each neighbour sent last as its own time.
 #[derive(Default)]

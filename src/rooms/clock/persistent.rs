@@ -9,10 +9,10 @@ use std::{
 use libp2p::PeerId;
 
 use super::{
-    Clock, Timestamp,
+    Clock,
     reserve::{Renewal, encode, load},
 };
-use crate::{config::current::Config, limits, store::StateFile};
+use crate::{config::current::Config, limits, model::Timestamp, store::StateFile};
 
 /// systemd-timesyncd(8) makes this file when it has set the system clock.
 const SYNCHRONIZED: &str = "/run/systemd/timesync/synchronized";

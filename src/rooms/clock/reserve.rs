@@ -20,8 +20,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{LAST_PLAUSIBLE_MS, Timestamp};
-use crate::{limits, store, store::StateFile};
+use crate::{
+    limits,
+    model::{Timestamp, timestamp::LAST_PLAUSIBLE_MS},
+    store::{self, StateFile},
+};
 
 /// The first line. Another number means another format.
 const HEADER: &str = "# warren clock 1";

@@ -24,7 +24,7 @@ use async_channel::Receiver;
 use sha2::{Digest, Sha256};
 
 use super::log::History;
-use crate::{files, limits, on_thread::on_thread, rooms::Room, store};
+use crate::{files, limits, model::Room, on_thread::on_thread, store};
 
 const MAGIC: &[u8] = b"warren history 1\n";
 

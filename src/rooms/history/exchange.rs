@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     limits,
+    model::{Room, Timestamp},
     protocols::frame,
-    rooms::{Room, clock::Timestamp},
     timeout::io_timeout,
 };
 

@@ -7,14 +7,14 @@ use prost::Message as _;
 
 use super::{
     disk,
-    log::{Entry, History, Keep, Key},
+    log::{Entry, History, Key},
     pass::Pass,
     sync::{Hello, Initiator, Responder, Step},
 };
 use crate::{
     limits,
     mesh::message_id,
-    rooms::{Room, clock::Timestamp},
+    model::{Keep, Room, Timestamp},
 };
 
 /// The sides remember up to 15 times as many messages.

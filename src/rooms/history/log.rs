@@ -11,19 +11,20 @@ mod shares;
 use std::{
     collections::{VecDeque, vec_deque::Iter},
     sync::Arc,
-    time::Duration,
 };
 
 use libp2p::PeerId;
 
 pub use self::comparing::Remembered;
+#[doc(hidden)]
+pub use crate::model::Keep;
+
 use crate::{
     api::MessageId,
     flat::FlatMap,
     limits,
-    rooms::{
-        Room,
-        clock::Timestamp,
+    model::{
+        Reach, Room, Timestamp,
         cursor::{Author, author_of},
         post::Origin,
     },
@@ -66,15 +67,6 @@ pub enum Class {
     Deletion,
 }
 
-/// How much is remembered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keep {
-    /// The greatest age of a message.
-    pub age: Duration,
-    /// Bytes of the messages of all rooms.
-    pub bytes: usize,
-}
-
 /// The messages of all rooms.
 #[derive(Debug)]
 pub struct History {
@@ -82,18 +74,6 @@ pub struct History {
     logs: FlatMap<Room, Log>,
     /// The last values of subjects.
     retained: FlatMap<Room, Log>,
-}
-
-/// How far back the history of a room reaches.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Reach {
-    /// The time of the oldest message, in milliseconds since 1970.
-    pub(crate) oldest_ms: Option<u64>,
-    /// Messages up to this time were dropped for want of room, before their age was over.
-    pub(crate) whole_since_ms: Option<u64>,
-    pub(crate) messages: usize,
-    /// What it takes of the budget.
-    pub(crate) bytes: usize,
 }
 
 /// The messages of one room, by time and ID.
@@ -139,13 +119,6 @@ impl<'a> Key<'a> {
     /// Of chat, or of a message that this node cannot read.
     pub fn new(author: &'a PeerId, time: Timestamp, id: MessageId) -> Self {
         Key { author, time, id, subject: 0, class: Class::Chat }
-    }
-}
-
-impl Keep {
-    /// Bytes of the retained values of one room.
-    pub fn retained_bytes(&self) -> usize {
-        self.bytes / 16
     }
 }
 

@@ -9,7 +9,7 @@ use super::{exchange::Ended, window::Terms};
 use crate::{
     flat::FlatMap,
     limits,
-    rooms::{Room, clock::Timestamp},
+    model::{Room, Timestamp},
 };
 
 #[derive(Default)]

@@ -19,12 +19,12 @@ use super::{
     sync::Hello,
 };
 use crate::{
-    discovery::scope::Prefix,
     flat::FlatMap,
     limits,
+    model::Room,
+    net::scope::Prefix,
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rate_limit::{self, Bucket, Rate},
-    rooms::Room,
     timeout::io_timeout,
 };
 

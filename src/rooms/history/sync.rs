@@ -28,7 +28,7 @@ use sha2::{Digest, Sha256};
 use super::{log::Entry, pass::Pass, window::Window};
 use crate::{
     limits,
-    rooms::{Room, clock::Timestamp},
+    model::{Room, Timestamp},
 };
 
 /// The first message of each side.

@@ -6,7 +6,10 @@
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others
 //! ```
 
-use crate::rooms::{clock::Timestamp, cursor::Place, order::Progress};
+use crate::{
+    model::{Timestamp, cursor::Place},
+    rooms::order::Progress,
+};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Window {

@@ -1,26 +1,24 @@
 //! Replaces private rooms in a build without them: there are none.
 
-use std::{convert::Infallible, fmt, str::FromStr, time::Instant};
+use std::{convert::Infallible, time::Instant};
 
 use libp2p::{PeerId, StreamProtocol, identity::Keypair};
+
+#[doc(hidden)]
+pub use crate::model::Secret;
 
 use crate::{
     api::current::Refusal,
     config::current::Config,
+    model::{InvitationError, Role, Room, Timestamp},
     protocols::Streams,
     rooms::{
-        InvitationError, Role, Room,
-        clock::Timestamp,
         envelope::{self, OpenError},
         history::Pass,
     },
 };
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
-
-/// No invitation has one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Secret(Infallible);
 
 pub struct Access(Infallible);
 
@@ -57,20 +55,6 @@ pub enum PrivateEvent {
 pub enum Incoming {}
 
 pub struct PrivateRooms;
-
-impl fmt::Display for Secret {
-    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {}
-    }
-}
-
-impl FromStr for Secret {
-    type Err = InvitationError;
-
-    fn from_str(_: &str) -> Result<Self, InvitationError> {
-        Err(InvitationError::NotBuilt)
-    }
-}
 
 impl Access {
     pub fn is_keeper(&self) -> bool {

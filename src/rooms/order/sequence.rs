@@ -7,9 +7,8 @@ use libp2p::PeerId;
 use super::Progress;
 use crate::{
     limits,
-    rooms::{
-        Nick,
-        clock::Timestamp,
+    model::{
+        Nick, Timestamp,
         cursor::{Author, Place, author_of},
         post::{Origin, Post, Turn},
     },

@@ -1,11 +1,12 @@
 use std::time::Duration;
 
 use super::*;
-use crate::rooms::{
-    Content, Data,
-    envelope::{Body, Envelope},
-    post::Origin,
-    series::Position,
+use crate::{
+    model::{Content, Data, post::Origin},
+    rooms::{
+        envelope::{Body, Envelope},
+        series::Position,
+    },
 };
 
 /// When the room is joined, in milliseconds.

@@ -7,18 +7,21 @@ use libp2p::{PeerId, identity::Keypair};
 use prost::Message as _;
 
 use super::{
-    Admission, FrameError, Role, Secret,
+    Admission, FrameError,
     boxes::BoxContent,
     epoch::{Epoch, topic_of},
     frame::{Frame, public_key, verifier},
-    keys::{self, Identity, Party, RoomId, public, random, signer},
+    keys::{self, Identity, Party, public, random, signer},
     notice::{Draft, Invited, Member, Notice, Revision, State},
-    secret::Ticket,
 };
 use crate::{
     flat::FlatMap,
     limits,
-    rooms::{Room, clock::Timestamp, history::Pass},
+    model::{
+        Role, Room, Secret, Timestamp,
+        secret::{RoomId, Ticket},
+    },
+    rooms::history::Pass,
 };
 
 /// A private room.

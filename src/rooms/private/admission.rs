@@ -3,12 +3,13 @@
 use libp2p::PeerId;
 
 use super::{
-    FrameError, Role,
+    FrameError,
     boxes::is_recipient,
     frame::verifier,
-    keys::{Party, RoomId, public},
+    keys::{Party, public},
     notice::{Invited, Member, State, number},
 };
+use crate::model::{Role, secret::RoomId};
 
 /// A peer's proof that it was invited. It goes with each of its messages until an owner has listed it.
 #[derive(Clone, PartialEq, prost::Message)]

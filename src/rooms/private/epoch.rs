@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     base64, limits,
-    rooms::{Room, clock::Timestamp},
+    model::{Room, Timestamp},
 };
 
 /// The key of an epoch. Any peer that has it reads and writes.

@@ -17,7 +17,8 @@ use prost::Message as _;
 
 use crate::{
     base64, limits,
-    rooms::{Room, clock::Timestamp, weak_key},
+    model::{Room, Timestamp},
+    rooms::weak_key,
 };
 
 pub(super) const SALT_BYTES: usize = 16;

@@ -9,14 +9,12 @@ use ring::{
 use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 
 use super::FrameError;
+use crate::model::secret::RoomId;
 
 const KEY_BYTES: usize = 32;
 
 /// What other keys follow from, or an Ed25519 or X25519 secret.
 pub(super) type KeyBytes = [u8; KEY_BYTES];
-
-/// A private room, for as long as it exists: a random number.
-pub type RoomId = [u8; 16];
 
 /// The length of a derived key.
 struct Length;

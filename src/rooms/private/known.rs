@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Access, Role, RoomId, Secret, notice::Revision, stored::StoredRoom};
-use crate::rooms::Room;
+use super::{Access, RoomId, notice::Revision, stored::StoredRoom};
+use crate::model::{Role, Room, Secret};
 
 /// A private room under its local name.
 pub(super) struct Known {

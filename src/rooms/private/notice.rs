@@ -27,13 +27,16 @@ use libp2p::PeerId;
 use prost::Message as _;
 
 use super::{
-    FrameError, Role,
+    FrameError,
     boxes::{self, BOX_BYTES, BoxContent, Recipient},
     epoch::Epoch,
     frame::verifier,
-    keys::{KeyBytes, RoomId, public, public_x25519, random, signer},
+    keys::{KeyBytes, public, public_x25519, random, signer},
 };
-use crate::{base64, limits, rooms::clock::Timestamp};
+use crate::{
+    base64, limits,
+    model::{Role, Timestamp, secret::RoomId},
+};
 
 const DOMAIN: &[u8] = b"warren-notice:";
 

@@ -32,8 +32,7 @@ use self::{
     questions::{Outcome, Questions},
 };
 use super::{
-    Access, Admission, Change, Denied, Frame, FrameError, Identity, Opened, Role, RoomId, Secret, Source,
-    Update,
+    Access, Admission, Change, Denied, Frame, FrameError, Identity, Opened, RoomId, Source, Update,
     access::seconds,
     known::{Entrance, Known, Lock},
     notice::Revision,
@@ -45,13 +44,10 @@ use crate::{
     config::current::Config,
     flat::FlatMap,
     limits,
+    model::{Role, Room, Secret, Timestamp},
     protocols::{Protocol, StreamEvent, Streams},
     rate_limit::Bucket,
-    rooms::{
-        Room,
-        clock::Timestamp,
-        envelope::{self, OpenError},
-    },
+    rooms::envelope::{self, OpenError},
     store::StateFile,
 };
 

@@ -3,12 +3,18 @@
 use prost::Message as _;
 
 use super::{
-    Access, Identity, Role,
+    Access, Identity,
     known::{Entrance, Known, Lock},
     notice::Revision,
-    secret::{Seed, Ticket},
 };
-use crate::{flat::FlatMap, limits, rooms::Room};
+use crate::{
+    flat::FlatMap,
+    limits,
+    model::{
+        Role, Room,
+        secret::{Seed, Ticket},
+    },
+};
 
 const MAGIC: &[u8] = b"warren private rooms 1\n";
 

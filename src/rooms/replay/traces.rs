@@ -11,7 +11,7 @@ use std::{
 
 use libp2p::PeerId;
 
-use crate::{flat::FlatMap, limits, rooms::clock::Timestamp};
+use crate::{flat::FlatMap, limits, model::Timestamp};
 
 /// Numbers by the salted hash of their keys: 16 bytes for an entry, whatever the key is.
 #[derive(Default)]

@@ -11,16 +11,16 @@ use crate::{
     limits,
     mesh::{PublishError, Router, TopicId, message_id},
     metrics::Validation,
+    model::{
+        MuteError, Role, Room, Secret, Timestamp,
+        names::PeerName,
+        post::{Origin, Post},
+    },
     rooms::{
-        Role, Room,
-        clock::Timestamp,
         envelope::{self, Body, Envelope, OpenError, Unverified},
         history::{Entry, Key},
         members::Members,
-        muted::MuteError,
-        names::PeerName,
-        post::{Origin, Post},
-        private::{Access, Admission, Change, PrivateEvent, PrivateRooms, Secret, Source},
+        private::{Access, Admission, Change, PrivateEvent, PrivateRooms, Source},
     },
 };
 

@@ -11,12 +11,13 @@ use crate::{
         feed::Delivery,
     },
     limits,
+    model::{
+        Content, Room, Timestamp,
+        post::{Post, Turn},
+    },
     rooms::{
-        Content, Room,
-        clock::Timestamp,
         history::schedule::Sweep,
         order::{Neighbours, Question},
-        post::{Post, Turn},
     },
 };
 

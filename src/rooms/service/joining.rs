@@ -6,9 +6,8 @@ use super::{Context, JoinedRoom, RoomEvent, Rooms, delivering::Backlog};
 use crate::{
     api::current::{Event, Refusal},
     features,
+    model::{Room, cursor::Place},
     rooms::{
-        Room,
-        cursor::Place,
         members::{Announcer, Members},
         order::Order,
     },

@@ -10,12 +10,8 @@ use super::{Context, Rooms};
 use crate::{
     api::current::{Answer, Refusal},
     limits,
-    rooms::{
-        Room,
-        clock::Timestamp,
-        cursor::Place,
-        history::{exchange::Ended, schedule::Sweep},
-    },
+    model::{Room, Timestamp, cursor::Place},
+    rooms::history::{exchange::Ended, schedule::Sweep},
 };
 
 /// A neighbour for which messages of a room were dropped.

@@ -3,7 +3,7 @@
 use libp2p::PeerId;
 
 use super::Rooms;
-use crate::rooms::{Nick, clock::Timestamp};
+use crate::model::{Nick, Timestamp};
 
 impl Rooms {
     /// Announcements carry this card from now on.

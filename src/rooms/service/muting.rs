@@ -8,14 +8,15 @@ use crate::{
     api::current::{Answer, Earlier, Message, Refusal},
     config::current::Config,
     features, limits,
+    model::{
+        MuteError, Nick, PeerNameError, Room,
+        names::{self, PeerName},
+        post::Post,
+    },
     rooms::{
-        Nick, Room,
         authors::Authors,
         history::{Class, Key},
         members::Members,
-        muted::MuteError,
-        names::{self, PeerName, PeerNameError},
-        post::Post,
     },
 };
 
@@ -118,7 +119,7 @@ impl Rooms {
         let look = names::look_of(&nick);
         let is_others = || self.members(room).is_some_and(|members| members.is_taken(look, peer));
         let is_taken = *peer != self.local && (look == names::look_of(&self.nick) || is_others());
-        Nick { is_taken, ..nick }
+        nick.marked(is_taken)
     }
 
     /// Looks for a name among the authors of the latest messages, which may have left.

@@ -6,7 +6,7 @@ use super::Rooms;
 use crate::{
     api::current::Refusal,
     config::Grantee,
-    rooms::{Nick, PeerName, PeerNameError},
+    model::{Nick, PeerName, PeerNameError},
 };
 
 impl Rooms {

@@ -5,7 +5,7 @@ use async_channel::Sender;
 use super::{Context, Rooms};
 use crate::{
     api::current::{Answer, Event, Refusal},
-    rooms::{Room, names::look},
+    model::{Room, names::look},
     store::StateFile,
 };
 

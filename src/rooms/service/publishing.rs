@@ -10,13 +10,14 @@ use crate::{
     api::current::{Answer, Event, MessageId, Refusal},
     limits,
     mesh::{PublishError, RawMessage, message_id},
-    rooms::{
-        Content, Room,
-        clock::Timestamp,
+    model::{
+        Content, Room, Timestamp,
         cursor::Place,
+        post::{Origin, Post},
+    },
+    rooms::{
         envelope::{self, Body, Envelope},
         members::Members,
-        post::{Origin, Post},
     },
 };
 

@@ -10,13 +10,12 @@ use crate::{
         feed::{Delivery, Feed},
     },
     limits,
-    rooms::{
-        Room,
-        clock::Timestamp,
+    model::{
+        Keep, Reach, Room, Timestamp,
         cursor::{Cursor, Position, author_of},
-        history::{Entry, Keep, Reach},
         post::Origin,
     },
+    rooms::history::Entry,
 };
 
 impl Rooms {
@@ -114,7 +113,7 @@ impl Rooms {
             if work > limits::FEED_PASSED || queue.is_fed() {
                 return;
             }
-            if feed.wants(entry)
+            if feed.wants(entry.author(), entry.time, entry.turn)
                 && let Some((number, origin)) = entry.turn
                 && let Some(mut post) = recall_post(&self.private, room, entry, origin)
             {

@@ -9,11 +9,13 @@ use crate::{
     limits,
     mesh::message_id,
     metrics::Recall,
+    model::{
+        Room, Timestamp,
+        post::{Origin, Post, Turn},
+    },
     protocols::StreamEvent,
     rooms::{
-        Room,
         authors::AuthorRates,
-        clock::Timestamp,
         envelope::{self, OpenError},
         history::{
             Pass,
@@ -22,7 +24,6 @@ use crate::{
             sync::Hello,
             window::{Terms, Window},
         },
-        post::{Origin, Post, Turn},
         private::Source,
     },
 };

@@ -18,13 +18,11 @@ use crate::{
     config::current::Config,
     features, limits,
     mesh::message_id,
+    model::{Keep, Room, Timestamp, post::Origin},
     protocols::Streams,
     rooms::{
-        Room,
-        clock::Timestamp,
-        history::{Disk, Exchanges, History, Keep, Key, disk::Saved, service::delay},
+        history::{Disk, Exchanges, History, Key, disk::Saved, service::delay},
         known_names::KnownNames,
-        post::Origin,
         private::PrivateRooms,
     },
 };

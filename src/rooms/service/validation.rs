@@ -10,13 +10,15 @@ use crate::{
     features, limits,
     mesh::RawMessage,
     metrics::Validation,
-    rooms::{
+    model::{
         Content, Room,
         cursor::Place,
+        post::{Origin, Post},
+    },
+    rooms::{
         envelope::{Body, Envelope, OpenError, Unverified},
         members::Sign,
         plain,
-        post::{Origin, Post},
         private::Source,
         replay::{Arrival, Freshness},
     },

@@ -1,7 +1,7 @@
 //! Rooms that this node is in only for as long as a client is connected.
 
 use super::{Context, Rooms};
-use crate::{api::current::Refusal, rooms::Room};
+use crate::{api::current::Refusal, model::Room};
 
 impl Rooms {
     /// Joins a room for as long as a client is connected.

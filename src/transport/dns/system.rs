@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{limits, transport::address::Endpoint};
+use crate::{limits, net::address::Endpoint};
 
 /// The settings for the lookup of one name.
 #[derive(Debug, PartialEq, Eq)]

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::SystemTime};
 use futures::future::{BoxFuture, ready};
 use libp2p::{Multiaddr, identity::Keypair};
 
-use super::{Authenticated, BuildError, Side, TransportSet, handshakes::Handshakes, unread::Budget};
+use super::{Authenticated, BuildError, Side, TransportSet, handshakes::Handshakes};
+use crate::unread::Budget;
 
 pub enum Datagrams {}
 

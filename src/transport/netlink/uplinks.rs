@@ -10,7 +10,7 @@ use super::{
     routes::{AF_INET, ROUTE_GROUPS, RTA_OIF, RTM_GETROUTE, RTM_NEWROUTE, default_route},
     socket::{Subscription, collect},
 };
-use crate::{discovery::scope::Prefix, limits};
+use crate::{limits, net::scope::Prefix};
 
 // linux/rtnetlink.h.
 /// `RTNLGRP_LINK` and `RTNLGRP_ND_USEROPT`.

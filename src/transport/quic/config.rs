@@ -19,10 +19,7 @@ use ring::{
 };
 
 use super::{Error, WebTransport, tls, webtransport};
-use crate::{
-    limits,
-    transport::{handshakes::Handshakes, unread::Budget},
-};
+use crate::{limits, transport::handshakes::Handshakes, unread::Budget};
 
 /// What all sockets of a transport share: the node's identity, and the limits of a connection.
 pub(super) struct Setup {

@@ -24,11 +24,9 @@ use super::{
 };
 use crate::{
     features, limits,
+    net::address::quic_multiaddr,
     timeout::io_timeout,
-    transport::{
-        address::quic_multiaddr,
-        unread::{Holder, Share},
-    },
+    unread::{Holder, Share},
 };
 
 /// A handshake in progress. Dropping it aborts the handshake.

@@ -15,11 +15,9 @@ use super::{
 };
 use crate::{
     limits,
+    net::address,
     timeout::timeout,
-    transport::{
-        address,
-        egress::{self, Egress},
-    },
+    transport::egress::{self, Egress},
 };
 
 /// The socket that a dial comes from.

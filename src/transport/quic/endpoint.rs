@@ -17,7 +17,7 @@ use super::{
     demux::Sockets,
     socket::Socket,
 };
-use crate::{flat::FlatMap, transport::unread::Budget};
+use crate::{flat::FlatMap, unread::Budget};
 
 /// A socket and its connections.
 ///

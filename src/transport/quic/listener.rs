@@ -7,9 +7,9 @@ use std::{
 use libp2p::Multiaddr;
 
 use super::{Connecting, Error, endpoint::Lease};
-use crate::transport::{
-    address::quic_multiaddr,
-    listeners::{Incoming, Listen},
+use crate::{
+    net::address::quic_multiaddr,
+    transport::listeners::{Incoming, Listen},
 };
 
 /// Dropping it ends the listener, but not the connections.

@@ -4,7 +4,7 @@ use async_io::Async;
 use warren_timer::Delay;
 
 use super::{Error, Stream, socket};
-use crate::transport::address::Endpoint;
+use crate::net::address::Endpoint;
 
 /// Connects to `target`, from `local_port` if that is possible.
 ///

@@ -17,8 +17,8 @@ use warren_timer::Delay;
 use super::{Error, Stream, socket};
 use crate::{
     limits,
+    net::address::tcp_multiaddr,
     transport::{
-        address::tcp_multiaddr,
         egress::{self, Exit},
         handshakes::Handshakes,
         listeners::{Incoming, Listen},

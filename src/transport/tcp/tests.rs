@@ -12,7 +12,7 @@ use libp2p::{Transport as _, core::Endpoint as Role, multiaddr::Protocol};
 use socket2::{Domain, Socket, Type};
 
 use super::*;
-use crate::transport::{address, interfaces::AddressChange};
+use crate::{net::address, transport::interfaces::AddressChange};
 
 const NEW: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::New };
 const REUSE: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::Reuse };

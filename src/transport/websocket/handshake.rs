@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use httparse::{EMPTY_HEADER, Header, Status};
 use sha1::{Digest, Sha1};
 
-use crate::{base64, discovery::scope, limits};
+use crate::{base64, limits, net::scope};
 
 const UPGRADE: &str = "Upgrade: websocket\r\nConnection: Upgrade\r\n";
 

@@ -6,7 +6,7 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 
 use crate::{
     features,
-    transport::address::{Endpoint, needs_zone},
+    net::address::{Endpoint, needs_zone},
 };
 
 /// An address of this machine on an interface, with its prefix length.

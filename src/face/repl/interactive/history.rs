@@ -9,7 +9,7 @@ use std::{
 
 use rustix::fs::OFlags;
 
-use crate::{files, limits, rooms::Invitation};
+use crate::{files, limits, model::Invitation};
 
 /// The path of the file. `former`: its path in 0.2, which `--history` may name as a directory. A file there is renamed; if
 /// that fails, as on a read-only disk, it is used where it is.

@@ -13,7 +13,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    discovery::scope::Networks,
+    net::scope::Networks,
     transport::{self, TransportSet},
 };
 

@@ -16,11 +16,16 @@ use super::{
     execute, initiate, respond,
 };
 use crate::{
-    discovery::scope,
+    api::quic_addr,
     flat::FlatMap,
     limits,
     metrics::{Metrics, PunchMethod, PunchOutcome},
-    nat::{Action, View, stun::verdict::Verdict},
+    nat::{
+        Action, View,
+        hole_punch::HolePunch,
+        stun::{self, verdict::Verdict},
+    },
+    net::scope,
     protocols::{Protocol, StreamEvent, Streams},
     relay::attestation,
     transport::Datagrams,
@@ -51,6 +56,21 @@ pub struct Punched {
     /// The peer's address, if the plan was a search.
     searched: Option<Ipv4Addr>,
     datagrams: Datagrams,
+}
+
+impl HolePunch {
+    /// STUN has found an address of this node, or the kind of its NAT.
+    pub(crate) fn on_stun(&mut self, event: &stun::Event, view: &View<'_>) {
+        match event {
+            stun::Event::External { addr, .. } => self.on_observed(quic_addr(*addr)),
+            stun::Event::Expired { addr, .. } => self.on_expired(&quic_addr(*addr)),
+            stun::Event::Verdict(verdict) if verdict.family == stun::Family::V4 => {
+                self.udp.on_nat(verdict, view);
+                self.resume(view.now);
+            }
+            stun::Event::Verdict(_) => {}
+        }
+    }
 }
 
 impl UdpPunch {

@@ -8,8 +8,8 @@ use std::{
 
 use super::targets::Lookup;
 use crate::{
-    api::{Health, HostError, HostKind, NamedHost},
     metrics::DialOutcome,
+    named_hosts::{Health, HostError, HostKind, NamedHost},
     nat::stun::{ServerName, client::ServerFailure},
 };
 
@@ -106,7 +106,7 @@ impl NamedServers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::HostState;
+    use crate::named_hosts::HostState;
 
     #[test]
     fn a_server_is_up_if_one_of_its_addresses_answers() {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{files::TestDir, rooms::history::Keep};
+use crate::{files::TestDir, model::Keep};
 
 fn message(n: usize) -> Stored {
     (format!("room{}", n % 2).parse().expect("a room"), format!("message {n}").into_bytes().into())

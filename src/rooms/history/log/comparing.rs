@@ -3,7 +3,8 @@
 use super::{Entry, History, shares::Measure, size};
 use crate::{
     limits,
-    rooms::{Room, clock::Timestamp, history::window::Window},
+    model::{Room, Timestamp},
+    rooms::history::window::Window,
 };
 
 /// What a member compares with another one.

@@ -3,7 +3,7 @@
 //! A log drops them. Members with different budgets both leave them out for the smaller one, and so compare the same messages.
 
 use super::{Author, Log, size};
-use crate::{flat::FlatMap, limits, rooms::clock::Timestamp};
+use crate::{flat::FlatMap, limits, model::Timestamp};
 
 /// What counts against a budget.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::{Ended, Exchanges, Offer};
-use crate::{protocols::Caller, rooms::Room};
+use crate::{model::Room, protocols::Caller};
 
 /// An exchange that this node begins. It is to end when the channel closes.
 pub(crate) type Begun = (Ended, Offer, Receiver<()>);

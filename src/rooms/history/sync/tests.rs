@@ -5,10 +5,10 @@ use proptest::prelude::*;
 use prost::Message as _;
 
 use super::{
-    super::log::{History, Keep, Key},
+    super::log::{History, Key},
     *,
 };
-use crate::api::MessageId;
+use crate::{api::MessageId, model::Keep};
 
 const NOON: u64 = 1_790_000_000_000;
 const KEEP: Keep = Keep { age: Duration::from_secs(3600), bytes: 64 << 20 };

@@ -9,12 +9,10 @@ use sha2::{Digest, Sha256};
 use super::{Access, Known, PrivateRooms};
 use crate::{
     limits,
+    model::Room,
     protocols::{Caller, StreamEvent, frame},
     rate_limit::{self, Rate},
-    rooms::{
-        Room,
-        private::{RoomId, keys::random, notice::Revision},
-    },
+    rooms::private::{RoomId, keys::random, notice::Revision},
     timeout::io_timeout,
 };
 

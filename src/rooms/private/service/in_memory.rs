@@ -48,8 +48,8 @@ mod tests {
         cli::current::NodeOptions,
         config::current::Config,
         limits,
+        model::{Role, Room, Timestamp},
         protocols::{Streams, streams::Behaviour},
-        rooms::{Role, Room, clock::Timestamp},
     };
 
     fn node() -> PrivateRooms {

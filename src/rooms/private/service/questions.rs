@@ -13,8 +13,8 @@ use libp2p::PeerId;
 use crate::{
     flat::FlatMap,
     limits,
+    model::Room,
     rate_limit::{Bucket, Rate},
-    rooms::Room,
 };
 
 /// Of the questions to one peer.

@@ -5,7 +5,7 @@ use crate::{
     config::current::{Config, IdentitySource},
     files,
     flat::FlatMap,
-    rooms::Room,
+    model::Room,
     store::{self, StateFile},
 };
 

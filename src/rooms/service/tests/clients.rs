@@ -10,10 +10,8 @@ use crate::{
         event_bus::{EventReader, Item},
     },
     limits,
-    rooms::{
-        Content, Data,
-        series::{Position, Value},
-    },
+    model::{Content, Data},
+    rooms::series::{Position, Value},
 };
 
 pub(super) const SPEAKER: u32 = 1;

@@ -12,7 +12,7 @@ use super::{
     node::{Node, Socket},
     pipe::{Shared, Stream},
 };
-use crate::{limits, rooms::Room};
+use crate::{limits, model::Room};
 
 /// 2090: a node's clock does not go back behind the real time at which it was made.
 pub(super) const EPOCH_MS: u64 = 3_786_912_000_000;
@@ -206,8 +206,8 @@ impl Network {
         }
     }
 
-    fn invitation(&mut self) -> crate::rooms::private::Secret {
-        let role = Some(crate::rooms::Role::Member);
+    fn invitation(&mut self) -> crate::model::Secret {
+        let role = Some(crate::model::Role::Member);
         let secret = self.machines[0].node.in_rooms(|rooms, cx| rooms.invite_to(&room(), role, cx));
         secret.expect("it is the owner").expect("a private room")
     }

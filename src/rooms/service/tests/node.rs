@@ -20,10 +20,10 @@ use crate::{
     limits,
     mesh::{Action, Router},
     metrics::Metrics,
+    model::Keep,
     protocols::{Streams, streams::Behaviour},
     rooms::{
         history::{
-            Keep,
             exchange::{self, Ended},
             sync::Hello,
         },

@@ -7,7 +7,10 @@ use super::{
     network::{Network, room},
     story::{Setting, Story},
 };
-use crate::rooms::{clock::Timestamp, post::Origin, service::confidential::recall_post};
+use crate::{
+    model::{Timestamp, post::Origin},
+    rooms::service::confidential::recall_post,
+};
 
 /// Author and index.
 type Lines = BTreeSet<(usize, usize)>;

@@ -23,9 +23,9 @@ use crate::{
     rate_limit::Bucket,
     transport::{
         STREAM_PACE,
-        unread::Share,
         waiting::{wait, wake},
     },
+    unread::Share,
 };
 
 /// The error code of every end without an error.

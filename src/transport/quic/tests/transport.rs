@@ -16,7 +16,7 @@ use libp2p::{
 use warren_timer::Delay;
 
 use super::super::{Connection, DatagramKind, Driver, Error, Event, Stream, Transport};
-use crate::transport::{address, interfaces::AddressChange};
+use crate::{net::address, transport::interfaces::AddressChange};
 
 const NEW: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::New };
 const REUSE: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::Reuse };

@@ -12,7 +12,7 @@ use rustls::{
 };
 
 use super::super::{Stream, Transport};
-use crate::{limits, transport::address::Endpoint};
+use crate::{limits, net::address::Endpoint};
 
 #[derive(Debug)]
 struct AnyServer;

@@ -20,10 +20,8 @@ use libp2p::{
 use super::WebTransport;
 use crate::{
     limits,
-    transport::{
-        address::quic_multiaddr,
-        quic::{Connection, Stream},
-    },
+    net::address::quic_multiaddr,
+    transport::quic::{Connection, Stream},
 };
 
 /// Each stream begins with the signal 0x41 and the session's ID. That is the ID of the request's stream, the first one.

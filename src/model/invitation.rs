@@ -10,7 +10,7 @@ use std::{fmt, str::FromStr};
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
 pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
-use super::{NameError, Room, private::Secret};
+use super::{NameError, Room, Secret};
 use crate::{
     base64::{decode_url, encode_url},
     limits,

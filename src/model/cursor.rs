@@ -11,7 +11,7 @@ use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 
-use super::clock::Timestamp;
+use super::Timestamp;
 use crate::{flat::FlatMap, limits};
 
 /// 62 bits of a peer ID, too many to find a second key with them. The lowest two are 0, for users to tell classes apart.

@@ -1,21 +1,14 @@
 //! The state directory belongs to the node that holds the lock of the key in it.
 
-use std::{
-    fs,
-    os::fd::AsFd,
-    path::Path,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fs, time::Duration};
 
 use libp2p::identity::Keypair;
-use rustix::{fs::FlockOperation, io::Errno};
 
 use crate::{
     config::current::{Config, IdentitySource, Kept},
     files,
     identity::{self, IdentityError},
-    limits,
+    store::{self, InUse},
 };
 
 /// Why a node has no key.
@@ -24,9 +17,6 @@ pub(crate) enum NoKey {
     /// Another node holds the lock of this file.
     InUse(String),
 }
-
-/// Another process holds a lock.
-pub(crate) struct InUse;
 
 /// Returns the node's key and its lock, which keeps a second node from using the same identity and files: each of them would lose
 /// half of its peers to the other. `patience`: how long another node may take to release the lock.
@@ -50,7 +40,7 @@ pub(crate) fn open_directory(
         IdentitySource::File(path) => (path, true),
         IdentitySource::State(path) => (path, false),
     };
-    match identity::load_or_create(path, identity::generate).map(|key| (key, lock(path, patience))) {
+    match identity::load_or_create(path, identity::generate).map(|key| (key, store::lock(path, patience))) {
         Ok((key, Ok(lock))) => {
             files::remove_leftovers(path);
             if let Some(kept) = &config.kept {
@@ -77,19 +67,5 @@ pub(crate) fn open_directory(
 
 fn remove_leftovers(kept: &Kept) {
     kept.all().into_iter().for_each(|path| files::remove_leftovers(path));
-    files::remove_leftovers(&super::with_suffix(&kept.private_rooms, ".names"));
-}
-
-/// Locks a file or a directory until the result is dropped. A file system without locks is not an error.
-pub(crate) fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
-    let Ok(file) = fs::File::open(path) else { return Ok(None) };
-    let began = Instant::now();
-    while rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
-    {
-        if began.elapsed() >= patience {
-            return Err(InUse);
-        }
-        thread::sleep(limits::CONTROL_LOCK);
-    }
-    Ok(Some(file))
+    files::remove_leftovers(&store::with_suffix(&kept.private_rooms, ".names"));
 }

@@ -2,13 +2,7 @@
 
 use libp2p::PeerId;
 
-use super::{
-    Content, Nick,
-    clock::Timestamp,
-    cursor::Place,
-    envelope::{Body, Envelope},
-};
-use crate::api::current::{Message, MessageId};
+use super::{Message, Nick, Timestamp, cursor::Place};
 
 /// A message, or only the news of how far its author has counted.
 #[derive(Clone, Debug)]
@@ -53,18 +47,6 @@ pub(crate) struct Turn {
 }
 
 impl Post {
-    pub(crate) fn new(envelope: Envelope, place: Place, id: MessageId, origin: Origin) -> Self {
-        let Envelope { author, room, nick, time, body } = envelope;
-        let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
-        let mut post = Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye };
-        if let Body::Said(content) = body {
-            post.lines = lines_of(&content);
-            let (author, nick) = (Some(author), post.nick.clone());
-            post.message = Some(Box::new(Message { room, author, nick, content, time_ms: time.ms(), id }));
-        }
-        post
-    }
-
     pub(crate) fn is_earlier(&self) -> bool {
         self.origin == Origin::Earlier
     }
@@ -82,9 +64,4 @@ impl From<Post> for Turn {
     fn from(post: Post) -> Self {
         Turn { post, gap: 0, previous: Place::default(), is_late: false }
     }
-}
-
-/// How many numbers it takes.
-fn lines_of(content: &Content) -> u32 {
-    content.data().map_or(1, |data| data.values().count().max(1) as u32)
 }

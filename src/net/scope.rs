@@ -15,7 +15,7 @@ use std::{
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
-use crate::transport::address::Host;
+use super::address::Host;
 
 /// A network: an address and the number of its leading bits that are significant, such as `10.1.0.0/16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

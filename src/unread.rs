@@ -15,7 +15,7 @@ use std::{
 use crate::{limits, shares};
 
 /// A connection with unread bytes.
-pub(super) trait Holder: Send + Sync {
+pub(crate) trait Holder: Send + Sync {
     /// The IP address that the bytes come from: for a circuit that of the relay.
     fn origin(&self) -> IpAddr;
 
@@ -27,25 +27,25 @@ pub(super) trait Holder: Send + Sync {
 }
 
 /// The part of a budget that one connection uses.
-pub(super) struct Share {
+pub(crate) struct Share {
     budget: Arc<Budget>,
     bytes: AtomicUsize,
 }
 
 impl Share {
-    pub(super) fn new(budget: Arc<Budget>) -> Self {
+    pub(crate) fn new(budget: Arc<Budget>) -> Self {
         Share { budget, bytes: AtomicUsize::new(0) }
     }
 
-    pub(super) fn budget(&self) -> &Budget {
+    pub(crate) fn budget(&self) -> &Budget {
         &self.budget
     }
 
-    pub(super) fn get(&self) -> usize {
+    pub(crate) fn get(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set(&self, bytes: usize) {
+    pub(crate) fn set(&self, bytes: usize) {
         let before = self.bytes.swap(bytes, Ordering::Relaxed);
         // Addition wraps, so this also subtracts.
         self.budget.sum.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
@@ -68,7 +68,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(super) fn new(most: usize) -> Arc<Self> {
+    pub(crate) fn new(most: usize) -> Arc<Self> {
         Arc::new(Budget {
             least: most,
             most: AtomicUsize::new(most),
@@ -84,19 +84,19 @@ impl Budget {
     }
 
     /// Adds a connection. It is forgotten when it is dropped.
-    pub(super) fn add(&self, holder: Weak<dyn Holder>) {
+    pub(crate) fn add(&self, holder: Weak<dyn Holder>) {
         let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
         holders.retain(|holder| holder.strong_count() > 0);
         holders.push(holder);
     }
 
     /// Whether half of the budget is used: peers are promised less than usual.
-    pub(super) fn is_crowded(&self) -> bool {
+    pub(crate) fn is_crowded(&self) -> bool {
         self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) / 2
     }
 
     /// Ends streams until the budget suffices. The caller must not hold the lock of a connection.
-    pub(super) fn enforce(&self) {
+    pub(crate) fn enforce(&self) {
         while self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) {
             let holders = self.holders();
             let sizes = holders.iter().map(|holder| (holder, Some(holder.origin()), holder.unread()));

@@ -31,6 +31,19 @@ pub enum PeerNameError {
     Several(Nick, String),
 }
 
+/// Why a peer is not muted, or still is.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MuteError {
+    #[error("{0}")]
+    Name(#[from] PeerNameError),
+    #[error("{0} is this node itself")]
+    Itself(PeerId),
+    #[error("{most} peers are muted already; unmute one first", most = limits::MUTED)]
+    Full,
+    #[error("the peer '{0}' is not muted")]
+    NotMuted(String),
+}
+
 impl FromStr for PeerName {
     type Err = PeerNameError;
 
@@ -99,14 +112,14 @@ impl PeerName {
 
 /// The latest nicknames of a member, each with when it used it first. So a name stays taken when its member has another one.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UsedNames(Vec<(Look, u32)>);
+pub(crate) struct UsedNames(Vec<(Look, u32)>);
 
 /// A number for [`look`].
-pub(super) type Look = u64;
+pub(crate) type Look = u64;
 
 impl UsedNames {
     /// The member is called so now. `order`: of all changes of nicknames in the room.
-    pub(super) fn add(&mut self, nick: &Nick, order: u32) {
+    pub(crate) fn add(&mut self, nick: &Nick, order: u32) {
         let look = look_of(nick);
         let before = self.0.iter().position(|(other, _)| *other == look).map(|at| self.0.remove(at));
         if self.0.len() >= limits::NAMES_HELD {
@@ -116,12 +129,12 @@ impl UsedNames {
     }
 
     /// When the member used a name first. `None`: it did not.
-    pub(super) fn since(&self, look: Look) -> Option<u32> {
+    pub(crate) fn since(&self, look: Look) -> Option<u32> {
         self.0.iter().find(|(other, _)| *other == look).map(|(_, order)| *order)
     }
 }
 
-pub(super) fn look_of(nick: &Nick) -> Look {
+pub(crate) fn look_of(nick: &Nick) -> Look {
     let mut hasher = DefaultHasher::new();
     look(nick.as_str()).hash(&mut hasher);
     hasher.finish()
@@ -132,7 +145,7 @@ pub(super) fn look_of(nick: &Nick) -> Look {
 const TWINS: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβbεeηhιlκkμmνvοoρpτtυuχxılil1l|l0oøołl5s";
 
 /// How a nickname looks at a glance: two with the same look are taken for each other.
-pub(super) fn look(nick: &str) -> String {
+pub(crate) fn look(nick: &str) -> String {
     let mut look = String::with_capacity(nick.len());
     for c in nick.chars().filter(|c| !is_ignored(*c)).map(plain_form).map(lower_case) {
         let twin = TWINS.chars().step_by(2).position(|twin| twin == c);

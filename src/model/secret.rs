@@ -14,56 +14,59 @@ use std::{fmt, str::FromStr};
 
 use sha2::{Digest, Sha256};
 
-use super::{Role, keys::RoomId};
-use crate::{base64, limits, rooms::InvitationError};
+use super::{InvitationError, Role};
+use crate::{base64, limits};
 
 const BYTES: usize = 54;
 const OWNER_BYTES: usize = 14;
 
+/// A private room, for as long as it exists: a random number.
+pub type RoomId = [u8; 16];
+
 /// What opens a private room once.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret {
-    pub(super) role: Role,
+    pub(crate) role: Role,
     /// In seconds since 1970.
-    pub(super) issued: u32,
-    pub(super) room: RoomId,
-    pub(super) seed: Seed,
+    pub(crate) issued: u32,
+    pub(crate) room: RoomId,
+    pub(crate) seed: Seed,
     owner: [u8; OWNER_BYTES],
 }
 
 /// What the keys of an invitation follow from.
-pub(super) type Seed = [u8; 16];
+pub(crate) type Seed = [u8; 16];
 
 /// The part of an invitation that a node needs for as long as the room does not list it.
 #[derive(Clone, Copy)]
 pub struct Ticket {
-    pub(super) role: Role,
-    pub(super) seed: Seed,
+    pub(crate) role: Role,
+    pub(crate) seed: Seed,
 }
 
 impl Ticket {
-    pub(super) fn is_keeper(&self) -> bool {
+    pub(crate) fn is_keeper(&self) -> bool {
         self.role == Role::Keeper
     }
 }
 
 impl Secret {
-    pub(super) fn new(role: Role, issued: u32, room: RoomId, seed: Seed, owner: &[u8]) -> Self {
+    pub(crate) fn new(role: Role, issued: u32, room: RoomId, seed: Seed, owner: &[u8]) -> Self {
         Secret { role, issued, room, seed, owner: fingerprint(owner) }
     }
 
     /// Until when it admits, in seconds since 1970. 0: a keeper's does not expire.
-    pub(super) fn expires(&self) -> u32 {
+    pub(crate) fn expires(&self) -> u32 {
         let is_keeper = self.role == Role::Keeper;
         if is_keeper { 0 } else { self.issued.saturating_add(limits::INVITATION_AGE.as_secs() as u32) }
     }
 
-    pub(super) fn ticket(&self) -> Ticket {
+    pub(crate) fn ticket(&self) -> Ticket {
         Ticket { role: self.role, seed: self.seed }
     }
 
     /// Whether the owners' public key is the right one.
-    pub(super) fn is_of(&self, owner: &[u8]) -> bool {
+    pub(crate) fn is_of(&self, owner: &[u8]) -> bool {
         self.owner == fingerprint(owner)
     }
 }

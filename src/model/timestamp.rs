@@ -1,0 +1,80 @@
+//! The time of a message, by the hybrid logical clock of its author.
+
+use std::{
+    fmt,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+/// A time: 48 bits of milliseconds since 1970, and 16 bits that count within one millisecond.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct Timestamp(u64);
+
+/// A system clock before this (2026-11-01) has not been set since boot, because this program is newer. To be raised with each
+/// release.
+const PLAUSIBLE_MS: u64 = 1_793_491_200_000;
+
+/// A time after this (2100-01-01) is wrong. It is never followed, not even by a node whose clock was never set, which
+/// could not return from there.
+pub(crate) const LAST_PLAUSIBLE_MS: u64 = 4_102_444_800_000;
+
+impl Timestamp {
+    /// Later than all others.
+    pub(crate) const END: Self = Self(u64::MAX);
+
+    /// From its 64 bits on the wire.
+    pub const fn from_bits(bits: u64) -> Self {
+        Self(bits)
+    }
+
+    /// A timestamp at `ms` milliseconds since 1970.
+    pub const fn from_ms(ms: u64) -> Self {
+        Self(ms << 16)
+    }
+
+    /// The time of a system clock. One that is beyond all plausible times counts as one that was never set.
+    pub(crate) fn from_wall(wall: SystemTime) -> Self {
+        let ms = wall.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
+        Self::from_ms(if ms > LAST_PLAUSIBLE_MS { 0 } else { ms })
+    }
+
+    /// The 64 bits on the wire.
+    pub const fn bits(self) -> u64 {
+        self.0
+    }
+
+    /// Milliseconds since 1970, by the author's clock.
+    pub const fn ms(self) -> u64 {
+        self.0 >> 16
+    }
+
+    /// This timestamp, `by` later.
+    pub fn ahead(self, by: Duration) -> Self {
+        Self(self.0.saturating_add((by.as_millis() as u64) << 16))
+    }
+
+    /// The last timestamp before this one.
+    pub fn previous(self) -> Self {
+        Self(self.0.saturating_sub(1))
+    }
+
+    /// This timestamp, `by` earlier.
+    pub fn back(self, by: Duration) -> Self {
+        Self(self.0.saturating_sub((by.as_millis() as u64) << 16))
+    }
+
+    /// Whether the two are at most `within` apart.
+    pub fn is_near(self, other: Self, within: Duration) -> bool {
+        self.max(other) <= self.min(other).ahead(within)
+    }
+
+    /// Whether a clock that shows this has been set.
+    pub(crate) fn is_plausible(self) -> bool {
+        (PLAUSIBLE_MS..=LAST_PLAUSIBLE_MS).contains(&self.ms())
+    }
+}
+
+impl fmt::Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.ms(), self.0 & 0xffff)
+    }
+}
