@@ -16,6 +16,21 @@ pub mod pruning;
 pub mod same_key;
 pub mod table;
 
+use std::path::Path;
+
+use self::access::AccessLists;
 pub use self::manager::Connections;
 #[doc(hidden)]
 pub use crate::net::peer_of;
+use crate::net::scope::Prefix;
+
+/// What the operator sets for the connections of a node.
+pub(crate) struct Settings<'a> {
+    pub(crate) access: AccessLists,
+    /// Local networks in addition to those of the interfaces.
+    pub(crate) lan: &'a [Prefix],
+    /// Dial only the peers that the operator named.
+    pub(crate) is_static: bool,
+    /// Where the address book is kept.
+    pub(crate) book_file: Option<&'a Path>,
+}

@@ -33,7 +33,7 @@ use self::{
 };
 use crate::{
     api::{NatSummary, Reachability},
-    config::current::Config,
+    config::ServerName,
     connections::table::ConnectionTable,
     metrics::Metrics,
     net::{
@@ -42,8 +42,24 @@ use crate::{
     },
     protocols::Streams,
     sort,
-    transport::{Side, egress},
+    transport::{Side, TransportSet, egress},
 };
+
+/// What the operator sets for NAT traversal.
+pub(crate) struct Settings<'a> {
+    pub(crate) listen: &'a [Multiaddr],
+    /// Addresses at which the operator says that peers reach this node.
+    pub(crate) external: &'a [Multiaddr],
+    pub(crate) transports: TransportSet,
+    /// The node is a relay, and serves STUN.
+    pub(crate) is_relay: bool,
+    /// Request port mappings from the router.
+    pub(crate) portmap: bool,
+    pub(crate) stun_servers: &'a [ServerName],
+    /// An uplink works if it reaches one of these, or of the bootstrap peers.
+    pub(crate) relays: &'a [(PeerId, Multiaddr)],
+    pub(crate) bootstrap: &'a [Multiaddr],
+}
 
 /// What NAT traversal reads of the rest of the node.
 pub struct View<'a> {
@@ -100,14 +116,19 @@ pub enum Event {
 
 impl Traversal {
     /// `side`: what arrives at the sockets of QUIC beside QUIC, if this node has such.
-    pub(crate) fn from_config(config: &Config, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
+    pub(crate) fn from_settings(
+        settings: &Settings<'_>,
+        key: &Keypair,
+        side: Option<Side>,
+        streams: &Streams,
+    ) -> Self {
         let (stun, punch) = Side::split(side);
         Traversal {
-            stun: StunService::from_config(config, stun, streams),
-            port_mapping: PortMapping::from_config(config, streams),
-            autonat: AutoNat::from_config(config, key, streams),
+            stun: StunService::from_settings(settings, stun, streams),
+            port_mapping: PortMapping::from_settings(settings, streams),
+            autonat: AutoNat::from_settings(settings, key, streams),
             hole_punch: HolePunch::new(streams, punch),
-            uplinks: Uplinks::from_config(config),
+            uplinks: Uplinks::from_settings(settings),
         }
     }
 

@@ -17,6 +17,7 @@ mod listening;
 mod membership;
 mod reload;
 mod remote;
+pub(crate) mod settings;
 mod shutdown;
 #[cfg(feature = "metrics")]
 mod snapshot;
@@ -193,25 +194,43 @@ impl Node {
         let nick = config.nick.clone().unwrap_or_else(|| nick_of(&local));
         let event_bus = EventBus::default();
         let (handle, inbox) = Handle::new(event_bus.clone());
-        let now = Instant::now();
+        let (kept, now) = (config.kept.as_ref(), Instant::now());
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
             browsers,
-            connections: Connections::from_config(
-                config,
+            connections: Connections::from_settings(
+                settings::connections(config),
                 local,
                 others(&config.bootstrap, local),
                 &streams,
                 now,
             ),
-            rooms: Rooms::from_config(config, &key, nick, &streams, event_bus.clone(), now),
-            mail: Mail::new(config, &key, &streams, &event_bus),
-            traversal: Traversal::from_config(config, &key, side, &streams),
-            transfers: Transfers::new(config, &streams, &event_bus),
+            rooms: Rooms::from_settings(
+                &settings::rooms(config),
+                &key,
+                nick,
+                &streams,
+                event_bus.clone(),
+                now,
+            ),
+            mail: Mail::new(
+                &config.mail,
+                kept.map(|kept| &*kept.mail),
+                config.stdin,
+                &key,
+                &streams,
+                &event_bus,
+            ),
+            traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
+            transfers: Transfers::new(
+                kept.map(|kept| [&*kept.transfers, &*kept.files]),
+                &streams,
+                &event_bus,
+            ),
             dht: Dht::new(),
             attestor: Attestor::new(&streams, config.is_relay),
-            tunnels: Tunnels::new(config, local, &streams),
+            tunnels: Tunnels::new(&config.tunnels, local, &streams),
             reloads: Reloads::new(config),
             exposure: Exposure {
                 is_relay: config.is_relay,
@@ -246,7 +265,7 @@ impl Node {
         for room in &config.rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
-        self.transfers.configure(config, &self.rooms);
+        self.transfers.configure(&config.file_rules, &self.rooms);
         Ok(())
     }
 

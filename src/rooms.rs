@@ -19,10 +19,11 @@ pub mod private;
 pub mod replay;
 pub mod series;
 mod service;
+mod settings;
 mod weak_key;
 
-pub(crate) use self::service::Stored;
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
+pub(crate) use self::{service::Stored, settings::Settings};
 #[doc(hidden)]
 pub use crate::model::{
     Content, Data, Invitation, InvitationError, Keep, MuteError, NameError, Nick, Pattern, PeerName,

@@ -2,7 +2,7 @@
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
-use crate::{config::current::Config, features, flat::FlatSet, net::peer_of};
+use crate::{features, flat::FlatSet, net::peer_of};
 
 /// The lists of the operator. Without any, every peer may connect.
 #[derive(Clone, Debug, Default)]
@@ -17,16 +17,22 @@ pub struct AccessLists {
 }
 
 impl AccessLists {
-    pub(crate) fn from_config(config: &Config) -> Self {
+    /// The operator has named the bootstrap peers and relays, so these may connect, too.
+    pub(crate) fn from_lists(
+        allow: &[PeerId],
+        deny: &[PeerId],
+        bootstrap: &[Multiaddr],
+        relays: &[(PeerId, Multiaddr)],
+    ) -> Self {
         if !features::MODERATION.is_built {
             return AccessLists::default();
         }
-        let relays = config.relays.iter().map(|(peer, _)| *peer);
-        let unknown = config.bootstrap.iter().filter(|addr| peer_of(addr).is_none());
+        let relays = relays.iter().map(|(peer, _)| *peer);
+        let unknown = bootstrap.iter().filter(|addr| peer_of(addr).is_none());
         AccessLists {
-            allowed: config.allow.iter().copied().collect(),
-            denied: config.deny.iter().copied().collect(),
-            named: config.bootstrap.iter().filter_map(peer_of).chain(relays).collect(),
+            allowed: allow.iter().copied().collect(),
+            denied: deny.iter().copied().collect(),
+            named: bootstrap.iter().filter_map(peer_of).chain(relays).collect(),
             places: unknown.map(|addr| (addr.clone(), None)).collect(),
         }
     }
@@ -68,7 +74,7 @@ impl AccessLists {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli;
+    use crate::{cli, config::current::Config};
 
     fn access(options: &[(&str, String)]) -> AccessLists {
         let mut run = cli::current::NodeOptions::default();
@@ -81,7 +87,8 @@ mod tests {
             };
             list.push(value.clone());
         }
-        AccessLists::from_config(&Config::new(run).expect("valid"))
+        let config = Config::new(run).expect("valid");
+        AccessLists::from_lists(&config.allow, &config.deny, &config.bootstrap, &config.relays)
     }
 
     #[test]

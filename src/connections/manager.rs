@@ -18,7 +18,7 @@ use libp2p::{
 use smol::future;
 
 use super::{
-    access::AccessLists,
+    Settings,
     address_book::{Book, Source, store::Store},
     bootstrap::BootstrapPeers,
     candidates::{Candidates, ConnectionView},
@@ -27,7 +27,6 @@ use super::{
     table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
 };
 use crate::{
-    config::current::Config,
     discovery::hearsay::Hearsay,
     limits,
     model::Room,
@@ -200,16 +199,16 @@ impl ConnectionView for View<'_> {
 
 impl Connections {
     /// Begins with the address book of an earlier run. `bootstrap`: the operator's peers, without this node.
-    pub(crate) fn from_config(
-        config: &Config,
+    pub(crate) fn from_settings(
+        settings: Settings<'_>,
         local: PeerId,
         bootstrap: impl Iterator<Item = Multiaddr>,
         streams: &Streams,
         now: Instant,
     ) -> Self {
         let mut book = Book::new(local);
-        book.set_access(AccessLists::from_config(config));
-        let (store, peers) = Store::from_config(config, &mut book, now);
+        book.set_access(settings.access);
+        let (store, peers) = Store::load(settings.book_file, &mut book, now);
         Connections {
             local,
             table: ConnectionTable::default(),
@@ -218,10 +217,10 @@ impl Connections {
             bootstraps: BootstrapPeers::new(bootstrap, now),
             candidates: Candidates::new(peers),
             hearsay: Hearsay::default(),
-            lan: config.lan.clone(),
-            is_static: config.no_discovery,
+            lan: settings.lan.to_vec(),
+            is_static: settings.is_static,
             dialing: Dialing::new(),
-            due: (!config.no_discovery).then_some(now),
+            due: (!settings.is_static).then_some(now),
             prune_due: now + limits::UNUSED_PEER,
             checks: Checks::new(streams),
             network: NetworkWatch::start(),

@@ -1,13 +1,13 @@
 //! Replaces messages to one peer in a build without them.
 
-use std::time::Instant;
+use std::{path::Path, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{PeerId, identity::Keypair};
 
 use crate::{
     api::current::{Answer, Command, Direct, EventBus, MailCommand, Refusal},
-    config::current::Config,
+    config::MailConfig,
     connections::Connections,
     features,
     model::PeerName,
@@ -21,7 +21,14 @@ pub(crate) struct Mail;
 pub(crate) struct Input;
 
 impl Mail {
-    pub(crate) fn new(_: &Config, _: &Keypair, _: &Streams, _: &EventBus) -> Self {
+    pub(crate) fn new(
+        _: &MailConfig,
+        _: Option<&Path>,
+        _: bool,
+        _: &Keypair,
+        _: &Streams,
+        _: &EventBus,
+    ) -> Self {
         Mail
     }
 

@@ -3,7 +3,7 @@
 mod receiving;
 mod sending;
 
-use std::{io, pin::Pin, time::Instant};
+use std::{io, path::Path, pin::Pin, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Stream, identity::Keypair};
@@ -22,7 +22,7 @@ use crate::{
         Answer, Command, Direct, Event, EventBus, FileCommand, MailCommand, MailEvent, MailState, Refusal,
         TunnelCommand,
     },
-    config::current::{Config, MailConfig},
+    config::MailConfig,
     connections::Connections,
     flat::FlatMap,
     limits,
@@ -97,15 +97,22 @@ pub(crate) enum Input {
 }
 
 impl Mail {
-    pub(crate) fn new(config: &Config, key: &Keypair, streams: &Streams, event_bus: &EventBus) -> Self {
+    /// `file`: where letters and contacts are kept.
+    pub(crate) fn new(
+        config: &MailConfig,
+        file: Option<&Path>,
+        is_attended: bool,
+        key: &Keypair,
+        streams: &Streams,
+        event_bus: &EventBus,
+    ) -> Self {
         let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
         let mut contacts = Contacts::default();
-        let journal =
-            Journal::open(config.kept.as_ref().map(|kept| kept.mail.as_path()), &mut store, &mut contacts);
+        let journal = Journal::open(file, &mut store, &mut contacts);
         Mail {
             key: key.clone(),
-            config: config.mail.clone(),
-            is_attended: config.stdin,
+            config: config.clone(),
+            is_attended,
             store,
             contacts,
             journal,
@@ -116,7 +123,7 @@ impl Mail {
             attempt: 0,
             paces: MailRates::default(),
             due: Some(Instant::now()),
-            protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.mail.is_off),
+            protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.is_off),
             streams: streams.clone(),
             event_bus: event_bus.clone(),
         }

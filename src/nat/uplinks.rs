@@ -20,8 +20,8 @@ use warren_timer::Delay;
 use self::probe::{Examination, ProbeTarget};
 use crate::{
     api::{UplinkInfo, UplinkState, quic_addr},
-    config::current::Config,
     limits,
+    nat::Settings,
     net::scope,
     transport::{
         egress::{self, Egress, Exit, Table},
@@ -78,10 +78,10 @@ pub struct UplinkChange {
 
 impl Uplinks {
     /// `None`: the operator has chosen the addresses of the node, and with them its egress.
-    pub(crate) fn from_config(config: &Config) -> Option<Self> {
+    pub(crate) fn from_settings(settings: &Settings<'_>) -> Option<Self> {
         let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
-        let mut uplinks = (egress::IS_BUILT && config.listen.iter().any(is_any)).then(Self::start)?;
-        uplinks.reconfigure(config);
+        let mut uplinks = (egress::IS_BUILT && settings.listen.iter().any(is_any)).then(Self::start)?;
+        uplinks.reconfigure(settings);
         Some(uplinks)
     }
 
@@ -108,9 +108,9 @@ impl Uplinks {
         uplinks
     }
 
-    pub(crate) fn reconfigure(&mut self, config: &Config) {
-        let mut named: Vec<_> = config.relays.iter().map(|(_, addr)| addr.clone()).collect();
-        named.extend_from_slice(&config.bootstrap);
+    pub(crate) fn reconfigure(&mut self, settings: &Settings<'_>) {
+        let mut named: Vec<_> = settings.relays.iter().map(|(_, addr)| addr.clone()).collect();
+        named.extend_from_slice(settings.bootstrap);
         if named != self.named {
             self.named = named;
             self.targets.clear();

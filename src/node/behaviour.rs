@@ -17,7 +17,7 @@ use crate::discovery::kad;
 use crate::discovery::mdns;
 use crate::{
     config::current::Config,
-    connections::{self, access::AccessLists, admission::Admission, table::AGENT},
+    connections::{self, admission::Admission, table::AGENT},
     features, limits, mesh,
     net::scope::Networks,
     protocols::streams,
@@ -74,7 +74,7 @@ impl Behaviour {
             handshakes.set_web_origins(&config.web_origins);
         }
         let mut admission = Admission::new(handshakes.clone(), most_connections(config));
-        admission.set_access(AccessLists::from_config(config));
+        admission.set_access(super::settings::access(config));
         Self {
             admission,
             mesh: mesh::Behaviour::new(config.plain),

@@ -6,11 +6,10 @@ use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use smol::future;
 
-use super::{Node, nick_of, others, reply};
+use super::{Node, nick_of, others, reply, settings};
 use crate::{
     api::current::{Answer, Event, Refusal},
     config::current::{Config, ConfigError, ConfigSource, OptionChanges},
-    connections::access::AccessLists,
     limits, logs,
     model::Room,
     on_thread::on_thread,
@@ -112,10 +111,10 @@ impl Node {
             self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(me)));
         }
         self.change_rooms(&leave, join, &new);
-        self.transfers.configure(&new, &self.rooms);
+        self.transfers.configure(&new.file_rules, &self.rooms);
         self.change_peers(&new, now);
         self.change_access(&new);
-        self.tunnels.set_config(&new, &self.rooms);
+        self.tunnels.set_config(&new.tunnels, &self.rooms);
         self.swarm.behaviour_mut().set_relay_limits(&new);
         self.reloads.now = new;
         // The operator may have set the clock or changed the network: members need a new announcement.
@@ -139,9 +138,9 @@ impl Node {
 
     /// Applies changes of the lists of peers that may connect.
     fn change_access(&mut self, new: &Config) {
-        self.connections.book.set_access(AccessLists::from_config(new));
-        self.rooms.configure_authors(new);
-        self.swarm.behaviour_mut().admission.set_access(AccessLists::from_config(new));
+        self.connections.book.set_access(settings::access(new));
+        self.rooms.configure_authors(&settings::rooms(new));
+        self.swarm.behaviour_mut().admission.set_access(settings::access(new));
         let admission = &self.swarm.behaviour().admission;
         let refused: Vec<PeerId> =
             self.swarm.connected_peers().filter(|peer| !admission.admits(peer)).copied().collect();
@@ -166,9 +165,10 @@ impl Node {
         if old.relays != new.relays {
             self.swarm.behaviour_mut().relay_client.set_named(new.relays.iter().cloned());
         }
-        self.traversal.stun.reconfigure(new);
+        let nat = settings::nat(new);
+        self.traversal.stun.reconfigure(&nat);
         if let Some(uplinks) = self.traversal.uplinks() {
-            uplinks.reconfigure(new);
+            uplinks.reconfigure(&nat);
         }
         self.ask_peers_for_stun();
     }

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 
 use crate::{
-    config::current::Config,
     features,
     flat::{FlatMap, FlatSet},
     limits,
@@ -33,13 +32,13 @@ pub(super) struct Authors {
 pub(super) struct AuthorRates(FlatMap<PeerId, Bucket>);
 
 impl Authors {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(deny: &[PeerId], author_rate: Option<u32>) -> Self {
         let rate = |per_second| Rate {
             burst: per_second * limits::AUTHOR_BURST_SECONDS,
             interval: Duration::from_secs(1) / per_second,
         };
-        let denied = config.deny.iter().copied().collect();
-        Authors { denied, rate: config.author_rate.map(rate), ..Authors::default() }
+        let denied = deny.iter().copied().collect();
+        Authors { denied, rate: author_rate.map(rate), ..Authors::default() }
     }
 
     /// Whether all messages of an author are ignored.
@@ -88,21 +87,12 @@ impl AuthorRates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli;
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn authors(rate: Option<&str>) -> Authors {
-        let run = cli::current::NodeOptions {
-            author_rate: rate.map(Into::into),
-            ..cli::current::NodeOptions::default()
-        };
-        Authors::new(&Config::new(run).expect("valid"))
-    }
-
     #[test]
     fn each_author_has_a_burst_and_then_its_rate() {
-        let (mut authors, now) = (authors(Some("2")), Instant::now());
+        let (mut authors, now) = (Authors::new(&[], Some(2)), Instant::now());
         let (ada, eve) = (PeerId::random(), PeerId::random());
         let mut taken = |author, now| (0..1000).filter(|_| authors.take(author, now)).count();
         let burst = 2 * limits::AUTHOR_BURST_SECONDS as usize;
@@ -113,13 +103,13 @@ mod tests {
 
     #[test]
     fn without_a_rate_all_is_taken() {
-        let (mut authors, eve, now) = (authors(None), PeerId::random(), Instant::now());
+        let (mut authors, eve, now) = (Authors::new(&[], None), PeerId::random(), Instant::now());
         assert!((0..10_000).all(|_| authors.take(&eve, now)) && authors.paces.0.is_empty());
     }
 
     #[test]
     fn made_up_authors_do_not_make_a_node_forget_who_sends_most() {
-        let (mut authors, eve, now) = (authors(Some("1")), PeerId::random(), Instant::now());
+        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
         while authors.take(&eve, now) {}
         (0..2 * limits::PACED_AUTHORS).for_each(|_| assert!(authors.take(&PeerId::random(), now)));
         assert!(!authors.take(&eve, now));
@@ -128,7 +118,7 @@ mod tests {
 
     #[test]
     fn messages_from_before_count_by_the_time_that_they_name() {
-        let (authors, ada, begin) = (authors(Some("1")), PeerId::random(), Instant::now());
+        let (authors, ada, begin) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
         let noon = 1_790_000_000_000;
         let taken = |interval_ms: u64| {
             let mut paces = AuthorRates::default();
@@ -141,7 +131,7 @@ mod tests {
 
     #[test]
     fn the_log_has_one_line_a_minute() {
-        let (mut authors, now) = (authors(Some("1")), Instant::now());
+        let (mut authors, now) = (Authors::new(&[], Some(1)), Instant::now());
         assert_eq!(authors.report(now), Some(1));
         assert!((0..9).all(|_| authors.report(now + SECOND).is_none()));
         assert_eq!(authors.report(now + limits::AUTHOR_REPORT), Some(10));

@@ -36,6 +36,7 @@ use self::{
     remembering::Memory,
 };
 use super::{
+    Settings,
     authors::Authors,
     clock::PersistentClock,
     envelope::Body,
@@ -50,7 +51,6 @@ use super::{
 };
 use crate::{
     api::current::{Event, EventBus, RoomInfo, Stats},
-    config::current::Config,
     limits,
     mesh::{self, Router, TopicId},
     metrics::Metrics,
@@ -173,25 +173,25 @@ pub enum RoomEvent {
 }
 
 impl Rooms {
-    pub(crate) fn from_config(
-        config: &Config,
+    pub(crate) fn from_settings(
+        settings: &Settings<'_>,
         key: &Keypair,
         nick: Nick,
         streams: &Streams,
         event_bus: EventBus,
         now: Instant,
     ) -> Self {
-        let clock = PersistentClock::from_config(config);
-        let private = PrivateRooms::from_config(config, key, streams);
-        let mut names = KnownNames::open(config.private_rooms.as_deref(), config.kept.is_some());
+        let clock = PersistentClock::from_settings(settings);
+        let private = PrivateRooms::from_settings(settings, key, streams);
+        let mut names = KnownNames::open(settings.private_file, settings.owns_files);
         private.names().for_each(|name| names.note(name, true));
-        let memory = Memory::new(config, streams, &private, &names, (clock.time(), now));
+        let memory = Memory::new(settings, streams, &private, &names, (clock.time(), now));
         Rooms {
             key: key.clone(),
             local: key.public().to_peer_id(),
             nick,
             card: Vec::new(),
-            plain: config.plain.then(|| Signer::new(key)),
+            plain: settings.plain.then(|| Signer::new(key)),
             order: Vec::new(),
             visits: Vec::new(),
             joined: Box::default(),
@@ -204,15 +204,15 @@ impl Rooms {
             private,
             names,
             problems: Vec::new(),
-            logs_problems: config.json || !config.stdin,
-            never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| mqtt.room.clone()),
+            logs_problems: settings.logs_problems,
+            never_public: settings.never_public.cloned(),
             memory,
-            authors: Authors::new(config),
-            muted: Muted::open(config.kept.as_ref().map(|kept| kept.muted.as_path())),
+            authors: Authors::new(settings.deny, settings.author_rate),
+            muted: Muted::open(settings.muted_file),
             outgoing: None,
             latest_sent: None,
             invitations: Collector::default(),
-            publish: config.publish.clone(),
+            publish: settings.publish.to_vec(),
             expire_due: now + limits::PRESENCE_REPEAT,
             event_bus,
             events: VecDeque::new(),

@@ -1,10 +1,12 @@
 //! Replaces the transfers in a build without them, which refuses their options and commands.
 
+use std::path::Path;
+
 use async_channel::Sender;
 
 use crate::{
     api::current::{Answer, EventBus, FileCommand, Refusal},
-    config::current::Config,
+    config::FileRule,
     features,
     protocols::Streams,
     rooms::Rooms,
@@ -15,11 +17,11 @@ pub(crate) struct Transfers;
 pub(crate) enum Event {}
 
 impl Transfers {
-    pub(crate) fn new(_: &Config, _: &Streams, _: &EventBus) -> Self {
+    pub(crate) fn new(_: Option<[&Path; 2]>, _: &Streams, _: &EventBus) -> Self {
         Transfers
     }
 
-    pub(crate) fn configure(&mut self, _: &Config, _: &Rooms) {}
+    pub(crate) fn configure(&mut self, _: &[FileRule], _: &Rooms) {}
 
     pub(crate) fn next(&mut self) -> std::future::Pending<Event> {
         std::future::pending()

@@ -19,7 +19,7 @@ use crate::{
         self,
         current::{Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State},
     },
-    config::current::{Config, FileRule},
+    config::FileRule,
     flat::FlatMap,
     limits,
     on_thread::on_thread,
@@ -67,9 +67,9 @@ type Asker = Sender<Result<Answer, Refusal>>;
 
 impl Transfers {
     /// Reads the saved transfers. They go on after [`Self::configure`].
-    pub(crate) fn new(config: &Config, streams: &Streams, event_bus: &EventBus) -> Self {
-        let dirs =
-            config.kept.as_ref().and_then(|kept| Some([absolute(&kept.transfers)?, absolute(&kept.files)?]));
+    /// `dirs`: for the list of transfers, and for received files.
+    pub(crate) fn new(dirs: Option<[&Path; 2]>, streams: &Streams, event_bus: &EventBus) -> Self {
+        let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
         let (mut slots, mut spared) = (Vec::new(), Vec::new());
         if let Some([dir, _]) = &dirs
             && Path::new(dir).exists()
@@ -108,8 +108,8 @@ impl Transfers {
     }
 
     /// Applies the rules, also to running transfers.
-    pub(crate) fn configure(&mut self, config: &Config, rooms: &Rooms) {
-        self.rules = config.file_rules.clone();
+    pub(crate) fn configure(&mut self, rules: &[FileRule], rooms: &Rooms) {
+        self.rules = rules.to_vec();
         self.protocol.offer(!self.rules.is_empty());
         self.advance(rooms);
     }

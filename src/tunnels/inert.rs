@@ -7,7 +7,7 @@ use libp2p::{PeerId, Stream};
 
 use crate::{
     api::current::{Answer, Refusal, TunnelCommand},
-    config::current::{Config, Grantee},
+    config::{Grantee, TunnelConfig},
     protocols::{Caller, Streams},
     rooms::Rooms,
 };
@@ -15,11 +15,11 @@ use crate::{
 pub(crate) struct Tunnels;
 
 impl Tunnels {
-    pub(crate) fn new(_: &Config, _: PeerId, _: &Streams) -> Self {
+    pub(crate) fn new(_: &TunnelConfig, _: PeerId, _: &Streams) -> Self {
         Tunnels
     }
 
-    pub(crate) fn set_config(&mut self, _: &Config, _: &Rooms) {}
+    pub(crate) fn set_config(&mut self, _: &TunnelConfig, _: &Rooms) {}
 
     pub(crate) fn names(&self, _: &Grantee) -> bool {
         false

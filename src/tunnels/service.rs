@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     api::current::{Answer, OpenChannel, Refusal, TunnelCommand},
-    config::current::{Config, Grantee, Service, TunnelConfig},
+    config::{Grantee, Service, TunnelConfig},
     limits,
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rooms::Rooms,
@@ -54,10 +54,10 @@ struct Served {
 }
 
 impl Tunnels {
-    pub(crate) fn new(config: &Config, local: PeerId, streams: &Streams) -> Self {
+    pub(crate) fn new(config: &TunnelConfig, local: PeerId, streams: &Streams) -> Self {
         Tunnels {
             local,
-            config: config.tunnels.clone(),
+            config: config.clone(),
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
             tunnels: Vec::new(),
@@ -68,8 +68,8 @@ impl Tunnels {
     }
 
     /// A right that the operator has withdrawn ends at once, also for open channels.
-    pub(crate) fn set_config(&mut self, config: &Config, rooms: &Rooms) {
-        self.config = config.tunnels.clone();
+    pub(crate) fn set_config(&mut self, config: &TunnelConfig, rooms: &Rooms) {
+        self.config = config.clone();
         self.review(rooms);
     }
 

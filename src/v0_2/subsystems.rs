@@ -26,6 +26,7 @@ use crate::{
         stun::{self, StunService},
         uplinks::Uplinks,
     },
+    node::settings,
     protocols::Streams,
     rooms::{
         Context, Rooms,
@@ -38,14 +39,14 @@ use crate::{
 impl AccessLists {
     /// As the configuration says.
     pub fn new(config: &Config) -> Self {
-        Self::from_config(&config.to_current())
+        settings::access(&config.to_current())
     }
 }
 
 impl Store {
     /// Fills the book from its file, and returns the peers to dial.
     pub fn open(config: &Config, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
-        Self::from_config(&config.to_current(), book, now)
+        Self::load(settings::connections(&config.to_current()).book_file, book, now)
     }
 }
 
@@ -58,35 +59,35 @@ impl Connections {
         streams: &Streams,
         now: Instant,
     ) -> Self {
-        Self::from_config(&config.to_current(), local, bootstrap, streams, now)
+        Self::from_settings(settings::connections(&config.to_current()), local, bootstrap, streams, now)
     }
 }
 
 impl Traversal {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
-        Self::from_config(&config.to_current(), key, side, streams)
+        Self::from_settings(&settings::nat(&config.to_current()), key, side, streams)
     }
 }
 
 impl AutoNat {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
-        Self::from_config(&config.to_current(), key, streams)
+        Self::from_settings(&settings::nat(&config.to_current()), key, streams)
     }
 }
 
 impl PortMapping {
     /// As the configuration says.
     pub fn new(config: &Config, streams: &Streams) -> Self {
-        Self::from_config(&config.to_current(), streams)
+        Self::from_settings(&settings::nat(&config.to_current()), streams)
     }
 }
 
 impl StunService {
     /// As the configuration says.
     pub fn new(config: &Config, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
-        Self::from_config(&config.to_current(), datagrams, streams)
+        Self::from_settings(&settings::nat(&config.to_current()), datagrams, streams)
     }
 
     /// Handles an event of [`Self::next`].
@@ -103,33 +104,33 @@ impl StunService {
 
     /// Applies a configuration that was read again.
     pub fn set_named_servers(&mut self, config: &Config) {
-        self.reconfigure(&config.to_current());
+        self.reconfigure(&settings::nat(&config.to_current()));
     }
 }
 
 impl Uplinks {
     /// As the configuration says.
     pub fn of_node(config: &Config) -> Option<Self> {
-        Self::from_config(&config.to_current())
+        Self::from_settings(&settings::nat(&config.to_current()))
     }
 
     /// Applies a configuration that was read again.
     pub fn set_named(&mut self, config: &Config) {
-        self.reconfigure(&config.to_current());
+        self.reconfigure(&settings::nat(&config.to_current()));
     }
 }
 
 impl PersistentClock {
     /// As the configuration says.
     pub fn new(config: &Config) -> Self {
-        Self::from_config(&config.to_current())
+        Self::from_settings(&settings::rooms(&config.to_current()))
     }
 }
 
 impl PrivateRooms {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
-        Self::from_config(&config.to_current(), key, streams)
+        Self::from_settings(&settings::rooms(&config.to_current()), key, streams)
     }
 
     /// Takes the secret of an invitation, and returns the name that its room has here.
@@ -161,12 +162,19 @@ impl PrivateRooms {
 impl Rooms {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, nick: Nick, streams: &Streams, event_bus: EventBus) -> Self {
-        Self::from_config(&config.to_current(), key, nick, streams, event_bus, Instant::now())
+        Self::from_settings(
+            &settings::rooms(&config.to_current()),
+            key,
+            nick,
+            streams,
+            event_bus,
+            Instant::now(),
+        )
     }
 
     /// Applies a configuration that was read again.
     pub fn set_authors(&mut self, config: &Config) {
-        self.configure_authors(&config.to_current());
+        self.configure_authors(&settings::rooms(&config.to_current()));
     }
 
     /// Joins a room.

@@ -1,6 +1,6 @@
 //! The address book's file: read at the start, and written when the book has changed.
 
-use std::{io, time::Instant};
+use std::{io, path::Path, time::Instant};
 
 use libp2p::PeerId;
 
@@ -8,7 +8,7 @@ use super::{
     Book,
     file::{self, SaveSchedule},
 };
-use crate::{config::current::Config, limits, store::StateFile};
+use crate::{limits, store::StateFile};
 
 /// The file of the book, and when to write it.
 pub struct Store {
@@ -20,8 +20,7 @@ pub struct Store {
 
 impl Store {
     /// Fills the book from the file of an earlier run. Returns its peers, the best first.
-    pub(crate) fn from_config(config: &Config, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
-        let path = config.kept.as_ref().filter(|_| !config.no_discovery).map(|kept| kept.peers.as_path());
+    pub(crate) fn load(path: Option<&Path>, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
         let (file, bytes) = StateFile::open(path, limits::SAVED_FILE_BYTES);
         // Bytes that are not UTF-8 affect only their line.
         let contents = file::from_text(&String::from_utf8_lossy(&bytes.unwrap_or_default()));

@@ -26,10 +26,9 @@ use super::{
 };
 use crate::{
     api::Reachability,
-    config::current::Config,
     flat::FlatSet,
     limits,
-    nat::{Action, View, portmap::PortMapping, stun::StunService},
+    nat::{Action, Settings, View, portmap::PortMapping, stun::StunService},
     net::scope::{self, Networks},
     protocols::{Caller, Protocol, StreamEvent, Streams},
     timeout::timeout,
@@ -125,13 +124,13 @@ pub enum Event {
 }
 
 impl AutoNat {
-    pub(crate) fn from_config(config: &Config, key: &Keypair, streams: &Streams) -> Self {
+    pub(crate) fn from_settings(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
         AutoNat {
             streams: streams.clone(),
             key: key.clone(),
-            transports: config.transports,
-            is_relay: config.is_relay,
-            named: config.external.clone(),
+            transports: settings.transports,
+            is_relay: settings.is_relay,
+            named: settings.external.to_vec(),
             client: Client::default(),
             pending: Vec::new(),
             inbound: Box::default(),

@@ -5,14 +5,14 @@ use std::time::Instant;
 use libp2p::{Multiaddr, PeerId, identify, identity::Keypair};
 
 use super::{Action, View, portmap::PortMapping, stun::StunService};
-use crate::{api::Reachability, config::current::Config, protocols::Streams};
+use crate::{api::Reachability, nat::Settings, protocols::Streams};
 
 pub struct AutoNat;
 
 pub enum Event {}
 
 impl AutoNat {
-    pub(crate) fn from_config(_: &Config, _: &Keypair, _: &Streams) -> Self {
+    pub(crate) fn from_settings(_: &Settings<'_>, _: &Keypair, _: &Streams) -> Self {
         AutoNat
     }
 

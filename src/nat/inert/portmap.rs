@@ -6,14 +6,14 @@ use libp2p::Multiaddr;
 use smol::Executor;
 
 use super::Action;
-use crate::{api::RouterReport, config::current::Config, protocols::Streams};
+use crate::{api::RouterReport, nat::Settings, protocols::Streams};
 
 pub struct PortMapping;
 
 pub enum Event {}
 
 impl PortMapping {
-    pub(crate) fn from_config(_: &Config, _: &Streams) -> Self {
+    pub(crate) fn from_settings(_: &Settings<'_>, _: &Streams) -> Self {
         PortMapping
     }
 

@@ -8,8 +8,8 @@ use libp2p::{Multiaddr, core::ConnectedPoint, swarm::ConnectionId};
 use super::Action;
 use crate::{
     api::{NatSummary, StunCounts},
-    config::current::Config,
     named_hosts::NamedHost,
+    nat::Settings,
     protocols::Streams,
     transport::Datagrams,
 };
@@ -19,7 +19,7 @@ pub struct StunService;
 pub enum Event {}
 
 impl StunService {
-    pub(crate) fn from_config(_: &Config, _: Option<Datagrams>, _: &Streams) -> Self {
+    pub(crate) fn from_settings(_: &Settings<'_>, _: Option<Datagrams>, _: &Streams) -> Self {
         StunService
     }
 
@@ -53,7 +53,7 @@ impl StunService {
 
     pub fn on_listeners_changed(&self) {}
 
-    pub(crate) fn reconfigure(&mut self, _: &Config) {}
+    pub(crate) fn reconfigure(&mut self, _: &Settings<'_>) {}
 
     pub fn ask_peers<'a>(&mut self, _: impl Iterator<Item = &'a Multiaddr>) {}
 }

@@ -5,7 +5,12 @@ use std::net::{IpAddr, SocketAddr};
 use libp2p::{Multiaddr, multiaddr::Protocol as Part};
 
 use super::{Doubt, Event, PortMapper, Protocol, RequestedMapping};
-use crate::{api::RouterReport, config::current::Config, nat::Action, net::scope, protocols::Streams};
+use crate::{
+    api::RouterReport,
+    nat::{Action, Settings},
+    net::scope,
+    protocols::Streams,
+};
 
 /// The mappings at the router.
 pub struct PortMapping {
@@ -17,10 +22,10 @@ pub struct PortMapping {
 }
 
 impl PortMapping {
-    pub(crate) fn from_config(config: &Config, streams: &Streams) -> Self {
-        let mapper = config.portmap.then(|| {
+    pub(crate) fn from_settings(settings: &Settings<'_>, streams: &Streams) -> Self {
+        let mapper = settings.portmap.then(|| {
             let pinholes =
-                config.listen.iter().filter_map(scope::ip_of).any(|ip| ip.is_ipv6() && !ip.is_loopback());
+                settings.listen.iter().filter_map(scope::ip_of).any(|ip| ip.is_ipv6() && !ip.is_loopback());
             let (mapper, driver) = PortMapper::new(super::Config { pinholes, ..Default::default() });
             streams.spawn(driver);
             mapper

@@ -16,10 +16,9 @@ use super::{
 };
 use crate::{
     api::{NatSummary, StunCounts},
-    config::current::Config,
     limits,
     named_hosts::{Health, HostKind, HostState, NamedHost},
-    nat::Action,
+    nat::{Action, Settings},
     net::{address::needs_zone, scope},
     protocols::Streams,
     transport::{self, Datagrams},
@@ -40,9 +39,13 @@ pub struct StunService {
 
 impl StunService {
     /// `datagrams`: those of STUN at the sockets of QUIC.
-    pub(crate) fn from_config(config: &Config, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
-        let named = config.stun_servers.clone();
-        let driver = datagrams.and_then(|datagrams| start(config, datagrams, streams));
+    pub(crate) fn from_settings(
+        settings: &Settings<'_>,
+        datagrams: Option<Datagrams>,
+        streams: &Streams,
+    ) -> Self {
+        let named = settings.stun_servers.to_vec();
+        let driver = datagrams.and_then(|datagrams| start(settings, datagrams, streams));
         StunService { driver, current: named.clone(), named, verdicts: LinearMap::new() }
     }
 
@@ -94,8 +97,8 @@ impl StunService {
     }
 
     /// The operator names other servers.
-    pub(crate) fn reconfigure(&mut self, config: &Config) {
-        self.named = config.stun_servers.clone();
+    pub(crate) fn reconfigure(&mut self, settings: &Settings<'_>) {
+        self.named = settings.stun_servers.to_vec();
     }
 
     /// Uses the named servers and these peers as STUN servers: a relay offers STUN at its QUIC port.
@@ -145,11 +148,11 @@ impl StunService {
     }
 }
 
-fn start(config: &Config, datagrams: Datagrams, streams: &Streams) -> Option<Handle> {
+fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Option<Handle> {
     let with = driver::Config {
-        servers: config.stun_servers.clone(),
-        named: config.stun_servers.len(),
-        serve: config.is_relay.then(|| serve(config)),
+        servers: settings.stun_servers.to_vec(),
+        named: settings.stun_servers.len(),
+        serve: settings.is_relay.then(|| serve(settings)),
         ..driver::Config::default()
     };
     let made = driver::new(datagrams, with);
@@ -162,10 +165,10 @@ fn start(config: &Config, datagrams: Datagrams, streams: &Streams) -> Option<Han
 /// The STUN server of a relay: at the port of QUIC and at the next one, since clients need a second port to find out
 /// whether their NAT's behaviour depends on ports. For that, the server reports the addresses of both, which a wildcard
 /// address does not reveal.
-fn serve(config: &Config) -> Serve {
+fn serve(settings: &Settings<'_>) -> Serve {
     let own = transport::local_networks().unwrap_or_default();
     let ip_for = |family: Family| {
-        let external = config.external.iter().filter_map(scope::ip_of);
+        let external = settings.external.iter().filter_map(scope::ip_of);
         let own = own.iter().map(|(ip, _)| *ip);
         let of_family = |ip: &IpAddr| Family::of((*ip, 0).into()) == family && !needs_zone(*ip);
         let usable = external.chain(own).filter(of_family);
@@ -173,7 +176,7 @@ fn serve(config: &Config) -> Serve {
         usable.min_by_key(|ip| (ip.is_loopback(), !scope::is_public(*ip)))
     };
     let mut serve = Serve::default();
-    for (bound, port) in config.listen.iter().filter_map(quic_socket) {
+    for (bound, port) in settings.listen.iter().filter_map(quic_socket) {
         let ip = if bound.is_unspecified() { ip_for(Family::of((bound, 0).into())) } else { Some(bound) };
         // If the system chose the port, clients do not know the next one.
         let (Some(ip), Some(beside)) = (ip, port.checked_add(1).filter(|_| port > 0)) else { continue };

@@ -12,7 +12,7 @@ use super::{
     Clock,
     reserve::{Renewal, encode, load},
 };
-use crate::{config::current::Config, limits, model::Timestamp, store::StateFile};
+use crate::{limits, model::Timestamp, rooms::Settings, store::StateFile};
 
 /// systemd-timesyncd(8) makes this file when it has set the system clock.
 const SYNCHRONIZED: &str = "/run/systemd/timesync/synchronized";
@@ -29,10 +29,9 @@ pub struct PersistentClock {
 
 impl PersistentClock {
     /// Continues from the latest timestamp that an earlier run may have issued.
-    pub(crate) fn from_config(config: &Config) -> Self {
+    pub(crate) fn from_settings(settings: &Settings<'_>) -> Self {
         // Messages of plain rooms have no timestamp.
-        let (file, persisted) =
-            load(config.kept.as_ref().filter(|_| !config.plain).map(|kept| kept.clock.as_path()));
+        let (file, persisted) = load(settings.clock_file.filter(|_| !settings.plain));
         let mut clock = Clock::new(persisted.map(|(bound, _)| bound), SystemTime::now(), Instant::now());
         if persisted.is_some_and(|(_, is_same_boot)| is_same_boot || Path::new(SYNCHRONIZED).exists()) {
             clock.trust(SystemTime::now());

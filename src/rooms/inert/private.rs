@@ -9,10 +9,10 @@ pub use crate::model::Secret;
 
 use crate::{
     api::current::Refusal,
-    config::current::Config,
     model::{InvitationError, Role, Room, Timestamp},
     protocols::Streams,
     rooms::{
+        Settings,
         envelope::{self, OpenError},
         history::Pass,
     },
@@ -95,7 +95,7 @@ impl Access {
 }
 
 impl PrivateRooms {
-    pub(crate) fn from_config(_: &Config, _: &Keypair, _: &Streams) -> Self {
+    pub(crate) fn from_settings(_: &Settings<'_>, _: &Keypair, _: &Streams) -> Self {
         PrivateRooms
     }
 

@@ -41,12 +41,12 @@ use super::{
 use crate::{
     api::current::Refusal,
     base64,
-    config::current::Config,
     flat::FlatMap,
     limits,
     model::{Role, Room, Secret, Timestamp},
     protocols::{Protocol, StreamEvent, Streams},
     rate_limit::Bucket,
+    rooms::Settings,
     rooms::envelope::{self, OpenError},
     store::StateFile,
 };
@@ -94,13 +94,13 @@ pub enum PrivateEvent {
 }
 
 impl PrivateRooms {
-    pub(crate) fn from_config(config: &Config, key: &Keypair, streams: &Streams) -> Self {
+    pub(crate) fn from_settings(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
         let own = Identity { key: key.clone(), peer: key.public().to_peer_id() };
-        let (rooms, file, damage) = storing::open(config, &own);
+        let (rooms, file, damage) = storing::open(settings, &own);
         PrivateRooms {
             own,
             rooms,
-            protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, !config.plain),
+            protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, !settings.plain),
             paces: FlatMap::default(),
             questions: Questions::default(),
             #[cfg(test)]

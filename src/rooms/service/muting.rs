@@ -6,7 +6,6 @@ use libp2p::PeerId;
 use super::{Context, Rooms, confidential::recall};
 use crate::{
     api::current::{Answer, Earlier, Message, Refusal},
-    config::current::Config,
     features, limits,
     model::{
         MuteError, Nick, PeerNameError, Room,
@@ -14,6 +13,7 @@ use crate::{
         post::Post,
     },
     rooms::{
+        Settings,
         authors::Authors,
         history::{Class, Key},
         members::Members,
@@ -57,11 +57,11 @@ impl Rooms {
     }
 
     /// The operator may have changed whose messages this node accepts. What it remembers of others, it forgets.
-    pub(crate) fn configure_authors(&mut self, config: &Config) {
+    pub(crate) fn configure_authors(&mut self, settings: &Settings<'_>) {
         if !features::MODERATION.is_built {
             return;
         }
-        self.authors = Authors::new(config);
+        self.authors = Authors::new(settings.deny, settings.author_rate);
         let is_denied = |room: &Room, data: &[u8]| {
             let message = recall(&self.private, room, data);
             message.is_some_and(|message| self.authors.denies(&message.author))
@@ -69,7 +69,7 @@ impl Rooms {
         self.memory.history.drop_data(is_denied);
         let is_member = |members: &Members, peer: &PeerId| members.member(peer).is_some();
         let members = self.iter().flat_map(|(room, members)| {
-            config.deny.iter().filter(|peer| is_member(members, peer)).map(|peer| (room.clone(), *peer))
+            settings.deny.iter().filter(|peer| is_member(members, peer)).map(|peer| (room.clone(), *peer))
         });
         for (room, peer) in members.collect::<Vec<_>>() {
             self.on_left(room, peer);

@@ -15,12 +15,12 @@ use super::{
 };
 use crate::{
     api::feed::Bookmark,
-    config::current::Config,
     features, limits,
     mesh::message_id,
     model::{Keep, Room, Timestamp, post::Origin},
     protocols::Streams,
     rooms::{
+        Settings,
         history::{Disk, Exchanges, History, Key, disk::Saved, service::delay},
         known_names::KnownNames,
         private::PrivateRooms,
@@ -43,14 +43,15 @@ pub(super) struct Memory {
 impl Memory {
     /// `now`: by the node's clock.
     pub(super) fn new(
-        config: &Config,
+        settings: &Settings<'_>,
         streams: &Streams,
         private: &PrivateRooms,
         names: &KnownNames,
         (now, started): (Timestamp, Instant),
     ) -> Self {
         // Only envelopes prove their authors to others.
-        let history = History::new(if config.plain { Keep { bytes: 0, ..config.keep } } else { config.keep });
+        let history =
+            History::new(if settings.plain { Keep { bytes: 0, ..settings.keep } } else { settings.keep });
         let is_on = history.is_on();
         let exchanges = Exchanges::new(streams, is_on);
         let due = started + limits::HISTORY_INTERVAL;
@@ -59,7 +60,7 @@ impl Memory {
         let mut found = |room: Room, data: &[u8]| {
             let id = message_id(data);
             if let Some(message) = recall(private, &room, data) {
-                match config.deny.contains(&message.author) {
+                match settings.deny.contains(&message.author) {
                     true => memory.history.insert_id(&room, message.key(id), now),
                     false => _ = memory.history.insert(&room, message.key(id), data, now),
                 }
@@ -72,8 +73,8 @@ impl Memory {
             }
             false
         };
-        let dir = config.history.clone().filter(|_| is_on && features::HISTORY.is_built);
-        match dir.map(|dir| Disk::load(dir, &mut found)) {
+        let dir = settings.history_dir.filter(|_| is_on && features::HISTORY.is_built);
+        match dir.map(|dir| Disk::load(dir.into(), &mut found)) {
             Some(Ok(disk)) => memory.disk = Some(disk),
             Some(Err(e)) => log::warn!("--history does not work, so history is in memory only: {e}"),
             None => {}

@@ -45,18 +45,16 @@ mod tests {
 
     use super::*;
     use crate::{
-        cli::current::NodeOptions,
-        config::current::Config,
         limits,
         model::{Role, Room, Timestamp},
         protocols::{Streams, streams::Behaviour},
+        rooms::Settings,
     };
 
     fn node() -> PrivateRooms {
-        let config = Config::new(NodeOptions::default()).expect("the defaults");
-        let config = Config { kept: None, private_rooms: None, ..config };
         let streams = Streams::new(Behaviour::default().control(), Arc::default());
-        let mut node = PrivateRooms::from_config(&config, &Keypair::generate_ed25519(), &streams);
+        let mut node =
+            PrivateRooms::from_settings(&Settings::in_memory(0), &Keypair::generate_ed25519(), &streams);
         node.stay_in_memory();
         node
     }

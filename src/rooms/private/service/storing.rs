@@ -2,10 +2,10 @@
 
 use super::{Identity, Known, PrivateRooms, stored};
 use crate::{
-    config::current::{Config, IdentitySource},
     files,
     flat::FlatMap,
     model::Room,
+    rooms::Settings,
     store::{self, StateFile},
 };
 
@@ -18,17 +18,17 @@ pub(super) struct Damage {
     cut: Option<Room>,
 }
 
-pub(super) fn open(config: &Config, own: &Identity) -> (FlatMap<Room, Known>, StateFile, Damage) {
+pub(super) fn open(settings: &Settings<'_>, own: &Identity) -> (FlatMap<Room, Known>, StateFile, Damage) {
     // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
-    let Some(path) = config.private_rooms.as_deref().filter(|_| !config.plain) else {
+    let Some(path) = settings.private_file.filter(|_| !settings.plain) else {
         return Default::default();
     };
     let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES);
     let obstacle = file.obstacle().map(String::from);
-    if config.kept.is_none() {
-        file = match &config.identity {
+    if !settings.owns_files {
+        file = match settings.state_key {
             // The user did not ask for a temporary identity, and no other node has the key.
-            IdentitySource::State(key) if files::open(key).is_err() => {
+            Some(key) if files::open(key).is_err() => {
                 StateFile::refusing(format!("this node cannot keep its key in '{}'", key.display()))
             }
             _ => StateFile::default(),

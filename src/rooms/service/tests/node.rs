@@ -15,14 +15,12 @@ use libp2p::{PeerId, identity::Keypair, swarm::ConnectionId};
 use super::pipe::{Shared, Stream};
 use crate::{
     api::current::{EventBus, Stats},
-    cli::current::NodeOptions,
-    config::current::Config,
     limits,
     mesh::{Action, Router},
     metrics::Metrics,
-    model::Keep,
     protocols::{Streams, streams::Behaviour},
     rooms::{
+        Settings,
         history::{
             exchange::{self, Ended},
             sync::Hello,
@@ -78,12 +76,10 @@ enum Outcome {
 
 impl Node {
     pub(super) fn new(key: &Keypair, keep_bytes: usize, wall: SystemTime, now: Instant) -> Self {
-        let config = Config::new(NodeOptions::default()).expect("the defaults");
-        let keep = Keep { bytes: keep_bytes, ..config.keep };
-        let config = Config { kept: None, private_rooms: None, history: None, keep, ..config };
+        let settings = Settings::in_memory(keep_bytes);
         let streams = Streams::new(Behaviour::default().control(), Arc::default());
         let (event_bus, nick) = (EventBus::default(), "ada".parse().expect("a nickname"));
-        let mut rooms = Rooms::from_config(&config, key, nick, &streams, event_bus.clone(), now);
+        let mut rooms = Rooms::from_settings(&settings, key, nick, &streams, event_bus.clone(), now);
         rooms.set_clocks(wall, now);
         rooms.begin();
         rooms.memory.exchanges.stay_in_memory();
