@@ -132,6 +132,7 @@ extern crate self as warren;
 // The hidden modules are the inside of the program. They are public because 0.2 published them.
 #[doc(hidden)]
 pub mod api;
+mod backoff;
 mod base64;
 #[doc(hidden)]
 pub mod cli;

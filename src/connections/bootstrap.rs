@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
 use crate::{
+    backoff::{self, Backoff},
     limits,
     named_hosts::{Health, HostError, HostKind, NamedHost},
     net::peer_of,
@@ -225,9 +226,9 @@ impl BootstrapPeer {
 
     /// Waits for the current delay, less up to a half of it, and doubles the next one up to `max_delay`.
     fn back_off(&mut self, max_delay: Duration, now: Instant, jitter: f64) -> Duration {
-        let delay = self.delay.mul_f64(1.0 - 0.5 * jitter.clamp(0.0, 1.0));
+        let redial = Backoff { first: limits::REDIAL_FIRST, most: max_delay };
+        let delay = backoff::shorten(redial.advance(&mut self.delay), 0.5, jitter);
         self.state = DialState::Waiting(now + delay);
-        self.delay = (self.delay * 2).min(max_delay);
         delay
     }
 }

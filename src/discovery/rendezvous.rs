@@ -9,6 +9,7 @@ use heapless::LinearMap;
 use sha2::{Digest, Sha256};
 
 use crate::{
+    backoff::{self, Backoff},
     limits,
     model::Room,
     rate_limit::{Bucket, Rate},
@@ -98,8 +99,8 @@ impl Task {
     /// [`Self::repeat`].
     fn wait(&mut self, most: Duration, min_interval: Duration, now: Instant, jitter: f64) {
         self.busy = false;
-        self.due = now + self.delay.mul_f64(1.0 - 0.2 * jitter.clamp(0.0, 1.0));
-        self.delay = (self.delay * 2).min(most);
+        let delay = Backoff { first: self.delay, most }.advance(&mut self.delay);
+        self.due = now + backoff::shorten(delay, 0.2, jitter);
         if std::mem::take(&mut self.is_outdated) {
             self.repeat(min_interval, now);
         }

@@ -8,7 +8,10 @@ use std::time::Instant;
 use libp2p::PeerId;
 
 use super::store::Letter;
-use crate::{api::MailState, limits};
+use crate::{api::MailState, backoff::Backoff, limits};
+
+/// Between offers that fail.
+const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, limits::MAIL_RETRY_DOUBLINGS);
 
 pub(super) struct MailRoute {
     pub(super) from: PeerId,
@@ -21,7 +24,7 @@ pub(super) struct MailRoute {
     pub(super) search: Option<Instant>,
     /// Attempts since the last success.
     pub(super) failures: u32,
-    /// How often the pause has doubled.
+    /// Failures since the last success, or the last reason to try at once.
     doublings: u32,
 }
 
@@ -48,8 +51,8 @@ impl MailRoute {
 
     /// Returns whether to inform the user, which happens once until the next success.
     pub(super) fn on_failure(&mut self, now: Instant) -> bool {
-        self.retry = Some(now + limits::MAIL_RETRY * (1 << self.doublings));
-        self.doublings = (self.doublings + 1).min(limits::MAIL_RETRY_DOUBLINGS);
+        self.retry = Some(now + RETRY.nth(self.doublings));
+        self.doublings = self.doublings.saturating_add(1);
         self.failures = self.failures.saturating_add(1);
         self.failures == limits::MAIL_QUIET_FAILURES
     }

@@ -20,6 +20,7 @@ use warren_timer::Delay;
 use self::probe::{Examination, ProbeTarget};
 use crate::{
     api::{UplinkInfo, UplinkState, quic_addr},
+    backoff::Backoff,
     limits,
     nat::Settings,
     net::scope,
@@ -32,6 +33,9 @@ use crate::{
         },
     },
 };
+
+/// Between examinations that find no working uplink.
+const RETRY: Backoff = Backoff::with_doublings(limits::UPLINK_RETRY, limits::UPLINK_DOUBLINGS as u32);
 
 pub struct Uplinks {
     /// `None`: the kernel does not report changes.
@@ -223,8 +227,7 @@ impl Uplinks {
         }
         self.is_suspect = self.links.iter().any(|link| link.state == UplinkState::Silent);
         self.failures = if found.working.is_some() { 0 } else { self.failures.saturating_add(1) };
-        let retry =
-            limits::UPLINK_RETRY * (1 << self.failures.saturating_sub(1).min(limits::UPLINK_DOUBLINGS));
+        let retry = RETRY.nth(self.failures.saturating_sub(1).into());
         let is_well = found.has_answer && !self.is_suspect;
         self.pause = Some(Delay::new(if is_well { limits::UPLINK_PAUSE } else { retry }));
         self.choose()

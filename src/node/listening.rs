@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, core::transport::ListenerId};
 
-use crate::{limits, net::scope};
+use crate::{backoff::Backoff, limits, net::scope};
+
+/// Between attempts to listen on an address.
+const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
 
 /// The addresses that this node is to listen on, in the operator's order.
 pub(super) struct Listening(Vec<Wanted>);
@@ -32,7 +35,7 @@ impl Listening {
         let wanted = |addr: &Multiaddr| Wanted {
             addr: addr.clone(),
             state: ListenState::Waiting(now),
-            delay: limits::NAMED_RETRY_FIRST,
+            delay: RETRY.first,
             error: None,
         };
         Listening(addrs.iter().map(wanted).collect())
@@ -62,14 +65,13 @@ impl Listening {
     pub(super) fn on_listening(&mut self, place: usize, listener: ListenerId) {
         let wanted = &mut self.0[place];
         (wanted.state, wanted.error) = (ListenState::Listening(listener), None);
-        wanted.delay = limits::NAMED_RETRY_FIRST;
+        wanted.delay = RETRY.first;
     }
 
     /// Schedules the next attempt. Returns whether the error is another one than that of the attempt before.
     pub(super) fn on_failure(&mut self, place: usize, error: String, now: Instant) -> bool {
         let wanted = &mut self.0[place];
-        wanted.state = ListenState::Waiting(now + wanted.delay);
-        wanted.delay = (2 * wanted.delay).min(limits::NAMED_RETRY_MOST);
+        wanted.state = ListenState::Waiting(now + RETRY.advance(&mut wanted.delay));
         let is_new = wanted.error.as_ref() != Some(&error);
         wanted.error = Some(error);
         is_new

@@ -6,7 +6,10 @@ use std::fmt::Display;
 use smol::future;
 use warren_timer::Delay;
 
-use crate::{api::Handle, limits};
+use crate::{api::Handle, backoff::Backoff, limits};
+
+/// Between attempts to open it.
+const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
 
 /// Opened, or to be opened as soon as that works.
 pub(super) struct Named<T> {
@@ -49,13 +52,12 @@ impl<T> Named<T> {
     pub(super) async fn opened(self, node: &Handle) -> Option<T> {
         let Self { option, mut opened, mut open } = self;
         let retry = async {
-            let mut delay = limits::NAMED_RETRY_FIRST;
+            let mut delay = RETRY.first;
             loop {
                 if let Some(opened) = opened.take() {
                     return Some(opened);
                 }
-                Delay::new(delay).await;
-                delay = (2 * delay).min(limits::NAMED_RETRY_MOST);
+                Delay::new(RETRY.advance(&mut delay)).await;
                 match open() {
                     Ok(new) => {
                         log::info!("{option} works now");

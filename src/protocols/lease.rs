@@ -14,7 +14,10 @@ use std::{
 use libp2p::{PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 
 use super::streams::{Control, StreamTarget};
-use crate::limits;
+use crate::{backoff::Backoff, limits};
+
+/// Between the dials of a peer.
+const REDIAL: Backoff = Backoff { first: limits::REDIAL_FIRST, most: limits::LEASE_REDIAL_MOST };
 
 /// Keeps a peer connected until it is dropped.
 pub struct Lease {
@@ -167,12 +170,12 @@ impl Leased {
 
     pub(crate) fn on_dialled(&mut self, now: Instant) {
         self.dialled = now;
-        self.pause = (self.pause * 2).max(limits::REDIAL_FIRST).min(limits::LEASE_REDIAL_MOST);
+        self.pause = REDIAL.after(self.pause);
     }
 
     /// There is a reason to expect that the next dial succeeds.
     pub(crate) fn hurry(&mut self) {
-        self.pause = self.pause.min(limits::REDIAL_FIRST);
+        self.pause = self.pause.min(REDIAL.first);
     }
 
     fn wake(&mut self) {

@@ -12,9 +12,13 @@ use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, core::transport::ListenerId};
 
 use crate::{
+    backoff::{self, Backoff},
     limits,
     named_hosts::{Health, HostError, HostKind, HostState, NamedHost},
 };
+
+/// Between requests that fail.
+const RETRY: Backoff = Backoff { first: limits::RELAY_RETRY_FIRST, most: limits::RELAY_RETRY_MOST };
 
 /// The known relays.
 #[derive(Debug, Default)]
@@ -212,7 +216,7 @@ impl Reservations {
         let renew = Renew::At(now + limits::RELAY_RENEW.min(lifetime / 2));
         relay.state = ReservationState::Held { listener, renew, expires: now + lifetime };
         relay.health.on_success(now);
-        relay.delay = limits::RELAY_RETRY_FIRST;
+        relay.delay = RETRY.first;
     }
 
     /// A dial of the relay or a request to it has failed for this reason.
@@ -298,7 +302,7 @@ impl Reservations {
 
 impl KnownRelay {
     fn new(addr: Multiaddr, named: Option<Multiaddr>, now: Instant) -> Self {
-        let (state, delay) = (ReservationState::Idle(now), limits::RELAY_RETRY_FIRST);
+        let (state, delay) = (ReservationState::Idle(now), RETRY.first);
         KnownRelay { addr, named, state, delay, health: Health::new(now) }
     }
 
@@ -312,9 +316,8 @@ impl KnownRelay {
         if !self.health.is_down() {
             self.health.on_loss(now);
         }
-        let delay = self.delay.mul_f64(1.0 - 0.5 * jitter.clamp(0.0, 1.0));
+        let delay = backoff::shorten(RETRY.advance(&mut self.delay), 0.5, jitter);
         self.state = ReservationState::Idle(now + delay);
-        self.delay = (self.delay * 2).min(limits::RELAY_RETRY_MOST);
         delay
     }
 

@@ -8,7 +8,10 @@ use std::{
 
 use async_channel::Receiver;
 
-use crate::{files, limits, on_thread};
+use crate::{backoff::Backoff, files, limits, on_thread};
+
+/// Between writes that fail.
+const RETRY: Backoff = Backoff { first: limits::STORE_RETRY, most: limits::STORE_RETRY_MOST };
 
 /// Receives why a file lacks the latest write, if it does.
 type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
@@ -180,7 +183,7 @@ impl Drop for StateFile {
 impl Writer {
     /// Writes until the queue is empty. `may_pause`: after a failure it waits, and tries again.
     fn work(&self, may_pause: bool) {
-        let (mut queue, mut pause) = (self.lock(), limits::STORE_RETRY);
+        let (mut queue, mut pause) = (self.lock(), RETRY.first);
         while queue.bytes.is_some() || !queue.waiters.is_empty() {
             let waiters = std::mem::take(&mut queue.waiters);
             let mut is_repeated = false;
@@ -206,7 +209,7 @@ impl Writer {
             if is_repeated && queue.waiters.is_empty() {
                 if may_pause && !queue.is_closed {
                     queue = self.wake.wait_timeout(queue, pause).unwrap_or_else(PoisonError::into_inner).0;
-                    pause = (pause * 2).min(limits::STORE_RETRY_MOST);
+                    pause = RETRY.after(pause);
                 }
                 if !may_pause || queue.is_closed {
                     break;

@@ -6,10 +6,14 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{Source, entry::AddressEntry};
 use crate::{
+    backoff::{self, Backoff},
     limits,
     net::scope::{Networks, Prefix},
     sort,
 };
+
+/// Between dials that fail.
+const REDIAL: Backoff = Backoff { first: limits::REDIAL_FIRST, most: limits::BOOK_REDIAL_MOST };
 
 /// The record of a peer. It has an address, or is connected, or its dials have failed so that its delay has to be
 /// remembered.
@@ -46,7 +50,7 @@ impl KnownPeer {
         Self {
             entries: Vec::new(),
             state: DialState::Waiting(now),
-            delay: limits::REDIAL_FIRST,
+            delay: REDIAL.first,
             failed: None,
             failures: 0,
             latest_news: now,
@@ -83,7 +87,7 @@ impl KnownPeer {
     pub(super) fn disconnected(&mut self, now: Instant, jitter: f64) {
         if let DialState::Connected(since) = self.state {
             if now.saturating_duration_since(since) >= limits::REDIAL_SETTLED {
-                self.delay = limits::REDIAL_FIRST;
+                self.delay = REDIAL.first;
             }
             self.back_off(now, jitter);
         }
@@ -186,9 +190,8 @@ impl KnownPeer {
 
     /// Backs off for the current delay, less up to a half of it, and doubles the next one.
     pub(super) fn back_off(&mut self, now: Instant, jitter: f64) -> Duration {
-        let delay = self.delay.mul_f64(1.0 - 0.5 * jitter.clamp(0.0, 1.0));
+        let delay = backoff::shorten(REDIAL.advance(&mut self.delay), 0.5, jitter);
         self.state = DialState::Waiting(now + delay);
-        self.delay = (self.delay * 2).min(limits::BOOK_REDIAL_MOST);
         delay
     }
 

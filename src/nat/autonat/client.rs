@@ -14,9 +14,17 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::{
     api::Reachability,
+    backoff::{self, Backoff},
     limits,
     net::scope::{self, Prefix},
 };
+
+/// Between rounds with the same result.
+const REST: Backoff = Backoff { first: limits::AUTONAT_REST, most: limits::AUTONAT_REST_MOST };
+
+/// Between requests to a server that is busy or fails.
+const SERVER_RETRY: Backoff =
+    Backoff { first: limits::AUTONAT_SERVER_RETRY, most: limits::AUTONAT_REST_MOST };
 
 /// The addresses of this node, and the servers that can test them.
 #[derive(Debug, Default)]
@@ -392,12 +400,12 @@ impl Candidate {
                 }
                 self.interval = limits::AUTONAT_REST;
             }
-            (Some(_), Some(_)) => self.interval = (self.interval * 2).min(limits::AUTONAT_REST_MOST),
+            (Some(_), Some(_)) => self.interval = REST.after(self.interval),
             (None, reachable) => {
                 if reachable.is_none() {
                     interval = self.interval / 5;
                 }
-                self.interval = (self.interval * 2).min(limits::AUTONAT_REST_MOST);
+                self.interval = REST.after(self.interval);
             }
         }
         if result == self.reachable {
@@ -405,7 +413,7 @@ impl Candidate {
         } else {
             self.confirmations = 0;
         }
-        self.due = now + interval.mul_f64(1.0 - 0.25 * jitter.clamp(0.0, 1.0));
+        self.due = now + backoff::shorten(interval, 0.25, jitter);
     }
 }
 
@@ -421,11 +429,7 @@ impl KnownServer {
                 self.interval = limits::AUTONAT_SERVER_RETRY;
                 limits::AUTONAT_SERVER_PAUSE
             }
-            TestOutcome::Busy | TestOutcome::Failed => {
-                let interval = self.interval;
-                self.interval = (interval * 2).min(limits::AUTONAT_REST_MOST);
-                interval
-            }
+            TestOutcome::Busy | TestOutcome::Failed => SERVER_RETRY.advance(&mut self.interval),
             TestOutcome::Unconfirmed => limits::AUTONAT_REST_MOST,
         };
         self.available = now + pause;

@@ -19,8 +19,11 @@ use futures::io::{AsyncRead, AsyncWrite};
 use libp2p::{Multiaddr, StreamProtocol};
 use warren_timer::Delay;
 
-use crate::protocols::frame;
+use crate::{backoff::Backoff, protocols::frame};
 use crate::{limits, timeout::timeout};
+
+/// Between attempts, which take every second pause of it.
+const RETRY: Backoff = Backoff { first: limits::DCUTR_RETRY, most: Duration::MAX };
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/dcutr");
 
@@ -116,7 +119,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), kind: u32) -> Result<Vec<Mu
 /// A field study (Trautwein and others, 2022) found that 97.6 % of the successful peers succeed at the first attempt,
 /// so later attempts wait until something may have changed.
 pub fn retry(attempts: u32) -> Option<Duration> {
-    (attempts < limits::DCUTR_ATTEMPTS).then(|| limits::DCUTR_RETRY * 4u32.pow(attempts.saturating_sub(1)))
+    (attempts < limits::DCUTR_ATTEMPTS).then(|| RETRY.nth(2 * attempts.saturating_sub(1)))
 }
 
 #[cfg(test)]

@@ -29,10 +29,17 @@ use super::{
     upnp,
 };
 use crate::{
+    backoff::Backoff,
     limits,
     net::scope,
     rate_limit::{Bucket, Rate},
 };
+
+/// Between the requests that follow the quick ones.
+const RETRY: Backoff = Backoff { first: limits::PORTMAP_RETRY[0], most: limits::PORTMAP_RETRY[1] };
+
+/// Between rounds in which no method works.
+const PAUSE: Backoff = Backoff { first: limits::PORTMAP_PAUSE, most: limits::PORTMAP_RETRY[1] };
 
 /// The datagrams to one gateway.
 const REQUESTS: Rate =
@@ -501,8 +508,7 @@ impl GatewayCore {
         }
         self.begin(self.at + 1, now);
         if self.method().is_none() {
-            let pause = limits::PORTMAP_PAUSE.saturating_mul(1 << self.failures.min(8));
-            let resume = now + jitter(pause.min(limits::PORTMAP_RETRY[1]), &mut self.rng);
+            let resume = now + jitter(PAUSE.nth(self.failures), &mut self.rng);
             self.resume = Some(resume).max(self.refused_until.take());
             self.failures += 1;
         }
@@ -560,8 +566,7 @@ fn is_same(a: &RequestedMapping, b: &RequestedMapping) -> bool {
 
 /// How long to wait for a response after this number of requests, counted from the first of the long delays.
 fn long_delay(tries: u32, rng: &mut Rng) -> Duration {
-    let [first, longest] = limits::PORTMAP_RETRY;
-    jitter(first.saturating_mul(1 << tries.saturating_sub(1).min(9)).min(longest), rng)
+    jitter(RETRY.nth(tries.saturating_sub(1)), rng)
 }
 
 /// Adds or subtracts up to a tenth, so that many nodes in one network do not send requests at the same time (RFC 6887,

@@ -2,21 +2,22 @@
 
 use std::time::{Duration, Instant};
 
+use crate::backoff::Backoff;
+
 /// Spaces out reactions: the first one comes at once, and those that follow each other are further and further apart.
 ///
 /// Some gateways have a clock that is random, counts milliseconds or runs backwards. Each of their responses looks like a
 /// restart, whose renewals cause more responses.
 pub(super) struct Spacing {
-    first: Duration,
-    longest: Duration,
+    pauses: Backoff,
     /// The time of the latest reaction, and the pause after it.
     last: Option<(Instant, Duration)>,
 }
 
 impl Spacing {
     /// With the shortest and the longest pause.
-    pub(super) fn new([first, longest]: [Duration; 2]) -> Self {
-        Self { first, longest, last: None }
+    pub(super) fn new([first, most]: [Duration; 2]) -> Self {
+        Self { pauses: Backoff { first, most }, last: None }
     }
 
     /// When to react to an event that is noticed now.
@@ -24,8 +25,8 @@ impl Spacing {
         let (at, pause) = match self.last {
             // That reaction is still to come.
             Some((at, pause)) if now < at => (at, pause),
-            Some((at, pause)) if now < at + 2 * pause => (now.max(at + pause), (2 * pause).min(self.longest)),
-            _ => (now, self.first),
+            Some((at, pause)) if now < at + 2 * pause => (now.max(at + pause), self.pauses.after(pause)),
+            _ => (now, self.pauses.first),
         };
         self.last = Some((at, pause));
         at

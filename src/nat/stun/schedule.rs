@@ -6,7 +6,10 @@
 use std::time::{Duration, Instant};
 
 use super::client::Depth;
-use crate::limits;
+use crate::{backoff::{self, Backoff}, limits};
+
+/// Between checks without a response.
+const RETRY: Backoff = Backoff { first: limits::STUN_RETRY, most: limits::STUN_CHECK };
 
 /// There is one schedule for all families: they are checked together.
 #[derive(Clone, Debug)]
@@ -97,7 +100,7 @@ impl Schedule {
 
     /// The check had no response, or there was no server to send a request to.
     pub fn failed(&mut self, now: Instant, random: f64) {
-        let delay = limits::STUN_RETRY.saturating_mul(1 << self.failures.min(16)).min(limits::STUN_CHECK);
+        let delay = RETRY.nth(self.failures);
         self.failures = self.failures.saturating_add(1);
         self.is_full = true;
         self.not_later_than(now + jitter(delay, random), now);
@@ -112,7 +115,7 @@ impl Schedule {
 
 /// From three quarters of a time to all of it.
 fn jitter(time: Duration, random: f64) -> Duration {
-    time.mul_f64(1.0 - random.clamp(0.0, 1.0) / 4.0)
+    backoff::shorten(time, 0.25, random)
 }
 
 #[cfg(test)]

@@ -40,6 +40,7 @@ use super::{
 };
 use crate::{
     api::current::Refusal,
+    backoff::Backoff,
     base64,
     flat::FlatMap,
     limits,
@@ -50,6 +51,9 @@ use crate::{
     rooms::envelope::{self, OpenError},
     store::StateFile,
 };
+
+/// Between questions for a room that stays unconfirmed.
+const RETRY: Backoff = Backoff { first: limits::NOTICE_RETRY, most: limits::NOTICE_RETRY_MOST };
 
 /// The private rooms.
 pub struct PrivateRooms {
@@ -408,7 +412,7 @@ impl PrivateRooms {
         let open = self.names_of(&|known| known.is_joined && !known.is_confirmed);
         self.questions.repeat_failed();
         if !open.is_empty() {
-            self.pause = (self.pause * 2).clamp(limits::NOTICE_RETRY, limits::NOTICE_RETRY_MOST);
+            self.pause = RETRY.after(self.pause);
             self.retry = Some(now + self.pause);
         }
         open.iter().for_each(|name| self.ask_all(name, None));

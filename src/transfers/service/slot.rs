@@ -10,6 +10,7 @@ use warren_timer::Delay;
 use super::Asker;
 use crate::{
     api::{FileCommand, Transfer, TransferState as State},
+    backoff::Backoff,
     limits,
     protocols::{Lease, Streams},
     timeout::timeout,
@@ -19,6 +20,9 @@ use crate::{
         worker::Job,
     },
 };
+
+/// Between offers of one file.
+const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limits::TRANSFER_RETRY_MOST };
 
 pub(super) struct Slot {
     pub(super) record: Record,
@@ -187,7 +191,7 @@ impl Slot {
             return self.on_verdict(verdict);
         }
         if std::mem::replace(&mut self.confirmed, offset) < offset {
-            self.pause = limits::TRANSFER_RETRY_FIRST;
+            self.pause = RETRY.first;
         }
         self.record.transfer.offset = offset;
         self.is_unsaved |= !std::mem::replace(&mut self.record.has_begun, true);
@@ -248,8 +252,7 @@ impl Slot {
 
     /// Offers the file after the pause.
     fn offer(&mut self, lease: Arc<Lease>) -> Wait {
-        let (offer, pause) = (self.encode_offer(), self.pause);
-        self.pause = longer(pause);
+        let (offer, pause) = (self.encode_offer(), RETRY.advance(&mut self.pause));
         let write = async move { send(&lease, &offer, pause).await.map(StreamProgress::OfferWritten) };
         wait(limits::TRANSFER_PATIENCE, Box::pin(write))
     }
@@ -270,7 +273,7 @@ impl Slot {
                 {
                     return Ok(StreamProgress::ReplyRead(stream, reply));
                 }
-                pause = longer(pause);
+                pause = RETRY.after(pause);
             }
         };
         wait(limits::TRANSFER_STALL, Box::pin(write))
@@ -280,10 +283,6 @@ impl Slot {
         let Record { transfer: Transfer { state, size, name, .. }, token, .. } = &self.record;
         Offer { is_withdrawn: state.has_ended(), token: *token, size: *size, name: name.clone() }.encode()
     }
-}
-
-fn longer(pause: Duration) -> Duration {
-    (pause * 2).max(limits::TRANSFER_RETRY_FIRST).min(limits::TRANSFER_RETRY_MOST)
 }
 
 /// Writes an offer to a new stream, after a pause.

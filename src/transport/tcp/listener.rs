@@ -16,6 +16,7 @@ use warren_timer::Delay;
 
 use super::{Error, Stream, socket};
 use crate::{
+    backoff::Backoff,
     limits,
     net::address::tcp_multiaddr,
     transport::{
@@ -25,6 +26,9 @@ use crate::{
         readiness::Readiness,
     },
 };
+
+/// Between failures to accept.
+const RETRY: Backoff = Backoff { first: limits::TCP_ACCEPT_PAUSE, most: limits::TCP_ACCEPT_PAUSE_MAX };
 
 /// A listening socket.
 pub(super) struct Listener {
@@ -52,7 +56,7 @@ impl Listener {
     ) -> io::Result<Self> {
         let socket = Arc::new(Async::new_nonblocking(socket::listen(addr, backlog, shared)?)?);
         let bound = socket.get_ref().local_addr()?;
-        let next_pause = limits::TCP_ACCEPT_PAUSE;
+        let next_pause = RETRY.first;
         Ok(Listener {
             bound,
             socket,
@@ -142,13 +146,12 @@ impl Listen for Listener {
         }
         match ready!(self.poll_accept(cx)) {
             Ok((stream, local, remote)) => {
-                self.next_pause = limits::TCP_ACCEPT_PAUSE;
+                self.next_pause = RETRY.first;
                 Poll::Ready(Ok(Incoming { upgrade: futures::future::ready(Ok(stream)), local, remote }))
             }
             Err(source) => {
                 // The connection stays in the backlog, so the next accept would fail at once.
-                self.pause = Some(Delay::new(self.next_pause));
-                self.next_pause = (self.next_pause * 2).min(limits::TCP_ACCEPT_PAUSE_MAX);
+                self.pause = Some(Delay::new(RETRY.advance(&mut self.next_pause)));
                 Poll::Ready(Err(Error::Accept { addr: self.bound, source }))
             }
         }
