@@ -140,6 +140,7 @@ pub mod cli;
 pub mod config;
 #[doc(hidden)]
 pub mod connections;
+mod directory;
 #[doc(hidden)]
 pub mod discovery;
 mod embed;

@@ -5,10 +5,9 @@
 //! often and by whichever way it arrives. While the recipient is away, the sender also deposits a sealed copy in the recipient's
 //! mailbox, which offers it in the same way.
 //!
-//! `store` has the letters within their bounds, `contacts` the peers that may be away, and `route` decides when to try again;
-//! all are pure. `journal` is the file, and `Mail` acts for a node.
+//! `store` has the letters within their bounds, and `route` decides when to try again; both are pure. `journal` is the file,
+//! which also keeps the directory's contacts, and `Mail` acts for a node.
 
-mod contacts;
 mod journal;
 mod route;
 mod service;

@@ -65,6 +65,7 @@ use crate::{
         dial_error::{detail, is_missing_family, is_permanent},
         manager,
     },
+    directory::{Contacts, Directory},
     features, limits,
     mail::{self, Mail},
     metrics::Metrics,
@@ -87,6 +88,7 @@ pub struct Node {
     browsers: Browsers,
     connections: Connections,
     rooms: Rooms,
+    contacts: Contacts,
     mail: Mail,
     traversal: Traversal,
     transfers: Transfers,
@@ -195,6 +197,16 @@ impl Node {
         let event_bus = EventBus::default();
         let (handle, inbox) = Handle::new(event_bus.clone());
         let (kept, now) = (config.kept.as_ref(), Instant::now());
+        let mut contacts = Contacts::default();
+        let mail = Mail::new(
+            &config.mail,
+            kept.map(|kept| &*kept.mail),
+            config.stdin,
+            &mut contacts,
+            &key,
+            &streams,
+            &event_bus,
+        );
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
@@ -214,14 +226,8 @@ impl Node {
                 event_bus.clone(),
                 now,
             ),
-            mail: Mail::new(
-                &config.mail,
-                kept.map(|kept| &*kept.mail),
-                config.stdin,
-                &key,
-                &streams,
-                &event_bus,
-            ),
+            contacts,
+            mail,
             traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
             transfers: Transfers::new(
                 kept.map(|kept| [&*kept.transfers, &*kept.files]),
@@ -294,7 +300,9 @@ impl Node {
                 Some(Task::Traversal(event)) => self.on_traversal(event),
                 Some(Task::Transfers(event)) => self.transfers.on_event(event, &self.rooms),
                 Some(Task::Rooms(result)) => self.on_rooms(result),
-                Some(Task::Mail(input)) => self.mail.on_input(input, &self.rooms),
+                Some(Task::Mail(input)) => {
+                    self.mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.contacts))
+                }
                 Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
                 Some(Task::Tunnel(caller, stream)) => self.tunnels.on_stream(caller, stream, &self.rooms),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
@@ -368,7 +376,7 @@ impl Node {
             self.traversal.port_mapping.on_wake();
         }
         self.renew_webtransport(self.timer.clocks.1);
-        self.mail.poll(&mut self.connections, now);
+        self.mail.poll(&mut self.connections, &mut self.contacts, now);
         self.poll_connections(now);
         self.dht.poll(&self.rooms, &mut self.swarm, now);
         self.poll_traversal(now);
@@ -380,10 +388,9 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
     }
 
-    fn on_request(&mut self, Request { mut command, answer, client, is_remote }: Request) {
+    fn on_request(&mut self, Request { command, answer, client, is_remote }: Request) {
         self.renew_webtransport(SystemTime::now());
-        let refusal = if is_remote { self.refuse_remote(&command) } else { None };
-        if let Some(refusal) = refusal.or_else(|| self.mail.pin_name(&mut command, &self.rooms).err()) {
+        if is_remote && let Some(refusal) = self.refuse_remote(&command) {
             return reply(&answer, Err(refusal));
         }
         let result = match command {
@@ -421,9 +428,17 @@ impl Node {
                 Ok(()) => Ok(Answer::Done),
                 Err(()) => Err(Refusal::NotConnected(peer)),
             },
-            Command::Mail(command) => return self.mail.on_command(command, answer, &mut self.rooms),
+            Command::Mail(command) => {
+                return self.mail.on_command(command, answer, &mut self.rooms, &mut self.contacts);
+            }
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
-            Command::Tunnel(command) => return self.tunnels.on_command(command, &answer, &self.rooms),
+            Command::Tunnel(command) => {
+                return self.tunnels.on_command(
+                    command,
+                    &answer,
+                    &mut Directory::new(&self.rooms, &mut self.contacts),
+                );
+            }
             Command::Nick(nick) => {
                 self.rooms.set_nick(nick);
                 Ok(Answer::Done)
@@ -437,7 +452,13 @@ impl Node {
             Command::Follow { room, start, has_last } => self.rooms.follow(room, start, has_last, client),
             Command::Confirm { room, lines } => return self.rooms.confirm(room, lines, answer),
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
-            Command::File(command) => return self.transfers.on_command(command, answer, &self.rooms),
+            Command::File(command) => {
+                return self.transfers.on_command(
+                    command,
+                    answer,
+                    &mut Directory::new(&self.rooms, &mut self.contacts),
+                );
+            }
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(Answer::Stats(Box::new(self.stats()), self.api.metrics.losses())),
             Command::Status => {

@@ -6,13 +6,13 @@ use async_channel::Sender;
 use libp2p::{PeerId, identity::Keypair};
 
 use crate::{
-    api::current::{Answer, Command, Direct, EventBus, MailCommand, Refusal},
+    api::current::{Answer, Direct, EventBus, MailCommand, Refusal},
     config::MailConfig,
     connections::Connections,
+    directory::{Contact, Contacts, Directory},
     features,
-    model::PeerName,
     protocols::Streams,
-    rooms::{RoomEvent, Rooms},
+    rooms::Rooms,
 };
 
 pub(crate) struct Mail;
@@ -25,6 +25,7 @@ impl Mail {
         _: &MailConfig,
         _: Option<&Path>,
         _: bool,
+        _: &mut Contacts,
         _: &Keypair,
         _: &Streams,
         _: &EventBus,
@@ -39,24 +40,17 @@ impl Mail {
         _: MailCommand,
         answer: Sender<Result<Answer, Refusal>>,
         _: &mut Rooms,
+        _: &mut Contacts,
     ) {
         // The client may be gone.
         let _ = answer.try_send(Err(Refusal::NotBuilt(features::MAIL.noun)));
     }
 
-    pub(crate) fn take_unread(&mut self, _: &Rooms) -> Option<Direct> {
+    pub(crate) fn take_unread(&mut self, _: &Directory<'_>) -> Option<Direct> {
         None
     }
 
-    pub(crate) fn resolve(&self, _: &PeerName, _: &Rooms) -> Result<PeerId, Refusal> {
-        Err(Refusal::NotBuilt(features::MAIL.noun))
-    }
-
-    pub(crate) fn pin_name(&mut self, _: &mut Command, _: &Rooms) -> Result<(), Refusal> {
-        Ok(())
-    }
-
-    pub(crate) fn on_room(&mut self, _: &RoomEvent, _: &Rooms, _: Instant) {}
+    pub(crate) fn on_card(&mut self, _: &mut Contact, _: &[u8], _: Instant) {}
 
     pub(crate) fn on_connected(&mut self, _: PeerId, _: Instant) {}
 
@@ -64,13 +58,13 @@ impl Mail {
         std::future::pending().await
     }
 
-    pub(crate) fn on_input(&mut self, _: Input, _: &Rooms) {}
+    pub(crate) fn on_input(&mut self, _: Input, _: &mut Directory<'_>) {}
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         None
     }
 
-    pub(crate) fn poll(&mut self, _: &mut Connections, _: Instant) {}
+    pub(crate) fn poll(&mut self, _: &mut Connections, _: &mut Contacts, _: Instant) {}
 
-    pub(crate) async fn end(&mut self) {}
+    pub(crate) async fn end(&mut self, _: &mut Contacts) {}
 }

@@ -15,11 +15,10 @@ use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::{
-    contacts::Contacts,
     store::{Letter, Store},
     wire::hash,
 };
-use crate::{api::MailState, limits, model::Nick, store::StateFile};
+use crate::{api::MailState, directory::Contacts, limits, model::Nick, store::StateFile};
 
 const CHECK_BYTES: usize = 4;
 
@@ -97,7 +96,7 @@ impl Journal {
 /// The records of all, or of what has changed. Afterwards nothing counts as changed.
 fn encode(store: &mut Store, contacts: &mut Contacts, is_whole: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
-    for contact in &mut contacts.0 {
+    for contact in &mut contacts.all {
         if std::mem::take(&mut contact.is_changed) || is_whole && contact.is_lasting() {
             let nick = contact.nick.as_ref().map_or("", Nick::as_str).as_bytes();
             put_record(

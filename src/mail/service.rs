@@ -12,25 +12,22 @@ use smol::future;
 
 use self::sending::Courier;
 use super::{
-    contacts::Contacts,
     journal::Journal,
     store::{Letter, Store},
     wire::{self, Card, Request, Verdict},
 };
 use crate::{
-    api::current::{
-        Answer, Command, Direct, Event, EventBus, FileCommand, MailCommand, MailEvent, MailState, Refusal,
-        TunnelCommand,
-    },
+    api::current::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal},
     config::MailConfig,
     connections::Connections,
+    directory::{Contact, Contacts, Directory},
     flat::FlatMap,
     limits,
-    model::{Nick, PeerName, PeerNameError},
+    model::PeerName,
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rate_limit::{self, Bucket, Rate},
     rooms::{
-        RoomEvent, Rooms,
+        Rooms,
         envelope::{self, Body, Envelope},
     },
 };
@@ -41,7 +38,6 @@ pub(crate) struct Mail {
     /// A user or a program is at standard input and output, so a letter is read when it is shown.
     is_attended: bool,
     store: Store,
-    contacts: Contacts,
     journal: Journal,
     /// In order. The first `covered` ones wait for the write under way, the others for the next one.
     effects: Vec<Effect>,
@@ -97,24 +93,23 @@ pub(crate) enum Input {
 }
 
 impl Mail {
-    /// `file`: where letters and contacts are kept.
+    /// Reads the letters and the contacts of earlier runs from `file`.
     pub(crate) fn new(
         config: &MailConfig,
         file: Option<&Path>,
         is_attended: bool,
+        contacts: &mut Contacts,
         key: &Keypair,
         streams: &Streams,
         event_bus: &EventBus,
     ) -> Self {
         let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
-        let mut contacts = Contacts::default();
-        let journal = Journal::open(file, &mut store, &mut contacts);
+        let journal = Journal::open(file, &mut store, contacts);
         Mail {
             key: key.clone(),
             config: config.clone(),
             is_attended,
             store,
-            contacts,
             journal,
             effects: Vec::new(),
             covered: 0,
@@ -146,40 +141,42 @@ impl Mail {
         command: MailCommand,
         answer: Sender<Result<Answer, Refusal>>,
         rooms: &mut Rooms,
+        contacts: &mut Contacts,
     ) {
         let now = Instant::now();
         self.due = Some(now);
         let result = match command {
-            MailCommand::Send(name, text) => match self.send(&name, text, rooms, now) {
+            MailCommand::Send(name, text) => match self.send(&name, text, rooms, contacts, now) {
                 Ok(direct) => {
-                    let is_there = rooms.iter().any(|(_, members)| members.member(&direct.peer).is_some());
+                    let is_there = rooms.has_member(&direct.peer);
                     self.defer(Effect::Answer(answer, direct.clone(), is_there));
                     return self.defer(Effect::Show(direct));
                 }
                 Err(refusal) => Err(refusal),
             },
-            MailCommand::Typing(name) => self.resolve(&name, rooms).map(|peer| {
+            MailCommand::Typing(name) => Directory::new(rooms, contacts).recipient(&name).map(|peer| {
                 self.send_mark(peer, now);
                 Answer::Done
             }),
-            MailCommand::Inbox { peer, peek } => self.list(peer.as_ref(), peek, rooms),
+            MailCommand::Inbox { peer, peek } => {
+                self.list(peer.as_ref(), peek, &Directory::new(rooms, contacts))
+            }
         };
         // The client may be gone.
         let _ = answer.try_send(result);
     }
 
-    pub(crate) fn on_room(&mut self, event: &RoomEvent, rooms: &Rooms, now: Instant) {
+    /// A member has announced itself, with the card of its mailbox.
+    pub(crate) fn on_card(&mut self, contact: &mut Contact, card: &[u8], now: Instant) {
         const WRITES: Rate = Rate { burst: limits::MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
-        let RoomEvent::Card(peer, card) = event else { return };
-        let contact = self.contacts.see(*peer, rooms.nick_of(peer));
-        if contact.card != *card && card.len() <= limits::MAIL_CARD_BYTES {
-            (contact.card, contact.is_changed) = (card.clone(), true);
+        if contact.card != card && card.len() <= limits::MAIL_CARD_BYTES {
+            (contact.card, contact.is_changed) = (card.to_vec(), true);
             // Otherwise it is written with the next letter, or at the end.
             if let bucket @ Some(_) = WRITES.take(self.paces.card_writes, now) {
                 (self.paces.card_writes, self.is_unsaved, self.due) = (bucket, true, Some(now));
             }
         }
-        self.wake(peer, now);
+        self.wake(&contact.peer, now);
     }
 
     pub(crate) async fn next(&mut self) -> Input {
@@ -188,17 +185,17 @@ impl Mail {
         future::or(written, async { Input::Stream(Box::new(protocol.next().await)) }).await
     }
 
-    pub(crate) fn on_input(&mut self, input: Input, rooms: &Rooms) {
+    pub(crate) fn on_input(&mut self, input: Input, directory: &mut Directory<'_>) {
         let now = Instant::now();
         match input {
             Input::Written(result) => self.on_written(result),
             Input::Stream(event) => match *event {
                 StreamEvent::Inbound(caller, stream) => return self.accept(caller, stream),
                 StreamEvent::Done(Outcome::Asked(caller, stream, request)) => {
-                    return self.on_request(caller, stream, request, rooms, now);
+                    return self.on_request(caller, stream, request, directory, now);
                 }
                 StreamEvent::Done(Outcome::Offered(attempt, result)) => {
-                    self.on_offered(attempt, result, rooms, now)
+                    self.on_offered(attempt, result, directory, now)
                 }
                 StreamEvent::Done(Outcome::Disowned) => self.report(format!(
                     "the node at --mailbox holds no mail for this one; start it with --mailbox-for {}",
@@ -215,22 +212,25 @@ impl Mail {
     }
 
     /// Writes what has changed, and offers the letters that are due.
-    pub(crate) fn poll(&mut self, connections: &mut Connections, now: Instant) {
+    pub(crate) fn poll(&mut self, connections: &mut Connections, contacts: &mut Contacts, now: Instant) {
+        if std::mem::take(&mut contacts.is_unsaved) {
+            (self.is_unsaved, self.due) = (true, Some(now));
+        }
         if self.due.take_if(|due| *due <= now).is_some() {
-            self.save();
-            self.plan(connections, now);
-            self.dispatch(connections, now);
+            self.save(contacts);
+            self.plan(connections, contacts, now);
+            self.dispatch(connections, contacts, now);
         }
     }
 
     /// Waits until all is written.
-    pub(crate) async fn end(&mut self) {
+    pub(crate) async fn end(&mut self, contacts: &mut Contacts) {
         self.is_unsaved = true;
-        self.save();
+        self.save(contacts);
         while self.journal.is_writing() {
             let result = self.journal.written().await;
             self.on_written(result);
-            self.save();
+            self.save(contacts);
         }
         let is_waiting = |letter: &&Letter| matches!(letter.state, MailState::Sent | MailState::Unread);
         let lost = self.store.letters.iter().filter(is_waiting).count();
@@ -247,6 +247,7 @@ impl Mail {
         name: &PeerName,
         text: String,
         rooms: &mut Rooms,
+        contacts: &mut Contacts,
         now: Instant,
     ) -> Result<Direct, Refusal> {
         match text.len() {
@@ -254,7 +255,8 @@ impl Mail {
             1..=limits::TEXT_BYTES => {}
             bytes => return Err(Refusal::TooLong(bytes)),
         }
-        let (to, time) = (self.resolve(name, rooms)?, rooms.tick());
+        let (to, time) = (Directory::new(rooms, contacts).recipient(name)?, rooms.tick());
+        let directory = Directory::new(rooms, contacts);
         let refusal = |why: &str| Refusal::Mail(format!("cannot write to {to}: {why}"));
         if to == self.store.local {
             return Err(Refusal::Itself(to));
@@ -268,24 +270,29 @@ impl Mail {
         while !self.store.has_room(&letter) {
             let full = || refusal(Refusal::OUTBOX_FULL);
             let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
-            self.show(expired, rooms);
+            self.show(expired, &directory);
         }
-        self.contacts.address(to, rooms.nick_of(&to));
-        let direct = self.direct(&letter, rooms).ok_or_else(invalid)?;
+        directory.contacts.address(to, rooms.nick_of(&to));
+        let direct = self.direct(&letter, &directory).ok_or_else(invalid)?;
         self.store.letters.push(letter);
         self.wake(&to, now);
         Ok(direct)
     }
 
-    fn list(&mut self, name: Option<&PeerName>, peek: bool, rooms: &Rooms) -> Result<Answer, Refusal> {
-        let peer = name.map(|name| self.resolve(name, rooms)).transpose()?;
+    fn list(
+        &mut self,
+        name: Option<&PeerName>,
+        peek: bool,
+        directory: &Directory<'_>,
+    ) -> Result<Answer, Refusal> {
+        let peer = name.map(|name| directory.recipient(name)).transpose()?;
         let mut listed = Vec::new();
         for at in 0..self.store.letters.len() {
             let letter = &self.store.letters[at];
             if peer.is_some_and(|peer| peer != *letter.peer()) {
                 continue;
             }
-            if let Some(direct) = self.direct(letter, rooms) {
+            if let Some(direct) = self.direct(letter, directory) {
                 listed.push(direct);
             }
             if !peek && letter.state == MailState::Unread {
@@ -297,50 +304,19 @@ impl Mail {
     }
 
     /// The oldest unread letter, which is read from now on.
-    pub(crate) fn take_unread(&mut self, rooms: &Rooms) -> Option<Direct> {
+    pub(crate) fn take_unread(&mut self, directory: &Directory<'_>) -> Option<Direct> {
         let letters = self.store.letters.iter().enumerate();
         let mut unread = letters.filter(|(_, letter)| letter.state == MailState::Unread);
-        let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.direct(letter, rooms)?)))?;
+        let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.direct(letter, directory)?)))?;
         self.store.letters[at].set(MailState::Read);
         (self.is_unsaved, self.due) = (true, Some(Instant::now()));
         Some(direct)
     }
 
-    /// Finds a peer among the members and the peers that this node has written to, so that a member cannot take the name of one
-    /// that is away; otherwise among all that were seen.
-    pub(crate) fn resolve(&self, name: &PeerName, rooms: &Rooms) -> Result<PeerId, Refusal> {
-        let among = |is_any: bool| {
-            let members = rooms.iter().flat_map(|(_, members)| members.iter());
-            let contacts = self.contacts.0.iter().filter(|contact| is_any || contact.is_addressed);
-            let contacts = contacts.map(|contact| (&contact.peer, contact.nick.as_ref()));
-            name.resolve(&mut members.map(|(peer, member)| (peer, member.nick.as_ref())).chain(contacts))
-        };
-        let found = match among(false) {
-            Err(PeerNameError::Unknown(_)) => among(true),
-            found => found,
-        };
-        found.map_err(Refusal::PeerName)
-    }
-
-    /// Replaces the name in a command for a file, a port or a service by a peer ID, and remembers that peer as a letter does.
-    pub(crate) fn pin_name(&mut self, command: &mut Command, rooms: &Rooms) -> Result<(), Refusal> {
-        if let Command::File(FileCommand::Send { peer: name, .. } | FileCommand::SendCopy { peer: name, .. })
-        | Command::Tunnel(TunnelCommand::Resolve(name)) = command
-            && matches!(name, PeerName::Word(_))
-        {
-            let peer = self.resolve(name, rooms)?;
-            *name = PeerName::Id(peer);
-            if self.contacts.address(peer, rooms.nick_of(&peer)) {
-                (self.is_unsaved, self.due) = (true, Some(Instant::now()));
-            }
-        }
-        Ok(())
-    }
-
     /// A letter for faces. `None`: it is another peer's, its peer is muted, or only its ID is left.
-    fn direct(&self, letter: &Letter, rooms: &Rooms) -> Option<Direct> {
+    fn direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
         let (peer, state) = (*letter.peer(), letter.state);
-        if rooms.is_silenced(&peer) || !state.is_received() && letter.from != self.store.local {
+        if directory.rooms.is_silenced(&peer) || !state.is_received() && letter.from != self.store.local {
             return None;
         }
         let Envelope { nick, time, body: Body::Letter(text), .. } =
@@ -348,13 +324,12 @@ impl Mail {
         else {
             return None;
         };
-        let nick =
-            if state.is_received() { Some(rooms.marked(&peer, nick)) } else { self.nick_of(&peer, rooms) };
+        let nick = if state.is_received() {
+            Some(directory.rooms.marked(&peer, nick))
+        } else {
+            directory.nick_of(&peer)
+        };
         Some(Direct { peer, nick, state, text, time_ms: time.ms(), id: letter.id })
-    }
-
-    fn nick_of(&self, peer: &PeerId, rooms: &Rooms) -> Option<Nick> {
-        Some(rooms.marked(peer, self.contacts.get(peer)?.nick.clone()?))
     }
 
     fn card(&self) -> Option<Card> {
@@ -362,9 +337,9 @@ impl Mail {
     }
 
     /// Saves a letter that is new or has changed, and then shows it.
-    fn show(&mut self, at: usize, rooms: &Rooms) {
+    fn show(&mut self, at: usize, directory: &Directory<'_>) {
         self.is_unsaved = true;
-        if let Some(direct) = self.direct(&self.store.letters[at], rooms) {
+        if let Some(direct) = self.direct(&self.store.letters[at], directory) {
             self.defer(Effect::Show(direct));
         }
     }
@@ -374,12 +349,12 @@ impl Mail {
         self.is_unsaved = true;
     }
 
-    fn save(&mut self) {
+    fn save(&mut self, contacts: &mut Contacts) {
         if self.journal.is_writing() || !std::mem::take(&mut self.is_unsaved) {
             return;
         }
         self.covered = self.effects.len();
-        self.journal.write(&mut self.store, &mut self.contacts);
+        self.journal.write(&mut self.store, contacts);
         if !self.journal.is_writing() {
             self.take_effect(self.journal.file.obstacle().map(String::from));
         }

@@ -22,6 +22,7 @@ use crate::{
         manager::{Change, Established, Network},
         table::AGENT,
     },
+    directory::Directory,
     features, limits,
     metrics::{DialOutcome, Metrics},
     nat::{self, Traversal, View, uplinks::Uplinks},
@@ -288,9 +289,11 @@ impl Node {
                 }
                 rooms::RoomEvent::Left(room) => self.dht.on_left(room, &mut self.swarm),
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
+                rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
+                    self.mail.on_card(Directory::new(&self.rooms, &mut self.contacts).see(*peer), card, now);
+                }
                 _ => {}
             }
-            self.mail.on_room(&event, &self.rooms, now);
             self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
         }
     }

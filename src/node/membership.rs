@@ -7,8 +7,9 @@ use super::{Node, reply};
 use crate::{
     api::current::{Answer, Command, Event, Refusal},
     config::current::Config,
+    directory::Directory,
     limits,
-    model::{Invitation, PeerName, Role, Room},
+    model::{Invitation, Role, Room},
     net::peer_of,
     rooms::Stored,
 };
@@ -56,9 +57,16 @@ impl Node {
                 let room = self.room(room);
                 room.and_then(|room| self.rooms.revoke_invitations(&room, keepers)).map(|()| Answer::Done)
             }
-            Command::Remove { room, peer } => self.room(room).and_then(|room| self.rooms.expel(&room, &peer)),
-            Command::Mute(peer) => self.mute(&peer),
-            Command::Unmute(peer) => self.rooms.unmute_peer(&peer),
+            Command::Remove { room, peer } => self.room(room).and_then(|room| {
+                let peer = self.directory().to_remove(&room, &peer)?;
+                self.rooms.expel(&room, &peer)
+            }),
+            Command::Mute(peer) => {
+                self.directory().to_mute(&peer).and_then(|peer| self.rooms.mute_peer(peer))
+            }
+            Command::Unmute(peer) => {
+                self.directory().to_unmute(&peer).and_then(|peer| self.rooms.unmute_peer(peer))
+            }
             _ => Ok(Answer::Done),
         };
         let stored = match &result {
@@ -125,12 +133,8 @@ impl Node {
         Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
     }
 
-    /// Mutes a peer, which may be known only from a direct message.
-    fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        self.rooms.mute_peer(name).or_else(|refusal| {
-            let peer = self.mail.resolve(name, &self.rooms).map_err(|_| refusal)?;
-            self.rooms.mute_peer(&PeerName::Id(peer))
-        })
+    fn directory(&mut self) -> Directory<'_> {
+        Directory::new(&self.rooms, &mut self.contacts)
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {

@@ -166,7 +166,7 @@ pub enum RoomEvent {
     Neighbour(Room, PeerId),
     /// A member announces its addresses.
     Addresses(Room, PeerId, Vec<Multiaddr>),
-    /// A member announces the card of its mailbox, or an empty one.
+    /// A member announces the card of its mailbox, or an empty one. Only in a build that addresses single peers.
     Card(PeerId, Vec<u8>),
     /// A member left.
     Gone(Room, PeerId),

@@ -36,7 +36,7 @@ pub(crate) struct Settings<'a> {
 #[cfg(test)]
 impl Settings<'_> {
     /// Of a node without files or restrictions.
-    pub(super) fn in_memory(keep_bytes: usize) -> Self {
+    pub(crate) fn in_memory(keep_bytes: usize) -> Self {
         Settings {
             plain: false,
             keep: Keep { age: crate::limits::HISTORY_AGE, bytes: keep_bytes },

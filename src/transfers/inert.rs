@@ -7,6 +7,7 @@ use async_channel::Sender;
 use crate::{
     api::current::{Answer, EventBus, FileCommand, Refusal},
     config::FileRule,
+    directory::Directory,
     features,
     protocols::Streams,
     rooms::Rooms,
@@ -31,7 +32,12 @@ impl Transfers {
         match event {}
     }
 
-    pub(crate) fn on_command(&mut self, _: FileCommand, asker: Sender<Result<Answer, Refusal>>, _: &Rooms) {
+    pub(crate) fn on_command(
+        &mut self,
+        _: FileCommand,
+        asker: Sender<Result<Answer, Refusal>>,
+        _: &mut Directory<'_>,
+    ) {
         // The client may be gone.
         let _ = asker.try_send(Err(Refusal::NotBuilt(features::TRANSFERS.noun)));
     }

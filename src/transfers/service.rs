@@ -20,6 +20,7 @@ use crate::{
         current::{Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State},
     },
     config::FileRule,
+    directory::Directory,
     flat::FlatMap,
     limits,
     on_thread::on_thread,
@@ -279,8 +280,9 @@ impl Transfers {
     }
 
     /// Answers at once, or when the file to send has been examined or written.
-    pub(crate) fn on_command(&mut self, command: FileCommand, asker: Asker, rooms: &Rooms) {
-        match self.run(command, rooms) {
+    pub(crate) fn on_command(&mut self, command: FileCommand, asker: Asker, directory: &mut Directory<'_>) {
+        let rooms = directory.rooms;
+        match self.run(command, directory) {
             Ok(Some(slot)) if slot.state() == State::Preparing => slot.asker = Some(asker),
             Ok(Some(slot)) => reply(&asker, Ok(Answer::Transfers(vec![shown(slot, rooms)]))),
             Ok(None) => {
@@ -298,7 +300,11 @@ impl Transfers {
     }
 
     /// Returns the transfer that a command is about; `None` for all.
-    fn run(&mut self, command: FileCommand, rooms: &Rooms) -> Result<Option<&mut Slot>, Refusal> {
+    fn run(
+        &mut self,
+        command: FileCommand,
+        directory: &mut Directory<'_>,
+    ) -> Result<Option<&mut Slot>, Refusal> {
         let refuse = |why: &str| Refusal::File(why.into());
         let (peer, name, size, path) = match command {
             FileCommand::List => return Ok(None),
@@ -317,7 +323,7 @@ impl Transfers {
             }
         };
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name };
-        let index = self.add(rooms.resolve_peer(&peer)?, false, offer, path);
+        let index = self.add(directory.address(&peer)?, false, offer, path);
         let index = index.ok_or_else(|| refuse("too many transfers are open; wait for one, or cancel it"))?;
         let slot = &mut self.slots[index];
         slot.job = Some(Job::Prepare(Vec::new()));

@@ -8,6 +8,7 @@ use libp2p::{PeerId, Stream};
 use crate::{
     api::current::{Answer, Refusal, TunnelCommand},
     config::{Grantee, TunnelConfig},
+    directory::Directory,
     protocols::{Caller, Streams},
     rooms::Rooms,
 };
@@ -25,7 +26,13 @@ impl Tunnels {
         false
     }
 
-    pub(crate) fn on_command(&mut self, _: TunnelCommand, _: &Sender<Result<Answer, Refusal>>, _: &Rooms) {}
+    pub(crate) fn on_command(
+        &mut self,
+        _: TunnelCommand,
+        _: &Sender<Result<Answer, Refusal>>,
+        _: &mut Directory<'_>,
+    ) {
+    }
 
     pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
         std::future::pending().await

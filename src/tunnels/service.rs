@@ -20,6 +20,7 @@ use super::{
 use crate::{
     api::current::{Answer, OpenChannel, Refusal, TunnelCommand},
     config::{Grantee, Service, TunnelConfig},
+    directory::Directory,
     limits,
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rooms::Rooms,
@@ -79,14 +80,20 @@ impl Tunnels {
             || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
     }
 
-    pub(crate) fn on_command(&mut self, command: TunnelCommand, reply: &Reply, rooms: &Rooms) {
+    pub(crate) fn on_command(
+        &mut self,
+        command: TunnelCommand,
+        reply: &Reply,
+        directory: &mut Directory<'_>,
+    ) {
+        let rooms = directory.rooms;
         let result = match command {
             TunnelCommand::Open(open) => return self.open(open, None, reply),
             TunnelCommand::Serve { service, from, calls } => {
                 self.serve(service, from, Arc::new(calls), rooms)
             }
             TunnelCommand::Resolve(name) => {
-                rooms.resolve_peer(&name).map(|peer| Answer::Peer(peer, rooms.nick_of(&peer)))
+                directory.address(&name).map(|peer| Answer::Peer(peer, rooms.nick_of(&peer)))
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms),
         };

@@ -17,6 +17,7 @@ use crate::{
         access::AccessLists,
         address_book::{Book, store::Store},
     },
+    directory::{Contacts, Directory},
     model::{Content, Nick, PeerName, Role, Room, Secret, Timestamp},
     nat::{
         Action, Traversal, View,
@@ -209,7 +210,8 @@ impl Rooms {
 
     /// Removes a member of a private room.
     pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
-        convert(self.expel(name, peer))
+        let peer = Directory::new(self, &mut Contacts::default()).to_remove(name, peer);
+        convert(peer.and_then(|peer| self.expel(name, &peer)))
     }
 
     /// Ends the open invitations to a private room, or the work of its keepers.
@@ -219,17 +221,19 @@ impl Rooms {
 
     /// Hides the messages of a peer.
     pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        convert(self.mute_peer(name))
+        let peer = Directory::new(self, &mut Contacts::default()).to_mute(name);
+        convert(peer.and_then(|peer| self.mute_peer(peer)))
     }
 
     /// Shows them again.
     pub fn unmute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        convert(self.unmute_peer(name))
+        let peer = Directory::new(self, &mut Contacts::default()).to_unmute(name);
+        convert(peer.and_then(|peer| self.unmute_peer(peer)))
     }
 
     /// Returns the other peer that a name means.
     pub fn resolve(&self, name: &PeerName) -> Result<PeerId, Refusal> {
-        convert(self.resolve_peer(name))
+        convert(Directory::new(self, &mut Contacts::default()).address(name))
     }
 
     /// Returns the latest messages of a room.

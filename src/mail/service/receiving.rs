@@ -11,6 +11,7 @@ use libp2p::{PeerId, Stream};
 use super::{Effect, Exchange, Mail, Outcome, take};
 use crate::{
     api::{MailEvent, MailState},
+    directory::Directory,
     limits,
     mail::{
         store::Letter,
@@ -18,7 +19,7 @@ use crate::{
     },
     protocols::{Caller, frame},
     rate_limit::Rate,
-    rooms::{Rooms, envelope::Envelope, private::sealed},
+    rooms::{envelope::Envelope, private::sealed},
     shares::Origin,
     timeout::timeout,
 };
@@ -48,11 +49,11 @@ impl Mail {
         caller: Caller,
         stream: Box<Stream>,
         request: Request,
-        rooms: &Rooms,
+        directory: &mut Directory<'_>,
         now: Instant,
     ) {
         let has_letter = !request.letter.is_empty();
-        match self.judge(caller, request, rooms, now) {
+        match self.judge(caller, request, directory, now) {
             Verdict::Taken if has_letter => {
                 self.due = Some(now);
                 self.defer(Effect::Acknowledge(caller, stream));
@@ -76,19 +77,25 @@ impl Mail {
         self.protocol.serve(caller, task, Outcome::Nothing);
     }
 
-    fn judge(&mut self, caller: Caller, request: Request, rooms: &Rooms, now: Instant) -> Verdict {
+    fn judge(
+        &mut self,
+        caller: Caller,
+        request: Request,
+        directory: &mut Directory<'_>,
+        now: Instant,
+    ) -> Verdict {
         if self.effects.len() >= limits::MAIL_EFFECTS {
             return Verdict::Full;
         }
         if request.owner.is_empty() {
-            return self.on_direct(caller, request.letter, rooms, now);
+            return self.on_direct(caller, request.letter, directory, now);
         }
         match PeerId::from_bytes(&request.owner) {
             Ok(owner) if owner == self.store.local => {
-                self.on_handed_over(&caller.peer, &request.letter, rooms, now)
+                self.on_handed_over(&caller.peer, &request.letter, directory, now)
             }
             Ok(owner) if self.config.owners.contains(&owner) => {
-                self.on_deposit(caller, owner, request, rooms, now)
+                self.on_deposit(caller, owner, request, directory, now)
             }
             _ => Verdict::Refused,
         }
@@ -99,16 +106,16 @@ impl Mail {
         &mut self,
         Caller { peer, origin }: Caller,
         data: Vec<u8>,
-        rooms: &Rooms,
+        directory: &mut Directory<'_>,
         now: Instant,
     ) -> Verdict {
-        let is_addressed = self.contacts.is_addressed(&peer);
-        if rooms.is_silenced(&peer) || !is_addressed && !rooms.has_member(&peer) {
+        let is_addressed = directory.contacts.is_addressed(&peer);
+        if directory.rooms.is_silenced(&peer) || !is_addressed && !directory.rooms.has_member(&peer) {
             return Verdict::Refused;
         }
         if data.is_empty() {
             if self.has_marks(&peer) && take(&mut self.paces.marks_in, &MARKS, peer, now) {
-                self.publish(MailEvent::Typing(peer, self.nick_of(&peer, rooms)));
+                self.publish(MailEvent::Typing(peer, directory.nick_of(&peer)));
             }
             return Verdict::Taken;
         }
@@ -117,29 +124,35 @@ impl Mail {
         }
         match wire::verify(&data, &self.store.local) {
             Some(envelope) if envelope.author == peer => {
-                self.receive(envelope, data, origin.filter(|_| !is_addressed), rooms)
+                self.receive(envelope, data, origin.filter(|_| !is_addressed), directory)
             }
             _ => Verdict::Refused,
         }
     }
 
     /// A letter from the mailbox. Its sender showed the token there, and need not be a member at this moment.
-    fn on_handed_over(&mut self, mailbox: &PeerId, sealed: &[u8], rooms: &Rooms, now: Instant) -> Verdict {
+    fn on_handed_over(
+        &mut self,
+        mailbox: &PeerId,
+        sealed: &[u8],
+        directory: &mut Directory<'_>,
+        now: Instant,
+    ) -> Verdict {
         if !self.config.is_mailbox(mailbox) {
             return Verdict::Refused;
         }
         if let Some(data) = sealed::open(&self.key, sealed)
             && let Some(envelope) = wire::verify(&data, &self.store.local)
-            && !rooms.is_silenced(&envelope.author)
+            && !directory.rooms.is_silenced(&envelope.author)
         {
             // A holder of the token can make up authors, so all that are not addressed have one bucket and one share.
-            let is_addressed = self.contacts.is_addressed(&envelope.author);
+            let is_addressed = directory.contacts.is_addressed(&envelope.author);
             let (payer, origin) =
                 if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
             if !take(&mut self.paces.letters, &LETTERS, payer, now) {
                 return Verdict::Full;
             }
-            return self.receive(envelope, data, origin, rooms);
+            return self.receive(envelope, data, origin, directory);
         }
         // A refusal would leave it in the mailbox for ever.
         log::info!("dropped a message from the mailbox that is invalid, or of a muted peer");
@@ -151,7 +164,7 @@ impl Mail {
         caller: Caller,
         owner: PeerId,
         request: Request,
-        rooms: &Rooms,
+        directory: &mut Directory<'_>,
         now: Instant,
     ) -> Verdict {
         if !take(&mut self.paces.letters, &LETTERS, caller.peer, now) {
@@ -164,22 +177,28 @@ impl Mail {
             return Verdict::Taken;
         }
         let letter = Letter::new(caller.peer, owner, MailState::Sent, request.letter);
-        self.keep(Letter { origin: caller.origin, ..letter }, rooms)
+        self.keep(Letter { origin: caller.origin, ..letter }, directory)
     }
 
-    fn receive(&mut self, envelope: Envelope, data: Vec<u8>, origin: Origin, rooms: &Rooms) -> Verdict {
-        self.contacts.see(envelope.author, Some(envelope.nick));
+    fn receive(
+        &mut self,
+        envelope: Envelope,
+        data: Vec<u8>,
+        origin: Origin,
+        directory: &mut Directory<'_>,
+    ) -> Verdict {
+        directory.contacts.see(envelope.author, Some(envelope.nick));
         let letter = Letter::new(envelope.author, self.store.local, MailState::Unread, data);
-        self.keep(Letter { origin, ..letter }, rooms)
+        self.keep(Letter { origin, ..letter }, directory)
     }
 
-    fn keep(&mut self, mut letter: Letter, rooms: &Rooms) -> Verdict {
+    fn keep(&mut self, mut letter: Letter, directory: &Directory<'_>) -> Verdict {
         if self.store.find(&letter.id, &letter.to).is_some() {
             return Verdict::Taken;
         }
         // Muting a peer frees its share.
         for other in &mut self.store.letters {
-            if other.state == MailState::Unread && rooms.is_silenced(&other.from) {
+            if other.state == MailState::Unread && directory.rooms.is_silenced(&other.from) {
                 other.set(MailState::Read);
             }
         }
@@ -189,7 +208,7 @@ impl Mail {
             return Verdict::Full;
         }
         self.store.letters.push(letter);
-        self.show(self.store.letters.len() - 1, rooms);
+        self.show(self.store.letters.len() - 1, directory);
         Verdict::Taken
     }
 }

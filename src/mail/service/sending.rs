@@ -9,16 +9,15 @@ use super::{Mail, Outcome, take};
 use crate::{
     api::{MailState, MessageId},
     connections::{Connections, address_book::Source},
+    directory::{Contacts, Directory},
     limits,
     mail::{
-        contacts::Contacts,
         route::MailRoute,
         store::Letter,
         wire::{Card, Request, Verdict},
     },
     protocols::{Lease, frame},
     rate_limit::Rate,
-    rooms::Rooms,
     timeout::io_timeout,
 };
 
@@ -83,8 +82,8 @@ impl Mail {
     }
 
     /// Gives each waiting letter a route to its recipient, and one to the mailbox if the recipient is away or does not take it.
-    pub(super) fn plan(&mut self, connections: &Connections, now: Instant) {
-        let Self { store, contacts, couriers, .. } = self;
+    pub(super) fn plan(&mut self, connections: &Connections, contacts: &Contacts, now: Instant) {
+        let Self { store, couriers, .. } = self;
         couriers.retain(|Courier { route, offered, .. }| {
             let is_current = route.hop == route.to
                 || card_of(contacts, &route.to).is_some_and(|(_, mailbox, _)| mailbox == route.hop);
@@ -104,7 +103,7 @@ impl Mail {
     }
 
     /// Has hops dialled, and offers a letter to each one that is ready.
-    pub(super) fn dispatch(&mut self, connections: &mut Connections, now: Instant) {
+    pub(super) fn dispatch(&mut self, connections: &mut Connections, contacts: &Contacts, now: Instant) {
         for at in 0..self.couriers.len() {
             let Courier { route, lease, .. } = &mut self.couriers[at];
             if let Some(due) = route.poll(now) {
@@ -115,14 +114,14 @@ impl Mail {
             if route.search.is_none() || route.from != self.store.local {
                 *lease = None;
             } else if lease.is_none() {
-                if let Some((_, mailbox, addr)) = card_of(&self.contacts, &route.to) {
+                if let Some((_, mailbox, addr)) = card_of(contacts, &route.to) {
                     // The recipient is a third party to that address.
                     connections.book.learn(mailbox, vec![addr], Source::Dht, now);
                 }
                 *lease = Some(self.streams.lease(hop));
             }
             if route.retry.is_none() && connections.table.has(&hop) && self.is_free(&hop) {
-                self.offer(at);
+                self.offer(at, contacts);
             }
         }
     }
@@ -133,7 +132,7 @@ impl Mail {
     }
 
     /// Offers the oldest letter of a route. `None`: it waits for the journal, or the recipient's card is of no use.
-    fn offer(&mut self, at: usize) -> Option<()> {
+    fn offer(&mut self, at: usize, contacts: &Contacts) -> Option<()> {
         let route = &self.couriers[at].route;
         let letter = self
             .store
@@ -146,7 +145,7 @@ impl Mail {
             let owner = if letter.from == self.store.local { Vec::new() } else { hop.to_bytes() };
             Request { letter: letter.data.clone(), owner, token: Vec::new() }
         } else {
-            card_of(&self.contacts, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
+            card_of(contacts, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
         };
         self.couriers[at].offered = Some((letter.id, self.request(hop, request, Outcome::Offered)));
         Some(())
@@ -156,7 +155,7 @@ impl Mail {
         &mut self,
         attempt: u32,
         result: io::Result<Verdict>,
-        rooms: &Rooms,
+        directory: &Directory<'_>,
         now: Instant,
     ) {
         let is_it = |courier: &&mut Courier| courier.offered.is_some_and(|(_, number)| number == attempt);
@@ -177,7 +176,7 @@ impl Mail {
                     } else {
                         MailState::Held
                     });
-                    self.show(at, rooms);
+                    self.show(at, directory);
                 }
                 return;
             }

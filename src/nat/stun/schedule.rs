@@ -6,7 +6,10 @@
 use std::time::{Duration, Instant};
 
 use super::client::Depth;
-use crate::{backoff::{self, Backoff}, limits};
+use crate::{
+    backoff::{self, Backoff},
+    limits,
+};
 
 /// Between checks without a response.
 const RETRY: Backoff = Backoff { first: limits::STUN_RETRY, most: limits::STUN_CHECK };

@@ -12,8 +12,7 @@ use crate::{
     mesh::{PublishError, Router, TopicId, message_id},
     metrics::Validation,
     model::{
-        MuteError, Role, Room, Secret, Timestamp,
-        names::PeerName,
+        Role, Room, Secret, Timestamp,
         post::{Origin, Post},
     },
     rooms::{
@@ -301,14 +300,8 @@ impl Rooms {
     }
 
     /// Removes a member of a private room.
-    pub(crate) fn expel(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
+    pub(crate) fn expel(&mut self, name: &Room, peer: &PeerId) -> Result<Answer, Refusal> {
         let access = self.private.get(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
-        let members = self.members(name).into_iter().flat_map(Members::iter);
-        let members = members.map(|(peer, member)| (peer, member.nick.as_ref()));
-        // Those that are away have no names here, but the ends of their peer IDs.
-        let listed = access.listed();
-        let found = peer.resolve(&mut members.chain(listed.iter().map(|peer| (peer, None))));
-        let peer = &found.map_err(MuteError::Name)?;
         let companions = access.companions(peer).filter(|_| *peer != self.local);
         let companions = companions.ok_or(Refusal::NotAMember(*peer))?;
         if access.is_other_owner(peer) {

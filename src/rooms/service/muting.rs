@@ -5,13 +5,9 @@ use libp2p::PeerId;
 
 use super::{Context, Rooms, confidential::recall};
 use crate::{
-    api::current::{Answer, Earlier, Message, Refusal},
-    features, limits,
-    model::{
-        MuteError, Nick, PeerNameError, Room,
-        names::{self, PeerName},
-        post::Post,
-    },
+    api::current::{Answer, Refusal},
+    features,
+    model::{MuteError, Nick, Room, names, post::Post},
     rooms::{
         Settings,
         authors::Authors,
@@ -21,29 +17,15 @@ use crate::{
 };
 
 impl Rooms {
-    /// Mutes a peer: one with this peer ID, or a member with this name, or else an author that spoke lately.
-    pub(crate) fn mute_peer(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let found = self.resolve_member(name).or_else(|error| match error {
-            PeerNameError::Unknown(_) => self.resolve_author(name),
-            error => Err(error),
-        });
-        let peer = found.map_err(MuteError::Name)?;
-        if peer == self.local {
-            return Err(MuteError::Itself(peer).into());
-        }
+    /// Hides the messages of another peer from now on.
+    pub(crate) fn mute_peer(&mut self, peer: PeerId) -> Result<Answer, Refusal> {
         self.muted.insert(peer)?;
         log::info!("muted {peer}");
         Ok(Answer::Peer(peer, self.nick_of(&peer)))
     }
 
     /// Shows the messages of a muted peer from now on.
-    pub(crate) fn unmute_peer(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let muted = self.muted_peers();
-        let found = name.resolve(&mut muted.iter().map(|(peer, nick)| (peer, nick.as_ref())));
-        let peer = found.map_err(|error| match error {
-            PeerNameError::Unknown(word) => MuteError::NotMuted(word.to_string()),
-            error => MuteError::Name(error),
-        })?;
+    pub(crate) fn unmute_peer(&mut self, peer: PeerId) -> Result<Answer, Refusal> {
         if !self.muted.remove(&peer) {
             return Err(MuteError::NotMuted(peer.to_base58()).into());
         }
@@ -120,16 +102,5 @@ impl Rooms {
         let is_others = || self.members(room).is_some_and(|members| members.is_taken(look, peer));
         let is_taken = *peer != self.local && (look == names::look_of(&self.nick) || is_others());
         nick.marked(is_taken)
-    }
-
-    /// Looks for a name among the authors of the latest messages, which may have left.
-    fn resolve_author(&self, name: &PeerName) -> Result<PeerId, PeerNameError> {
-        let latest = |room| self.latest(room, None, limits::HISTORY_SHOWN, &Earlier::Conversation);
-        let messages: Vec<Message> = self.order.iter().flat_map(latest).collect();
-        name.resolve(
-            &mut messages
-                .iter()
-                .filter_map(|message| Some((message.author.as_ref()?, message.nick.as_ref()))),
-        )
     }
 }

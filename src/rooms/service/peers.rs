@@ -1,27 +1,33 @@
-//! What the rooms know of single peers: which one a name means, and which ones a grant includes.
+//! What the rooms know of single peers: their names, and which ones a grant includes.
 
 use libp2p::PeerId;
 
 use super::Rooms;
 use crate::{
-    api::current::Refusal,
+    api::Earlier,
     config::Grantee,
-    model::{Nick, PeerName, PeerNameError},
+    limits,
+    model::{Nick, Room},
 };
 
 impl Rooms {
-    /// The other peer that a user means: one with this peer ID, or the member of a room with this name.
-    ///
-    /// # Errors
-    /// [`Refusal::PeerName`], [`Refusal::Itself`].
-    pub(crate) fn resolve_peer(&self, name: &PeerName) -> Result<PeerId, Refusal> {
-        let peer = self.resolve_member(name).map_err(Refusal::PeerName)?;
-        if peer == self.local { Err(Refusal::Itself(peer)) } else { Ok(peer) }
+    /// The peer ID of this node.
+    pub(crate) fn local(&self) -> PeerId {
+        self.local
     }
 
-    pub(super) fn resolve_member(&self, name: &PeerName) -> Result<PeerId, PeerNameError> {
-        let members = self.joined.values().flat_map(|state| state.members.iter());
-        name.resolve(&mut members.map(|(peer, member)| (peer, member.nick.as_ref())))
+    /// The members that a private room lists, also those that are away.
+    pub(crate) fn listed(&self, room: &Room) -> Option<Vec<PeerId>> {
+        self.private.get(room).map(|access| access.listed())
+    }
+
+    /// Visits the authors of the latest messages, with the nicknames that they had then.
+    pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
+        for room in &self.order {
+            for message in self.latest(room, None, limits::HISTORY_SHOWN, &Earlier::Conversation) {
+                message.author.iter().for_each(|author| visit(author, message.nick.as_ref()));
+            }
+        }
     }
 
     /// Whether a peer has the rights of a grantee.
@@ -39,10 +45,7 @@ impl Rooms {
     pub fn peers_of(&self, grantee: &Grantee) -> Vec<PeerId> {
         match grantee {
             Grantee::Peer(peer) => vec![*peer],
-            Grantee::Room(room) => {
-                let access = self.members(room).and_then(|_| self.private.get(room));
-                access.map(|access| access.listed()).unwrap_or_default()
-            }
+            Grantee::Room(room) => self.members(room).and_then(|_| self.listed(room)).unwrap_or_default(),
         }
     }
 

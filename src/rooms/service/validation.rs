@@ -191,7 +191,7 @@ impl Rooms {
             }
         }
         if let Body::Here(addrs, card) = body {
-            if features::MAIL.is_built {
+            if features::HAS_LEASES {
                 self.events.push_back(RoomEvent::Card(*author, card.clone()));
             }
             self.events.push_back(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));

@@ -1,0 +1,85 @@
+//! Peers that this node has seen. A room forgets a member that leaves, and a letter or a file needs its name just then.
+//! The journal of direct messages keeps them over restarts, in a build that has it. Pure.
+
+use libp2p::PeerId;
+
+use crate::{limits, model::Nick};
+
+pub(crate) struct Contact {
+    pub(crate) peer: PeerId,
+    pub(crate) nick: Option<Nick>,
+    /// The encoded card of its mailbox. Empty: it has none.
+    pub(crate) card: Vec<u8>,
+    /// This node has written to it, or pinned its name. It may answer, and made-up members do not push it out.
+    pub(crate) is_addressed: bool,
+    /// The journal lacks this state of it.
+    pub(crate) is_changed: bool,
+}
+
+impl Contact {
+    /// Whether it is worth a write to flash.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.is_addressed || !self.card.is_empty()
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Contacts {
+    /// The least recently seen first.
+    pub(crate) all: Vec<Contact>,
+    /// A name was pinned, and the journal is to be written soon.
+    pub(crate) is_unsaved: bool,
+}
+
+impl Contacts {
+    pub(crate) fn get(&self, peer: &PeerId) -> Option<&Contact> {
+        self.all.iter().find(|contact| contact.peer == *peer)
+    }
+
+    pub(crate) fn is_addressed(&self, peer: &PeerId) -> bool {
+        self.get(peer).is_some_and(|contact| contact.is_addressed)
+    }
+
+    /// Marks a peer as addressed, and returns whether the journal lacks something of it.
+    pub(crate) fn address(&mut self, peer: PeerId, nick: Option<Nick>) -> bool {
+        let contact = self.see(peer, nick);
+        contact.is_changed |= !std::mem::replace(&mut contact.is_addressed, true);
+        contact.is_changed
+    }
+
+    /// Finds or adds a peer. Its nickname is `nick` from now on, if that is known.
+    pub(crate) fn see(&mut self, peer: PeerId, nick: Option<Nick>) -> &mut Contact {
+        let mut contact = match self.all.iter().position(|contact| contact.peer == peer) {
+            Some(at) => self.all.remove(at),
+            None => Contact { peer, nick: None, card: Vec::new(), is_addressed: false, is_changed: false },
+        };
+        if nick.is_some() && contact.nick != nick {
+            contact.nick = nick;
+            contact.is_changed |= contact.is_lasting();
+        }
+        if self.all.len() >= limits::MAIL_CONTACTS {
+            let passing = self.all.iter().position(|other| !other.is_lasting());
+            let at = passing.or_else(|| self.all.iter().position(|other| !other.is_addressed));
+            self.all.remove(at.unwrap_or(0));
+        }
+        let at = self.all.len();
+        self.all.push(contact);
+        &mut self.all[at]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn made_up_members_do_not_push_out_an_addressed_peer() {
+        let (mut contacts, bob) = (Contacts::default(), PeerId::random());
+        contacts.see(bob, None).is_addressed = true;
+        for _ in 0..2 * limits::MAIL_CONTACTS {
+            contacts.see(PeerId::random(), None).card = vec![1];
+        }
+        assert!(contacts.is_addressed(&bob));
+        assert_eq!(contacts.all.len(), limits::MAIL_CONTACTS);
+    }
+}
