@@ -2,29 +2,23 @@
 
 mod content;
 pub(crate) mod cursor;
-mod invitation;
+pub(crate) mod invitation;
 mod keep;
 mod message;
 pub(crate) mod names;
 pub(crate) mod post;
 mod role;
-#[cfg(feature = "private")]
-pub(crate) mod secret;
-#[cfg(not(feature = "private"))]
-#[path = "model/inert/secret.rs"]
-mod secret;
 pub(crate) mod timestamp;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
 pub use self::{
     content::{Content, Data, Pattern, Subject},
-    invitation::{Invitation, InvitationError},
+    invitation::{Invitation, InvitationError, secret::Secret},
     keep::Keep,
     message::{Message, MessageId},
     names::{MuteError, PeerName, PeerNameError, is_invisible},
     role::Role,
-    secret::Secret,
     timestamp::Timestamp,
 };
 pub(crate) use self::{

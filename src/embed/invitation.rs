@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use super::Error;
-use crate::rooms;
+use crate::model;
 
 /// A room and the ways to it, on one line that begins with `warren:`. [`Room::invite`](crate::Room::invite) makes one, and
 /// [`Warren::join`](crate::Warren::join) takes it, or its text. The program and the web pages take the same text.
@@ -18,7 +18,7 @@ use crate::rooms;
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct Invitation {
-    parts: rooms::Invitation,
+    parts: model::Invitation,
     text: String,
 }
 
@@ -33,7 +33,7 @@ impl Invitation {
         self.parts.secret.is_some()
     }
 
-    pub(super) fn new(parts: rooms::Invitation) -> Self {
+    pub(super) fn new(parts: model::Invitation) -> Self {
         Invitation { text: parts.to_string(), parts }
     }
 }
@@ -61,6 +61,6 @@ impl fmt::Display for Invitation {
 
 impl fmt::Debug for Invitation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Invitation").field(&rooms::Invitation::hide_secrets(&self.text)).finish()
+        f.debug_tuple("Invitation").field(&model::Invitation::hide_secrets(&self.text)).finish()
     }
 }

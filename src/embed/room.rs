@@ -16,8 +16,7 @@ use super::{Error, Invitation, Message, Peer, Result, Start, Subscription, Warre
 use crate::{
     api::current::{Answer, Command, Refusal},
     limits,
-    model::{Content, Data, PeerName, Role},
-    rooms,
+    model::{self, Content, Data, PeerName, Role},
 };
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not
@@ -189,7 +188,7 @@ impl Room {
         Room { node, client, is_private, patience: limits::PUBLISH_WAIT, unconfirmed: Arc::default() }
     }
 
-    pub(super) fn id(&self) -> rooms::Room {
+    pub(super) fn id(&self) -> model::Room {
         self.client.room.clone()
     }
 

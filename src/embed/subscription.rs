@@ -15,8 +15,7 @@ use libp2p::PeerId;
 use super::{Error, Result, Warren};
 use crate::{
     api::current::{self as api, Event, EventReader, Item, MessageId},
-    model::{Content, Nick, Pattern, Timestamp, cursor},
-    rooms,
+    model::{self, Content, Nick, Pattern, Timestamp, cursor},
 };
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
@@ -82,7 +81,7 @@ pub struct Message {
 /// A lost message has no subject, so the gap may be one in subjects that you have not subscribed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
-    room: rooms::Room,
+    room: model::Room,
     author: Option<PeerId>,
     count: u32,
 }
@@ -102,7 +101,7 @@ impl Subscription {
 
     pub(super) async fn new(
         node: Warren,
-        room: rooms::Room,
+        room: model::Room,
         pattern: Option<Pattern>,
         start: Start,
     ) -> Result<Self> {

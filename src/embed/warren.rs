@@ -13,10 +13,9 @@ use crate::{
     api::current::{Answer, Command, Handle},
     config::AddressError,
     features,
-    model::Nick,
+    model::{self, Nick},
     net::scope,
     node::Errands,
-    rooms,
 };
 
 /// A running node. Clones are cheap, and control the same node.
@@ -71,7 +70,7 @@ impl Warren {
     /// [`Limit`](crate::ErrorKind::Limit) beyond 64 rooms.
     pub async fn join(&self, room: impl AsRef<str>) -> Result<Room> {
         let text = room.as_ref();
-        let answer = match rooms::Invitation::is_meant(text) {
+        let answer = match model::Invitation::is_meant(text) {
             true => self.ask(Command::Accept(text.parse().map_err(Error::invalid)?)).await?,
             false => self.client(text.parse().map_err(Error::invalid)?).join().await?,
         };
@@ -91,7 +90,7 @@ impl Warren {
         if !features::PRIVATE.is_built {
             return Err(Error::not_built(features::PRIVATE));
         }
-        if rooms::Invitation::is_meant(name) {
+        if model::Invitation::is_meant(name) {
             return Err(Error::invalid("an invitation is not the name of a new room; give it to join"));
         }
         let name = name.parse().map_err(Error::invalid)?;
@@ -164,7 +163,7 @@ impl Warren {
         &self.0.errands
     }
 
-    fn client(&self, room: rooms::Room) -> RoomClient {
+    fn client(&self, room: model::Room) -> RoomClient {
         RoomClient::new(self.handle().clone(), room)
     }
 

@@ -3,14 +3,20 @@
 //! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without padding. Unknown
 //! parameters are ignored. What follows a `#` is a secret, and never part of an error.
 
+#[cfg(feature = "private")]
+pub(crate) mod secret;
+#[cfg(not(feature = "private"))]
+#[path = "invitation/inert.rs"]
+pub(crate) mod secret;
 mod wrapped;
 
 use std::{fmt, str::FromStr};
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
+use self::secret::Secret;
 pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
-use super::{NameError, Room, Secret};
+use super::{NameError, Room};
 use crate::{
     base64::{decode_url, encode_url},
     limits,

@@ -28,7 +28,7 @@ pub use self::{
     service::{Incoming, PROTOCOL, PrivateEvent, PrivateRooms},
 };
 #[doc(hidden)]
-pub use crate::model::{Secret, secret::RoomId};
+pub use crate::model::{Secret, invitation::secret::RoomId};
 
 /// The private rooms in the file of a node that this one can read: for tests.
 #[doc(hidden)]

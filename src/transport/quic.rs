@@ -43,6 +43,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod listener;
+mod session;
 mod side;
 mod socket;
 mod stream;

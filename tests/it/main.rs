@@ -18,6 +18,7 @@ mod embedded;
 mod history;
 mod hostile;
 mod id;
+mod layers;
 mod life;
 mod lines;
 mod links;

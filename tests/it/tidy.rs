@@ -313,7 +313,7 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn read(path: &str) -> String {
+pub(crate) fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
 }
 
@@ -337,7 +337,7 @@ fn sources(dirs: &[&str]) -> Vec<(String, String)> {
 }
 
 /// The code with comments and literals blanked out, line by line where it was.
-fn blank(source: &str) -> String {
+pub(crate) fn blank(source: &str) -> String {
     let chars: Vec<char> = source.chars().collect();
     let mut code = String::with_capacity(source.len());
     let mut i = 0;

@@ -19,7 +19,7 @@ use crate::{
     limits,
     model::{
         Role, Room, Secret, Timestamp,
-        secret::{RoomId, Ticket},
+        invitation::secret::{RoomId, Ticket},
     },
     rooms::history::Pass,
 };

@@ -9,7 +9,7 @@ use super::{
     keys::{Party, public},
     notice::{Invited, Member, State, number},
 };
-use crate::model::{Role, secret::RoomId};
+use crate::model::{Role, invitation::secret::RoomId};
 
 /// A peer's proof that it was invited. It goes with each of its messages until an owner has listed it.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -9,7 +9,7 @@ use ring::{
 use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 
 use super::FrameError;
-use crate::model::secret::RoomId;
+use crate::model::invitation::secret::RoomId;
 
 const KEY_BYTES: usize = 32;
 

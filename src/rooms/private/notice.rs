@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     base64, limits,
-    model::{Role, Timestamp, secret::RoomId},
+    model::{Role, Timestamp, invitation::secret::RoomId},
 };
 
 const DOMAIN: &[u8] = b"warren-notice:";

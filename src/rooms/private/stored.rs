@@ -12,7 +12,7 @@ use crate::{
     limits,
     model::{
         Role, Room,
-        secret::{Seed, Ticket},
+        invitation::secret::{Seed, Ticket},
     },
 };
 

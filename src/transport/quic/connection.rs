@@ -19,8 +19,9 @@ use super::{
     Error, Stream,
     core::ConnectionState,
     endpoint::{ConnectionGuard, ConnectionRef},
+    session::{self, Session},
     tls,
-    webtransport::{self, Session, WebTransport},
+    webtransport::{self, WebTransport},
 };
 use crate::{
     features, limits,
@@ -62,7 +63,7 @@ impl Future for Connecting {
             && connection.with(|state| state.alpn()).flatten().as_deref() == Some(webtransport::ALPN)
             && let (Some(server), Some(connection)) = (self.webtransport.take(), self.connection.take())
         {
-            let session = webtransport::accept(server, Connection::new(connection, addr.ip()), addr).boxed();
+            let session = session::accept(server, Connection::new(connection, addr.ip()), addr).boxed();
             self.session = Some(io_timeout(limits::QUIC_HANDSHAKE_TIMEOUT, session).boxed());
             return self.poll(cx);
         }

@@ -7,7 +7,7 @@ use std::{
 use futures::io::{AsyncRead, AsyncWrite};
 use quinn_proto::StreamId;
 
-use super::{Error, core::ConnectionState, endpoint::ConnectionRef, webtransport::STREAM_HEADER};
+use super::{Error, core::ConnectionState, endpoint::ConnectionRef, session::STREAM_HEADER};
 
 /// A stream of a QUIC connection.
 ///

@@ -8,8 +8,6 @@
 //!
 //! [libp2p's WebTransport]: https://github.com/libp2p/specs/blob/master/webtransport/README.md
 
-mod session;
-
 use std::{
     fmt,
     sync::{Arc, Mutex, PoisonError},
@@ -23,7 +21,6 @@ use rustls::{
 };
 use sha2::{Digest, Sha256};
 
-pub(super) use self::session::{STREAM_HEADER, Session, accept};
 use super::tls;
 use crate::{limits, transport::handshakes::Handshakes};
 
@@ -37,7 +34,7 @@ const DAY_SECONDS: u64 = 86_400;
 /// The certificates of a node. They are renewed when they are needed, so no timer wakes it.
 pub struct WebTransport {
     key: Keypair,
-    handshakes: Handshakes,
+    pub(super) handshakes: Handshakes,
     /// For clients that ask for libp2p's ALPN.
     native: Arc<dyn ResolvesServerCert>,
     latest: Mutex<Option<Arc<Period>>>,
@@ -63,6 +60,11 @@ impl WebTransport {
     /// Why WebTransport is not offered.
     pub fn suffix(&self, now: SystemTime) -> Result<Multiaddr, &'static str> {
         self.period(now).map(|period| period.suffix.clone())
+    }
+
+    /// What secures a session at this time.
+    pub(super) fn noise(&self, now: SystemTime) -> Result<noise::Config, &'static str> {
+        self.period(now).map(|period| period.noise.clone())
     }
 
     fn period(&self, now: SystemTime) -> Result<Arc<Period>, &'static str> {

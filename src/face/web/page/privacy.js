@@ -1,5 +1,5 @@
 // What keeps private things private on both pages: the node's, and the browser peer's, which bundles this file.
-// src/rooms/invitation.rs and src/rooms/private/secret.rs specify invitations.
+// src/model/invitation.rs and invitation/secret.rs specify invitations.
 
 const PRIVATE = /warren:[^?#:]+\?[\w&=-]*(?:#|%23)[\w-]{72}/i;
 const PUBLIC = /warren:[^?#:]+\?a=[\w&=-]{40,}/i;

@@ -17,15 +17,11 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
-use super::WebTransport;
-use crate::{
-    limits,
-    net::address::quic_multiaddr,
-    transport::quic::{Connection, Stream},
-};
+use super::{Connection, Stream, webtransport::WebTransport};
+use crate::{limits, net::address::quic_multiaddr};
 
 /// Each stream begins with the signal 0x41 and the session's ID. That is the ID of the request's stream, the first one.
-pub(in crate::transport::quic) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
+pub(super) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
 
 /// The control stream. Each draft of WebTransport has another setting, and browsers differ in their drafts.
 const CONTROL: &[u8] = &[
@@ -51,7 +47,7 @@ const PATHS: [&[u8]; 2] = [
 ];
 
 /// The streams that have to stay open.
-pub(in crate::transport::quic) struct Session {
+pub(super) struct Session {
     request: Stream,
     /// That of Noise: js-libp2p fails if it is asked to stop sending on it.
     _handshake: Box<dyn Send + Sync>,
@@ -59,14 +55,14 @@ pub(in crate::transport::quic) struct Session {
 
 impl Session {
     /// Ready when the client has ended the session. The capsule with its reason is skipped.
-    pub(in crate::transport::quic) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while let Ok(1..) = ready!(Pin::new(&mut self.request).poll_read(cx, &mut [0; 256])) {}
         Poll::Ready(())
     }
 }
 
 /// Answers the request of a client that has finished TLS, and authenticates it.
-pub(in crate::transport::quic) async fn accept(
+pub(super) async fn accept(
     server: Arc<WebTransport>,
     mut connection: Connection,
     remote: SocketAddr,
@@ -88,7 +84,7 @@ pub(in crate::transport::quic) async fn accept(
     }
     request.write_all(OK).await?;
     let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(true);
-    let noise = server.period(SystemTime::now()).map_err(io::Error::other)?.noise.clone();
+    let noise = server.noise(SystemTime::now()).map_err(io::Error::other)?;
     let (peer, mut stream) = noise.upgrade_inbound(stream, "").await.map_err(io::Error::other)?;
     stream.close().await?;
     connection.session = Some(Session { request, _handshake: Box::new(stream) });

@@ -14,8 +14,8 @@ use std::{fmt, str::FromStr};
 
 use sha2::{Digest, Sha256};
 
-use super::{InvitationError, Role};
-use crate::{base64, limits};
+use super::InvitationError;
+use crate::{base64, limits, model::Role};
 
 const BYTES: usize = 54;
 const OWNER_BYTES: usize = 14;

@@ -1,0 +1,306 @@
+//! Dependencies point down: the imports of the library, read from its sources.
+//!
+//! Tests may import anything. So may the re-exports that keep the paths of 0.2: those with `#[doc(hidden)]`, and those of
+//! `v0_2`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use crate::tidy::{blank, read};
+
+/// The top-level modules, from the top. A module imports from its own layer, without a circle, and from those below.
+const LAYERS: [(&str, &str); 9] = [
+    ("program", "v0_2 entry program"),
+    ("faces", "face nat_report"),
+    ("library", "embed"),
+    ("node", "node state_dir"),
+    ("subsystems", "connections directory discovery mail mesh nat rooms transfers tunnels"),
+    ("interface", "api cli config"),
+    ("transport", "protocols relay resolved transport unread"),
+    ("services", "files identity logs metrics named_hosts on_thread shares standard_streams store"),
+    ("floor", "backoff base64 features flat limits model net rate_limit sort task timeout"),
+];
+
+/// The names in a path from the crate's root.
+type Path = Vec<String>;
+
+struct Import {
+    /// As in `src/node.rs:12`.
+    place: String,
+    module: Path,
+    target: Path,
+    /// The name by which the module knows it. Empty: it is no part of a `use`.
+    name: String,
+    is_exempt: bool,
+}
+
+#[derive(Default)]
+struct Library {
+    modules: BTreeSet<Path>,
+    imports: Vec<Import>,
+}
+
+#[test]
+fn dependencies_point_down() {
+    let library = Library::with("", "");
+    assert!(library.modules.len() > 300 && library.imports.len() > 2000, "this test has lost its way");
+    let faults = library.faults();
+    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+}
+
+#[test]
+fn an_import_from_a_higher_layer_is_named() {
+    for line in [
+        "use crate::{limits, rooms::{self as all}};",
+        "pub use super::rooms::Rooms;",
+        "fn f(_: crate::rooms::Rooms) {}",
+    ] {
+        let fault = first_fault("src/model.rs", line);
+        assert!(fault.starts_with("src/model.rs:1 imports rooms") && fault.contains("subsystems"), "{fault}");
+    }
+    assert!(first_fault("src/inert/mail.rs", "use crate::node::Node;").starts_with("src/inert/mail.rs:1"));
+    for line in ["#[doc(hidden)]\npub use crate::rooms::Rooms;", "// use crate::rooms::Rooms;"] {
+        assert_eq!(first_fault("src/model.rs", line), "");
+    }
+}
+
+#[test]
+fn a_circle_is_named_with_its_imports() {
+    for (file, line, import) in [
+        ("src/mesh/peer.rs", "use crate::rooms::Rooms;", "rooms::Rooms"),
+        ("src/nat/stun/rate.rs", "use crate::nat::hole_punch::udp;", "nat::hole_punch::udp"),
+        // By way of the folder that has both.
+        ("src/rooms/history/log.rs", "use crate::rooms::Rooms;", "rooms::service::Rooms"),
+    ] {
+        let fault = first_fault(file, line);
+        assert!(
+            fault.starts_with("a circle:") && fault.contains(&format!("{file}:1 imports {import}")),
+            "{fault}"
+        );
+    }
+}
+
+#[test]
+fn a_subsystem_gets_its_own_settings() {
+    let fault = first_fault("src/nat.rs", "use crate::config::current::Config;");
+    assert!(fault.starts_with("src/nat.rs:1") && fault.contains("src/node/settings.rs"), "{fault}");
+}
+
+/// The first fault that a line at the top of a file adds.
+fn first_fault(file: &str, line: &str) -> String {
+    let mut faults = Library::with(file, &format!("{line}\n")).faults().into_iter();
+    faults
+        .find(|fault| fault.contains(&format!("{file}:1 ")) || fault.contains(&format!("{file}:2 ")))
+        .unwrap_or_default()
+}
+
+impl Library {
+    /// The library, with a text before that of one file.
+    fn with(changed: &str, text: &str) -> Self {
+        let (mut library, mut files) = (Library::default(), vec![(Path::new(), "src/lib.rs".to_owned())]);
+        while let Some((module, file)) = files.pop() {
+            let source = if file == changed { text.to_owned() + &read(&file) } else { read(&file) };
+            let source =
+                source.split("#[cfg(test)]\nmod tests {").next().expect("what comes before the tests");
+            let code = blank(source);
+            for (name, child) in children(&file, source, &code) {
+                files.push(([&module[..], &[name]].concat(), child));
+            }
+            library.add_imports(&module, &file, &code);
+            library.modules.insert(module);
+        }
+        library
+    }
+
+    fn add_imports(&mut self, module: &Path, file: &str, code: &str) {
+        let tokens = tokens(code);
+        let mut at = 0;
+        while let Some((word, line)) = tokens.get(at).copied() {
+            let before = |count: usize| tokens[at.saturating_sub(count)..at].iter().map(|(word, _)| *word);
+            let is_use = before(1).eq(["use"]);
+            if !is_use && !matches!(word, "crate" | "super") {
+                at += 1;
+                continue;
+            }
+            let attributes = before(30).rev().take_while(|word| !matches!(*word, ";" | "}"));
+            let is_public = is_use && before(2).eq(["pub", "use"]);
+            let is_hidden = attributes.clone().any(|word| word == "hidden");
+            let mut paths = Vec::new();
+            use_tree(&tokens, &mut at, Vec::new(), &mut paths);
+            for (path, name) in paths.into_iter().filter(|(path, _)| is_use || path.len() > 1) {
+                let target = absolute(module, &path);
+                self.imports.push(Import {
+                    place: format!("{file}:{line}"),
+                    module: module.clone(),
+                    is_exempt: is_public && (is_hidden || target.first().is_some_and(|top| top == "v0_2")),
+                    name: if is_use { name.into() } else { String::new() },
+                    target,
+                });
+            }
+        }
+    }
+
+    /// The innermost module on a path.
+    fn module_of<'a>(&self, path: &'a [String]) -> &'a [String] {
+        let mut modules = (0..=path.len()).rev().map(|length| &path[..length]);
+        modules.find(|part| self.modules.contains(*part)).expect("the root")
+    }
+
+    /// What an import means. A name that it takes from a folder around it may come from elsewhere.
+    fn target_of<'a>(&'a self, import: &'a Import) -> &'a [String] {
+        let mut target = &import.target[..];
+        for _ in &import.module {
+            let owner = self.module_of(target);
+            let Some(name) = target.get(owner.len()).filter(|_| import.module.starts_with(owner)) else {
+                break;
+            };
+            let Some(source) = self.imports.iter().find(|other| other.name == *name && other.module == owner)
+            else {
+                break;
+            };
+            target = &source.target;
+        }
+        target
+    }
+
+    fn faults(&self) -> Vec<String> {
+        let layer =
+            |top: &str| LAYERS.iter().position(|(_, modules)| modules.split(' ').any(|name| name == top));
+        let unplaced = self.modules.iter().filter(|module| module.len() == 1 && layer(&module[0]).is_none());
+        let mut faults: Vec<String> =
+            unplaced.map(|module| format!("add the module {} to LAYERS in {}", module[0], file!())).collect();
+        // Between two modules of one folder, with the first import that makes each.
+        let mut arrows = Arrows::new();
+        for import in self.imports.iter().filter(|import| !import.is_exempt) {
+            let (from, target) = (&import.module, self.target_of(import));
+            let (to, told) =
+                (self.module_of(target), format!("{} imports {}", import.place, target.join("::")));
+            // A folder and what is in it know each other.
+            let Some(depth) = from.iter().zip(to).position(|(one, other)| one != other) else { continue };
+            match (layer(&from[0]), layer(&to[0])) {
+                (Some(own), Some(other)) if other < own => {
+                    faults.push(format!(
+                        "{told} from the layer '{}' above '{}'",
+                        LAYERS[other].0, LAYERS[own].0
+                    ));
+                }
+                (Some(own), _)
+                    if LAYERS[own].0 == "subsystems" && told.ends_with(" config::current::Config") =>
+                {
+                    faults.push(format!("{told}; give the subsystem what it needs in src/node/settings.rs"));
+                }
+                _ => _ = arrows.entry(&from[..=depth]).or_default().entry(&to[..=depth]).or_insert(told),
+            }
+        }
+        // Plain files of one folder may know each other.
+        let is_folder = |module: &[String]| {
+            self.modules.iter().any(|other| other.len() > module.len() && other.starts_with(module))
+        };
+        for start in arrows.keys().filter(|module| module.len() == 1 || is_folder(module)) {
+            faults.extend(circle(&arrows, start).map(|imports| format!("a circle:{imports}")));
+        }
+        faults
+    }
+}
+
+type Arrows<'a> = BTreeMap<&'a [String], BTreeMap<&'a [String], String>>;
+
+/// The imports on the shortest way from a module back to itself, one a line.
+fn circle(arrows: &Arrows<'_>, start: &[String]) -> Option<String> {
+    let (mut ways, mut seen) = (VecDeque::from([(start, String::new())]), Vec::new());
+    while let Some((from, way)) = ways.pop_front() {
+        for (to, import) in arrows.get(from).into_iter().flatten() {
+            let way = format!("{way}\n    {import}");
+            if *to == start {
+                return Some(way);
+            }
+            if !seen.contains(to) {
+                seen.push(to);
+                ways.push_back((to, way));
+            }
+        }
+    }
+    None
+}
+
+/// The modules that a file declares in any build, with their files.
+fn children(file: &str, source: &str, code: &str) -> Vec<(String, String)> {
+    let (lines, dir) = (source.lines().collect::<Vec<_>>(), file.rsplit_once('/').expect("in src").0);
+    let own_dir = if file == "src/lib.rs" { dir } else { file.trim_end_matches(".rs") };
+    let mut children = Vec::new();
+    for (at, line) in code.lines().enumerate() {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let [.., "mod", name] = words[..] else { continue };
+        let Some(name) = name.strip_suffix(';') else { continue };
+        let mut attributes = lines[..at].iter().rev().take_while(|line| line.starts_with("#["));
+        if !attributes
+            .clone()
+            .any(|line| line.starts_with("#[cfg(test") || line.starts_with("#[cfg(all(test"))
+        {
+            let path = attributes.find_map(|line| line.strip_prefix("#[path = \"")?.split('"').next());
+            children.push((
+                name.into(),
+                path.map_or(format!("{own_dir}/{name}.rs"), |path| format!("{dir}/{path}")),
+            ));
+        }
+    }
+    children
+}
+
+/// The words and signs of some code, each with its line. `::` is one sign.
+fn tokens(code: &str) -> Vec<(&str, usize)> {
+    let mut tokens = Vec::new();
+    for (line, number) in code.lines().zip(1..) {
+        let mut rest = line.trim_start();
+        while let Some(first) = rest.chars().next() {
+            let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
+            let (token, after) =
+                rest.split_at(if rest.starts_with("::") { 2 } else { word.max(first.len_utf8()) });
+            tokens.push((token, number));
+            rest = after.trim_start();
+        }
+    }
+    tokens
+}
+
+/// Reads a path, or a tree of them as in a `use`. Each comes with the name that it gets.
+fn use_tree<'a>(
+    tokens: &[(&'a str, usize)],
+    at: &mut usize,
+    mut path: Vec<&'a str>,
+    paths: &mut Vec<(Vec<&'a str>, &'a str)>,
+) {
+    let token = |at: usize| tokens.get(at).map_or(";", |(token, _)| token);
+    while token(*at) != "{" {
+        if token(*at) != "self" {
+            path.push(token(*at));
+        }
+        *at += 1;
+        if token(*at) != "::" {
+            let name =
+                if token(*at) == "as" { token(*at + 1) } else { path.last().copied().unwrap_or_default() };
+            return paths.push((path, name));
+        }
+        *at += 1;
+    }
+    while !matches!(token(*at), "}" | ";") {
+        *at += 1;
+        if token(*at) != "}" {
+            use_tree(tokens, at, path.clone(), paths);
+        }
+        *at += if token(*at) == "as" { 2 } else { 0 };
+    }
+    *at += 1;
+}
+
+/// A path into another crate ends up below the module itself, where it does no harm.
+fn absolute(module: &Path, path: &[&str]) -> Path {
+    let mut target = module.clone();
+    for name in path {
+        match *name {
+            "crate" => target.clear(),
+            "super" => _ = target.pop(),
+            name => target.push(name.into()),
+        }
+    }
+    target
+}
