@@ -1,10 +1,11 @@
 # The image of cross/image, for people with Docker: docker build --file cross/Dockerfile --tag warren .
 # It builds for the machine that it runs on, with the compiler's own musl.
 FROM rust:1-alpine AS build
-RUN apk add --no-cache musl-dev
+RUN apk add --no-cache musl-dev npm python3
 WORKDIR /warren
 COPY . .
-RUN cargo build --locked --release --bin warren \
+RUN browser/build \
+    && cargo build --locked --release --bin warren \
     && mkdir -p /root-fs/usr/bin /root-fs/var/lib/warren \
     && cp target/release/warren /root-fs/usr/bin/ \
     && install -D -m 644 browser/peer.html /root-fs/usr/share/warren/peer.html \

@@ -99,6 +99,14 @@ build_native() {
     echo "$target_dir/debug/warren"
 }
 
+# Copies into folder $1 the files of the checkout that git does not ignore, as they are now.
+copy_checkout() {
+    need git 'it lists the files of the checkout'
+    mkdir -p "$1"
+    git -C "$ROOT" ls-files -z --cached --others --exclude-standard |
+        tar -C "$ROOT" --null --ignore-failed-read -T - -c | tar -xC "$1"
+}
+
 need() { command -v "$1" >/dev/null || fail "'$1' is missing: $2"; }
 
 # Has the tools of tools.txt in a virtual environment of their own, one per pin, and sets VENV to it.

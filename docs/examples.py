@@ -184,6 +184,7 @@ class Lab:
         self.folder = folder
         self.terminals: list[Terminal] = []
         self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
+        subprocess.run([ROOT / "browser/build"], check=True)
         self.variables["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
         subprocess.run(["sh", "-ec", SETUP], cwd=folder, env=self.variables | {"WARREN": str(warren)}, check=True)
         for machine in MACHINES.values():

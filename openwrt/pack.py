@@ -1,6 +1,6 @@
 """Writes PACKAGE as .ipk and .apk for each ARCH, into a folder of its name in DIR. `openwrt/pack` is for people.
 
-    pack.py PACKAGE BINARY|- DIR ARCH...
+    pack.py PACKAGE BINARY|- TARGET|- DIR ARCH...
 
 What a package has is read from the recipe of the feed, its Makefile, and completed as OpenWrt's build does it:
 openwrt/tests/recipe compares the two. PKG_RELEASE in the environment replaces the recipe's.
@@ -12,6 +12,7 @@ import io
 import os
 import pathlib
 import re
+import subprocess
 import sys
 import tarfile
 
@@ -73,13 +74,26 @@ class Recipe:
         return 100 if self.field("DEFAULT_VARIANT") else 0
 
 
-def entries_of(recipe, binary):
+def compiled(name, recipe, binary, target):
+    """The file that the recipe's Build/Compile leaves under this name."""
+    if name == "licences.txt":
+        bill = HERE.parent / "cross/bill.py"
+        return subprocess.check_output([sys.executable, bill, "notices", target, recipe.field("VARIANT")])
+    if name == "peer.html":
+        subprocess.run([sys.executable, HERE.parent / "browser/build"], check=True)
+    return pathlib.Path({"peer.html": HERE.parent / "browser/peer.html", "warren": binary}[name]).read_bytes()
+
+
+def entries_of(recipe, binary, rust_target):
     """Path, mode and bytes of each file, as the recipe installs them."""
     entries = []
     install = r"^\t\$\((INSTALL_\w+)\) (\S+) \$\(1\)/(\S+)$"
     for tool, source, target in re.findall(install, recipe.section("install"), re.M):
-        source = binary if source.startswith("$(PKG_INSTALL_DIR)") else recipe.dir / source
-        entries.append((target, MODES[tool], pathlib.Path(source).read_bytes()))
+        if source.startswith("$(PKG_"):
+            data = compiled(source.rpartition("/")[2], recipe, binary, rust_target)
+        else:
+            data = (recipe.dir / source).read_bytes()
+        entries.append((target, MODES[tool], data))
     # The recipe of a LuCI page leaves this to luci.mk.
     for source, target in (("htdocs", "www/"), ("root", "")):
         for path in (recipe.dir / source).rglob("*"):
@@ -194,10 +208,10 @@ def apk(recipe, arch, entries, time):
 
 
 def main():
-    package, binary, out, *archs = sys.argv[1:]
+    package, binary, target, out, *archs = sys.argv[1:]
     time = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
     recipe = Recipe(package)
-    entries = entries_of(recipe, binary)
+    entries = entries_of(recipe, binary, target)
     for arch in archs:
         folder = pathlib.Path(out, arch)
         folder.mkdir(parents=True, exist_ok=True)

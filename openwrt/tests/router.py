@@ -66,6 +66,7 @@ class Router:
         info.mkdir(parents=True, exist_ok=True)
         (info / "warren.control").write_text("Require-User: warren=855:warren=855\n")
         (info / "warren.list").write_text("".join(f"/{path}\n" for path in INSTALLED))
+        subprocess.run([FEED.parent / "browser/build"], check=True)
         sources = [self.warren, FILES / "warren.init", FILES / "warren.ntp", FILES / "warren.config",
                    FEED.parent / "browser/peer.html"]
         for (path, mode), source in zip(INSTALLED.items(), sources):

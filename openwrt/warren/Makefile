@@ -12,7 +12,7 @@ PKG_MAINTAINER:=The warren authors
 PKG_LICENSE:=MIT OR Apache-2.0
 PKG_LICENSE_FILES:=LICENSE-MIT LICENSE-APACHE
 
-PKG_BUILD_DEPENDS:=rust/host
+PKG_BUILD_DEPENDS:=rust/host PACKAGE_warren:node/host
 PKG_BUILD_PARALLEL:=1
 PKG_BUILD_FLAGS:=no-mips16
 
@@ -69,26 +69,29 @@ Package/warren-minimal/conffiles = $(Package/warren/conffiles)
 define Build/Prepare
 	mkdir -p $(PKG_BUILD_DIR)
 	$(CP) $(CURDIR)/../../Cargo.toml $(CURDIR)/../../Cargo.lock $(CURDIR)/../../src $(CURDIR)/../../tests \
-		$(CURDIR)/../../bench $(CURDIR)/../../cross \
-		$(CURDIR)/../../LICENSE-MIT $(CURDIR)/../../LICENSE-APACHE $(PKG_BUILD_DIR)/
+		$(CURDIR)/../../bench $(CURDIR)/../../cross $(CURDIR)/../../browser $(CURDIR)/../../build.rs \
+		$(CURDIR)/../../examples $(CURDIR)/../../LICENSE-MIT $(CURDIR)/../../LICENSE-APACHE $(PKG_BUILD_DIR)/
 endef
 
 define Build/Compile
 	$(call Build/Compile/Cargo,,$(if $(filter minimal,$(BUILD_VARIANT)),--no-default-features --features minimal))
+	$(if $(filter full,$(BUILD_VARIANT)),python3 $(PKG_BUILD_DIR)/browser/build $(PKG_BUILD_DIR))
+	$(CARGO_PKG_VARS) python3 $(PKG_BUILD_DIR)/cross/bill.py notices $(RUSTC_TARGET_ARCH) $(BUILD_VARIANT) \
+		>$(PKG_BUILD_DIR)/licences.txt
 endef
 
 define Package/warren-minimal/install
-	$(INSTALL_DIR) $(1)/usr/bin $(1)/etc/init.d $(1)/etc/config $(1)/etc/hotplug.d/ntp
+	$(INSTALL_DIR) $(1)/usr/bin $(1)/etc/init.d $(1)/etc/config $(1)/etc/hotplug.d/ntp $(1)/usr/share/warren
 	$(INSTALL_BIN) $(PKG_INSTALL_DIR)/bin/warren $(1)/usr/bin/warren
 	$(INSTALL_BIN) ./files/warren.init $(1)/etc/init.d/warren
 	$(INSTALL_CONF) ./files/warren.config $(1)/etc/config/warren
 	$(INSTALL_BIN) ./files/warren.ntp $(1)/etc/hotplug.d/ntp/80-warren
+	$(INSTALL_DATA) $(PKG_BUILD_DIR)/licences.txt $(1)/usr/share/warren/licences.txt
 endef
 
 define Package/warren/install
 	$(call Package/warren-minimal/install,$(1))
-	$(INSTALL_DIR) $(1)/usr/share/warren
-	$(INSTALL_DATA) ../../browser/peer.html $(1)/usr/share/warren/peer.html
+	$(INSTALL_DATA) $(PKG_BUILD_DIR)/peer.html $(1)/usr/share/warren/peer.html
 endef
 
 $(eval $(call BuildPackage,warren))
