@@ -60,7 +60,7 @@ pub enum ErrorKind {
     Limit,
     /// A file of the state directory cannot be read or written.
     Storage,
-    /// The node cannot listen or send.
+    /// The node cannot listen at an address.
     Network,
     /// This build lacks a Cargo feature, or the peer is too old.
     Unsupported,

@@ -72,7 +72,7 @@ struct Backlog {
 }
 
 impl Warren {
-    /// Opens a stream to a service of a peer: to its [`listen`](Self::listen), or its `warren serve`.
+    /// Opens a stream to a service that a peer offers with [`listen`](Self::listen).
     ///
     /// The node finds the peer if they share a room, a bootstrap peer or a relay. Just after joining a private room, this
     /// also waits until an owner has listed the node as a member.

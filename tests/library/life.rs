@@ -4,7 +4,7 @@ use std::{
     env, fs,
     io::{BufRead, BufReader},
     net::TcpListener,
-    process::{Command, Stdio},
+    process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -147,6 +147,53 @@ fn the_library_and_the_program_share_rooms_and_the_lock() {
         assert!(successor.id() == hello.author() && successor.join("home").await?.is_private());
         assert_eq!(kind(builder("eve").state_dir(&dir.0).spawn().await), Some(ErrorKind::InUse));
         successor.shutdown().await
+    });
+}
+
+#[test]
+fn strangers_meet_at_a_relay_that_is_also_a_mailbox() {
+    /// Ends the relay also if the test fails.
+    struct Relay(Child);
+    impl Drop for Relay {
+        fn drop(&mut self) {
+            // It may have ended already.
+            let _ = self.0.kill().and_then(|()| self.0.wait());
+        }
+    }
+    run(async {
+        let (dir, key) = (Scratch::new(), Keypair::generate_secp256k1());
+        let id = key.public().to_peer_id();
+        let mut command = Command::new(PROGRAM);
+        command.args([
+            "relay",
+            "--json",
+            "--no-stdin",
+            "--listen",
+            "/ip4/127.0.0.1/tcp/0",
+            "--control",
+            "off",
+        ]);
+        command.args(["--mailbox-for", &id.to_string(), "--state-dir"]).arg(&dir.0);
+        let mut relay = Relay(command.stdout(Stdio::piped()).spawn()?);
+        let mut lines = BufReader::new(relay.0.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
+        let is_address = |word: &&str| word.starts_with("/ip4/") && word.contains("/p2p/");
+        let addr =
+            lines.find_map(|line| line.split('"').find(is_address).map(String::from)).expect("an address");
+
+        let away = builder("bob").key(key).bootstrap(&addr).relay(&addr).mailbox(&addr);
+        let (ada, bob) = (builder("ada").bootstrap(&addr).spawn().await?, away.clone().spawn().await?);
+        let den = ada.join("den").await?;
+        let mut chat = den.chat().await?;
+        bob.join("den").await?.say("hello").await?;
+        assert_eq!(next_text(&mut chat).await?, "hello");
+        while !bob.addrs().await?.iter().any(|addr| addr.to_string().contains("p2p-circuit")) {
+            Timer::after(Duration::from_millis(50)).await;
+        }
+        bob.shutdown().await?;
+        let receipt = ada.send_direct(id, "while you were away").await?;
+        receipt.delivered().await?;
+        assert_eq!(away.spawn().await?.inbox().next().await.expect("a message").id(), receipt.id());
+        Ok(())
     });
 }
 
