@@ -119,7 +119,7 @@ class Crate:
         return set(self._with_members())
 
     def documented(self) -> set[str]:
-        """Those of them that the crate's documentation shows, with a text. A foreign item has its text in its own crate."""
+        """Those of them that the documentation shows with a text. A foreign item has its text in its own crate."""
         described = {path for path, item in self._with_members().items() if item["docs"] or "use" in item["inner"]}
         return {path for path in described if not any(f"{path}::".startswith(f"{above}::") for above in self.hidden)}
 
