@@ -52,9 +52,9 @@ impl Rooms {
     /// Ends the waits that are over, and asks neighbours for what is missing.
     pub(super) fn poll_order(&mut self, cx: &mut Context<'_>) {
         let now = self.now;
-        for at in 0..self.order.len() {
-            let room = &self.order[at];
-            let (Some(state), exchanges) = (self.joined.get_mut(room), &mut self.memory.exchanges) else {
+        for at in 0..self.order().len() {
+            let (Some((room, state)), exchanges) = (self.joined.nth_mut(at), &mut self.memory.exchanges)
+            else {
                 continue;
             };
             let is_due = state.order.next_timeout().is_some_and(|due| due <= now);
@@ -117,11 +117,8 @@ impl Rooms {
     }
 
     pub(super) fn deliver(&mut self, room: &Room, mut turn: Turn, cx: &mut Context<'_>) {
-        let (number, post) = (self.turns, &mut turn.post);
-        if let Some(message) = &post.message {
-            self.turns = number.wrapping_add(1);
-            self.memory.history.set_turn(room, post.time, &message.id, (number, post.origin));
-        }
+        let post = &mut turn.post;
+        let number = self.memory.on_turn(room, post);
         self.present(room, post);
         if turn.gap > 0 || post.message.is_some() && !post.is_earlier() {
             self.show_backlog(room);
@@ -130,7 +127,7 @@ impl Rooms {
             let (peer, count) = (post.author, turn.gap);
             log::info!("{count} messages of {peer} in '{room}' did not arrive: no neighbour has them");
             cx.metrics.lost(room, count);
-            self.event_bus.emit(Event::Gap {
+            self.outlet.faces().emit(Event::Gap {
                 room: room.clone(),
                 peer: Some(peer),
                 nick: post.nick.clone(),
@@ -143,13 +140,13 @@ impl Rooms {
             (Some(_), _) if !post.is_own() => cx.stats.delivered = cx.stats.delivered.wrapping_add(1),
             _ => {}
         }
-        self.event_bus.deliver(&mut Delivery { room, turn: &turn, number, now, event: None });
+        self.outlet.faces().deliver(&mut Delivery { room, turn: &turn, number, now, event: None });
     }
 
     /// Makes a post what faces show now: a muted peer has neither name nor message.
     pub(super) fn present(&self, room: &Room, post: &mut Post) {
         post.nick = self.shown_name(room, &post.author, post.nick.take());
-        if !self.is_shown(Some(&post.author)) {
+        if self.moderation.is_muted(&post.author) {
             post.message = None;
         }
         let is_earlier = post.is_earlier();
@@ -179,7 +176,7 @@ impl Rooms {
         let (data, chat) = backlog.messages.into_iter().partition(|message| message.content.data().is_some());
         for messages in [chat, data] {
             if is_wanted && !Vec::is_empty(&messages) {
-                self.event_bus.emit(Event::History(messages));
+                self.outlet.faces().emit(Event::History(messages));
             }
         }
     }

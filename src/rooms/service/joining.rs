@@ -1,37 +1,29 @@
-//! Joining and leaving rooms.
+//! Joining, visiting and leaving rooms.
 
 use libp2p::PeerId;
 
-use super::{Context, JoinedRoom, RoomEvent, Rooms, delivering::Backlog};
+use super::{Context, RoomEvent, Rooms, joined::JoinedRoom};
 use crate::{
     api::current::{Event, Refusal},
-    features,
-    model::{Room, cursor::Place},
-    rooms::{
-        members::{Announcer, Members},
-        order::Order,
-    },
+    model::Room,
+    rooms::members::Members,
 };
 
 impl Rooms {
     pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        self.visits.retain(|(visited, _)| *visited != room);
+        self.joined.stay(&room);
         if self.joined.contains_key(&room) {
             self.want_history(&room);
             return Ok(());
         }
-        let is_private = self.is_private(&room);
-        if features::MQTT.is_built && !is_private && self.never_public.as_ref() == Some(&room) {
-            return Err(Refusal::NotPrivate(room));
-        }
-        if !is_private {
-            self.check_public(&room)?;
-        }
-        self.enter(room.clone(), self.topic(&room), is_private, cx)?;
+        let is_private = self.privacy.check_join(&room)?;
+        self.enter(room.clone(), self.privacy.topic(&room), is_private, cx)?;
         if self.is_keyless(&room) {
-            self.report(self.why_closed(&room).to_string());
+            self.outlet.report(self.privacy.why_closed(&room).to_string());
         }
-        self.warn_of_twins(&room);
+        if let Some(warning) = self.privacy.twin_warning(&room, self.joined.order()) {
+            self.outlet.report(warning);
+        }
         Ok(())
     }
 
@@ -53,40 +45,22 @@ impl Rooms {
         };
         let mut members = Members::default();
         // In a private room a neighbour has to prove first that it is a member.
-        let open = topic.filter(|_| !self.is_confidential(&room));
+        let open = topic.filter(|_| !self.privacy.is_confidential(&room));
         let neighbours: Vec<PeerId> =
             open.into_iter().flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
         for peer in &neighbours {
             members.subscribed(*peer, now);
         }
-        let announcer = Announcer::new(now);
-        let state = JoinedRoom {
-            topic,
-            former: None,
-            is_private,
-            members,
-            announcer,
-            joined: now,
-            has_history: true,
-            compared: now,
-            place: Place::default(),
-            order: Order::new(self.clock.time(), now),
-            backlog: Backlog::default(),
-            pause: None,
-            lagging: Vec::new(),
-        };
-        // The table is not full, as was checked above.
-        let _ = self.joined.insert(room.clone(), Box::new(state));
-        self.order.push(room.clone());
+        self.joined.insert(room.clone(), JoinedRoom::new(topic, members, self.clock.time(), now));
+        self.privacy.on_joined(&room, is_private, now);
         self.show_rooms();
         cx.metrics.joined(&room);
-        self.private.on_joined(&room, now);
-        self.events.push_back(RoomEvent::Joined(room.clone()));
+        self.outlet.push(RoomEvent::Joined(room.clone()));
         self.memory.on_joined(&room);
         for peer in neighbours {
             self.memory.on_neighbour(&room, &self.local, peer, now);
-            self.events.push_back(RoomEvent::Neighbour(room.clone(), peer));
-            self.event_bus.emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
+            self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
+            self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
         }
         Ok(())
     }
@@ -99,8 +73,8 @@ impl Rooms {
         was_keyless: bool,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        self.names.note(room, true);
-        let order = self.order.clone();
+        self.privacy.note_private(room);
+        let order = self.order().to_vec();
         if was_keyless {
             // It need not be there.
             let _ = self.part(room, cx);
@@ -115,7 +89,6 @@ impl Rooms {
         if !self.joined.contains_key(room) {
             return Err(Refusal::NotInRoom(room.clone()));
         }
-        self.visits.retain(|(visited, _)| visited != room);
         self.publish_gone(room, cx);
         self.end_order(room, cx);
         if let Some(left) = self.joined.remove(room) {
@@ -123,13 +96,72 @@ impl Rooms {
                 cx.mesh.unsubscribe(topic, self.now);
             }
         }
-        self.private.on_left(room);
+        self.privacy.on_left(room);
         cx.metrics.left(room);
         self.memory.history.forget(room);
         self.memory.exchanges.on_left(room);
-        self.order.retain(|other| other != room);
         self.show_rooms();
-        self.events.push_back(RoomEvent::Left(room.clone()));
+        self.outlet.push(RoomEvent::Left(room.clone()));
         Ok(())
+    }
+
+    /// Keeps the place of a room that the configuration names and that cannot be joined, so that what is typed for it does not
+    /// go to the next one.
+    pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        self.outlet.report(why.to_string());
+        match self.joined.contains_key(room) || self.privacy.keys.has(room) {
+            true => self.join_room(room.clone(), cx),
+            false => self.enter(room.clone(), None, true, cx),
+        }
+    }
+
+    /// The user has joined a room, and not only visits it.
+    pub(crate) fn note_public(&mut self, room: &Room) {
+        self.privacy.note_public(room);
+    }
+
+    /// Joins a room for as long as a client is connected.
+    pub(crate) fn visit_room(
+        &mut self,
+        room: Room,
+        client: u32,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
+        let is_joined = self.joined.contains_key(&room);
+        if !is_joined {
+            self.join_room(room.clone(), cx)?;
+            if let Some(state) = self.joined.get_mut(&room) {
+                state.has_history = false;
+            }
+        }
+        if !is_joined || self.joined.is_visited(&room) {
+            self.joined.add_visit(room, client);
+        }
+        Ok(())
+    }
+
+    /// Leaves the rooms that only this client visited.
+    pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
+        while let Some(room) = self.joined.end_visit(client) {
+            if !self.joined.is_visited(&room) {
+                // It may have been left already.
+                let _ = self.part(&room, cx);
+            }
+        }
+    }
+
+    /// Sorts the rooms: those that are in `first` go first, in that order.
+    pub fn sort(&mut self, first: &[Room]) {
+        self.joined.sort(first);
+        self.show_rooms();
+    }
+
+    /// Lets the faces know which rooms this node is in, and which of them are private.
+    fn show_rooms(&self) {
+        let mut rooms = Vec::new();
+        for room in self.joined.order() {
+            rooms.push((room.clone(), self.is_private(room)));
+        }
+        self.outlet.faces().set_rooms(rooms);
     }
 }

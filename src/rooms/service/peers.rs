@@ -1,4 +1,4 @@
-//! What the rooms know of single peers: their names, and which ones a grant includes.
+//! What direct messages, files and tunnels need of the rooms: single peers, grants, the clock, and a place in announcements.
 
 use libp2p::PeerId;
 
@@ -7,7 +7,7 @@ use crate::{
     api::Earlier,
     config::Grantee,
     limits,
-    model::{Nick, Room},
+    model::{Nick, Room, Timestamp},
 };
 
 impl Rooms {
@@ -18,12 +18,12 @@ impl Rooms {
 
     /// The members that a private room lists, also those that are away.
     pub(crate) fn listed(&self, room: &Room) -> Option<Vec<PeerId>> {
-        self.private.get(room).map(|access| access.listed())
+        self.privacy.keys.get(room).map(|access| access.listed())
     }
 
     /// Visits the authors of the latest messages, with the nicknames that they had then.
     pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
-        for room in &self.order {
+        for room in self.joined.order() {
             for message in self.latest(room, None, limits::HISTORY_SHOWN, &Earlier::Conversation) {
                 message.author.iter().for_each(|author| visit(author, message.nick.as_ref()));
             }
@@ -36,7 +36,7 @@ impl Rooms {
             Grantee::Peer(named) => named == peer,
             Grantee::Room(room) => {
                 self.members(room).is_some()
-                    && self.private.get(room).is_some_and(|access| access.lists(peer))
+                    && self.privacy.keys.get(room).is_some_and(|access| access.lists(peer))
             }
         }
     }
@@ -52,5 +52,33 @@ impl Rooms {
     /// The nickname that a peer uses in any room.
     pub fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         self.joined.values().find_map(|state| state.members.member(peer)?.nick.clone())
+    }
+
+    /// Announcements carry this card from now on.
+    pub fn set_card(&mut self, card: Vec<u8>) {
+        self.publisher.set_card(card);
+    }
+
+    /// A timestamp that is later than all that this node has used.
+    pub fn tick(&mut self) -> Timestamp {
+        self.clock.tick()
+    }
+
+    /// Whether a peer is in a room of this node.
+    pub fn has_member(&self, peer: &PeerId) -> bool {
+        self.joined.values().any(|state| state.members.member(peer).is_some())
+    }
+
+    /// Whether a peer is muted or denied.
+    pub fn is_silenced(&self, peer: &PeerId) -> bool {
+        self.moderation.is_muted(peer) || self.moderation.denies(peer)
+    }
+
+    /// A nickname of a peer, marked if another member of any room used it first.
+    pub fn marked(&self, peer: &PeerId, nick: Nick) -> Nick {
+        let mark = |nick: Nick, room| {
+            if nick.is_taken() { nick } else { self.moderation.mark_taken(self.members(room), peer, nick) }
+        };
+        self.order().iter().fold(nick, mark)
     }
 }

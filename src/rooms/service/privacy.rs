@@ -1,37 +1,105 @@
-//! A name that was private never becomes a public room by accident: not when its key is lost, and not by a slip of the finger.
+//! Which rooms are private, and their keys. A name that was private never becomes a public room by accident: not when its key
+//! is lost, and not by a slip of the finger.
 
-use async_channel::Sender;
+use std::time::Instant;
 
-use super::{Context, Rooms};
+use libp2p::{PeerId, identity::Keypair};
+
 use crate::{
-    api::current::{Answer, Event, Refusal},
-    model::{Room, names::look},
-    store::StateFile,
+    api::current::Refusal,
+    features,
+    model::{
+        Room, Timestamp,
+        names::look,
+        post::{Origin, Post},
+    },
+    protocols::Streams,
+    rooms::{
+        Settings,
+        envelope::{self, Envelope, OpenError, Unverified},
+        history::Entry,
+        known_names::KnownNames,
+        private::{Access, Admission, PrivateRooms, Source},
+    },
 };
 
-/// The file that has what a command changes.
-#[derive(Clone, Copy)]
-pub(crate) enum Stored {
-    PrivateRooms,
-    Muted,
+pub(super) struct Privacy {
+    pub(super) keys: PrivateRooms,
+    names: KnownNames,
+    /// Joined rooms that were private when this node joined them.
+    joined: Vec<Room>,
+    /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
+    never_public: Option<Room>,
 }
 
-impl Rooms {
+impl Privacy {
+    pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
+        let keys = PrivateRooms::from_settings(settings, key, streams);
+        let mut names = KnownNames::open(settings.private_file, settings.owns_files);
+        keys.names().for_each(|name| names.note(name, true));
+        Privacy { keys, names, joined: Vec::new(), never_public: settings.never_public.cloned() }
+    }
+
+    /// Returns whether a room is private, if it may be joined.
+    pub(super) fn check_join(&self, room: &Room) -> Result<bool, Refusal> {
+        if self.is_private(room) {
+            return Ok(true);
+        }
+        if features::MQTT.is_built && self.never_public.as_ref() == Some(room) {
+            return Err(Refusal::NotPrivate(room.clone()));
+        }
+        self.check_public(room).map(|()| false)
+    }
+
+    pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) {
+        if is_private {
+            self.joined.push(room.clone());
+        }
+        self.keys.on_joined(room, now);
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room) {
+        self.joined.retain(|other| other != room);
+        self.keys.on_left(room);
+    }
+
+    /// Whether this node is in a room that was private when it joined.
+    pub(super) fn was_private(&self, room: &Room) -> bool {
+        self.joined.contains(room)
+    }
+
+    /// Whether a name is known to be private, or to be public.
+    pub(super) fn is_known(&self, room: &Room) -> bool {
+        self.names.is_private(room).is_some()
+    }
+
+    /// Whether a room may be private, and its key may come back from a backup.
+    pub(super) fn may_be_lost(&self, room: &Room) -> bool {
+        self.keys.get(room).is_none() && self.names.is_private(room).unwrap_or(self.keys.doubt().is_some())
+    }
+
+    pub(super) fn note_private(&mut self, room: &Room) {
+        self.names.note(room, true);
+    }
+
+    /// The user leaves a room. Returns whether a private one is forgotten with that.
+    pub(super) fn forget(&mut self, room: &Room, was_joined: bool) -> bool {
+        (self.keys.forget(room, was_joined) || self.is_keyless(room)) && self.names.forget(room)
+    }
+
     /// Whether only invited peers read a room.
-    pub fn is_private(&self, room: &Room) -> bool {
-        self.private.has(room)
-            || self.names.is_private(room) == Some(true)
-            || self.joined.get(room).is_some_and(|state| state.is_private)
+    pub(super) fn is_private(&self, room: &Room) -> bool {
+        self.keys.has(room) || self.names.is_private(room) == Some(true) || self.was_private(room)
     }
 
     /// Whether a room counts as private although this node has nothing that could open it.
-    pub(crate) fn is_keyless(&self, room: &Room) -> bool {
-        self.is_private(room) && !self.private.has(room)
+    pub(super) fn is_keyless(&self, room: &Room) -> bool {
+        self.is_private(room) && !self.keys.has(room)
     }
 
     /// Why a name that is not known to be private must not be taken for a public room either.
-    pub(super) fn check_public(&self, room: &Room) -> Result<(), Refusal> {
-        match self.private.doubt().filter(|_| self.names.is_private(room).is_none()) {
+    fn check_public(&self, room: &Room) -> Result<(), Refusal> {
+        match self.keys.doubt().filter(|_| self.names.is_private(room).is_none()) {
             Some(why) => {
                 Err(Refusal::NotAdmitted(format!("'{room}' may be a private room, and stays closed: {why}")))
             }
@@ -42,32 +110,19 @@ impl Rooms {
     /// Why nothing can be said in a private room.
     pub(super) fn why_closed(&self, room: &Room) -> Refusal {
         if !self.is_keyless(room) {
-            return self
-                .private
-                .why_refused(room)
-                .map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
+            return self.keys.why_refused(room).map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
         }
         self.check_public(room).err().unwrap_or_else(|| {
             let remedy = "join it with a new invitation, or leave it to forget that it is private";
-            let why = self.private.doubt().unwrap_or(remedy);
+            let why = self.keys.doubt().unwrap_or(remedy);
             Refusal::NotAdmitted(format!("this node has no key for the private room '{room}': {why}"))
         })
     }
 
-    /// Keeps the place of a room that the configuration names and that cannot be joined, so that what is typed for it does not
-    /// go to the next one.
-    pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        self.report(why.to_string());
-        match self.joined.contains_key(room) || self.private.has(room) {
-            true => self.join_room(room.clone(), cx),
-            false => self.enter(room.clone(), None, true, cx),
-        }
-    }
-
-    /// Warns of each public room of this node whose name looks like that of a private one. `new` is one of the two.
-    pub(super) fn warn_of_twins(&mut self, new: &Room) {
+    /// A warning if a public room has a name that looks like that of a private one. `new` is one of the two.
+    pub(super) fn twin_warning(&self, new: &Room, joined: &[Room]) -> Option<String> {
         let (new_look, mut warning) = (look(new.as_str()), None);
-        for other in self.names.private().chain(&self.order) {
+        for other in self.names.private().chain(joined) {
             if self.is_private(other) != self.is_private(new) && look(other.as_str()) == new_look {
                 let (public, private) = if self.is_private(new) { (other, new) } else { (new, other) };
                 warning = Some(format!(
@@ -75,59 +130,99 @@ impl Rooms {
                 ));
             }
         }
-        warning.into_iter().for_each(|warning| self.report(warning));
-    }
-
-    /// Tells the faces. They may not have subscribed yet, so the event waits for the next poll.
-    pub(crate) fn report(&mut self, problem: String) {
-        if self.problems.contains(&problem) {
-            return;
-        }
-        if self.logs_problems {
-            log::warn!("{problem}");
-        }
-        self.problems.push(problem);
-    }
-
-    pub(super) fn poll_privacy(&mut self) {
-        self.names.save();
-        for problem in std::mem::take(&mut self.problems) {
-            self.event_bus.emit(Event::Problem(problem));
-        }
+        warning
     }
 
     /// The user has joined a room, and not only visits it.
-    pub(crate) fn note_public(&mut self, room: &Room) {
+    pub(super) fn note_public(&mut self, room: &Room) {
         if !self.is_private(room) {
             self.names.note(room, false);
         }
     }
 
-    /// Logs if the key of a room that the configuration has just brought does not reach the disk.
-    pub(crate) fn warn_unless_stored(&mut self, room: Room) {
-        let Some(file) = self.private.store() else { return };
-        file.when_written(Box::new(move |failure| {
-            if failure.is_some() {
-                log::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
-            }
-        }));
+    /// The name of a room on the wire. `None`: it is private, and closed.
+    pub(super) fn topic(&self, room: &Room) -> Option<Room> {
+        // A room whose key is gone does not become a public one.
+        if self.is_keyless(room) { None } else { self.keys.topic(room) }
     }
 
-    /// Answers a command when what it has changed is on the disk: success means stored.
-    pub(crate) fn answer_when_stored(
-        &mut self,
-        stored: Stored,
-        result: Result<Answer, Refusal>,
-        asker: Sender<Result<Answer, Refusal>>,
-    ) {
-        let none = StateFile::default();
-        let file = match stored {
-            Stored::PrivateRooms => self.private.store().unwrap_or(&none),
-            Stored::Muted => &self.muted.file,
-        };
-        file.when_written(Box::new(move |failure| {
-            // The client may be gone.
-            let _ = asker.try_send(failure.map_or(result, |why| Err(Refusal::NotStored(why.into()))));
-        }));
+    /// Whether neighbours have to prove that they are members.
+    pub(super) fn is_confidential(&self, room: &Room) -> bool {
+        self.keys.has(room) && !self.is_kept(room)
     }
+
+    /// Whether this node keeps a room that it cannot read.
+    pub(super) fn is_kept(&self, room: &Room) -> bool {
+        self.keys.get(room).is_some_and(Access::is_keeper)
+    }
+
+    pub(super) fn read(
+        &self,
+        room: &Room,
+        data: &[u8],
+        source: Source,
+    ) -> Result<(Unverified, Option<Admission>), OpenError> {
+        read(&self.keys, room, data, source)
+    }
+
+    /// What is wrong with a signature. In a private room the keeper that forwards a message cannot see it.
+    pub(super) fn signature_error(&self, room: &Room, error: OpenError) -> OpenError {
+        if self.keys.has(room) { OpenError::Unreadable } else { error }
+    }
+
+    /// Whether an author could speak in a room when it sent a message.
+    pub(super) fn admitted(
+        &self,
+        room: &Room,
+        author: &PeerId,
+        admission: Option<&Admission>,
+        time: Timestamp,
+    ) -> bool {
+        let access = self.keys.get(room);
+        !self.keys.has(room) || access.is_some_and(|access| access.admitted(author, admission, time))
+    }
+
+    /// Begins to write the names, if they have changed.
+    pub(super) fn save_names(&mut self) {
+        self.names.save();
+    }
+
+    pub(super) async fn flush_names(&mut self) {
+        self.names.save();
+        self.names.file.flush().await;
+    }
+}
+
+/// Decodes a message of a room. The caller checks the envelope's signature.
+fn read(
+    private: &PrivateRooms,
+    room: &Room,
+    data: &[u8],
+    source: Source,
+) -> Result<(Unverified, Option<Admission>), OpenError> {
+    if !private.has(room) {
+        return Ok((envelope::read(data)?.of_room(room, room)?, None));
+    }
+    let opened = private.read(room, data, source)?;
+    let message = envelope::read(&opened.envelope).and_then(|message| message.of_room(&opened.topic, room));
+    // Keepers, which may have forwarded it, see neither.
+    let message = message.ok().filter(|message| message.time() == opened.time);
+    Ok((message.ok_or(OpenError::Unreadable)?, opened.admission))
+}
+
+/// A message that this node remembers: it was valid.
+pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
+    read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
+}
+
+/// The same for readers.
+pub(super) fn recall_post(
+    private: &PrivateRooms,
+    room: &Room,
+    entry: &Entry,
+    origin: Origin,
+) -> Option<Post> {
+    let (message, _) = read(private, room, entry.data.as_ref()?, Source::Memory).ok()?;
+    let place = message.place();
+    Some(Post::new(message.trust(), place, entry.id, origin))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{Rooms, confidential::recall_post};
+use super::{Rooms, privacy::recall_post};
 use crate::{
     api::{
         current::{Answer, Earlier, Message, Refusal, Start},
@@ -29,16 +29,7 @@ impl Rooms {
     }
 
     pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
-        self.order.iter().map(|room| (room.clone(), self.memory.history.reach(room))).collect()
-    }
-
-    /// The room that a command names, or else the first one.
-    pub(super) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
-        match room {
-            Some(room) if self.joined.contains_key(&room) => Ok(room),
-            Some(room) => Err(Refusal::NotInRoom(room)),
-            None => self.order.first().cloned().ok_or(Refusal::NoRoom),
-        }
+        self.order().iter().map(|room| (room.clone(), self.memory.history.reach(room))).collect()
     }
 
     /// A client follows a room from now on.
@@ -49,7 +40,7 @@ impl Rooms {
         has_last: bool,
         client: u32,
     ) -> Result<Answer, Refusal> {
-        let (room, now) = (self.named(room)?, self.clock.time());
+        let (room, now) = (self.joined.named(room)?, self.clock.time());
         let is_behind = !matches!(start, Start::Now);
         let was_visited = is_behind && self.want_history(&room);
         let state = self.joined.get_mut(&room).ok_or(Refusal::NoRoom)?;
@@ -74,12 +65,12 @@ impl Rooms {
         // wait for nothing, or all from before a visit.
         let own = cursor.position(author_of(&self.local)).filter(|read| read.next.run != state.place.run);
         let is_overtaken = own.is_some() || was_visited && state.order.heads().next().is_some();
-        let mut feed = Feed::follow(room.clone(), cursor.clone(), has_last, is_behind, self.turns);
+        let mut feed = Feed::follow(room.clone(), cursor.clone(), has_last, is_behind, self.memory.turns());
         if is_behind && is_overtaken && !state.order.is_settled() && self.memory.history.is_on() {
             feed.is_paused = true;
             state.pause.get_or_insert(self.now + limits::HISTORY_FIRST);
         }
-        self.event_bus.follow(client, feed, if has_last { self.keep().retained_bytes() } else { 0 });
+        self.outlet.faces().follow(client, feed, if has_last { self.keep().retained_bytes() } else { 0 });
         Ok(Answer::Following(room, cursor))
     }
 
@@ -94,7 +85,7 @@ impl Rooms {
                 state.pause = None;
             }
         }
-        self.event_bus.catch_up(&mut |feed, queue| self.read_on(feed, queue));
+        self.outlet.faces().catch_up(&mut |feed, queue| self.read_on(feed, queue));
     }
 
     /// When [`Self::poll_readers`] has something to do, unless a reader wakes the node.
@@ -115,7 +106,7 @@ impl Rooms {
             }
             if feed.wants(entry.author(), entry.time, entry.turn)
                 && let Some((number, origin)) = entry.turn
-                && let Some(mut post) = recall_post(&self.private, room, entry, origin)
+                && let Some(mut post) = recall_post(&self.privacy.keys, room, entry, origin)
             {
                 work += limits::FEED_DECODED;
                 self.present(room, &mut post);
@@ -141,7 +132,7 @@ impl Rooms {
         limit: usize,
         wanted: &Earlier,
     ) -> Result<Answer, Refusal> {
-        let room = self.named(room)?;
+        let room = self.joined.named(room)?;
         self.want_history(&room);
         let messages = self.latest(&room, before, limit, wanted);
         Ok(Answer::History(room, messages))
@@ -166,7 +157,9 @@ impl Rooms {
             if count >= limit {
                 break;
             }
-            let Some(mut post) = recall_post(&self.private, room, entry, Origin::Earlier) else { continue };
+            let Some(mut post) = recall_post(&self.privacy.keys, room, entry, Origin::Earlier) else {
+                continue;
+            };
             self.present(room, &mut post);
             let Some(message) = post.message else { continue };
             if message.content.is_of_series() && matches!(wanted, Earlier::Data(_)) {

@@ -67,7 +67,7 @@ impl Rooms {
         let topic = hello.room().filter(|_| self.memory.received.len() < limits::HISTORY_RECEIVED)?;
         // A private room without a key has no topic, and must not be taken for the public one of its name.
         let mut open = self.joined.iter().filter(|(_, state)| state.topic.is_some()).map(|(room, _)| room);
-        let room = open.find(|room| self.private.topic(room).is_some_and(|name| name == topic))?;
+        let room = open.find(|room| self.privacy.keys.topic(room).is_some_and(|name| name == topic))?;
         let pass = Some(self.pass(room, peer)).filter(|pass| pass.accepts(&hello.proof))?;
         cx.metrics.recalled(Recall::Answered);
         let window = hello.window();
@@ -115,11 +115,12 @@ impl Rooms {
     ) -> Option<Offer> {
         let (state, history, time) = (self.joined.get(room)?, &self.memory.history, self.clock.time());
         let since = history.since(time).max(state.since(time, self.now));
-        let has_last = state.has_history && !self.is_kept(room) && window.from == Timestamp::default();
+        let has_last =
+            state.has_history && !self.privacy.is_kept(room) && window.from == Timestamp::default();
         window.is_fetching = self.memory.exchanges.schedule.is_fetching(room);
         window.progress = state.order.progress(peer);
         Some(Offer {
-            topic: self.topic(room)?,
+            topic: self.privacy.topic(room)?,
             since,
             own: history.window(room, window, most, has_last),
             pass,
@@ -127,11 +128,11 @@ impl Rooms {
     }
 
     fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
-        self.private.get(room).map_or_else(Pass::default, |access| access.pass(&self.local, peer))
+        self.privacy.keys.get(room).map_or_else(Pass::default, |access| access.pass(&self.local, peer))
     }
 
     fn terms(&self, room: &Room) -> Terms {
-        Terms { budget: self.memory.history.budget(room), is_keeper: self.is_kept(room) }
+        Terms { budget: self.memory.history.budget(room), is_keeper: self.privacy.is_kept(room) }
     }
 
     pub(super) fn on_ended(&mut self, mut ended: Ended, cx: &mut Context<'_>) {
@@ -140,8 +141,8 @@ impl Rooms {
             self.meet(room, peer, cx);
         }
         self.on_progress(&ended);
-        let time_of = |data: &[u8]| match self.private.has(room) {
-            true => self.private.time_of(room, data).unwrap_or_default(),
+        let time_of = |data: &[u8]| match self.privacy.keys.has(room) {
+            true => self.privacy.keys.time_of(room, data).unwrap_or_default(),
             false => envelope::time_of(data),
         };
         let mut dated: Vec<_> = ended.envelopes.drain(..).map(|data| (time_of(&data), data)).collect();
@@ -224,7 +225,7 @@ impl Rooms {
 
     /// This node has slept, or its time has changed much, and with it what of the neighbours' messages is young enough.
     pub(super) fn compare_all(&mut self) {
-        for room in self.order.clone() {
+        for room in self.order().to_vec() {
             self.compare_room(&room, self.now + delay());
         }
     }
@@ -247,12 +248,12 @@ impl Rooms {
         let data = &envelopes[*done];
         let (id, now) = (message_id(data), self.clock.time());
         let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
-        if self.is_kept(room) {
+        if self.privacy.is_kept(room) {
             // Honest members do not send others, but may have some of an earlier epoch.
             return Ok(self.validate_kept(room, data, (id, Source::Neighbour), cx.stats).is_ok());
         }
         let here = self.joined.get(room).map_or(Duration::ZERO, |state| self.now - state.joined);
-        let opened = self.read(room, data, Source::Neighbour).and_then(|(message, admission)| {
+        let opened = self.privacy.read(room, data, Source::Neighbour).and_then(|(message, admission)| {
             let (author, time, place) = (message.author(), message.time(), message.place());
             if self.memory.history.has(room, time, &id) {
                 return Ok(None);
@@ -263,11 +264,13 @@ impl Rooms {
                 return Ok(None);
             }
             // In a private room a member could wrap another one's message as often as it likes.
-            let is_twin = self.is_confidential(room) && self.memory.history.has_of(room, time, &author);
-            if is_twin || !self.admitted(room, &author, admission.as_ref(), time) {
+            let is_twin =
+                self.privacy.is_confidential(room) && self.memory.history.has_of(room, time, &author);
+            if is_twin || !self.privacy.admitted(room, &author, admission.as_ref(), time) {
                 return Err(OpenError::Unreadable);
             }
-            let verified = message.verify_signature().map_err(|error| self.signature_error(room, error));
+            let verified =
+                message.verify_signature().map_err(|error| self.privacy.signature_error(room, error));
             Ok(Some((verified?, place)))
         });
         let (envelope, place) = match opened {
@@ -288,8 +291,8 @@ impl Rooms {
             }
         };
         let (author, time) = (&envelope.author, envelope.time);
-        let may_send = *author == self.local || self.authors.take_old(author, time, paces, *began);
-        if self.authors.denies(author) || !may_send {
+        let may_send = *author == self.local || self.moderation.take_old(author, time, paces, *began);
+        if self.moderation.denies(author) || !may_send {
             self.ignore(Post::new(envelope, place, id, Origin::Earlier), room, cx);
             return Ok(false);
         }

@@ -10,20 +10,21 @@ use smol::future;
 
 use super::{
     Context, Rooms, StreamResult,
-    confidential::{recall, recall_post},
+    privacy::{Privacy, recall, recall_post},
     recovering::Received,
 };
 use crate::{
     api::feed::Bookmark,
     features, limits,
     mesh::message_id,
-    model::{Keep, Room, Timestamp, post::Origin},
+    model::{
+        Keep, Room, Timestamp,
+        post::{Origin, Post},
+    },
     protocols::Streams,
     rooms::{
         Settings,
         history::{Disk, Exchanges, History, Key, disk::Saved, service::delay},
-        known_names::KnownNames,
-        private::PrivateRooms,
     },
 };
 
@@ -38,6 +39,8 @@ pub(super) struct Memory {
     restored: Vec<Room>,
     /// When to compare with any neighbour.
     due: Instant,
+    /// How many messages have had their turns.
+    turns: u32,
 }
 
 impl Memory {
@@ -45,8 +48,7 @@ impl Memory {
     pub(super) fn new(
         settings: &Settings<'_>,
         streams: &Streams,
-        private: &PrivateRooms,
-        names: &KnownNames,
+        privacy: &Privacy,
         (now, started): (Timestamp, Instant),
     ) -> Self {
         // Only envelopes prove their authors to others.
@@ -55,21 +57,26 @@ impl Memory {
         let is_on = history.is_on();
         let exchanges = Exchanges::new(streams, is_on);
         let due = started + limits::HISTORY_INTERVAL;
-        let mut memory =
-            Memory { history, disk: None, exchanges, received: VecDeque::new(), restored: Vec::new(), due };
+        let mut memory = Memory {
+            history,
+            disk: None,
+            exchanges,
+            received: VecDeque::new(),
+            restored: Vec::new(),
+            due,
+            turns: 0,
+        };
         let mut found = |room: Room, data: &[u8]| {
             let id = message_id(data);
-            if let Some(message) = recall(private, &room, data) {
+            if let Some(message) = recall(&privacy.keys, &room, data) {
                 match settings.deny.contains(&message.author) {
                     true => memory.history.insert_id(&room, message.key(id), now),
                     false => _ = memory.history.insert(&room, message.key(id), data, now),
                 }
-            } else if let Some((time, author)) = private.kept(&room, data) {
+            } else if let Some((time, author)) = privacy.keys.kept(&room, data) {
                 memory.history.insert(&room, Key::new(&author, time, id), data, now);
             } else {
-                // Its key may come back from a backup.
-                return private.get(&room).is_none()
-                    && names.is_private(&room).unwrap_or(private.doubt().is_some());
+                return privacy.may_be_lost(&room);
             }
             false
         };
@@ -99,6 +106,21 @@ impl Memory {
             }
         }
         is_new
+    }
+
+    /// The number of the next turn.
+    pub(super) fn turns(&self) -> u32 {
+        self.turns
+    }
+
+    /// A post has its turn. Returns the number of that.
+    pub(super) fn on_turn(&mut self, room: &Room, post: &Post) -> u32 {
+        let number = self.turns;
+        if let Some(message) = &post.message {
+            self.turns = number.wrapping_add(1);
+            self.history.set_turn(room, post.time, &message.id, (number, post.origin));
+        }
+        number
     }
 
     /// The compiler sees where there is none.
@@ -194,7 +216,7 @@ impl Rooms {
         while let Some(entry) = self.memory.history.behind(room, &bookmark).next() {
             bookmark = (entry.time, entry.id);
             if entry.turn.is_none()
-                && let Some(post) = recall_post(&self.private, room, entry, Origin::Earlier)
+                && let Some(post) = recall_post(&self.privacy.keys, room, entry, Origin::Earlier)
             {
                 self.post(room, post, true, cx);
             }

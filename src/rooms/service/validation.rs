@@ -39,12 +39,14 @@ impl Rooms {
     pub(super) fn validate_received(&mut self, cx: &mut Context<'_>) {
         for _ in 0..limits::VALIDATED_PER_TURN {
             let Some(received) = cx.mesh.next_received() else { return };
-            let Some((room, source)) = self.source_of(received.topic) else { continue };
+            let Some((room, source)) = self.joined.source_of(received.topic) else { continue };
             let (from, raw, id) = (received.from, received.message.raw(), *received.message.id());
-            let result = match self.plain {
-                Some(_) => self.validate_plain(&room, &raw, &id, cx),
-                None if self.is_kept(&room) => self.validate_kept(&room, raw.data, (id, source), cx.stats),
-                None => self.validate(&room, raw.data, Delivery { from, id, source }, cx),
+            let result = match self.publisher.is_plain() {
+                true => self.validate_plain(&room, &raw, &id, cx),
+                false if self.privacy.is_kept(&room) => {
+                    self.validate_kept(&room, raw.data, (id, source), cx.stats)
+                }
+                false => self.validate(&room, raw.data, Delivery { from, id, source }, cx),
             };
             match result {
                 Ok(author) => {
@@ -76,14 +78,15 @@ impl Rooms {
             self.replay.has(&message.author(), message.time())
                 || self.memory.history.has(room, message.time(), &delivery.id)
         };
-        let opened = match self.read(room, data, delivery.source) {
+        let opened = match self.privacy.read(room, data, delivery.source) {
             Ok((message, _)) if is_known(&message) => {
                 cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
                 return Err(Validation::Known);
             }
             Ok((message, admission)) => {
                 let place = message.place();
-                let verified = message.verify_signature().map_err(|error| self.signature_error(room, error));
+                let verified =
+                    message.verify_signature().map_err(|error| self.privacy.signature_error(room, error));
                 verified.map(|envelope| (envelope, place, admission))
             }
             Err(error) => Err(error),
@@ -99,7 +102,7 @@ impl Rooms {
             }
             Err(error) => return Err(reject(&error, cx.stats)),
         };
-        if self.authors.denies(&envelope.author) {
+        if self.moderation.denies(&envelope.author) {
             self.ignore(Post::new(envelope, place, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
@@ -108,7 +111,7 @@ impl Rooms {
         let (counter, validation) = match self.check_time(&envelope, from, is_live) {
             Freshness::Fresh => {
                 let (author, id) = (envelope.author, delivery.id);
-                if !self.take(&author) {
+                if !self.moderation.take(&author, self.now) {
                     self.ignore(Post::new(envelope, place, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
                 }
@@ -120,7 +123,7 @@ impl Rooms {
                 if matches!(envelope.body, Body::Here(..))
                     && run.is_some_and(|run| run != 0 && run != place.run)
                 {
-                    self.answer_newcomer(room, self.now);
+                    self.joined.answer_newcomer(room, self.now);
                 }
                 if self.note(room, &envelope, from, cx) {
                     self.post(room, Post::new(envelope, place, id, Origin::Gossip), is_new, cx);
@@ -163,7 +166,7 @@ impl Rooms {
                 }
             }
             // It may be a newcomer whose clock was never set: an announcement sets it.
-            Freshness::Stale => self.answer_newcomer(&envelope.room, self.now),
+            Freshness::Stale => self.joined.answer_newcomer(&envelope.room, self.now),
             Freshness::Duplicate => {}
         }
         freshness
@@ -192,9 +195,9 @@ impl Rooms {
         }
         if let Body::Here(addrs, card) = body {
             if features::HAS_LEASES {
-                self.events.push_back(RoomEvent::Card(*author, card.clone()));
+                self.outlet.push(RoomEvent::Card(*author, card.clone()));
             }
-            self.events.push_back(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
+            self.outlet.push(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
         }
         true
     }
@@ -228,10 +231,10 @@ impl Rooms {
         let is_long = raw.data.len() > limits::TEXT_BYTES;
         let verified = if is_long { Err(OpenError::Oversized(raw.data.len())) } else { plain::verify(raw) };
         let (counter, validation) = match verified {
-            Ok((author, _)) if self.authors.denies(&author) => (&mut stats.ignored, Validation::Ignored),
+            Ok((author, _)) if self.moderation.denies(&author) => (&mut stats.ignored, Validation::Ignored),
             Ok((author, number)) => match std::str::from_utf8(raw.data) {
                 Ok(text) if self.plain_seen.insert(author, number) => {
-                    if !self.take(&author) {
+                    if !self.moderation.take(&author, self.now) {
                         stats.ignored = stats.ignored.wrapping_add(1);
                         return Err(Validation::Ignored);
                     }

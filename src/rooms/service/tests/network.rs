@@ -196,9 +196,9 @@ impl Network {
         let mut former = std::mem::replace(&mut machine.node, node);
         let rooms = &mut machine.node.rooms;
         rooms.clock.follow(former.rooms.clock.time().ahead(limits::CLOCK_LEADS[0]));
-        former.sockets.iter().for_each(|socket| former.rooms.private.on_disconnected(&socket.peer));
-        former.rooms.private.on_left(&room());
-        std::mem::swap(&mut rooms.private, &mut former.rooms.private);
+        former.sockets.iter().for_each(|socket| former.rooms.privacy.keys.on_disconnected(&socket.peer));
+        former.rooms.privacy.keys.on_left(&room());
+        std::mem::swap(&mut rooms.privacy.keys, &mut former.rooms.privacy.keys);
         (machine.state, machine.run) = (State::Running, machine.run + 1);
         machine.join();
         for link in self.links.iter_mut().filter(|link| link.ends.contains(&at)) {
@@ -226,7 +226,7 @@ impl Network {
             let [one, other] = self.machines.get_disjoint_mut(link.ends).expect("two machines");
             if link.cuts == 0
                 && [one.state, other.state] == [State::Running; 2]
-                && one.node.rooms.private.exchange_with(&mut other.node.rooms.private, self.now)
+                && one.node.rooms.privacy.keys.exchange_with(&mut other.node.rooms.privacy.keys, self.now)
             {
                 one.node.in_rooms(|_, _| ());
                 other.node.in_rooms(|_, _| ());

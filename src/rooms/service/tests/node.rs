@@ -84,7 +84,7 @@ impl Node {
         rooms.begin();
         rooms.memory.exchanges.stay_in_memory();
         #[cfg(feature = "private")]
-        rooms.private.stay_in_memory();
+        rooms.privacy.keys.stay_in_memory();
         Node {
             rooms,
             router: Router::new(fastrand::u64(..), now),

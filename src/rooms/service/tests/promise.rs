@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     model::{Timestamp, post::Origin},
-    rooms::service::confidential::recall_post,
+    rooms::service::privacy::recall_post,
 };
 
 /// Author and index.
@@ -92,7 +92,8 @@ fn remembered(network: &Network) -> Lines {
     let mut lines = Lines::new();
     for rooms in network.machines.iter().map(|machine| &machine.node.rooms) {
         for entry in rooms.memory.history.entries(&room(), Timestamp::default()) {
-            let post = recall_post(&rooms.private, &room(), entry, Origin::Earlier).expect("a valid message");
+            let post =
+                recall_post(&rooms.privacy.keys, &room(), entry, Origin::Earlier).expect("a valid message");
             lines.extend(post.message.iter().flat_map(|message| lines_in(message)));
         }
     }
