@@ -113,6 +113,17 @@ struct Exposure {
     advice: Option<String>,
 }
 
+impl Exposure {
+    fn new(config: &Config) -> Self {
+        Exposure {
+            is_relay: config.is_relay,
+            is_external: !config.external.is_empty(),
+            was_dialled: false,
+            advice: None,
+        }
+    }
+}
+
 /// Commands in; events and counters out.
 struct Api {
     inbox: Inbox,
@@ -121,6 +132,13 @@ struct Api {
     stats: Stats,
     metrics: Metrics,
     started: Instant,
+}
+
+impl Api {
+    fn new(inbox: Inbox, event_bus: EventBus, started: Instant) -> Self {
+        let (errands, stats, metrics) = (ErrandQueue::default(), Stats::default(), Metrics::default());
+        Api { inbox, errands, event_bus, stats, metrics, started }
+    }
 }
 
 /// Fires when a subsystem has something to do.
@@ -135,6 +153,10 @@ struct Timer {
 }
 
 impl Timer {
+    fn new(now: Instant) -> Self {
+        Timer { delay: Delay::never(), due: None, expected: None, clocks: (now, SystemTime::now()) }
+    }
+
     /// Whether this machine slept, or the program was stopped, since the last call.
     fn has_slept(&mut self, now: Instant) -> bool {
         let (before, wall) = std::mem::replace(&mut self.clocks, (now, SystemTime::now()));
@@ -238,26 +260,9 @@ impl Node {
             attestor: Attestor::new(&streams, config.is_relay),
             tunnels: Tunnels::new(&config.tunnels, local, &streams),
             reloads: Reloads::new(config),
-            exposure: Exposure {
-                is_relay: config.is_relay,
-                is_external: !config.external.is_empty(),
-                was_dialled: false,
-                advice: None,
-            },
-            api: Api {
-                inbox,
-                errands: ErrandQueue::default(),
-                event_bus,
-                stats: Stats::default(),
-                metrics: Metrics::default(),
-                started: now,
-            },
-            timer: Timer {
-                delay: Delay::never(),
-                due: None,
-                expected: None,
-                clocks: (now, SystemTime::now()),
-            },
+            exposure: Exposure::new(config),
+            api: Api::new(inbox, event_bus, now),
+            timer: Timer::new(now),
         };
         node.begin(config)?;
         Ok((node, handle))
