@@ -15,11 +15,11 @@ use super::{Node, StartFault};
 use crate::{
     api::OpenChannel,
     config::{Grantee, Service},
-    directory::Directory,
     tunnels::{Calls, Failure},
 };
 use crate::{
     api::current::{Answer, Direct, Earlier, Message, Refusal, Start},
+    directory::Directory,
     limits,
     model::{Pattern, Room, cursor::Cursor},
     rooms::Stored,

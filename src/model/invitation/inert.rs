@@ -6,7 +6,7 @@ use super::InvitationError;
 
 /// No invitation has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Secret(Infallible);
+pub struct Secret(pub(crate) Infallible);
 
 impl fmt::Display for Secret {
     fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
