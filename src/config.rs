@@ -111,7 +111,7 @@ pub struct NatConfig {
 
 impl IdConfig {
     /// `warren id`.
-    pub fn new(options: cli::Id) -> Result<Self, ConfigError> {
+    pub(crate) fn check(options: cli::current::Id) -> Result<Self, ConfigError> {
         let generate: fn() -> Keypair = match options.key_type.as_deref() {
             None | Some("secp256k1") => identity::generate,
             Some("ed25519") => Keypair::generate_ed25519,
@@ -133,7 +133,7 @@ impl IdConfig {
 
 impl NatConfig {
     /// `warren nat`.
-    pub fn new(options: cli::Nat) -> Result<Self, ConfigError> {
+    pub(crate) fn check(options: cli::current::Nat) -> Result<Self, ConfigError> {
         let mut servers = stun_servers(&options.stun_server)?;
         let can_be_asked = |addr: &Multiaddr| match ServerName::at(addr) {
             Some(_) => Ok(()),

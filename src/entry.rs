@@ -3,51 +3,84 @@
 
 use std::{io, process::ExitCode};
 
-use argh::{ArgsInfo, CommandInfoWithArgs};
+use argh::CommandInfoWithArgs;
 
 use crate::{
-    cli::current::{Client, Exit, NodeCommand, Subcommand, Warren, parse_as},
-    face::ctl::Spawn,
+    cli::current::{
+        self as cli, Ask, Completions, Ctl, Exit, Forward, Given, Grammar, Id, Invite, Mode, Nat,
+        NodeOptions, Page, Publish, Serve, Ssh, Subscribe, node_grammar,
+    },
+    face::{commands, ctl::Spawn},
+    features,
     program::{self, Fault, clients},
     standard_streams::{print, print_error},
 };
+
+/// What needs unsafe code, and so comes from the binary.
+struct Process {
+    trim: Option<fn()>,
+    ssh: fn(&[String]) -> io::Error,
+    spawn: Spawn,
+}
+
+/// What a subcommand does.
+type Run = fn(&Given, &Process) -> Result<(), Fault>;
+
+/// The program itself.
+const WARREN: Grammar = Grammar {
+    commands: subcommands,
+    ..cli::subcommand("").with_help_word().described(
+        "Rooms between machines behind home routers, without a server.",
+        &[cli::switch().short('V').described("", "version", "print the version and exit")],
+    )
+};
+
+/// Its commands share its options.
+const CTL: Grammar = Grammar {
+    specs: &[],
+    shared: Ctl::GRAMMAR.specs,
+    commands: || commands::grammars(false),
+    ..Ctl::GRAMMAR
+};
+
+/// In the order of the help, in which the everyday commands of `ctl` follow the first two.
+static SUBCOMMANDS: [(Grammar, Run); 14] = [
+    (node_grammar(Mode::Run), |given, process| node(Mode::Run, given, process)),
+    (node_grammar(Mode::Relay), |given, process| node(Mode::Relay, given, process)),
+    (Publish::GRAMMAR, |given, _| clients::publish(Publish::new(&given.own))),
+    (Subscribe::GRAMMAR, |given, _| clients::subscribe(Subscribe::new(&given.own))),
+    (Invite::GRAMMAR, |given, _| clients::invite(Invite::new(&given.own))),
+    (Page::GRAMMAR, |given, _| clients::page(Page::new(&given.own))),
+    (Ssh::GRAMMAR, |given, process| clients::ssh(Ssh::new(&given.own), process.ssh)),
+    (Forward::GRAMMAR, |given, _| clients::forward(Forward::new(&given.own))),
+    (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),
+    (Ask::GRAMMAR, |given, _| clients::ask(Ask::new(&given.own))),
+    (CTL, |given, _| clients::ctl(given)),
+    (Id::GRAMMAR, |given, _| program::show_id(Id::new(&given.own))),
+    (Nat::GRAMMAR, |given, _| program::show_nat(Nat::new(&given.own))),
+    (Completions::GRAMMAR, |given, _| program::show_completions(Completions::new(&given.own))),
+];
 
 /// Runs a command line, without the program's name.
 ///
 /// The functions need unsafe code, which the library forbids: `trim` gives freed memory back to the system, `ssh`
 /// replaces the process by OpenSSH, and `spawn` starts a child.
 pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> ExitCode {
-    let warren = match parse_as::<Warren>(args) {
-        Ok(warren) => warren,
-        Err(Exit::Help(text)) => return end(print(&text).map_err(Fault::Stdio)),
-        Err(Exit::Usage(message)) => return usage(&message),
+    let split = cli::split(args);
+    let words: Vec<&str> = split.iter().map(String::as_str).collect();
+    let text = match words[..] {
+        ["-V" | "--version", ..] => concat!("warren ", env!("CARGO_PKG_VERSION"), "\n").into(),
+        // Only the scripts for shells ask this.
+        ["completions", "--after", ..] if features::COMPLETIONS.is_built => {
+            cli::proposals(WARREN, &args[2.min(args.len())..])
+        }
+        _ => match WARREN.parse(&words) {
+            Ok(given) => return end(run(&given, &Process { trim, ssh, spawn })),
+            Err(Exit::Help(text)) => text,
+            Err(Exit::Usage(message)) => return usage(&message),
+        },
     };
-    let result = match warren.command {
-        _ if warren.version => {
-            print(concat!("warren ", env!("CARGO_PKG_VERSION"), "\n")).map_err(Fault::Stdio)
-        }
-        Some(Subcommand::Run(NodeCommand(args)) | Subcommand::Relay(NodeCommand(args))) => {
-            program::check_and_run(*args, trim)
-        }
-        Some(Subcommand::Id(args)) => program::show_id(args),
-        Some(Subcommand::Nat(args)) => program::show_nat(args),
-        Some(Subcommand::Ctl(Client(args))) => clients::ctl(args),
-        Some(Subcommand::Invite(Client(args))) => clients::invite(args),
-        Some(Subcommand::Page(Client(args))) => clients::page(args),
-        Some(Subcommand::Publish(Client(args))) => clients::publish(args),
-        Some(Subcommand::Subscribe(Client(args))) => clients::subscribe(args),
-        Some(Subcommand::Forward(Client(args))) => clients::forward(args),
-        Some(Subcommand::Ssh(Client(args))) => clients::ssh(args, ssh),
-        Some(Subcommand::Serve(Client(args))) => clients::serve(args, spawn),
-        Some(Subcommand::Ask(Client(args))) => clients::ask(args),
-        Some(Subcommand::Completions(args)) => program::show_completions(args),
-        None => {
-            return usage(
-                "a subcommand is missing: run, relay, pub, sub, invite, page, ssh, forward, serve, ask, ctl, id, nat or completions; see 'warren --help'",
-            );
-        }
-    };
-    end(result)
+    end(print(&text).map_err(Fault::Stdio))
 }
 
 /// Reports a wrong command line. Exit code 2 is the convention of Unix.
@@ -58,7 +91,29 @@ pub fn usage(message: &str) -> ExitCode {
 
 /// Describes all subcommands and options.
 pub fn args_info() -> CommandInfoWithArgs {
-    Warren::get_args_info()
+    WARREN.info()
+}
+
+fn subcommands() -> Vec<Grammar> {
+    let mut all = Vec::new();
+    for (at, (grammar, _)) in SUBCOMMANDS.iter().enumerate() {
+        if at == 2 {
+            all.append(&mut commands::grammars(true));
+        }
+        all.push(*grammar);
+    }
+    all
+}
+
+fn run(given: &Given, process: &Process) -> Result<(), Fault> {
+    match SUBCOMMANDS.iter().find(|(grammar, _)| given.path.first() == Some(&grammar.name)) {
+        Some((_, run)) => run(given, process),
+        None => clients::ctl(given),
+    }
+}
+
+fn node(mode: Mode, given: &Given, process: &Process) -> Result<(), Fault> {
+    program::check_and_run(NodeOptions::given(mode, &given.own), process.trim)
 }
 
 fn end(result: Result<(), Fault>) -> ExitCode {
@@ -70,3 +125,6 @@ fn end(result: Result<(), Fault>) -> ExitCode {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,8 +1,10 @@
 //! Faces: the interfaces of a node for humans and programs. They convert between their formats and [`api`](crate::api),
 //! and depend on nothing else of the node.
 
+pub(crate) mod commands;
 pub mod control;
 pub mod ctl;
+mod display;
 pub mod fleet;
 #[cfg(any(feature = "metrics", feature = "web"))]
 pub mod http;

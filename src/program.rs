@@ -108,8 +108,8 @@ pub(crate) fn check_and_run(args: cli::current::NodeOptions, trim: Option<fn()>)
 }
 
 /// `warren id`.
-pub(crate) fn show_id(args: cli::Id) -> Result<(), Fault> {
-    let config = IdConfig::new(args)?;
+pub(crate) fn show_id(args: cli::current::Id) -> Result<(), Fault> {
+    let config = IdConfig::check(args)?;
     logs::set(LogConfig::default());
     let key = match &config.identity {
         IdentitySource::File(path) | IdentitySource::State(path) => {
@@ -133,8 +133,8 @@ pub(crate) fn show_id(args: cli::Id) -> Result<(), Fault> {
 }
 
 /// `warren nat`.
-pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
-    let config = NatConfig::new(args)?;
+pub(crate) fn show_nat(args: cli::current::Nat) -> Result<(), Fault> {
+    let config = NatConfig::check(args)?;
     logs::set(LogConfig::default());
     on_thread::start_reactor().map_err(Fault::Threads)?;
     let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
@@ -145,7 +145,7 @@ pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
 }
 
 /// `warren completions`.
-pub(crate) fn show_completions(args: cli::Completions) -> Result<(), Fault> {
+pub(crate) fn show_completions(args: cli::current::Completions) -> Result<(), Fault> {
     print(args.script()?).map_err(Fault::Stdio)
 }
 

@@ -7,8 +7,8 @@
 //!
 //! | The program gains | What to do here |
 //! |---|---|
-//! | a variant, an option of a node or a subcommand | nothing |
-//! | a field of a variant or of `Config` | give its value for programs of 0.2, behind the `;` in `twins!` |
+//! | a variant, an option of a node, a subcommand or a command | nothing |
+//! | a field of a variant or of `Config`, an option of a client | give its value for programs of 0.2, behind the `;` in `twins!` |
 //! | a field of a struct that is still shared | move the struct to `current`, and add its twin here |
 
 /// Conversions between a frozen type and its successor, from a list of what both have.

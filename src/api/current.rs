@@ -83,6 +83,50 @@ pub(crate) enum Command {
     Quit,
 }
 
+impl Command {
+    /// Whether the page and operators may give it. A command that is not listed is for the node's own machine alone.
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(
+            self,
+            Command::Send { .. }
+                | Command::Join(_)
+                | Command::Accept(_)
+                | Command::Invite { .. }
+                | Command::Revoke { .. }
+                | Command::Remove { .. }
+                | Command::Leave(_)
+                | Command::Visit(_)
+                | Command::Listen { .. }
+                | Command::Disconnected
+                | Command::Connect(_)
+                | Command::Disconnect(_)
+                | Command::Mute(_)
+                | Command::Unmute(_)
+                | Command::Muted
+                | Command::Mail(MailCommand::Send(..) | MailCommand::Typing(_) | MailCommand::Inbox { .. })
+                | Command::File(
+                    FileCommand::SendCopy { .. }
+                        | FileCommand::Upload(..)
+                        | FileCommand::Accept(_)
+                        | FileCommand::Cancel(_)
+                        | FileCommand::List
+                )
+                | Command::Nick(_)
+                | Command::Peers
+                | Command::Rooms
+                | Command::History { .. }
+                | Command::Follow { .. }
+                | Command::Confirm { .. }
+                | Command::WhoAmI
+                | Command::Stats
+                | Command::Status
+                | Command::Nat
+                | Command::Reload
+                | Command::Quit
+        )
+    }
+}
+
 /// Where a reader begins to follow a room.
 #[derive(Clone, Debug)]
 pub(crate) enum Start {
@@ -322,5 +366,18 @@ impl Handle {
         let (answer, receiver) = async_channel::bounded(1);
         self.requests.send(command, answer, is_remote).await?;
         Ok(receiver)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_list_does_not_name_is_closed() {
+        let peer = || PeerName::Id(PeerId::random());
+        assert!(!Command::File(FileCommand::Send { peer: peer(), path: "/etc/shadow".into() }).is_open());
+        assert!(!Command::Tunnel(TunnelCommand::Resolve(peer())).is_open());
+        assert!(Command::Mute(peer()).is_open() && Command::File(FileCommand::List).is_open());
     }
 }

@@ -1,17 +1,12 @@
-//! `warren completions`. cross/manual makes the scripts from the table of options.
+//! `warren completions`. The scripts know no command or option: they ask the program, which reads its tables.
 
-use argh::{ArgsInfo, FromArgs};
-
+use super::{
+    grammar::{Grammar, Walk},
+    help::brief,
+    spec::{Mode, Spec},
+    subcommands::Completions,
+};
 use crate::features;
-
-/// Print the completions for a shell: `source <(warren completions bash)` makes them work in this one.
-#[derive(ArgsInfo, FromArgs, Clone, Debug)]
-#[argh(subcommand, name = "completions", help_triggers("-h", "--help", "help"))]
-pub struct Completions {
-    /// bash, zsh or fish
-    #[argh(positional)]
-    pub shell: String,
-}
 
 /// There are no completions to print.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,10 +19,7 @@ pub enum NoCompletions {
 
 impl Completions {
     /// The script for the shell.
-    ///
-    /// # Errors
-    /// There is none.
-    pub fn script(&self) -> Result<&'static str, NoCompletions> {
+    pub(crate) fn script(&self) -> Result<&'static str, NoCompletions> {
         if !features::COMPLETIONS.is_built {
             return Err(NoCompletions::NotBuilt);
         }
@@ -37,6 +29,42 @@ impl Completions {
             Some("zsh") => Ok(include_str!("completions/_warren")),
             Some("fish") => Ok(include_str!("completions/warren.fish")),
             _ => Err(NoCompletions::Shell(self.shell.clone())),
+        }
+    }
+}
+
+/// What may follow `words` on a command line, one a line, with a tab before its description. A line `:files` or
+/// `:directories` leaves the proposals to the shell.
+pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
+    let mut walk = Walk::new(root);
+    for word in super::split(words) {
+        // A wrong word is for the command to report.
+        let _ = walk.step(&word);
+    }
+    if let Some(option) = walk.awaited() {
+        return values(option, &walk.grammar);
+    }
+    let mut lines = walk.operand().map(|operand| values(operand, &walk.grammar)).unwrap_or_default();
+    for command in (walk.grammar.commands)() {
+        lines += &format!("{}\t{}\n", command.name, brief(command.about));
+    }
+    for option in walk.grammar.options().filter(|option| option.missing.is_none()) {
+        lines += &format!("--{}\t{}\n", option.name(), brief(option.help));
+    }
+    lines + "--help\tshow the options\n"
+}
+
+fn values(spec: &Spec, grammar: &Grammar) -> String {
+    match spec.value.unwrap_or(spec.field) {
+        "path" | "file" => ":files\n".into(),
+        "dir" => ":directories\n".into(),
+        _ => {
+            // A relay does not join the public DHT.
+            let is_valid = |word: &&str| grammar.mode != Mode::Relay || *word != "public";
+            spec.choices
+                .split_terminator(' ')
+                .filter(is_valid)
+                .fold(String::new(), |all, word| all + word + "\n")
         }
     }
 }

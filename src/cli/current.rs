@@ -1,46 +1,15 @@
-//! The command line as the program uses it. Its subcommands and the options of a node may grow, because no other crate
-//! sees them. They hide their namesakes of 0.2 among the other items of [`cli`](super), which this module has, too.
+//! The command line as the program uses it. Its subcommands and their options may grow, because no other crate sees
+//! them. They hide their namesakes of 0.2 among the other items of [`cli`](super), which this module has, too.
 
-use argh::{ArgsInfo, FromArgs};
-
-pub(crate) use super::{node::NodeCommand, pubsub::Subscribe, table::NodeOptions, *};
-
-/// Rooms between machines behind home routers, without a server.
-#[derive(ArgsInfo, FromArgs, Debug)]
-#[argh(
-    help_triggers("-h", "--help", "help"),
-    example = "warren run --room demo                       (prints addresses)\nwarren run --room demo --bootstrap ADDRESS   (on another machine)"
-)]
-pub(crate) struct Warren {
-    /// print the version and exit
-    #[argh(switch)]
-    pub(crate) version: bool,
-
-    #[argh(subcommand)]
-    pub(crate) command: Option<Subcommand>,
-}
-
-/// The subcommands.
-#[derive(ArgsInfo, FromArgs, Debug)]
-#[argh(subcommand)]
-// argh uses these types in expressions, where they need the `::` that rustfmt removes.
-#[rustfmt::skip]
-pub(crate) enum Subcommand {
-    Run(NodeCommand::<false>),
-    Relay(NodeCommand::<true>),
-    Id(Id),
-    Nat(Nat),
-    Ctl(Client::<Ctl>),
-    Invite(Client::<Invite>),
-    Page(Client::<Page>),
-    Publish(Client::<Publish>),
-    Subscribe(Client::<Subscribe>),
-    Ssh(Client::<Ssh>),
-    Forward(Client::<Forward>),
-    Serve(Client::<Serve>),
-    Ask(Client::<Ask>),
-    Completions(Completions),
-}
+pub(crate) use super::{
+    completions::proposals,
+    grammar::{Given, Grammar, Values, subcommand},
+    options::node_grammar,
+    spec::{Spec, Times, operand, switch, value},
+    subcommands::{Ask, Completions, Ctl, Forward, Id, Invite, Nat, Page, Publish, Serve, Ssh, Subscribe},
+    table::NodeOptions,
+    *,
+};
 
 /// Parses one line of a configuration file as the options of a subcommand.
 pub(crate) fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
@@ -59,9 +28,27 @@ pub(crate) fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, Str
     };
     let name = format!("--{}", name.trim_start_matches("--"));
     let args: Vec<&str> = std::iter::once(name.as_str()).chain(value).collect();
-    let subcommand = if mode == Mode::Relay { "relay" } else { "run" };
-    node::parse(mode, &args).map_err(|early| match exit("warren", &[subcommand], early) {
+    NodeOptions::parse(mode, &args).map_err(|exit| match exit {
         Exit::Usage(message) => message,
         Exit::Help(_) => "'help' is not an option in a file".into(),
+    })
+}
+
+/// The value without the quotes around it, or without the comment behind it: a `#` between white space. `None`: there is only
+/// a comment.
+fn unquote(value: &str) -> Option<&str> {
+    let quoted = value.chars().next().filter(|c| matches!(c, '"' | '\'')).and_then(|quote| {
+        let (inside, rest) = value[1..].split_once(quote)?;
+        let rest = rest.trim_start();
+        (rest.is_empty() || rest.starts_with('#')).then_some(inside)
+    });
+    quoted.or_else(|| {
+        let is_comment = |at: &usize| {
+            let (before, after) = (&value[..*at], &value[at + 1..]);
+            let is_edge = |text: &str, c: Option<char>| text.is_empty() || c.is_some_and(char::is_whitespace);
+            is_edge(before, before.chars().next_back()) && is_edge(after, after.chars().next())
+        };
+        let comment = value.match_indices('#').map(|(at, _)| at).find(is_comment);
+        Some(value[..comment.unwrap_or(value.len())].trim_end()).filter(|value| !value.is_empty())
     })
 }

@@ -2,6 +2,8 @@
 //! what a smaller build refuses.
 
 use super::{
+    Exit,
+    grammar::{Grammar, Values, fill, subcommand},
     spec::{Mode, Needs},
     table::{NodeOptions, TABLE},
 };
@@ -15,36 +17,37 @@ pub struct NotBuilt {
     pub noun: &'static str,
 }
 
+/// `warren run` or `warren relay`.
+pub(crate) const fn node_grammar(mode: Mode) -> Grammar {
+    let (name, about) = match mode {
+        Mode::Run => {
+            ("run", "Join rooms and chat: each line you type is sent to the room, /help lists the commands.")
+        }
+        Mode::Relay => (
+            "relay",
+            "Run a public node that helps others connect: it is a bootstrap peer, a STUN server, and a relay \
+            (circuit relay v2) for peers that have no direct connection yet. Others must be able to dial its port.",
+        ),
+    };
+    Grammar { mode, ..subcommand(name).with_help_word().described(about, &TABLE) }
+}
+
 impl NodeOptions {
     /// No option is given.
     pub(crate) fn new(mode: Mode) -> Self {
         Self { mode, ..Self::default() }
     }
 
-    /// `None`: help was asked for. Grammar and errors are those of argh, which parses the other subcommands.
-    pub(super) fn parse(mode: Mode, args: &[&str]) -> Result<Option<Self>, String> {
+    /// The options that were given to `warren run` or `warren relay`.
+    pub(crate) fn given(mode: Mode, values: &Values) -> Self {
         let mut options = Self::new(mode);
-        let mut args = args.iter();
-        let unknown = |arg| format!("Unrecognized argument: {arg}");
-        while let Some(arg) = args.next() {
-            match *arg {
-                "-h" | "--help" | "help" => return Ok(None),
-                "--" => break,
-                _ => {}
-            }
-            let at = TABLE.iter().position(|spec| spec.is_in(mode) && spec.matches(arg));
-            let at = at.ok_or_else(|| unknown(arg))?;
-            let value = match TABLE[at].value {
-                Some(_) => args.next().ok_or_else(|| format!("No value provided for option '{arg}'"))?,
-                None => "",
-            };
-            if !options.fields_mut()[at].add(value) {
-                return Err(format!(
-                    "Error parsing option '{arg}' with value '{value}': duplicate values provided"
-                ));
-            }
-        }
-        args.next().map_or(Ok(Some(options)), |arg| Err(unknown(arg)))
+        fill(&mut options.fields_mut(), values);
+        options
+    }
+
+    /// Parses the words behind the name of the subcommand.
+    pub(crate) fn parse(mode: Mode, words: &[&str]) -> Result<Box<Self>, Exit> {
+        Ok(Box::new(Self::given(mode, &node_grammar(mode).parse(words)?.own)))
     }
 
     /// Puts `later` options over these. The values of an option that may be repeated add up.

@@ -1,4 +1,4 @@
-//! What a row of the table of options can say.
+//! What a row of a table of options and operands can say.
 
 use crate::features::Feature;
 
@@ -21,10 +21,18 @@ pub enum Needs {
     Reload,
 }
 
-/// A row of the table.
-pub(super) struct Spec {
+/// How often an argument may be given.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Times {
+    Optional,
+    Once,
+    Many,
+}
+
+/// An option or an operand.
+pub(crate) struct Spec {
     /// The name, with `_` for `-`.
-    pub(super) field: &'static str,
+    pub(crate) field: &'static str,
     /// The section of the help that begins here; empty if none does.
     pub(super) heading: &'static str,
     pub(super) help: &'static str,
@@ -36,10 +44,21 @@ pub(super) struct Spec {
     pub(super) needs: Needs,
     /// The noun of the feature that this build lacks for it.
     pub(super) missing: Option<&'static str>,
+    /// The words that a shell proposes as its value, with spaces between them.
+    pub(super) choices: &'static str,
+    /// The field of a command in JSON that it fills; empty if it is for the client alone.
+    pub(crate) key: &'static str,
+    pub(crate) times: Times,
+    /// It is known by its place, and has no name on the command line.
+    pub(crate) is_operand: bool,
+    /// All words behind it are operands, too.
+    pub(super) is_greedy: bool,
+    /// Its field in JSON is a number.
+    pub(crate) is_number: bool,
 }
 
 /// An option without a value.
-pub(super) const fn switch() -> Spec {
+pub(crate) const fn switch() -> Spec {
     Spec {
         field: "",
         heading: "",
@@ -50,16 +69,54 @@ pub(super) const fn switch() -> Spec {
         only: None,
         needs: Needs::Start,
         missing: None,
+        choices: "",
+        key: "",
+        times: Times::Many,
+        is_operand: false,
+        is_greedy: false,
+        is_number: false,
     }
 }
 
 /// An option with a value, which the help calls `name`.
-pub(super) const fn value(name: &'static str) -> Spec {
-    Spec { value: Some(name), ..switch() }
+pub(crate) const fn value(name: &'static str) -> Spec {
+    Spec { value: Some(name), times: Times::Optional, ..switch() }
+}
+
+/// A word that has to be given.
+pub(crate) const fn operand() -> Spec {
+    Spec { is_operand: true, times: Times::Once, ..switch() }
 }
 
 impl Spec {
-    pub(super) const fn short(self, letter: char) -> Self {
+    pub(crate) const fn times(self, times: Times) -> Self {
+        Spec { times, ..self }
+    }
+
+    /// It may be given as often as a field of this type holds it.
+    pub(super) const fn of<T: Counted>(self) -> Self {
+        self.times(T::TIMES)
+    }
+
+    pub(super) const fn greedy(self) -> Self {
+        Spec { is_greedy: true, ..self }
+    }
+
+    pub(super) const fn one_of(self, choices: &'static str) -> Self {
+        Spec { choices, ..self }
+    }
+
+    /// Its value is this field of the command, as a string.
+    pub(crate) const fn fills(self, key: &'static str) -> Self {
+        Spec { key, ..self }
+    }
+
+    /// The same as a number.
+    pub(crate) const fn counts(self, key: &'static str) -> Self {
+        Spec { key, is_number: true, ..self }
+    }
+
+    pub(crate) const fn short(self, letter: char) -> Self {
         Spec { short: Some(letter), ..self }
     }
 
@@ -83,7 +140,7 @@ impl Spec {
         Spec { is_hidden: true, ..self }
     }
 
-    pub(super) const fn described(
+    pub(crate) const fn described(
         self,
         heading: &'static str,
         field: &'static str,
@@ -104,6 +161,7 @@ impl Spec {
 
     pub(super) fn matches(&self, arg: &str) -> bool {
         match arg.as_bytes() {
+            _ if self.is_operand => false,
             [b'-', letter] => self.short == Some(char::from(*letter)),
             _ => arg.strip_prefix("--") == Some(&self.name()),
         }
@@ -112,8 +170,8 @@ impl Spec {
 
 /// A type that an option can have.
 pub(super) trait Field {
-    /// Takes one occurrence of the option. Returns whether it may occur that often.
-    fn add(&mut self, value: &str) -> bool;
+    /// Takes one occurrence of the option.
+    fn add(&mut self, value: &str);
 
     /// One for each occurrence. Those of a switch are empty.
     fn values(&self) -> Vec<String>;
@@ -124,30 +182,50 @@ pub(super) trait Field {
             self.add(value);
         }
     }
+}
 
-    fn is_list(&self) -> bool {
-        false
+/// Apart from [`Field`], which is used as a trait object.
+pub(super) trait Counted {
+    const TIMES: Times = Times::Many;
+}
+
+impl Counted for bool {}
+
+impl Counted for u8 {}
+
+impl Counted for Vec<String> {}
+
+impl Counted for Option<String> {
+    const TIMES: Times = Times::Optional;
+}
+
+impl Counted for String {
+    const TIMES: Times = Times::Once;
+}
+
+impl Field for String {
+    fn add(&mut self, value: &str) {
+        *self = value.into();
+    }
+
+    fn values(&self) -> Vec<String> {
+        vec![self.clone()]
     }
 }
 
 impl Field for Vec<String> {
-    fn add(&mut self, value: &str) -> bool {
+    fn add(&mut self, value: &str) {
         self.push(value.into());
-        true
     }
 
     fn values(&self) -> Vec<String> {
         self.clone()
     }
-
-    fn is_list(&self) -> bool {
-        true
-    }
 }
 
 impl Field for Option<String> {
-    fn add(&mut self, value: &str) -> bool {
-        self.replace(value.into()).is_none()
+    fn add(&mut self, value: &str) {
+        *self = Some(value.into());
     }
 
     fn values(&self) -> Vec<String> {
@@ -156,9 +234,8 @@ impl Field for Option<String> {
 }
 
 impl Field for bool {
-    fn add(&mut self, _: &str) -> bool {
+    fn add(&mut self, _: &str) {
         *self = true;
-        true
     }
 
     fn values(&self) -> Vec<String> {
@@ -168,9 +245,8 @@ impl Field for bool {
 
 /// How often a switch was given.
 impl Field for u8 {
-    fn add(&mut self, _: &str) -> bool {
+    fn add(&mut self, _: &str) {
         *self = self.saturating_add(1);
-        true
     }
 
     fn values(&self) -> Vec<String> {
@@ -195,7 +271,7 @@ macro_rules! options {
         const ROWS: usize = [$(stringify!($field)),*].len();
 
         pub(super) static TABLE: [Spec; ROWS] =
-            [$($spec.described(concat!($($heading)?), stringify!($field), concat!($($help),+))),*];
+            [$($spec.of::<$type>().described(concat!($($heading)?), stringify!($field), concat!($($help),+))),*];
 
         impl NodeOptions {
             /// In the order of the table.

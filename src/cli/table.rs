@@ -171,7 +171,7 @@ options! {
 
     /// DHT in which the members of a room find each other: private (only warren nodes, default), public (the DHT of
     /// IPFS; not for a relay) or off
-    dht: Option<String> = value("which").needs(features::KAD);
+    dht: Option<String> = value("which").one_of("private public off").needs(features::KAD);
 
     /// do not use mDNS to find peers on the local network, nor to announce this node there
     no_mdns: bool = switch();
@@ -221,7 +221,7 @@ options! {
 
     /// format of log lines: full (level and module), timed (the same after a timestamp), plain (for syslog) or journal
     /// (default: journal under systemd, otherwise full)
-    log_format: Option<String> = value("kind").reloads();
+    log_format: Option<String> = value("kind").one_of("full timed plain journal").reloads();
 
     /// log more to standard error: -v info, -vv debug, -vvv trace; RUST_LOG takes precedence
     verbose: u8 = switch().short('v').reloads();

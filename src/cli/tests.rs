@@ -1,44 +1,4 @@
-use super::{current::*, node};
-
-fn usage(line: &str) -> String {
-    let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-    match parse_as::<Warren>(&args) {
-        Err(Exit::Usage(message)) => message,
-        other => panic!("{line}: {other:?}"),
-    }
-}
-
-#[test]
-fn a_mistyped_word_gets_the_nearest_right_one() {
-    for (line, meant) in [
-        ("run --rom den", "'--room'"),
-        ("relay --max-reservation 3", "'--max-reservations'"),
-        ("rnu", "'run'"),
-    ] {
-        assert!(usage(line).contains(meant), "{}", usage(line));
-    }
-    assert!(!usage("run --zzzzzz").contains("did you mean"));
-}
-
-#[test]
-fn options_of_the_forerunners_and_their_places_work() {
-    let args = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    match parse_as::<Warren>(&args("peer -l /ip4/127.0.0.1/tcp/1 -b x -r y -c den"))
-        .map(|warren| warren.command)
-    {
-        Ok(Some(Subcommand::Run(NodeCommand(run)))) => {
-            assert_eq!(
-                (&run.bootstrap[0], &run.relay[0], &run.room[0]),
-                (&"x".into(), &"y".into(), &"den".into())
-            );
-        }
-        other => panic!("{other:?}"),
-    }
-    match parse_as::<Warren>(&args("ctl status --json")).map(|warren| warren.command) {
-        Ok(Some(Subcommand::Ctl(ctl))) => assert!(ctl.0.json),
-        other => panic!("{other:?}"),
-    }
-}
+use super::current::*;
 
 #[test]
 fn a_line_of_a_file_may_have_quotes_and_a_comment() {
@@ -70,7 +30,7 @@ fn a_text_in_a_file_may_begin_like_a_comment() {
 
 #[test]
 fn later_options_replace_values_and_extend_lists() {
-    let parse = |line: &str| node::parse(Mode::Run, &line.split(' ').collect::<Vec<_>>()).expect(line);
+    let parse = |line: &str| NodeOptions::parse(Mode::Run, &line.split(' ').collect::<Vec<_>>()).expect(line);
     let file = parse("--room a --nick ada --keep 1h --json -v -v");
     let mut all = file.clone();
     all.merge(&parse("-c help --nick -h -v --disable-udp --"));
@@ -86,7 +46,7 @@ fn later_options_replace_values_and_extend_lists() {
 #[test]
 fn the_help_of_a_node_fits_a_terminal_and_has_only_its_own_sections() {
     for mode in [Mode::Run, Mode::Relay] {
-        let help = node::parse(mode, &["-h"]).expect_err("help").output;
+        let Err(Exit::Help(help)) = NodeOptions::parse(mode, &["-h"]) else { panic!("no help") };
         assert!(help.lines().all(|line| line.len() <= 80), "{help}");
         assert_eq!(help.contains("Limits of the relay:"), mode == Mode::Relay);
         assert!(!help.contains("--secret-key-seed"));

@@ -4,26 +4,28 @@
 
 mod client;
 mod cursor_file;
-pub(super) mod display;
 mod fleet;
 mod forward;
 mod input;
 mod mail;
+mod orders;
 mod page;
 mod pubsub;
 mod requests;
 mod subscriber;
-pub(super) mod transfers;
+mod transfers;
 
-pub(crate) use self::subscriber::print_room;
-pub use self::{
-    forward::{forward, ssh_command},
-    page::page,
-    pubsub::{OwnNode, publish},
-    requests::{Spawn, ask as request, serve},
+pub(crate) use self::{
+    forward::{forward_port, ssh_arguments},
+    orders::run as run_command,
+    page::print_page,
+    pubsub::send_to_room,
+    requests::{answer_requests, ask_peer},
+    subscriber::print_room,
 };
+pub use self::{pubsub::OwnNode, requests::Spawn};
 #[cfg(not(test))]
-pub use crate::v0_2::ctl::subscribe;
+pub use crate::v0_2::ctl::*;
 
 use std::{
     env, fs, io,
@@ -32,25 +34,21 @@ use std::{
     time::Duration,
 };
 
-use libp2p::{Multiaddr, PeerId};
+use libp2p::Multiaddr;
 
 use self::{
     client::{ControlClient, ReceivedLine},
-    fleet::Addressee,
     input::InputLines,
 };
 use crate::{
-    api::current::{Command, Earlier},
-    cli::{self, CtlCommand},
+    cli::current::Invite,
     config::{self, AddressError},
     face::{
-        json::{self, Reading},
+        json::{self, Object, Reading},
         qr,
-        text::one_line,
     },
-    limits,
-    model::{Content, Invitation, InvitationError, NameError, Nick, PeerNameError, Role, Room},
-    standard_streams::{print_error, write},
+    model::{InvitationError, NameError, PeerNameError, Role, Room},
+    standard_streams::write,
 };
 
 /// Why `warren ctl` ends without success.
@@ -180,77 +178,9 @@ pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
     }
 }
 
-/// Runs a command.
-///
-/// # Errors
-/// See [`CtlError`].
-pub fn run(args: cli::Ctl) -> Result<(), CtlError> {
-    let (json, node) = (args.json, Addressee::new(&args)?);
-    let command = match args.command {
-        CtlCommand::Overview(_) => return overview(&mut node.connect()?, json),
-        CtlCommand::Status(_) => Command::Status,
-        CtlCommand::Peers(_) => Command::Peers,
-        CtlCommand::Rooms(_) => Command::Rooms,
-        CtlCommand::History(args) => {
-            let count = args.count.map(|count| pubsub::number("count", &count)).transpose()?;
-            let limit = count.unwrap_or(limits::HISTORY_SHOWN);
-            let room = args.room.map(|room| room.parse()).transpose()?;
-            Command::History { room, before: None, limit, wanted: Earlier::Conversation }
-        }
-        CtlCommand::Files(args) => transfers::command(&args)?,
-        CtlCommand::SendFile(args) => return transfers::send(&args, &node, json),
-        CtlCommand::Nat(_) => Command::Nat,
-        CtlCommand::Reload(_) => Command::Reload,
-        CtlCommand::Quit(_) => Command::Quit,
-        CtlCommand::Join(args) if Invitation::is_meant(&args.room) => Command::Accept(args.room.parse()?),
-        CtlCommand::Join(args) => Command::Join(args.room.parse()?),
-        CtlCommand::Remove(args) => {
-            let room = args.room.map(|room| room.parse()).transpose()?;
-            Command::Remove { room, peer: args.peer.parse()? }
-        }
-        CtlCommand::Leave(args) => Command::Leave(args.room.parse()?),
-        CtlCommand::Nick(args) => Command::Nick(args.nick.parse::<Nick>()?),
-        CtlCommand::Connect(args) => Command::Connect(address(args.addr)?),
-        CtlCommand::Disconnect(args) => Command::Disconnect(peer(args.peer)?),
-        CtlCommand::Mute(args) => match (args.peer, args.undo) {
-            (Some(peer), false) => Command::Mute(peer.parse()?),
-            (Some(peer), true) => Command::Unmute(peer.parse()?),
-            (None, false) => Command::Muted,
-            (None, true) => return Err(CtlError::NobodyToUnmute),
-        },
-        CtlCommand::Send(args) => return send(args, || node.connect(), json),
-        CtlCommand::Msg(args) => return mail::send(args, &node, json),
-        CtlCommand::Inbox(args) => return mail::inbox(args, &node, json),
-        CtlCommand::Listen(args) => return listen(args, || node.connect(), json),
-    };
-    if node.is_all() {
-        return node.ask_all(&command, json);
-    }
-    ask(&mut node.connect()?, &command, json)
-}
-
-/// Gives one command, and prints the answer.
-fn ask(client: &mut ControlClient, command: &Command, json: bool) -> Result<(), CtlError> {
-    let answer = client.ask(command);
-    if let Command::Join(_) = command {
-        // A warning about the room comes behind the answer, and before the next one. Without it the room is joined, too.
-        let _ = client.ask(&Command::WhoAmI);
-    }
-    if json {
-        return print_json(answer);
-    }
-    // With --peer, another machine has written it.
-    display::answer(command, &answer?.value, is_terminal())
-        .split('\n')
-        .try_for_each(|line| print(&one_line(line)))
-}
-
 /// Prints an invitation to a room, at a terminal with a QR code.
-///
-/// # Errors
-/// See [`CtlError`].
-pub fn invite(args: cli::Invite) -> Result<(), CtlError> {
-    let room = args.room.map(|room| room.parse()).transpose()?;
+pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
+    let room: Option<Room> = args.room.map(|room| room.parse()).transpose()?;
     let mut client = connect(args.control)?;
     let given = [args.owner, args.keeper, args.revoke, args.private];
     let role = match given {
@@ -258,12 +188,16 @@ pub fn invite(args: cli::Invite) -> Result<(), CtlError> {
         [true, false, false, _] => Some(Role::Owner),
         [false, true, false, _] => Some(Role::Keeper),
         [false, keepers, true, false] => {
-            return ask(&mut client, &Command::Revoke { room, keepers }, false);
+            client.ask(&Object::command("revoke").maybe("room", room.as_ref()).flag("keepers", keepers))?;
+            return print(if keepers {
+                "no node keeps the room any more"
+            } else {
+                "no earlier invitation admits any more"
+            });
         }
         _ => return Err(CtlError::Invite),
     };
-    let answer = client.ask(&Command::Invite { room, role })?;
-    let line = answer.value.text("invitation");
+    let line = &invitation(&mut client, room, role)?;
     if is_terminal()
         && let Some(code) = qr::code(line)
     {
@@ -272,30 +206,24 @@ pub fn invite(args: cli::Invite) -> Result<(), CtlError> {
     print(line)
 }
 
-/// The advice of a node that runs on this machine, if there is one that this user may ask.
-pub fn advice() -> Option<String> {
-    let status = connect(None).ok()?.ask(&Command::Status).ok()?.value;
-    Some(status.text("advice").to_owned()).filter(|advice| !advice.is_empty())
+fn invitation(
+    client: &mut ControlClient,
+    room: Option<Room>,
+    role: Option<Role>,
+) -> Result<String, CtlError> {
+    let call =
+        Object::command("invite").maybe("room", room.as_ref()).maybe("role", role.map(Role::word).as_ref());
+    Ok(client.ask(&call)?.value.text("invitation").into())
 }
 
-/// One process and one connection for what a page shows every few seconds.
-fn overview(client: &mut ControlClient, json: bool) -> Result<(), CtlError> {
-    ask(client, &Command::Status, json)?;
-    for command in [Command::Rooms, Command::Peers, Command::Nat] {
-        if !json {
-            print("")?;
-        }
-        ask(client, &command, json)?;
-    }
-    Ok(())
+/// The advice of a node that runs on this machine, if there is one that this user may ask.
+pub fn advice() -> Option<String> {
+    let status = connect(None).ok()?.ask(&Object::command("status")).ok()?.value;
+    Some(status.text("advice").to_owned()).filter(|advice| !advice.is_empty())
 }
 
 fn address(word: String) -> Result<Multiaddr, CtlError> {
     word.parse().map_err(|e| CtlError::Address(AddressError::new(&word, &e)))
-}
-
-fn peer(word: String) -> Result<PeerId, CtlError> {
-    word.parse().map_err(|e| CtlError::Peer { word, why: format!("{e}") })
 }
 
 /// Connects with the node at the given path, or else with the first one that runs.
@@ -340,77 +268,6 @@ fn owner(path: &Path) -> String {
     let is_owner = |line: &&str| line.split(':').nth(2).and_then(|id| id.parse().ok()) == Some(file.uid());
     let name = users.lines().find(is_owner).and_then(|line| line.split(':').next());
     name.map_or_else(|| format!("user {}", file.uid()), |name| format!("user '{name}'"))
-}
-
-/// Sends the given words, or each non-empty line of standard input, each after the node has accepted the last one.
-fn send(
-    args: cli::CtlSend,
-    connect: impl FnOnce() -> Result<ControlClient, CtlError>,
-    json: bool,
-) -> Result<(), CtlError> {
-    let room: Option<Room> = args.room.map(|room| room.parse()).transpose()?;
-    let command = |text| Command::Send { room: room.clone(), content: Content::Text(text) };
-    let mut client = connect()?;
-    if !args.text.is_empty() {
-        let answer = client.ask(&command(args.text.join(" ")));
-        return if json { print_json(answer) } else { answer.map(drop) };
-    }
-    let mut lines = InputLines::new()?;
-    while let Some(text) = lines.next() {
-        let answer = client.ask(&command(text?));
-        let printed = if json { print_json(answer) } else { answer.map(drop) };
-        match printed {
-            Err(CtlError::Refused(refusal)) => {
-                return Err(CtlError::Line { line: lines.number, why: refusal.why });
-            }
-            printed => printed?,
-        }
-    }
-    Ok(())
-}
-
-/// Prints received messages until the node ends or the output is closed.
-fn listen(
-    args: cli::CtlListen,
-    connect: impl FnOnce() -> Result<ControlClient, CtlError>,
-    json: bool,
-) -> Result<(), CtlError> {
-    let rooms: Vec<Room> = args.room.iter().map(|room| room.parse()).collect::<Result<_, _>>()?;
-    let mut client = connect()?;
-    client.ask(&Command::Listen { own: false, live: None })?;
-    let status = client.ask(&Command::WhoAmI)?.value;
-    let joined = status.texts("rooms");
-    if let Some(room) = rooms.iter().find(|room| !joined.contains(&room.as_str())) {
-        let why = format!("not in room '{room}'; join it first");
-        return Err(CtlError::Refused(RefusedCommand { why, line: None }));
-    }
-    let is_terminal = is_terminal();
-    loop {
-        let ReceivedLine { line, value } = match client.next_event(io::stdout().as_fd(), None)? {
-            Some(received) => received,
-            None => return Ok(()),
-        };
-        let is_wanted = rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room"));
-        match value.text("event") {
-            "said" if !args.own => {}
-            // `warren ctl history` lists it.
-            "message" if value.has("history") => {}
-            "message" | "said" if is_wanted => match (json, args.names || is_terminal) {
-                (true, _) => print(&line)?,
-                (false, true) => print(&display::message(&value, is_terminal))?,
-                (false, false) => print(&one_line(value.text("text")))?,
-            },
-            "gap" if is_wanted && json => print(&line)?,
-            "gap" if is_wanted => print_error(&display::gap(&value)),
-            "lagged" if json => print(&line)?,
-            "lagged" => {
-                let missed = value.number("missed").unwrap_or_default();
-                print_error(&format!("{missed} events were dropped: the reader of this output is too slow"));
-            }
-            "stopped" => return Ok(()),
-            _ => {}
-        }
-    }
 }
 
 /// Prints the node's line, even if it is a refusal.

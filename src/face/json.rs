@@ -1,4 +1,5 @@
-//! The JSON schema. Only this module knows the form of commands and events in JSON; docs/json.md has it.
+//! The JSON schema. This module writes answers and events, and reads the fields that the table of commands asks
+//! for; docs/json.md has the schema.
 //!
 //! A command is one object on one line, `{"cmd":"send","text":"hi","id":1}`, or one of the bare words
 //! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
@@ -15,11 +16,9 @@ use std::fmt::Write as _;
 
 use libp2p::{Multiaddr, PeerId};
 
-use self::{
-    fields::{Fields, quote, value},
-    object::Object,
-    value::string,
-};
+pub(super) use self::fields::{Fields, quote, value};
+pub(crate) use self::object::Object;
+use self::value::string;
 pub use self::{
     reading::{Reading, read},
     upgrade::{Upgrade, fleet_answer, scrape_target, upgraded},
@@ -28,24 +27,13 @@ pub use self::{
 pub use crate::v0_2::json::{ParsedCommand, answer, command, event, parse};
 use crate::{
     api::current::{
-        Answer, Command, Diagnosis, Earlier, Event, Message, NamedHost, NatInfo, NatSummary, PeerInfo,
-        Refusal, RoomInfo, RouterReport, Start, Stats, Support, UplinkInfo, WhoAmI,
+        Answer, Diagnosis, Event, Message, NamedHost, NatInfo, NatSummary, PeerInfo, Refusal, RoomInfo,
+        RouterReport, Stats, Support, UplinkInfo, WhoAmI,
     },
     base64, features,
-    model::{Content, Invitation, Nick, PeerName, Reach, Role, Room, is_fragment},
+    model::{Content, Invitation, Nick, Reach, Room},
     nat_report::NatReport,
 };
-
-/// A parsed command, with what its answer repeats.
-#[derive(Debug)]
-pub(crate) struct Parsed {
-    /// The command.
-    pub(crate) command: Command,
-    /// The command's name, repeated in the answer.
-    pub(crate) name: &'static str,
-    /// The command's `id`, as JSON, repeated in the answer.
-    pub(crate) id: Option<String>,
-}
 
 /// Why a line is not a command.
 #[derive(Debug)]
@@ -65,12 +53,6 @@ impl BadLine {
     pub fn new(code: &'static str, message: String) -> Self {
         Self { code, message, name: None, id: None }
     }
-}
-
-/// Parses one line.
-pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
-    let line = line.trim();
-    if line.starts_with('{') { parse_object(line) } else { parse_words(line) }
 }
 
 /// Encodes an event as one line, or as one for each of its messages.
@@ -126,8 +108,7 @@ pub(crate) fn event_line(event: &Event) -> String {
             nicknamed(gap, nick.as_ref()).number("count", count).line()
         }
         Event::At(event, position) => {
-            let mut line = Object(event_line(event));
-            line.0.pop();
+            let line = Object::continued(event_line(event));
             // One of the two fields tells it from an event that was queued before the client followed.
             match position {
                 Some(position) => line.show("position", position),
@@ -210,73 +191,6 @@ pub fn identity(peer: &PeerId, kind: &str, public_key: &[u8]) -> String {
     Object::new().show("peerId", peer).text("keyType", kind).text("publicKey", &hex(public_key)).line()
 }
 
-/// Encodes a command as one line: the inverse of [`parse_line`].
-pub(crate) fn command_line(command: &Command, id: u32) -> String {
-    let cmd = |name| Object::new().text("cmd", name).number("id", id);
-    match command {
-        Command::Send { room, content } => self::content(cmd("send").maybe("room", room.as_ref()), content),
-        Command::Join(room) => cmd("join").show("room", room),
-        Command::Accept(invitation) => cmd("join").show("room", invitation),
-        Command::Invite { room, role } => {
-            cmd("invite").maybe("room", room.as_ref()).maybe("role", role.map(Role::word).as_ref())
-        }
-        Command::Revoke { room, keepers } => {
-            cmd("revoke").maybe("room", room.as_ref()).flag("keepers", *keepers)
-        }
-        Command::Remove { room, peer } => named(cmd("remove").maybe("room", room.as_ref()), peer),
-        Command::Leave(room) => cmd("leave").show("room", room),
-        Command::Visit(room) => cmd("visit").show("room", room),
-        Command::Listen { own, live: None } => cmd("listen").flag("own", *own),
-        Command::Listen { own, live: Some(live) } => cmd("listen").flag("own", *own).flag("live", *live),
-        // Only faces inside the node give these.
-        Command::Disconnected | Command::Tunnel(_) => cmd(""),
-        Command::Connect(addr) => cmd("connect").show("addr", addr),
-        Command::Disconnect(peer) => cmd("disconnect").show("peerId", peer),
-        Command::Mute(peer) => named(cmd("mute"), peer),
-        Command::Unmute(peer) => named(cmd("unmute"), peer),
-        Command::Muted => cmd("muted"),
-        Command::Mail(command) => mail::command(command, &cmd),
-        Command::Nick(nick) => cmd("nick").show("nick", nick),
-        Command::File(command) => transfers::command(command, &cmd),
-        Command::Peers => cmd("peers"),
-        Command::Rooms => cmd("rooms"),
-        Command::History { room, before, limit, wanted } => {
-            let command = cmd("history").maybe("room", room.as_ref()).number("limit", limit);
-            let command = command.maybe_number("before", before.map(|before| before as f64));
-            match wanted {
-                Earlier::Conversation => command,
-                Earlier::Data(pattern) => command.show("subject", pattern),
-                Earlier::Last(pattern) => command.show("subject", pattern).flag("retained", true),
-            }
-        }
-        Command::Follow { room, start, has_last } => {
-            let command = cmd("follow").maybe("room", room.as_ref()).flag("last", *has_last);
-            match start {
-                Start::Now => command,
-                Start::Since(time) => command.number("since", time),
-                Start::Cursor(cursor) => command.show("cursor", cursor),
-            }
-        }
-        Command::Confirm { room, lines } => {
-            cmd("confirm").maybe("room", room.as_ref()).number("lines", lines)
-        }
-        Command::WhoAmI => cmd("whoami"),
-        Command::Stats => cmd("stats"),
-        Command::Status => cmd("status"),
-        Command::Nat => cmd("nat"),
-        Command::Reload => cmd("reload"),
-        Command::Quit => cmd("quit"),
-    }
-    .line()
-}
-
-fn named(object: Object, peer: &PeerName) -> Object {
-    match peer {
-        PeerName::Id(peer) => object.show("peerId", peer),
-        PeerName::Word(word) => object.show("nick", word),
-    }
-}
-
 /// Encodes the result of `warren nat`.
 pub fn nat_report(found: &NatReport) -> String {
     uplinks(Object::new(), &found.uplinks)
@@ -328,36 +242,6 @@ pub fn hex(bytes: &[u8]) -> String {
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-fn parse_words(line: &str) -> Result<Parsed, BadLine> {
-    let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-    let (name, command) = match word {
-        "send" => ("send", Command::Send { room: None, content: Content::Text(rest.into()) }),
-        "connect" => {
-            let addr = value("addr", rest.trim()).map_err(|bad| BadLine { name: Some("connect"), ..bad })?;
-            ("connect", Command::Connect(addr))
-        }
-        _ => {
-            // A line of a wrapped invitation cannot be told from other letters.
-            let line = if is_fragment(line) { "…" } else { line };
-            let message =
-                format!("'{}' is neither a JSON object nor 'send TEXT' or 'connect ADDR'", quote(line));
-            return Err(BadLine::new("bad_json", message));
-        }
-    };
-    Ok(Parsed { command, name, id: None })
-}
-
-fn parse_object(line: &str) -> Result<Parsed, BadLine> {
-    let fields = value::parse_command(line)
-        .map(Fields)
-        .map_err(|why| BadLine::new("bad_json", format!("'{}' {}", quote(line), quote(&why))))?;
-    let id = fields.id(line);
-    match fields.command() {
-        Ok((name, command)) => Ok(Parsed { command, name, id }),
-        Err(bad) => Err(BadLine { name: fields.name(), id, ..bad }),
-    }
-}
-
 /// A line for each value of a message.
 fn values(batch: &Message, is_history: bool) -> String {
     let mut lines = Vec::new();
@@ -375,7 +259,7 @@ fn message(object: Object, message: &Message) -> Object {
 }
 
 /// Data is text if it can be read as that, and base64 otherwise.
-fn content(object: Object, content: &Content) -> Object {
+pub(crate) fn content(object: Object, content: &Content) -> Object {
     let data = match content {
         Content::Text(text) => return object.text("kind", "text").text("text", text),
         Content::Action(text) => return object.text("kind", "action").text("text", text),
@@ -512,7 +396,7 @@ fn named_host(host: &NamedHost) -> String {
         .line()
 }
 
-pub(super) fn path(is_relayed: bool) -> &'static str {
+fn path(is_relayed: bool) -> &'static str {
     if is_relayed { "relayed" } else { "direct" }
 }
 

@@ -9,6 +9,7 @@ use async_channel::{Receiver, Sender, TryRecvError};
 use smol::future;
 
 use super::{
+    commands::{self, Asked, Parsed},
     json, privacy,
     stdio::{Line, Lines, Output},
 };
@@ -20,7 +21,12 @@ use crate::{
 /// An answer to write, in the order of the commands.
 enum QueuedAnswer {
     /// The node has not answered yet.
-    Awaited { name: &'static str, id: Option<String>, answer: Receiver<Result<Answer, Refusal>> },
+    Awaited {
+        name: &'static str,
+        id: Option<String>,
+        typed: Option<Box<Asked>>,
+        answer: Receiver<Result<Answer, Refusal>>,
+    },
     /// The line was not a command.
     Ready(String),
 }
@@ -111,22 +117,23 @@ async fn read(
     while let Some(line) = input.next().await? {
         let parsed = match line {
             Line::Text(line) if line.trim().is_empty() => continue,
-            Line::Text(line) => json::parse_line(&line),
+            Line::Text(line) => commands::parse_line(&line),
             Line::TooLong => {
                 Err(bad_line("bad_json", format!("a line has more than {} bytes", limits::LINE_BYTES)))
             }
             Line::NotText => Err(bad_line("bad_json", "a line is not UTF-8".into())),
         };
-        if let Ok(json::Parsed { name: "follow", .. }) = parsed {
+        if let Ok(Parsed { name: "follow", .. }) = parsed {
             follows.fetch_add(1, Ordering::Relaxed);
         }
         let answer = match parsed {
-            Ok(json::Parsed { command, name, id }) => {
+            Ok(Parsed { command, name, id, typed }) => {
                 let answer = handle.enqueue_as(command, is_remote).await;
                 // Only a node that ends takes no commands, and a closed channel stands for that.
                 QueuedAnswer::Awaited {
                     name,
                     id,
+                    typed: typed.map(Box::new),
                     answer: answer.unwrap_or_else(|_| async_channel::bounded(1).1),
                 }
             }
@@ -249,10 +256,17 @@ impl QueuedAnswers<'_> {
     /// The line of the first answer. `result`: what the node has answered, unless it has ended.
     fn take(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<String> {
         Some(match self.first.take()? {
-            QueuedAnswer::Awaited { name, id, .. } => {
+            QueuedAnswer::Awaited { name, id, typed, .. } => {
                 self.follows += usize::from(name == "follow");
                 let result = result.unwrap_or(Err(Refusal::Ended));
-                privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle)
+                let line =
+                    privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle);
+                match (typed, result) {
+                    (Some(asked), Ok(answer)) => json::Object::continued(line)
+                        .text("shown", &asked.in_chat(answer, self.handle, false))
+                        .line(),
+                    _ => line,
+                }
             }
             QueuedAnswer::Ready(line) => line,
         })

@@ -11,7 +11,6 @@ mod interactive;
 mod interactive;
 mod parse;
 mod render;
-mod transfers;
 
 use std::{io, path::PathBuf};
 
@@ -23,17 +22,16 @@ pub(crate) use self::interactive::history_file;
 use self::{
     input::{Input, Source},
     interactive::Interactive,
-    parse::{HELP, ParsedLine},
-    render::{render, room_list},
+    parse::ParsedLine,
+    render::render,
 };
 use super::{
-    ctl::display,
-    json, privacy,
+    commands::{Asked, Order},
     stdio::{Lines, Output},
     text,
 };
 use crate::{
-    api::current::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal, RoomInfo},
+    api::current::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal},
     limits,
     model::{Invitation, Room},
 };
@@ -66,6 +64,12 @@ impl Style<'_> {
     fn room(self, room: &Room) -> String {
         let joined = self.node.room(Some(room)).filter(|_| self.terminal);
         text::room_name(room.as_str(), joined.map(|(_, is_private)| is_private))
+    }
+
+    /// The answer to a command; empty if it is not shown.
+    fn answer(self, asked: &Asked, answer: Answer) -> String {
+        let text = asked.in_chat(answer, self.node, self.terminal);
+        if text.is_empty() { text } else { format!("* {text}") }
     }
 
     fn line(self, text: &str) -> String {
@@ -112,22 +116,11 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
         let before = current.clone();
         let reply = match parsed {
             ParsedLine::Nothing => continue,
-            ParsedLine::Help => HELP.into(),
-            ParsedLine::Names => names(style, current.as_ref()).await,
-            ParsedLine::Status => status(handle).await.0,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
-            ParsedLine::Join(room) => join(style, Command::Join(room), &mut current).await,
-            ParsedLine::Accept(invitation) => join(style, Command::Accept(invitation), &mut current).await,
-            ParsedLine::Command(Command::Leave(room)) => leave(style, room, &mut current).await,
-            ParsedLine::Command(command) => match handle.request(command.clone()).await {
-                Ok(answer) => {
-                    if let Command::Invite { room: room @ Some(_), role: Some(_) } = &command {
-                        current.clone_from(room);
-                    }
-                    render::answer(&command, &answer, style).unwrap_or_default()
-                }
+            ParsedLine::Order(Order { command, asked }) => match handle.request(command.clone()).await {
+                Ok(answer) => answered(&command, &asked, answer, style, &mut current),
                 Err(refusal @ Refusal::NoPeers(_)) => {
-                    let advice = status(handle).await.1.map(|advice| format!("\n* {advice}"));
+                    let advice = advice(handle).await.map(|advice| format!("\n* {advice}"));
                     format!("! {refusal}{}", advice.unwrap_or_default())
                 }
                 Err(refusal) => refused(&command, &refusal, &mut current),
@@ -149,42 +142,53 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
 /// may be a direct message with a slip in its command.
 fn is_kept(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
     !matches!(room, Some((_, true)))
-        && !matches!(parsed, ParsedLine::Bad(_) | ParsedLine::Command(Command::Mail(MailCommand::Send(..))))
+        && !matches!(
+            parsed,
+            ParsedLine::Bad(_)
+                | ParsedLine::Order(Order { command: Command::Mail(MailCommand::Send(..)), .. })
+        )
 }
 
 /// Says why no peer is there, if that is so after a while.
 async fn notice_solitude(handle: Handle, replies: Sender<Shown>) -> io::Result<()> {
     Delay::new(limits::SOLITUDE).await;
-    if let Some(advice) = status(&handle).await.1 {
+    if let Some(advice) = advice(&handle).await {
         // The terminal may have ended.
         let _ = replies.send(Shown::Text(format!("* {advice}"))).await;
     }
     future::pending().await
 }
 
-/// The status of the node as `warren ctl status` shows it, and what to do if no peer is in its rooms.
-async fn status(handle: &Handle) -> (String, Option<String>) {
-    let answer = handle.request(Command::Status).await;
-    let advice = match &answer {
-        Ok(Answer::Status(_, _, diagnosis, ..)) if diagnosis.members == 0 => Some(diagnosis.advice.clone()),
-        Ok(_) => None,
-        Err(refusal) => return (format!("! {refusal}"), None),
-    };
-    let status = json::read(&privacy::of_answer(json::answer_line("status", None, &answer), &answer, handle));
-    let text = status.map(|status| display::answer(&Command::Status, &status, false)).unwrap_or_default();
-    (format!("* {text}"), advice)
+/// What to do, if no peer is in the node's rooms.
+async fn advice(handle: &Handle) -> Option<String> {
+    match handle.request(Command::Status).await {
+        Ok(Answer::Status(_, _, diagnosis, ..)) if diagnosis.members == 0 => Some(diagnosis.advice),
+        _ => None,
+    }
 }
 
-async fn join(style: Style<'_>, command: Command, current: &mut Option<Room>) -> String {
-    let (room, kind) = match style.node.request(command.clone()).await {
-        Ok(Answer::Joined { room, is_private: true }) => (room, "the private room "),
-        Ok(Answer::Joined { room, .. }) => (room, if style.terminal { "the public room " } else { "" }),
-        Ok(_) => return String::new(),
-        Err(refusal) => return refused(&command, &refusal, current),
-    };
-    let text = format!("* you are in {kind}{room} now; what you type goes there");
-    *current = Some(room);
-    text
+/// Shows an answer. After a command that enters or leaves a room, typed lines go to another one.
+fn answered(
+    command: &Command,
+    asked: &Asked,
+    answer: Answer,
+    style: Style<'_>,
+    current: &mut Option<Room>,
+) -> String {
+    if let (_, Answer::Joined { room, .. }) | (Command::Invite { room: Some(room), role: Some(_) }, _) =
+        (command, &answer)
+    {
+        *current = Some(room.clone());
+    }
+    let text = style.answer(asked, answer);
+    let Command::Leave(room) = command else { return text };
+    if current.as_ref().is_none_or(|current| current == room) {
+        *current = style.node.room(None).map(|(first, _)| first);
+    }
+    match current {
+        Some(next) => text + "; what you type goes to " + &style.room(next),
+        None => text + ", and are in no room now; /join ROOM enters one",
+    }
 }
 
 /// Shows a refusal. If a room that is or may be private could not be stored or joined, the next lines are still meant for it,
@@ -198,32 +202,6 @@ fn refused(command: &Command, refusal: &Refusal, current: &mut Option<Room>) -> 
         *current = Some(room.clone());
     }
     format!("! {refusal}")
-}
-
-/// Leaves a room, and says where typed lines go now.
-async fn leave(style: Style<'_>, room: Room, current: &mut Option<Room>) -> String {
-    if let Err(refusal) = style.node.request(Command::Leave(room.clone())).await {
-        return format!("! {refusal}");
-    }
-    if current.as_ref().is_none_or(|current| *current == room) {
-        *current = style.node.room(None).map(|(first, _)| first);
-    }
-    match current {
-        Some(next) => format!("* you left {room}; what you type goes to {}", style.room(next)),
-        None => format!("* you left {room}, and are in no room now; /join ROOM enters one"),
-    }
-}
-
-/// The members of the room that typed lines go to.
-async fn names(style: Style<'_>, current: Option<&Room>) -> String {
-    match style.node.request(Command::Rooms).await {
-        Ok(Answer::Rooms(rooms)) => {
-            let is_current = |info: &&RoomInfo| current.is_none_or(|room| info.room == *room);
-            room_list(rooms.iter().find(is_current).map_or(&[], std::slice::from_ref), style)
-        }
-        Ok(_) => String::new(),
-        Err(refusal) => format!("! {refusal}"),
-    }
 }
 
 async fn write(

@@ -1,22 +1,9 @@
-//! Peers, rooms and messages as text for people. The functions take strings, since the terminal has values of
-//! [`api`](crate::api) and `warren ctl` has JSON. An unknown nickname is empty. Pure.
+//! Peers, rooms and messages as text for people. The functions take strings, since the terminal has events as
+//! values of [`api`](crate::api), and all else is JSON. An unknown nickname is empty. Pure.
 
 use std::fmt::Display;
 
 use crate::model::{is_invisible, unprintable};
-
-/// A connected peer, on one line.
-pub(super) fn peer(
-    peer: &dyn Display,
-    nick: &str,
-    rtt_ms: Option<f64>,
-    path: &str,
-    addrs: &str,
-    agent: &str,
-) -> String {
-    let rtt = rtt_ms.map_or_else(|| "-".into(), |ms| format!("{ms:.1} ms"));
-    format!("{peer} {}  {rtt}  {path}  {addrs}  {}", name(nick), one_line(agent))
-}
 
 /// The name of a room, with whether it is private if that is given. No name can pass for this, since it has a space.
 pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
@@ -26,12 +13,6 @@ pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
             Some(false) => " (public)",
             None => "",
         }
-}
-
-/// A room with its other members, each a [`label`], on one line. Scripts expect the bare name of a public room.
-pub(super) fn room(room: &str, is_private: bool, is_terminal: bool, members: &[String]) -> String {
-    let members = if members.is_empty() { "nobody else yet".into() } else { members.join(", ") };
-    format!("{}: {members}", room_name(room, (is_private || is_terminal).then_some(is_private)))
 }
 
 /// A message. `author`: a [`label`]; none if the message is unsigned.
@@ -125,11 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_properties_of_a_peer_have_a_sign() {
-        assert_eq!(
-            peer(&"16Uiu2HAmABCDEF", "", None, "direct", "/ip4/192.0.2.1", ""),
-            "16Uiu2HAmABCDEF ?  -  direct  /ip4/192.0.2.1  "
-        );
+    fn a_name_that_another_member_used_first_has_a_mark() {
         assert_eq!(label(&"16Uiu2HAmABCDEF", "ada", false), "ada (…ABCDEF)");
         assert_eq!(label(&"16Uiu2HAmABCDEF", "ada", true), "another ada (…ABCDEF)");
     }

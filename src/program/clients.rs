@@ -8,7 +8,7 @@ use smol::future;
 use super::{Fault, handle_signals};
 use crate::{
     api::Handle,
-    cli,
+    cli::current as cli,
     config::current::{Config, IdentitySource},
     embed::Host,
     face::{
@@ -23,57 +23,60 @@ use crate::{
 /// The node of this process, if its client has upgraded and so cannot ask it to quit.
 static OWN_NODE: Mutex<Option<(Handle, JoinHandle<()>)>> = Mutex::new(None);
 
-/// `warren ctl`.
-pub(crate) fn ctl(args: cli::Ctl) -> Result<(), Fault> {
-    client(features::CONTROL, || ctl::run(args))
+/// `warren ctl`, and its commands that work without that word.
+pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
+    let name = given.path.last().copied().unwrap_or_default();
+    client(features::CONTROL, || ctl::run_command(&cli::Ctl::new(&given.shared), name, &given.own))
 }
 
 /// `warren invite`.
 pub(crate) fn invite(args: cli::Invite) -> Result<(), Fault> {
-    client(features::CONTROL, || ctl::invite(args))
+    client(features::CONTROL, || ctl::print_invitation(args))
 }
 
 /// `warren page`.
 pub(crate) fn page(args: cli::Page) -> Result<(), Fault> {
-    client(if features::HAS_BROWSERS { features::CONTROL } else { features::WEBSOCKET }, || ctl::page(args))
+    client(if features::HAS_BROWSERS { features::CONTROL } else { features::WEBSOCKET }, || {
+        ctl::print_page(args)
+    })
 }
 
 /// `warren pub`.
 pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
-    client(features::CONTROL, || ctl::publish(args, own_node))
+    client(features::CONTROL, || ctl::send_to_room(args, own_node))
 }
 
 /// `warren sub`.
-pub(crate) fn subscribe(args: cli::current::Subscribe) -> Result<(), Fault> {
+pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
     client(features::CONTROL, || ctl::print_room(args, own_node))
 }
 
 /// `warren forward`.
 pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
-    client(features::FORWARD, || ctl::forward(args, own_node))
+    client(features::FORWARD, || ctl::forward_port(args, own_node))
 }
 
 /// `warren ssh`. `execute` replaces this process by `ssh` with these arguments, or returns why it cannot.
 pub(crate) fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Fault> {
     client(features::FORWARD, || {
-        let error = execute(&ctl::ssh_command(args)?);
+        let error = execute(&ctl::ssh_arguments(args)?);
         Err(CtlError::Failed(format!("cannot run 'ssh': {error}; install OpenSSH, or use 'warren forward'")))
     })
 }
 
 /// `warren serve`.
 pub(crate) fn serve(args: cli::Serve, spawn: ctl::Spawn) -> Result<(), Fault> {
-    client(features::REQUESTS, || ctl::serve(args, spawn))
+    client(features::REQUESTS, || ctl::answer_requests(args, spawn))
 }
 
 /// `warren ask`.
 pub(crate) fn ask(args: cli::Ask) -> Result<(), Fault> {
-    client(features::REQUESTS, || ctl::request(args, own_node))
+    client(features::REQUESTS, || ctl::ask_peer(args, own_node))
 }
 
 /// Inlined, so that a build without the feature has none of `run`.
 #[inline(always)]
-fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Fault> {
+pub(crate) fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Fault> {
     match feature.is_built {
         true => finish(run()),
         false => Err(Fault::Ctl { code: 1, why: format!("this warren was built without {}", feature.noun) }),
@@ -94,7 +97,7 @@ fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    let args = cli::current::NodeOptions { bootstrap, identity, ..cli::current::NodeOptions::default() };
+    let args = cli::NodeOptions { bootstrap, identity, ..cli::NodeOptions::default() };
     let mut config = Config { rooms: Vec::new(), ..Config::new(args).map_err(|e| e.to_string())? };
     logs::set(config.log);
     // A temporary identity would have no rights.

@@ -1,11 +1,24 @@
 //! The command line of 0.2.
 
-use argh::{ArgsInfo, CommandInfo, CommandInfoWithArgs, EarlyExit, FromArgs, SubCommand};
+mod client;
+mod ctl;
+mod local;
+mod pubsub;
+mod tunnels;
 
-use crate::cli::{
-    Ask, Client, Completions, Ctl, Exit, Forward, Id, Invite, Mode, Nat, Needs, NotBuilt, Page, Publish,
-    Serve, Ssh, current, parse_as,
+use argh::{ArgsInfo, CommandInfo, CommandInfoWithArgs, EarlyExit, FromArgs, SubCommand, SubCommands};
+
+pub use self::{
+    client::Client,
+    ctl::{
+        Ctl, CtlCommand, Files as CtlFiles, Inbox as CtlInbox, Listen as CtlListen, Msg as CtlMsg,
+        Send as CtlSend, SendFile as CtlSendFile,
+    },
+    local::{Completions, Id, Nat},
+    pubsub::{Invite, Page, Publish, Subscribe},
+    tunnels::{Ask, Forward, Serve, Ssh},
 };
+use crate::cli::{Exit, Mode, Needs, NotBuilt, current};
 
 /// Rooms between machines behind home routers, without a server.
 #[derive(ArgsInfo, FromArgs, Debug)]
@@ -114,64 +127,24 @@ pub struct NodeOptions {
     pub verbose: u8,
 }
 
-/// Print the messages of a room, one per line, until interrupted: the texts for people, or the data of some subjects, as
-/// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
-/// long as it takes.
-#[derive(ArgsInfo, FromArgs, Clone, Debug)]
-#[argh(subcommand, name = "sub", help_triggers("-h", "--help"))]
-pub struct Subscribe {
-    /// room whose messages to print, if its name has a slash
-    #[argh(option, arg_name = "name")]
-    pub room: Option<String>,
-
-    /// end after so many messages
-    #[argh(option, short = 'n', arg_name = "count")]
-    pub count: Option<String>,
-
-    /// end after this time; the exit code is 1 if fewer messages than --count came
-    #[argh(option, arg_name = "seconds")]
-    pub timeout: Option<String>,
-
-    /// begin with what was said since then, as 2h, 3d or 30m ago
-    #[argh(option, arg_name = "time")]
-    pub since: Option<String>,
-
-    /// begin with the last message of each subject, if it was sent with --retain
-    #[argh(switch)]
-    pub last: bool,
-
-    /// print room and author even if the output is not a terminal
-    #[argh(switch)]
-    pub names: bool,
-
-    /// print only what was sent, byte for byte, without line ends
-    #[argh(switch)]
-    pub raw: bool,
-
-    /// print JSON lines, with the texts as their authors wrote them
-    #[argh(switch)]
-    pub json: bool,
-
-    /// address of a peer to connect to; may be repeated
-    #[argh(option, arg_name = "multiaddr")]
-    pub bootstrap: Vec<String>,
-
-    /// be a node with the key in this file, created if it is missing, although another one runs
-    #[argh(option, arg_name = "path")]
-    pub identity: Option<String>,
-
-    /// socket of the node to use (default: as for `warren ctl`)
-    #[argh(option, arg_name = "path")]
-    pub control: Option<String>,
-
-    /// name of the room, with subjects after a slash or without
-    #[argh(positional)]
-    pub words: Vec<String>,
-}
-
 /// Parses the whole command line, without the program's name.
 pub fn parse(args: &[String]) -> Result<Warren, Exit> {
-    parse_as(args)
+    let mut args = current::split(args);
+    if args.first().is_some_and(|word| word == "ctl") {
+        // argh takes the options of `ctl` only before its subcommand.
+        let end = args.iter().position(|word| word == "--").unwrap_or(args.len());
+        args[1..end].sort_by_key(|word| word != "--json");
+    }
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    Warren::from_args(&["warren"], &args).map_err(|exit| {
+        if exit.status.is_ok() {
+            return Exit::Help(exit.output);
+        }
+        let lines: Vec<&str> = exit.output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        let is_known = |word: &&&str| Subcommand::COMMANDS.iter().any(|command| command.name == **word);
+        let subcommand = args.first().filter(is_known).map(|word| format!(" {word}")).unwrap_or_default();
+        Exit::Usage(format!("{}; see 'warren{subcommand} --help'", lines.join(" ").trim_end_matches('.')))
+    })
 }
 
 /// Parses one line of a configuration file as the options of a subcommand.
@@ -207,20 +180,32 @@ impl NodeOptions {
     }
 }
 
+impl<const IS_RELAY: bool> NodeCommand<IS_RELAY> {
+    const GRAMMAR: current::Grammar = current::node_grammar(if IS_RELAY { Mode::Relay } else { Mode::Run });
+}
+
 impl<const IS_RELAY: bool> SubCommand for NodeCommand<IS_RELAY> {
-    const COMMAND: &'static CommandInfo = current::NodeCommand::<IS_RELAY>::COMMAND;
+    const COMMAND: &'static CommandInfo =
+        &CommandInfo { name: Self::GRAMMAR.name, short: &'\0', description: Self::GRAMMAR.about };
 }
 
 impl<const IS_RELAY: bool> FromArgs for NodeCommand<IS_RELAY> {
-    fn from_args(name: &[&str], args: &[&str]) -> Result<Self, EarlyExit> {
-        let current::NodeCommand::<IS_RELAY>(options) = FromArgs::from_args(name, args)?;
-        Ok(Self(without_loss(&options)?))
+    fn from_args(_: &[&str], args: &[&str]) -> Result<Self, EarlyExit> {
+        match current::NodeOptions::parse(Self::GRAMMAR.mode, args) {
+            Ok(options) => Ok(Self(without_loss(&options)?)),
+            Err(Exit::Help(output)) => Err(EarlyExit { output, status: Ok(()) }),
+            Err(Exit::Usage(mut output)) => {
+                // The caller knows its own program, and so the help to name.
+                output.truncate(output.rfind("; see 'warren").unwrap_or(output.len()));
+                Err(output.into())
+            }
+        }
     }
 }
 
 impl<const IS_RELAY: bool> ArgsInfo for NodeCommand<IS_RELAY> {
     fn get_args_info() -> CommandInfoWithArgs {
-        current::NodeCommand::<IS_RELAY>::get_args_info()
+        Self::GRAMMAR.info()
     }
 }
 
@@ -231,13 +216,6 @@ fn without_loss(given: &current::NodeOptions) -> Result<Box<NodeOptions>, String
     match lost.concat().first() {
         Some(name) => Err(format!("Unrecognized argument: --{name}")),
         None => Ok(Box::new(options)),
-    }
-}
-
-twins! {
-    struct Subscribe, current::Subscribe {
-        room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
-        cursor: None
     }
 }
 

@@ -4,11 +4,11 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::cli::NodeOptions;
+use super::cli::{Id, Nat, NodeOptions};
 use crate::{
     config::{
-        ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdentitySource, Kept, MailConfig,
-        MqttConfig, ServerName, TunnelConfig, current,
+        ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdConfig, IdentitySource, Kept,
+        MailConfig, MqttConfig, NatConfig, ServerName, TunnelConfig, current,
     },
     logs::LogConfig,
     model::{Keep, Nick, Room, Secret},
@@ -132,5 +132,19 @@ twins! {
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
         live: false,
+    }
+}
+
+impl IdConfig {
+    /// `warren id`.
+    pub fn new(options: Id) -> Result<Self, ConfigError> {
+        Self::check(options.into())
+    }
+}
+
+impl NatConfig {
+    /// `warren nat`.
+    pub fn new(options: Nat) -> Result<Self, ConfigError> {
+        Self::check(options.into())
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     cli,
     config::ConfigError,
     face::ctl::Spawn,
+    features,
     identity::IdentityError,
     program::{self, Fault, clients},
 };
@@ -64,37 +65,37 @@ pub fn run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Failure> {
 
 /// `warren id`.
 pub fn id(args: cli::Id) -> Result<(), Failure> {
-    Ok(program::show_id(args)?)
+    Ok(program::show_id(args.into())?)
 }
 
 /// `warren nat`.
 pub fn nat(args: cli::Nat) -> Result<(), Failure> {
-    Ok(program::show_nat(args)?)
+    Ok(program::show_nat(args.into())?)
 }
 
 /// `warren completions`.
 pub fn completions(args: cli::Completions) -> Result<(), Failure> {
-    Ok(program::show_completions(args)?)
+    Ok(program::show_completions(args.into())?)
 }
 
 /// `warren ctl`.
 pub fn ctl(args: cli::Ctl) -> Result<(), Failure> {
-    Ok(clients::ctl(args)?)
+    Ok(clients::client(features::CONTROL, || super::ctl::run(args))?)
 }
 
 /// `warren invite`.
 pub fn invite(args: cli::Invite) -> Result<(), Failure> {
-    Ok(clients::invite(args)?)
+    Ok(clients::invite(args.into())?)
 }
 
 /// `warren page`.
 pub fn page(args: cli::Page) -> Result<(), Failure> {
-    Ok(clients::page(args)?)
+    Ok(clients::page(args.into())?)
 }
 
 /// `warren pub`.
 pub fn publish(args: cli::Publish) -> Result<(), Failure> {
-    Ok(clients::publish(args)?)
+    Ok(clients::publish(args.into())?)
 }
 
 /// `warren sub`.
@@ -104,22 +105,22 @@ pub fn subscribe(args: Subscribe) -> Result<(), Failure> {
 
 /// `warren forward`.
 pub fn forward(args: cli::Forward) -> Result<(), Failure> {
-    Ok(clients::forward(args)?)
+    Ok(clients::forward(args.into())?)
 }
 
 /// `warren ssh`. `execute` replaces this process by `ssh` with these arguments, or returns why it cannot.
 pub fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Failure> {
-    Ok(clients::ssh(args, execute)?)
+    Ok(clients::ssh(args.into(), execute)?)
 }
 
 /// `warren serve`.
 pub fn serve(args: cli::Serve, spawn: Spawn) -> Result<(), Failure> {
-    Ok(clients::serve(args, spawn)?)
+    Ok(clients::serve(args.into(), spawn)?)
 }
 
 /// `warren ask`.
 pub fn ask(args: cli::Ask) -> Result<(), Failure> {
-    Ok(clients::ask(args)?)
+    Ok(clients::ask(args.into())?)
 }
 
 twins! {

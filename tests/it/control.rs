@@ -21,7 +21,7 @@ use crate::net::{
 };
 
 /// A node with a control socket, whose path is returned.
-fn steered(name: &str, options: &[&str]) -> (Node, String) {
+pub(crate) fn steered(name: &str, options: &[&str]) -> (Node, String) {
     let dir = Arc::new(Dir::new());
     let path = dir.path("control");
     let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--control", &path];

@@ -8,6 +8,8 @@ mod autonat;
 mod browsers;
 mod chat;
 #[cfg(feature = "control")]
+mod commands;
+#[cfg(feature = "control")]
 mod control;
 #[cfg(feature = "control")]
 mod cursors;

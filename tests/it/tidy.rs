@@ -15,7 +15,7 @@ const FUNCTION_LINES: usize = 80;
 
 /// The options that the help of each subcommand must list, read from the source.
 pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
-    let mut options = options_in("src/cli.rs");
+    let mut options = options_in("src/cli/subcommands.rs");
     let table = read("src/cli/table.rs");
     for (subcommand, other) in [("run", "Mode::Relay"), ("relay", "Mode::Run")] {
         let rows = table
@@ -24,33 +24,21 @@ pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
         let names = rows.filter_map(|row| words(row).next()).map(|field| field.replace('_', "-"));
         options.insert(subcommand.into(), names.collect());
     }
-    assert_eq!(options.keys().collect::<Vec<_>>(), ["id", "nat", "relay", "run"]);
-    assert!(options["run"].len() >= 18 && options["id"].len() >= 6, "{options:?}");
-    options.extend(options_in("src/cli/pubsub.rs"));
-    options.extend(options_in("src/cli/tunnels.rs"));
-    for (name, of_ctl) in options_in("src/cli/ctl.rs") {
-        options.insert(if name == "ctl" { name } else { format!("ctl {name}") }, of_ctl);
-    }
-    assert!(options.contains_key("ctl") && options.contains_key("ctl listen"), "{options:?}");
+    assert!(options["run"].len() >= 18 && options["id"].len() >= 6 && options.len() >= 13, "{options:?}");
     options
 }
 
 fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
     let source = read(file);
     let mut options: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let (mut subcommand, mut is_option) = (None, false);
+    let mut subcommand = None;
     for line in source.lines().map(str::trim) {
-        if let Some((_, rest)) = line.split_once("subcommand, name = \"") {
+        if let Some((_, rest)) = line.split_once("= subcommand(\"") {
             subcommand = rest.split('"').next();
-        } else if line == "}" {
-            subcommand = None;
-        } else if line.starts_with("#[argh(option") || line.starts_with("#[argh(switch") {
-            is_option = true;
-        } else if let Some(field) = line.strip_prefix("pub ").or(line.strip_prefix("pub(crate) "))
-            && std::mem::take(&mut is_option)
-            && let Some(subcommand) = subcommand
+        } else if let Some(subcommand) = subcommand
+            && (line.contains(" = value(") || line.contains(" = switch("))
         {
-            let name = field.split(':').next().expect("a name").replace('_', "-");
+            let name = line.split(':').next().expect("a name").replace('_', "-");
             options.entry(subcommand.into()).or_default().push(name);
         }
     }

@@ -273,13 +273,12 @@ fn a_path_that_is_not_utf8_is_used_as_it_is_or_refused() {
 fn help_mentions_every_option() {
     let dir = Dir::new();
     for (subcommand, options) in crate::tidy::options() {
-        // What follows 'ctl send' is said.
-        let takes_words = subcommand.contains(' ')
-            || ["pub", "sub", "invite", "page", "ssh", "forward", "serve", "ask"]
-                .contains(&subcommand.as_str());
+        // What follows 'pub' is said.
+        let takes_words =
+            ["pub", "sub", "invite", "page", "ssh", "forward", "serve", "ask"].contains(&subcommand.as_str());
         let helps = if takes_words { 2 } else { 3 };
         for help in &["--help", "-h", "help"][..helps] {
-            let ended = finish(&dir, &[&subcommand.split(' ').collect::<Vec<_>>()[..], &[help]].concat());
+            let ended = finish(&dir, &[&subcommand, help]);
             assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{subcommand} {help}");
             for option in &options {
                 assert!(ended.stdout.contains(&format!("--{option}")), "{subcommand} {help}: {option}");
@@ -298,9 +297,35 @@ fn help_mentions_every_option() {
 
 #[test]
 fn the_version_is_that_of_the_package() {
-    let ended = finish(&Dir::new(), &["--version"]);
-    assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
-    assert_eq!(ended.stdout, concat!("warren ", env!("CARGO_PKG_VERSION"), "\n"));
+    for option in ["--version", "-V"] {
+        let ended = finish(&Dir::new(), &[option]);
+        assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
+        assert_eq!(ended.stdout, concat!("warren ", env!("CARGO_PKG_VERSION"), "\n"));
+    }
+}
+
+#[test]
+#[cfg(all(feature = "completions", feature = "control"))]
+fn bash_completes_commands_options_and_values() {
+    let dir = Dir::new();
+    let script = dir.file("warren.bash", finish(&dir, &["completions", "bash"]).stdout, 0o600);
+    let complete =
+        r#"source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _warren; echo "${COMPREPLY[*]}""#;
+    for (words, proposed) in [
+        (&["se"][..], "send-file serve"),
+        (&["ctl", "--control", "status", "re"], "remove reload"),
+        (&["run", "--web", "127.0.0.1", ":", "80", "--dh"], "--dht"),
+        (&["run", "--dht", "=", "p"], "private public"),
+        (&["run", "--nick", ""], ""),
+    ] {
+        let mut bash = std::process::Command::new("bash");
+        let output = bash.args(["-c", complete, &script, env!("CARGO_BIN_EXE_warren")]).args(words).output();
+        assert_eq!(
+            String::from_utf8_lossy(&output.expect("bash runs").stdout).trim_end(),
+            proposed,
+            "{words:?}"
+        );
+    }
 }
 
 #[test]

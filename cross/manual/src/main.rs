@@ -1,33 +1,13 @@
-//! Writes warren's man page and its completions for bash, zsh and fish, all from the one table of options in
-//! `src/cli/`. The results are in the repository, for packages and for `warren completions`; a test here says when they
-//! are not current.
+//! Writes warren's man page from its tables of options and commands. The result is in the repository, for packages; a
+//! test here says when it is not current.
 
-mod bash;
-mod fish;
 mod man;
-mod table;
-mod zsh;
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{fs, process::ExitCode};
 
-use table::Command;
+const USAGE: &str = "usage: warren-manual man, or warren-manual --write, which updates the repository";
 
-const USAGE: &str =
-    "usage: warren-manual man|bash|zsh|fish, or warren-manual --write, which updates the repository";
-
-/// A page: how it is asked for, its place in the repository, and what writes it.
-type Page = (&'static str, &'static str, fn(&Command) -> String);
-
-const PAGES: [Page; 4] = [
-    ("man", "cross/manual/pages/warren.1", man::page),
-    ("bash", "src/cli/completions/warren.bash", bash::page),
-    ("zsh", "src/cli/completions/_warren", zsh::page),
-    ("fish", "src/cli/completions/warren.fish", fish::page),
-];
+const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/pages/warren.1");
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -37,8 +17,11 @@ fn main() -> ExitCode {
             println!("{USAGE}");
             Ok(())
         }
-        ["--write"] => write(),
-        [kind] => print(kind),
+        ["--write"] => fs::write(PATH, man::page()).map_err(|e| format!("cannot write '{PATH}': {e}")),
+        ["man"] => {
+            print!("{}", man::page());
+            Ok(())
+        }
         _ => Err(USAGE.into()),
     };
     if let Err(message) = result {
@@ -48,37 +31,13 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn print(kind: &str) -> Result<(), String> {
-    let (_, _, page) =
-        PAGES.iter().find(|(name, ..)| *name == kind).ok_or(format!("no page '{kind}'; {USAGE}"))?;
-    print!("{}", page(&Command::warren()));
-    Ok(())
-}
-
-fn path(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file)
-}
-
-fn write() -> Result<(), String> {
-    let warren = Command::warren();
-    for (_, file, page) in PAGES {
-        let path = path(file);
-        fs::write(&path, page(&warren)).map_err(|e| format!("cannot write '{}': {e}", path.display()))?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn what_packages_take_is_current() {
-        let warren = Command::warren();
-        for (_, file, page) in PAGES {
-            let there = fs::read_to_string(path(file)).unwrap_or_default();
-            let remedy = "cargo run -p warren-manual -- --write";
-            assert!(there == page(&warren), "{file} is old; run {remedy}");
-        }
+        let there = fs::read_to_string(PATH).unwrap_or_default();
+        assert!(there == man::page(), "{PATH} is old; run cargo run -p warren-manual -- --write");
     }
 }

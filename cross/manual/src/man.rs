@@ -1,70 +1,120 @@
-//! The man page: `warren.1.in` says in words what no table knows, and the options come in where it says `@options@`.
+//! The man page: `warren.1.in` says in words what no table knows, and the tables come in where it says `@options@`
+//! and the like.
 
-use crate::table::{Choice, Command};
+use argh::{CommandInfoWithArgs as Command, FlagInfo, FlagInfoKind, Optionality, PositionalInfo};
 
 const TEMPLATE: &str = include_str!("../warren.1.in");
 
-pub(crate) fn page(warren: &Command) -> String {
+pub(crate) fn page() -> String {
+    let warren = warren::entry::args_info();
+    let orders = below(find(&warren, "ctl"));
+    let is_order = |command: &&Command| {
+        orders.iter().any(|order| (order.name, order.description) == (command.name, command.description))
+    };
+    let (everyday, others): (Vec<_>, Vec<_>) = below(&warren).into_iter().partition(is_order);
+    let (run, relay) = (find(&warren, "run"), find(&warren, "relay"));
+    let shared: Vec<&FlagInfo> = flags(run).filter(|flag| relay.flags.contains(flag)).collect();
     let mut page = String::new();
     for line in TEMPLATE.lines() {
         match line {
-            "@synopsis@" => page.extend(warren.commands.iter().map(synopsis)),
-            "@options@" => page.extend(warren.commands.iter().map(options)),
-            "@orders@" => page.extend(warren.commands.iter().flat_map(|c| &c.commands).map(order)),
+            "@synopsis@" => page.extend(below(&warren).into_iter().map(synopsis)),
+            "@shared@" => page.extend(shared.iter().copied().map(option)),
+            "@options@" => {
+                for command in &others {
+                    let is_node = [run.name, relay.name].contains(&command.name);
+                    page += &section(command, if is_node { &shared } else { &[] });
+                }
+            }
+            "@everyday@" => {
+                let names: Vec<String> =
+                    everyday.iter().map(|order| format!("\\fB{}\\fR", escaped(order.name))).collect();
+                page += &format!("{}.\n", names.join(", "));
+            }
+            "@orders@" => page.extend(orders.iter().map(|one| order(one, find(&warren, "ctl")))),
             line => page.extend([line, "\n"]),
         }
     }
     page
 }
 
-fn synopsis(command: &Command) -> String {
-    let more = if command.commands.is_empty() { "" } else { " \\fIORDER\\fR ..." };
-    format!(".br\n.B warren {}\n[\\fIOPTION\\fR]...{more}\n", command.name)
+fn below(command: &Command) -> Vec<&Command> {
+    command.commands.iter().map(|below| &below.command).collect()
 }
 
-/// A section with all options of `warren run` or another.
-fn options(command: &Command) -> String {
-    let mut text = format!(".SS \"warren {}\"\n{}\n", command.name, line(&command.about));
-    text.extend(command.options.iter().map(option));
+/// The subcommand of this name, or else warren itself.
+fn find<'a>(warren: &'a Command, name: &str) -> &'a Command {
+    below(warren).into_iter().find(|command| command.name == name).unwrap_or(warren)
+}
+
+/// All options but `--help`, which the template has.
+fn flags(command: &Command) -> impl Iterator<Item = &FlagInfo<'static>> {
+    command.flags.iter().filter(|flag| flag.long != "--help")
+}
+
+fn synopsis(command: &Command) -> String {
+    let more = if command.commands.is_empty() { "" } else { " \\fICOMMAND\\fR ..." };
+    let operands: String = command.positionals.iter().map(operand).collect();
+    format!(".br\n.B warren {}\n[\\fIOPTION\\fR]...{operands}{more}\n", escaped(command.name))
+}
+
+/// A section with the options of `warren run` or another, except those that are `described` already.
+fn section(command: &Command, described: &[&FlagInfo]) -> String {
+    let mut text = format!(".SS \"warren {}\"\n{}\n", command.name, line(command.description));
+    text.extend(flags(command).filter(|flag| !described.contains(flag)).map(option));
+    for operand in command.positionals {
+        text += &format!(".TP\n{}\n{}\n", value(operand.name), line(operand.description));
+    }
     text
 }
 
 /// A command of `warren ctl`, as one paragraph.
-fn order(command: &Command) -> String {
-    let mut head = format!(".TP\n.B {}", command.name);
-    for option in command.options.iter().filter(|option| option.long != "help") {
-        head += &format!(" \\fR[{}\\fR]", names(option));
-        head += if option.repeats { "..." } else { "" };
-    }
-    for operand in &command.operands {
-        let name = escaped(&operand.name.to_ascii_uppercase());
-        head +=
-            &if operand.repeats { format!(" \\fR[\\fI{name}\\fR]...") } else { format!(" \\fI{name}\\fR") };
-    }
-    let mut text = format!("{head}\n{}\n", line(&command.about));
-    for operand in &command.operands {
+fn order(command: &Command, ctl: &Command) -> String {
+    let own = || flags(command).filter(|flag| !ctl.flags.contains(flag));
+    let mut text = format!(".TP\n\\fB{}\\fR", escaped(command.name));
+    for flag in own() {
         text += &format!(
-            "\\fI{}\\fR: {}.\n",
-            escaped(&operand.name.to_ascii_uppercase()),
-            escaped(&operand.about)
+            " [{}]{}",
+            names(flag),
+            if flag.optionality == Optionality::Repeating { "..." } else { "" }
         );
     }
-    for option in command.options.iter().filter(|option| option.long != "help") {
-        text += &format!("{}\\fR: {}.\n", names(option), escaped(&option.about));
+    text.extend(command.positionals.iter().map(operand));
+    text += &format!("\n{}\n", line(command.description));
+    for operand in command.positionals {
+        text += &format!("{}: {}.\n", value(operand.name), escaped(operand.description));
+    }
+    for flag in own() {
+        text += &format!("{}: {}.\n", names(flag), escaped(flag.description));
     }
     text
 }
 
-fn option(option: &Choice) -> String {
-    format!(".TP\n{}\n{}\n", names(option), line(&option.about))
+fn option(flag: &FlagInfo) -> String {
+    format!(".TP\n{}\n{}\n", names(flag), line(flag.description))
 }
 
 /// `-v, --verbose`, or `--room NAME`, in bold and italics.
-fn names(option: &Choice) -> String {
-    let short = option.short.map(|c| format!("\\fB\\-{c}\\fR, ")).unwrap_or_default();
-    let value =
-        option.value.as_ref().map(|(name, _)| format!(" \\fI{}\\fR", escaped(&name.to_ascii_uppercase())));
-    format!("{short}\\fB\\-\\-{}\\fR{}", escaped(&option.long), value.unwrap_or_default())
+fn names(flag: &FlagInfo) -> String {
+    let short = flag.short.map(|c| format!("\\fB\\-{c}\\fR, ")).unwrap_or_default();
+    let names = format!("{short}\\fB{}\\fR", escaped(flag.long));
+    match flag.kind {
+        FlagInfoKind::Switch => names,
+        FlagInfoKind::Option { arg_name } => format!("{names} {}", value(arg_name)),
+    }
+}
+
+/// An operand in a synopsis, behind a space.
+fn operand(operand: &PositionalInfo) -> String {
+    let name = value(operand.name);
+    match operand.optionality {
+        Optionality::Required => format!(" {name}"),
+        Optionality::Optional => format!(" [{name}]"),
+        Optionality::Repeating | Optionality::Greedy => format!(" [{name}]..."),
+    }
+}
+
+fn value(name: &str) -> String {
+    format!("\\fI{}\\fR", escaped(&name.to_ascii_uppercase()))
 }
 
 /// Text as a line of its own: what begins with a full stop or a quote would be a request.
@@ -89,20 +139,14 @@ mod tests {
     }
 
     #[test]
-    fn every_option_is_there() {
-        let warren = Command::warren();
-        let page = page(&warren);
-        for command in warren.all() {
-            // warren's own are in the words of the template.
-            for option in command.options.iter().filter(|option| option.long != "help") {
-                assert!(
-                    page.contains(&escaped(&format!("--{}", option.long))),
-                    "{}: {}",
-                    command.path,
-                    option.long
-                );
+    fn every_option_is_there_and_those_of_both_nodes_once() {
+        let (warren, page) = (warren::entry::args_info(), page());
+        for command in [vec![&warren], below(&warren), below(find(&warren, "ctl"))].concat() {
+            for flag in flags(command) {
+                assert!(page.contains(&escaped(flag.long)), "{}: {}", command.name, flag.long);
             }
         }
-        assert!(!page.contains('@') && page.contains("warren ctl"), "{page}");
+        assert_eq!(page.matches(".TP\n\\fB\\-\\-keep\\-bytes").count(), 1);
+        assert!(!page.contains("\n@") && page.contains("warren ctl"), "{page}");
     }
 }

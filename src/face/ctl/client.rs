@@ -21,9 +21,9 @@ use tinyjson::JsonValue;
 
 use super::{CtlError, RefusedCommand};
 use crate::{
-    api::current::Command,
-    face::json::{self, Reading, Upgrade},
+    face::json::{self, Object, Reading, Upgrade},
     limits,
+    model::Room,
     standard_streams::print_error,
 };
 
@@ -90,20 +90,22 @@ impl ControlClient {
         }
     }
 
+    /// The client is about to enter this room.
+    pub(super) fn warn_of(&mut self, room: &Room) {
+        self.room = Some(format!("'{room}'"));
+    }
+
     /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.
-    pub(super) fn ask(&mut self, command: &Command) -> Result<ReceivedLine, CtlError> {
+    pub(super) fn ask(&mut self, command: &Object) -> Result<ReceivedLine, CtlError> {
         self.ask_together(std::slice::from_ref(command))
     }
 
     /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer to the first.
-    pub(super) fn ask_together(&mut self, commands: &[Command]) -> Result<ReceivedLine, CtlError> {
+    pub(super) fn ask_together(&mut self, commands: &[Object]) -> Result<ReceivedLine, CtlError> {
         let (mut lines, first) = (String::new(), self.asked + 1);
         for command in commands {
-            if let Command::Join(room) | Command::Visit(room) = command {
-                self.room = Some(format!("'{room}'"));
-            }
             self.asked += 1;
-            lines += &json::command_line(command, self.asked);
+            lines += &command.clone().number("id", self.asked).line();
             lines.push('\n');
         }
         self.exchange(&lines, first)

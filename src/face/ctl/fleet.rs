@@ -5,15 +5,17 @@ use std::time::{Duration, Instant};
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
-    connect, display, print,
+    connect, print,
     requests::seconds,
 };
 use crate::{
     api::current::Command,
-    cli,
+    cli::current::Ctl,
     config::Service,
     face::{
-        json::{self, Reading, Upgrade},
+        commands::Asked,
+        display,
+        json::{self, Object, Reading, Upgrade},
         text,
     },
     features, limits,
@@ -31,7 +33,7 @@ pub(super) struct Addressee {
 }
 
 impl Addressee {
-    pub(super) fn new(args: &cli::Ctl) -> Result<Self, CtlError> {
+    pub(super) fn new(args: &Ctl) -> Result<Self, CtlError> {
         if args.all && args.peer.is_some() {
             return Err(CtlError::Usage("--peer and --all cannot be used together; give one of them".into()));
         }
@@ -61,7 +63,13 @@ impl Addressee {
     }
 
     /// Asks all nodes of the fleet at once, prints their answers, and fails with the names of those that gave none.
-    pub(super) fn ask_all(&self, command: &Command, json: bool) -> Result<(), CtlError> {
+    pub(super) fn ask_all(
+        &self,
+        command: &Command,
+        call: &Object,
+        asked: &Asked,
+        json: bool,
+    ) -> Result<(), CtlError> {
         let deadline = Instant::now() + self.time.unwrap_or(limits::FLEET_TIMEOUT);
         if matches!(command, Command::Quit) {
             return Err(CtlError::Usage("--all quit would leave no node to ask; use --peer".into()));
@@ -75,9 +83,8 @@ impl Addressee {
         let (nodes, mut answers, mut failed) = (fleet.list("nodes"), Vec::new(), Vec::new());
         for node in nodes {
             let peer = (!answers.is_empty()).then(|| node.text("peerId").into());
-            let (one, command) =
-                (Addressee { is_all: !answers.is_empty(), peer, ..self.clone() }, command.clone());
-            let answer = on_thread(move || one.connect()?.ask(&command));
+            let (one, call) = (Addressee { is_all: !answers.is_empty(), peer, ..self.clone() }, call.clone());
+            let answer = on_thread(move || one.connect()?.ask(&call));
             answers.push(answer.map_err(|e| CtlError::Failed(format!("the system refuses a thread ({e})")))?);
         }
         for (node, answer) in nodes.iter().zip(answers) {
@@ -90,7 +97,7 @@ impl Addressee {
                 (Ok(answer), false) => {
                     format!(
                         "{name}\n    {}",
-                        text::printable(&display::answer(command, &answer.value, super::is_terminal()))
+                        text::printable(&asked.in_shell(&answer.value, super::is_terminal()))
                     )
                 }
                 (Err(e), false) => format!("{name}\n    {}", text::printable(&e.to_string())),

@@ -20,7 +20,7 @@ use super::{
     pubsub::{OwnNode, Start, open},
 };
 use crate::{
-    cli,
+    cli::current::{Forward, Ssh},
     config::{Port, Service},
     face::json::{Reading, Upgrade},
     limits,
@@ -31,10 +31,7 @@ use crate::{
 };
 
 /// Forwards a port until the node ends, or standard input and output until the peer closes.
-///
-/// # Errors
-/// See [`CtlError`].
-pub fn forward(args: cli::Forward, start: Start) -> Result<(), CtlError> {
+pub(crate) fn forward_port(args: Forward, start: Start) -> Result<(), CtlError> {
     let usage = || {
         CtlError::Usage(format!("'{}' is not like '2222 PEER:22' or '--stdio PEER:22'", args.ports.join(" ")))
     };
@@ -60,10 +57,7 @@ pub fn forward(args: cli::Forward, start: Start) -> Result<(), CtlError> {
 }
 
 /// The command line of an `ssh` that reaches the peer through `warren forward --stdio`. No port is open to other users.
-///
-/// # Errors
-/// See [`CtlError`].
-pub fn ssh_command(args: cli::Ssh) -> Result<Vec<String>, CtlError> {
+pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let [destination, rest @ ..] = &*args.peer else {
         return Err(CtlError::Usage("a peer is missing: warren ssh USER@PEER".into()));
     };

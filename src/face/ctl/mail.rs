@@ -1,4 +1,4 @@
-//! `warren ctl msg` and `warren ctl inbox`.
+//! `warren msg`.
 
 use std::{
     io,
@@ -6,24 +6,21 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
-    CtlError, RefusedCommand, ask, client::ReceivedLine, fleet::Addressee, print, print_json, pubsub::number,
-};
+use super::{CtlError, RefusedCommand, client::ReceivedLine, orders::Job, print, print_json, pubsub::number};
 use crate::{
-    api::current::{Command, MailCommand, Refusal},
-    cli,
-    face::json::Reading,
-    features,
+    face::json::{Object, Reading},
+    model::PeerName,
 };
 
 /// Sends a message, and prints its state; with `--wait` also the next one.
-pub(super) fn send(args: cli::CtlMsg, node: &Addressee, json: bool) -> Result<(), CtlError> {
-    check_built()?;
-    let wait = args.wait.map(|seconds| number("wait", &seconds)).transpose()?;
-    let command = Command::Mail(MailCommand::Send(args.peer.parse()?, args.text.join(" ")));
+pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
+    let (json, peer) = (job.is_json, job.words("peer").concat());
+    let wait = job.words("wait").pop().map(|seconds| number("wait", seconds)).transpose()?;
+    peer.parse::<PeerName>()?;
+    let command = Object::command("direct").text("nick", &peer).text("text", &job.words("text").join(" "));
     let show =
         |received: &ReceivedLine| print(if json { &received.line } else { received.value.text("state") });
-    let mut client = node.connect()?;
+    let mut client = job.node.connect()?;
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),
         answer => answer?,
@@ -37,22 +34,6 @@ pub(super) fn send(args: cli::CtlMsg, node: &Addressee, json: bool) -> Result<()
             return show(&next);
         }
     }
-    Err(failure(format!("the message was not delivered within {wait} s; it stays in the outbox")))
-}
-
-pub(super) fn inbox(args: cli::CtlInbox, node: &Addressee, json: bool) -> Result<(), CtlError> {
-    check_built()?;
-    let peer = args.peer.map(|peer| peer.parse()).transpose()?;
-    ask(&mut node.connect()?, &Command::Mail(MailCommand::Inbox { peer, peek: false }), json)
-}
-
-fn check_built() -> Result<(), CtlError> {
-    match features::MAIL.is_built {
-        true => Ok(()),
-        false => Err(failure(Refusal::NotBuilt(features::MAIL.noun).to_string())),
-    }
-}
-
-fn failure(why: String) -> CtlError {
-    CtlError::Refused(RefusedCommand { why, line: None })
+    let why = format!("the message was not delivered within {wait} s; it stays in the outbox");
+    Err(CtlError::Refused(RefusedCommand { why, line: None }))
 }

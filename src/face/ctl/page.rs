@@ -1,23 +1,22 @@
 //! `warren page`.
 
-use super::{CtlError, connect, print};
+use super::{CtlError, connect, invitation, print};
 use crate::{
-    api::current::Command,
-    cli,
-    face::{json::Reading, peer_page::PeerPage},
+    cli::current::Page,
+    face::{
+        json::{Object, Reading},
+        peer_page::PeerPage,
+    },
     model::Role,
     standard_streams::print_error,
 };
 
 /// Prints the client for browsers, with the node's addresses and an invitation.
-///
-/// # Errors
-/// See [`CtlError`].
-pub fn page(args: cli::Page) -> Result<(), CtlError> {
+pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     let room = args.room.map(|room| room.parse()).transpose()?;
     let page = PeerPage::load().map_err(CtlError::Failed)?;
     let mut client = connect(args.control)?;
-    let status = client.ask(&Command::Status)?.value;
+    let status = client.ask(&Object::command("status"))?.value;
     let addrs = status.texts("browsers");
     if addrs.is_empty() {
         return Err(CtlError::Failed(
@@ -30,6 +29,6 @@ pub fn page(args: cli::Page) -> Result<(), CtlError> {
         );
     }
     let role = args.private.then_some(Role::Member);
-    let answer = client.ask(&Command::Invite { room, role })?.value;
-    print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())
+    let line = invitation(&mut client, room, role)?;
+    print(page.configured(&addrs, Some(&line)).trim_end())
 }

@@ -11,8 +11,8 @@ use libp2p::Multiaddr;
 
 use super::{CtlError, InputLines, address, client::ControlClient, existing_sockets, print_json};
 use crate::{
-    api::current::Command,
-    cli::Publish,
+    cli::current::Publish,
+    face::json::{self, Object},
     limits,
     model::{Content, Data, Invitation, Room, Subject},
     standard_streams::print_error,
@@ -35,7 +35,7 @@ pub(super) type Start = fn(OwnNode) -> Result<UnixStream, String>;
 ///
 /// # Errors
 /// The first line that could not be sent; with `--keep-going`, that there were some. Or that sent lines did not arrive.
-pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
+pub(crate) fn send_to_room(args: Publish, start: Start) -> Result<(), CtlError> {
     let Target { room, path, words, addrs } = target(args.room, args.words)?;
     let subject = path.map(|path| path.parse()).transpose()?;
     if args.retain && subject.is_none() {
@@ -45,7 +45,8 @@ pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(limits::PUBLISH_WAIT);
     let (mut client, is_own) = open(args.control, own, start)?;
-    client.ask(&Command::Visit(room.clone()))?;
+    client.warn_of(&room);
+    client.ask(&Object::command("visit").show("room", &room))?;
     let is_retained = args.retain;
     let mut publisher = Publisher { client, room, subject, is_retained, wait, is_json: args.json, sent: 0 };
     let result = match file {
@@ -69,7 +70,7 @@ pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
 
 /// Ends the node of this process, which says goodbye. It may have ended already.
 pub(super) fn end(mut client: ControlClient) {
-    let _ = client.ask(&Command::Quit);
+    let _ = client.ask(&Object::command("quit"));
 }
 
 struct Publisher {
@@ -117,8 +118,8 @@ impl Publisher {
         }
         // The node takes the command only when the last line has left its queue.
         self.client.patience += limits::PUBLISH_PATIENCE;
-        let lines = self.sent.try_into().unwrap_or(u32::MAX);
-        match self.client.ask(&Command::Confirm { room: Some(self.room.clone()), lines }) {
+        match self.client.ask(&Object::command("confirm").show("room", &self.room).number("lines", self.sent))
+        {
             // A node of 0.2 cannot tell.
             Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Ok(()),
             Err(e) if self.is_json => print_json(Err(e)),
@@ -132,7 +133,7 @@ impl Publisher {
             Some(subject) => Content::Data(Data::new(subject, bytes, self.is_retained)),
             None => Content::Text(String::from_utf8_lossy(&bytes).into_owned()),
         };
-        let command = Command::Send { room: Some(self.room.clone()), content };
+        let command = json::content(Object::command("send").show("room", &self.room), &content);
         let give_up = Instant::now() + self.wait;
         loop {
             let answer = self.client.ask(&command);
@@ -221,7 +222,7 @@ pub(super) fn open(
             match ControlClient::connect(path) {
                 Ok(mut client) => {
                     for peer in &own.bootstrap {
-                        client.ask(&Command::Connect(peer.clone()))?;
+                        client.ask(&Object::command("connect").show("addr", peer))?;
                     }
                     return Ok((client, false));
                 }

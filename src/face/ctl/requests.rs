@@ -34,7 +34,7 @@ use super::{
     pubsub::{Start, number},
 };
 use crate::{
-    cli,
+    cli::current::{Ask, Serve},
     config::{Grantee, Service},
     face::json::Upgrade,
     limits,
@@ -47,10 +47,7 @@ use crate::{
 pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
 
 /// Sends one request, and prints the response.
-///
-/// # Errors
-/// See [`CtlError`].
-pub fn ask(args: cli::Ask, start: Start) -> Result<(), CtlError> {
+pub(crate) fn ask_peer(args: Ask, start: Start) -> Result<(), CtlError> {
     let open = Upgrade::Open(args.peer.parse()?, Service::named(&args.name).map_err(CtlError::Usage)?);
     let time = seconds(args.timeout, 2 * limits::REQUEST_SECONDS)?;
     let mut request = Vec::new();
@@ -75,10 +72,7 @@ pub fn ask(args: cli::Ask, start: Start) -> Result<(), CtlError> {
 }
 
 /// Answers requests until a signal comes or the node ends. Commands that still run are killed.
-///
-/// # Errors
-/// See [`CtlError`].
-pub fn serve(args: cli::Serve, spawn: Spawn) -> Result<(), CtlError> {
+pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError> {
     let service = Service::named(&args.name).map_err(CtlError::Usage)?;
     if args.from.is_empty() || args.command.is_empty() {
         return Err(CtlError::Usage(format!(

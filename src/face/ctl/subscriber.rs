@@ -13,15 +13,19 @@ use super::{
     CtlError,
     client::{Awaited, ControlClient, ReceivedLine},
     cursor_file::CursorFile,
-    display,
     pubsub::{self, OwnNode, Target},
 };
 use crate::{
-    api::current::{Command, Earlier, Start},
+    api::current::Start,
     base64,
     cli::current::Subscribe,
     config,
-    face::{json::Reading, local_time, text::one_line},
+    face::{
+        display,
+        json::{Object, Reading},
+        local_time,
+        text::one_line,
+    },
     files, limits,
     model::{Pattern, Room},
     on_thread,
@@ -101,15 +105,22 @@ struct Subscriber {
 impl Subscriber {
     /// `has_last`: it begins with the retained values, however old.
     fn run(&mut self, start: Start, has_last: bool) -> Result<(), CtlError> {
-        let (room, is_plain) = (Some(self.room.clone()), matches!(start, Start::Now) && self.file.is_none());
-        let mut commands = vec![Command::Visit(self.room.clone())];
-        if let (true, Some(pattern)) = (has_last, self.pattern.clone()) {
-            let (limit, wanted) = (limits::HISTORY_SHOWN_MOST, Earlier::Last(pattern));
-            commands.push(Command::History { room: room.clone(), before: None, limit, wanted });
+        let is_plain = matches!(start, Start::Now) && self.file.is_none();
+        self.client.warn_of(&self.room);
+        let in_room = |name| Object::command(name).show("room", &self.room);
+        let mut commands = vec![in_room("visit")];
+        if let (true, Some(pattern)) = (has_last, &self.pattern) {
+            let history = in_room("history").number("limit", limits::HISTORY_SHOWN_MOST);
+            commands.push(history.show("subject", pattern).flag("retained", true));
         }
-        commands.push(Command::Follow { room, start, has_last });
+        let follow = in_room("follow").flag("last", has_last);
+        commands.push(match start {
+            Start::Now => follow,
+            Start::Since(time) => follow.number("since", time),
+            Start::Cursor(cursor) => follow.show("cursor", &cursor),
+        });
         // The last one, since a publisher on this node may be waiting for it.
-        commands.push(Command::Listen { own: false, live: Some(false) });
+        commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
         let last = if has_last { self.client.answer_before(2)?.value } else { JsonValue::Null };
         let is_following = match (self.client.answer_before(1), &mut self.file) {

@@ -5,157 +5,112 @@ use tinyjson::JsonValue;
 
 use super::{
     BadLine, Reading,
-    value::{brief, field, number_text, string},
+    value::{brief, field, number_text, parse_command, string},
 };
 use crate::{
     api::current::{Command, Earlier, Start},
     base64,
-    config::{Grantee, Port, Service},
+    config::{AddressError, Grantee, Port, Service},
     limits,
     model::{Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject},
 };
 
 /// The fields of a command.
-pub(super) struct Fields(pub(super) JsonValue);
-
-/// All commands, in the order of docs/json.md.
-const COMMANDS: &[&str] = &[
-    "send",
-    "join",
-    "invite",
-    "revoke",
-    "remove",
-    "leave",
-    "visit",
-    "listen",
-    "connect",
-    "disconnect",
-    "mute",
-    "unmute",
-    "muted",
-    "direct",
-    "typing",
-    "inbox",
-    "nick",
-    "peers",
-    "rooms",
-    "history",
-    "follow",
-    "confirm",
-    "send_file",
-    "send_copy",
-    "upload",
-    "accept_file",
-    "cancel_file",
-    "files",
-    "whoami",
-    "stats",
-    "status",
-    "nat",
-    "reload",
-    "quit",
-];
+pub(in crate::face) struct Fields {
+    pub(in crate::face) value: JsonValue,
+    /// They are the words of a person, who does not know the names of the fields.
+    is_typed: bool,
+}
 
 impl Fields {
-    /// The name of the command, if it is known.
-    pub(super) fn name(&self) -> Option<&'static str> {
-        let word = self.optional("cmd").ok()??;
-        COMMANDS.iter().copied().find(|name| *name == word)
+    /// Parses the line of a program.
+    pub(in crate::face) fn parse(line: &str) -> Result<Self, BadLine> {
+        match parse_command(line) {
+            Ok(value) => Ok(Fields { value, is_typed: false }),
+            Err(why) => Err(BadLine::new("bad_json", format!("'{}' {}", quote(line), quote(&why)))),
+        }
+    }
+
+    pub(in crate::face) fn typed(value: JsonValue) -> Self {
+        Fields { value, is_typed: true }
     }
 
     /// The `id` in JSON, if it is a string or a number. `line` is what the fields were parsed from.
-    pub(super) fn id(&self, line: &str) -> Option<String> {
-        match field(&self.0, "id")? {
+    pub(in crate::face) fn id(&self, line: &str) -> Option<String> {
+        match field(&self.value, "id")? {
             JsonValue::String(id) => Some(string(id)),
             JsonValue::Number(_) => Some(number_text(line, "id").into()),
             _ => None,
         }
     }
 
-    pub(super) fn command(&self) -> Result<(&'static str, Command), BadLine> {
-        Ok(match self.text("cmd")? {
-            "send" => ("send", Command::Send { room: self.room()?, content: self.content()? }),
-            "join" => ("join", join(self.text("room")?)?),
-            "invite" => ("invite", Command::Invite { room: self.room()?, role: self.role()? }),
-            "revoke" => ("revoke", Command::Revoke { room: self.room()?, keepers: self.flag("keepers")? }),
-            "remove" => ("remove", Command::Remove { room: self.room()?, peer: self.peer()? }),
-            "leave" => ("leave", Command::Leave(value("room", self.text("room")?)?)),
-            "visit" => ("visit", Command::Visit(value("room", self.text("room")?)?)),
-            "listen" => {
-                // `live` was a field of the program's own in 0.2, so another value is no error.
-                let live = field(&self.0, "live").and_then(|live| live.get().copied());
-                ("listen", Command::Listen { own: self.flag("own")?, live })
-            }
-            "connect" => ("connect", Command::Connect(value("addr", self.text("addr")?)?)),
-            "disconnect" => ("disconnect", Command::Disconnect(value("peerId", self.text("peerId")?)?)),
-            "mute" => ("mute", Command::Mute(self.peer()?)),
-            "unmute" => ("unmute", Command::Unmute(self.peer()?)),
-            "muted" => ("muted", Command::Muted),
-            name @ ("direct" | "typing" | "inbox") => super::mail::parse(name, self)?,
-            "nick" => ("nick", Command::Nick(value("nick", self.text("nick")?)?)),
-            "peers" => ("peers", Command::Peers),
-            "rooms" => ("rooms", Command::Rooms),
-            "history" => {
-                let room = self.room()?;
-                let limit = self.number("limit")?.map_or(limits::HISTORY_SHOWN, |limit| limit as usize);
-                let limit = limit.min(limits::HISTORY_SHOWN_MOST);
-                let before = self.number("before")?;
-                ("history", Command::History { room, before, limit, wanted: self.earlier()? })
-            }
-            "follow" => {
-                let has_last = self.flag("last")?;
-                ("follow", Command::Follow { room: self.room()?, start: self.start()?, has_last })
-            }
-            "confirm" => {
-                let lines = self.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
-                ("confirm", Command::Confirm { room: self.room()?, lines })
-            }
-            "send_file" | "send_copy" | "upload" | "accept_file" | "cancel_file" | "files" => {
-                let name = self.name().unwrap_or_default();
-                (name, Command::File(super::transfers::parse(name, self)?))
-            }
-            "whoami" => ("whoami", Command::WhoAmI),
-            "stats" => ("stats", Command::Stats),
-            "status" => ("status", Command::Status),
-            "nat" => ("nat", Command::Nat),
-            "reload" => ("reload", Command::Reload),
-            "quit" => ("quit", Command::Quit),
-            other => {
-                let message =
-                    format!("unknown command '{}'; the commands are {}", quote(other), COMMANDS.join(", "));
-                return Err(BadLine::new("bad_command", message));
-            }
+    /// A string that stands for a value of this type.
+    pub(in crate::face) fn parsed<T: FromWord>(&self, name: &str) -> Result<T, BadLine> {
+        read(name, self.text(name)?, self.is_typed)
+    }
+
+    pub(in crate::face) fn room(&self) -> Result<Option<Room>, BadLine> {
+        self.optional("room")?.map(|_| self.parsed("room")).transpose()
+    }
+
+    /// A room's name, or an invitation, which may have a secret.
+    pub(in crate::face) fn join(&self) -> Result<Command, BadLine> {
+        let word = self.text("room")?;
+        if !Invitation::is_meant(word) {
+            return self.parsed("room").map(Command::Join);
+        }
+        word.parse()
+            .map(Command::Accept)
+            .map_err(|e: InvitationError| BadLine::new("bad_value", e.to_string()))
+    }
+
+    /// The path of a file. No shell has read a typed one.
+    pub(in crate::face) fn path(&self) -> Result<String, BadLine> {
+        let path = self.text("path")?;
+        if !self.is_typed {
+            return Ok(path.into());
+        }
+        // A terminal quotes a file that is dropped on it.
+        let path = path.strip_prefix('\'').and_then(|path| path.strip_suffix('\'')).unwrap_or(path);
+        Ok(match (path.strip_prefix("~/"), std::env::var_os("HOME")) {
+            (Some(path), Some(home)) => format!("{}/{path}", home.to_string_lossy()),
+            _ => path.into(),
         })
     }
 
-    fn room(&self) -> Result<Option<Room>, BadLine> {
-        self.optional("room")?.map(|room| value("room", room)).transpose()
-    }
-
     /// A cursor outranks a time, so that a client can resume by adding it to its first command.
-    fn start(&self) -> Result<Start, BadLine> {
+    pub(in crate::face) fn start(&self) -> Result<Start, BadLine> {
         let since = self.number("since")?.map_or(Start::Now, Start::Since);
         let Some(cursor) = self.optional("cursor")? else { return Ok(since) };
         cursor.parse().map(Start::Cursor).map_err(|e| BadLine::new("bad_value", e.to_string()))
     }
 
     /// What an invitation makes of its holder.
-    fn role(&self) -> Result<Option<Role>, BadLine> {
+    pub(in crate::face) fn role(&self) -> Result<Option<Role>, BadLine> {
         let Some(word) = self.optional("role")? else { return Ok(None) };
         let role = Role::ALL.into_iter().find(|role| role.word() == word);
         role.map(Some).ok_or_else(|| bad_value("role", word, "use member, owner or keeper"))
     }
 
     /// A peer by its peer ID or by its name.
-    pub(super) fn peer(&self) -> Result<PeerName, BadLine> {
+    pub(in crate::face) fn peer(&self) -> Result<PeerName, BadLine> {
         match self.optional("nick")? {
-            Some(name) => value("nick", name),
-            None => value("peerId", self.text("peerId")?).map(PeerName::Id),
+            Some(_) => self.parsed("nick"),
+            None => self.parsed("peerId").map(PeerName::Id),
         }
     }
 
+    pub(in crate::face) fn peer_if_any(&self) -> Result<Option<PeerName>, BadLine> {
+        self.optional("nick")?.or(self.optional("peerId")?).map(|_| self.peer()).transpose()
+    }
+
+    pub(in crate::face) fn bytes(&self) -> Result<Vec<u8>, BadLine> {
+        let word = self.text("bytes")?;
+        base64::decode(word).ok_or_else(|| bad_value("bytes", word, "it must be base64"))
+    }
+
     /// What a user says, or data.
-    fn content(&self) -> Result<Content, BadLine> {
+    pub(in crate::face) fn content(&self) -> Result<Content, BadLine> {
         let Some(subject) = self.subject()? else {
             let text = self.text("text")?.into();
             return match self.optional("kind")? {
@@ -165,9 +120,7 @@ impl Fields {
             };
         };
         let bytes = match self.optional("bytes")? {
-            Some(word) => {
-                base64::decode(word).ok_or_else(|| bad_value("bytes", word, "it must be base64"))?
-            }
+            Some(_) => self.bytes()?,
             None => self.text("text")?.into(),
         };
         Ok(Content::Data(Data::new(subject, bytes, self.flag("retain")?)))
@@ -180,7 +133,7 @@ impl Fields {
     fn subject(&self) -> Result<Option<Subject>, BadLine> {
         let word = self.text("subject");
         let is_retained = word.is_ok() && matches!(self.flag("retain"), Ok(true));
-        let is_data = is_retained || !self.0.has("text") && (word.is_ok() || self.0.has("bytes"));
+        let is_data = is_retained || !self.value.has("text") && (word.is_ok() || self.value.has("bytes"));
         match word.and_then(|word| value("subject", word)) {
             Err(bad) if is_data => Err(bad),
             subject => Ok(subject.ok()),
@@ -188,7 +141,7 @@ impl Fields {
     }
 
     /// Which messages from before are wanted.
-    fn earlier(&self) -> Result<Earlier, BadLine> {
+    pub(in crate::face) fn earlier(&self) -> Result<Earlier, BadLine> {
         let pattern = self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
         Ok(match (pattern, self.flag("retained")?) {
             (Some(pattern), false) => Earlier::Data(pattern),
@@ -198,23 +151,35 @@ impl Fields {
         })
     }
 
-    pub(super) fn text(&self, name: &str) -> Result<&str, BadLine> {
+    pub(in crate::face) fn text(&self, name: &str) -> Result<&str, BadLine> {
         self.optional(name)?.ok_or_else(|| {
             BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a string"))
         })
     }
 
-    pub(super) fn flag(&self, name: &str) -> Result<bool, BadLine> {
-        match field(&self.0, name) {
+    pub(in crate::face) fn flag(&self, name: &str) -> Result<bool, BadLine> {
+        match field(&self.value, name) {
             None | Some(JsonValue::Null) => Ok(false),
             Some(JsonValue::Boolean(flag)) => Ok(*flag),
             Some(other) => Err(bad_value(name, &brief(other), "it must be true or false")),
         }
     }
 
+    /// For a flag that was a field of the program's own in 0.2, so that another value is no error.
+    pub(in crate::face) fn flag_if_any(&self, name: &str) -> Option<bool> {
+        field(&self.value, name)?.get().copied()
+    }
+
+    /// A [`Self::number`] that has to be there.
+    pub(in crate::face) fn whole(&self, name: &str) -> Result<u64, BadLine> {
+        self.number(name)?.ok_or_else(|| {
+            BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a number"))
+        })
+    }
+
     /// A whole number that is not negative.
-    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, BadLine> {
-        match field(&self.0, name) {
+    pub(in crate::face) fn number(&self, name: &str) -> Result<Option<u64>, BadLine> {
+        match field(&self.value, name) {
             None | Some(JsonValue::Null) => Ok(None),
             Some(JsonValue::Number(number))
                 if number.fract() == 0.0 && (0.0..limits::ID_NUMBER).contains(number) =>
@@ -225,8 +190,8 @@ impl Fields {
         }
     }
 
-    pub(super) fn optional(&self, name: &str) -> Result<Option<&str>, BadLine> {
-        match field(&self.0, name) {
+    pub(in crate::face) fn optional(&self, name: &str) -> Result<Option<&str>, BadLine> {
+        match field(&self.value, name) {
             None | Some(JsonValue::Null) => Ok(None),
             Some(JsonValue::String(text)) => Ok(Some(text)),
             Some(other) => Err(bad_value(name, &brief(other), "it must be a string")),
@@ -234,48 +199,66 @@ impl Fields {
     }
 }
 
-/// A room's name, or an invitation, which may have a secret.
-fn join(word: &str) -> Result<Command, BadLine> {
-    if Invitation::is_meant(word) {
-        return word
-            .parse()
-            .map(Command::Accept)
-            .map_err(|e: InvitationError| BadLine::new("bad_value", e.to_string()));
-    }
-    value("room", word).map(Command::Join)
-}
-
 /// A type that a string in a command can stand for.
-pub(super) trait FromWord: Sized {
-    fn parse(word: &str) -> Result<Self, String>;
+pub(in crate::face) trait FromWord: Sized {
+    /// `is_typed`: the error stands alone, so it quotes the word.
+    fn parse(word: &str, is_typed: bool) -> Result<Self, String>;
 }
 
 macro_rules! value_by_from_str {
     ($($type:ty),*) => {
         $(impl FromWord for $type {
-            fn parse(word: &str) -> Result<Self, String> {
+            fn parse(word: &str, _: bool) -> Result<Self, String> {
                 word.parse().map_err(|e| format!("{e}"))
             }
         })*
     };
 }
-value_by_from_str!(Room, Nick, Subject, Pattern, Multiaddr, PeerId, PeerName, Grantee, Port, Service);
+value_by_from_str!(Room, Nick, Subject, Pattern, PeerName, Grantee, Port, Service);
 
-pub(super) fn value<T: FromWord>(name: &str, word: &str) -> Result<T, BadLine> {
-    // The time to decode base58 grows with the square of the length.
-    if word.len() > limits::COMMAND_WORD_BYTES {
-        let why = format!("it has more than {} bytes", limits::COMMAND_WORD_BYTES);
-        return Err(bad_value(name, word, &why));
+impl FromWord for Multiaddr {
+    fn parse(word: &str, is_typed: bool) -> Result<Self, String> {
+        word.parse()
+            .map_err(|e| if is_typed { AddressError::new(word, &e).to_string() } else { format!("{e}") })
     }
-    T::parse(word).map_err(|why| bad_value(name, word, &why))
 }
 
-pub(super) fn bad_value(name: &str, word: &str, why: &str) -> BadLine {
+impl FromWord for PeerId {
+    fn parse(word: &str, is_typed: bool) -> Result<Self, String> {
+        word.parse().map_err(|e| match is_typed {
+            true => format!("'{word}' is not a peer ID ({e}); 'warren peers' lists those connected"),
+            false => format!("{e}"),
+        })
+    }
+}
+
+/// The value of a program's field.
+pub(in crate::face) fn value<T: FromWord>(name: &str, word: &str) -> Result<T, BadLine> {
+    read(name, word, false)
+}
+
+fn read<T: FromWord>(name: &str, word: &str, is_typed: bool) -> Result<T, BadLine> {
+    check_length(name, word)?;
+    T::parse(word, is_typed).map_err(|why| match is_typed {
+        true => BadLine::new("bad_value", why),
+        false => bad_value(name, word, &why),
+    })
+}
+
+/// The time to decode base58 grows with the square of the length.
+fn check_length(name: &str, word: &str) -> Result<(), BadLine> {
+    if word.len() > limits::COMMAND_WORD_BYTES {
+        return Err(bad_value(name, word, &format!("it has more than {} bytes", limits::COMMAND_WORD_BYTES)));
+    }
+    Ok(())
+}
+
+fn bad_value(name: &str, word: &str, why: &str) -> BadLine {
     BadLine::new("bad_value", format!("'{}' is no good as '{name}': {why}", quote(word)))
 }
 
 /// Shortens a quoted text so that it can still be recognised. Messages of tinyjson fit, unless they quote a value.
-pub(super) fn quote(word: &str) -> String {
+pub(in crate::face) fn quote(word: &str) -> String {
     const MOST: usize = 120;
     let mut short: String = word.chars().take(MOST).collect();
     if short.len() < word.len() {

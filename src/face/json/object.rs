@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use super::value::string;
 
 /// A JSON object under construction, its fields in the order they are given.
-pub(super) struct Object(pub(super) String);
+#[derive(Clone)]
+pub(crate) struct Object(pub(super) String);
 
 impl Object {
     pub(super) fn new() -> Self {
@@ -16,30 +17,40 @@ impl Object {
         Self::new().text("event", name)
     }
 
-    pub(super) fn text(self, name: &str, value: &str) -> Self {
+    pub(crate) fn command(name: &str) -> Self {
+        Self::new().text("cmd", name)
+    }
+
+    /// Opens a line of this module again, for more fields.
+    pub(crate) fn continued(mut line: String) -> Self {
+        line.pop();
+        Self(line)
+    }
+
+    pub(crate) fn text(self, name: &str, value: &str) -> Self {
         self.raw(name, &string(value))
     }
 
-    pub(super) fn show(self, name: &str, value: &impl ToString) -> Self {
+    pub(crate) fn show(self, name: &str, value: &impl ToString) -> Self {
         self.text(name, &value.to_string())
     }
 
-    pub(super) fn maybe(self, name: &str, value: Option<&impl ToString>) -> Self {
+    pub(crate) fn maybe(self, name: &str, value: Option<&impl ToString>) -> Self {
         match value {
             Some(value) => self.show(name, value),
             None => self,
         }
     }
 
-    pub(super) fn number(self, name: &str, value: impl ToString) -> Self {
+    pub(crate) fn number(self, name: &str, value: impl ToString) -> Self {
         self.raw(name, &value.to_string())
     }
 
-    pub(super) fn flag(self, name: &str, value: bool) -> Self {
+    pub(crate) fn flag(self, name: &str, value: bool) -> Self {
         self.raw(name, if value { "true" } else { "false" })
     }
 
-    pub(super) fn maybe_number(self, name: &str, value: Option<f64>) -> Self {
+    pub(crate) fn maybe_number(self, name: &str, value: Option<f64>) -> Self {
         match value {
             Some(value) => self.number(name, value),
             None => self,
@@ -68,7 +79,7 @@ impl Object {
         self
     }
 
-    pub(super) fn line(mut self) -> String {
+    pub(crate) fn line(mut self) -> String {
         self.0.push('}');
         self.0
     }

@@ -1,13 +1,8 @@
-use libp2p::PeerId;
 use proptest::prelude::*;
 use tinyjson::JsonValue;
 
 use super::{value::field, *};
-use crate::{
-    api::Earlier,
-    limits,
-    model::{Data, Pattern, PeerName},
-};
+use crate::{api::current::Command, face::commands::parse_line, limits};
 
 fn parsed(line: &str) -> (Command, Option<String>) {
     let parsed_command = parse_line(line).unwrap_or_else(|e| panic!("{line}: {}", e.message));
@@ -15,7 +10,7 @@ fn parsed(line: &str) -> (Command, Option<String>) {
 }
 
 fn bad(line: &str) -> BadLine {
-    parse_line(line).expect_err(line)
+    parse_line(line).err().expect(line)
 }
 
 #[test]
@@ -172,61 +167,5 @@ proptest! {
     #[test]
     fn any_object_is_a_command_or_an_error(body in r#"[{}\[\]",:a-z0-9\\ ]{0,200}"#) {
         let _ = parse_line(&format!("{{{body}"));
-    }
-}
-
-#[test]
-fn a_command_is_parsed_as_it_was_encoded() {
-    let room: Room = "den".parse().expect("valid");
-    let send = |room, content| Command::Send { room, content };
-    let text = "a \"b\"\n\u{1b}ü";
-    let data = |bytes: &[u8], is_retained| {
-        let subject = "kitchen/temp".parse().expect("valid");
-        Content::Data(Data::new(subject, bytes.into(), is_retained))
-    };
-    let history = |wanted| Command::History { room: None, before: Some(7), limit: 3, wanted };
-    let pattern: Pattern = "+/temp".parse().expect("valid");
-    let commands = [
-        send(None, Content::Text(text.into())),
-        send(Some(room.clone()), Content::Action(text.into())),
-        send(None, data(b"21.5", false)),
-        send(None, data(&[0xff, 0], true)),
-        history(Earlier::Conversation),
-        history(Earlier::Data(pattern.clone())),
-        history(Earlier::Last(pattern)),
-        Command::Follow { room: None, start: Start::Now, has_last: true },
-        Command::Follow { room: Some(room.clone()), start: Start::Since(7), has_last: false },
-        Command::Follow {
-            room: None,
-            start: Start::Cursor("7 4.9.1.2".parse().expect("valid")),
-            has_last: false,
-        },
-        Command::Confirm { room: Some(room.clone()), lines: 3 },
-        Command::Join(room.clone()),
-        Command::Leave(room),
-        Command::Connect("/ip4/127.0.0.1/tcp/1".parse().expect("valid")),
-        Command::Disconnect(PeerId::random()),
-        Command::Mute(PeerName::Id(PeerId::random())),
-        Command::Unmute("ada".parse().expect("valid")),
-        Command::Muted,
-        Command::Listen { own: true, live: None },
-        Command::Listen { own: false, live: Some(true) },
-        Command::Listen { own: false, live: Some(false) },
-        Command::Nick("Ada \"L.\"".parse().expect("valid")),
-        Command::Peers,
-        Command::Rooms,
-        Command::WhoAmI,
-        Command::Stats,
-        Command::Status,
-        Command::Nat,
-        Command::Reload,
-        Command::Quit,
-    ];
-    for (n, command) in commands.iter().enumerate() {
-        let line = command_line(command, n as u32);
-        let parsed_command = parse_line(&line).expect("our own words");
-        assert_eq!(format!("{:?}", parsed_command.command), format!("{command:?}"), "{line}");
-        assert_eq!(parsed_command.id, Some(n.to_string()));
-        assert!(!line.contains('\n'));
     }
 }

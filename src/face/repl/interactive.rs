@@ -23,6 +23,7 @@ use super::{Shown, Style, shown};
 use crate::{
     api::current::{Command, Event, EventReader, Handle, Item, MailCommand, MailEvent},
     face::{
+        commands::chat,
         local_time,
         stdio::{Lines, Output},
         text::{self, printable},
@@ -64,35 +65,6 @@ enum Input {
     /// The node has ended.
     End,
 }
-
-const COMMANDS: [&str; 26] = [
-    "/accept ",
-    "/cancel ",
-    "/connect ",
-    "/files",
-    "/help",
-    "/history",
-    "/inbox",
-    "/invite",
-    "/join ",
-    "/leave ",
-    "/me ",
-    "/msg ",
-    "/mute ",
-    "/muted",
-    "/names",
-    "/nick ",
-    "/peers",
-    "/private ",
-    "/quit",
-    "/remove ",
-    "/revoke",
-    "/rooms",
-    "/send ",
-    "/status",
-    "/unmute ",
-    "/whoami",
-];
 
 impl<'a> Interactive<'a> {
     /// Takes over the terminal. Returns the output if it or the input is something else.
@@ -274,7 +246,7 @@ impl Words {
     fn completions(&self, text: &str, start: usize) -> Vec<String> {
         let (before, word) = text.split_at(start);
         let words: Vec<String> = match before.trim() {
-            "" if word.starts_with('/') => COMMANDS.map(str::to_owned).into(),
+            "" if word.starts_with('/') => chat::names(),
             "/join" | "/leave" => self.rooms.iter().map(ToString::to_string).collect(),
             // The line addresses a member.
             "" => self.nicks.iter().map(|(_, nick)| text::name(nick.as_str()) + ": ").collect(),

@@ -3,46 +3,20 @@
 use std::time::Instant;
 
 use crate::{
-    api::current::{Command, Earlier, MailCommand, Refusal},
-    config::AddressError,
-    features, limits,
-    model::{Collector, Content, Invitation, InvitationError, Role, Room, is_filler},
+    api::current::Command,
+    face::commands::{Order, chat},
+    model::{Collector, Content, Invitation, InvitationError, Room, is_filler},
 };
 
 /// A parsed line.
-#[derive(Debug)]
 pub(super) enum ParsedLine {
     /// A command for the node.
-    Command(Command),
-    /// Join a room and send to it from now on.
-    Join(Room),
-    /// The same with an invitation.
-    Accept(Invitation),
-    /// The members of the current room.
-    Names,
-    /// What reaches this node, and what does not.
-    Status,
-    /// The list of commands.
-    Help,
+    Order(Order),
     /// Nothing.
     Nothing,
     /// An invalid line, with the error.
     Bad(String),
 }
-
-pub(super) const HELP: &str = "\
-* /join ROOM      join a room and send to it       /leave [ROOM]   leave it
-* /peers          list connected peers             /rooms          list rooms and members
-* /connect ADDR   dial a peer                      /whoami         show your peer ID and addresses
-* /nick NAME      change your nickname             /me DOES        send an action
-* /invite [ROOM]  print a line that lets others in /names          list who is in the current room
-* /private ROOM   make a room that only invited peers read, or invite to it
-* /remove PEER    remove a member of it            /revoke         end its open invitations
-* /send PEER FILE offer a file to one peer         /files          list files; /accept N and /cancel N answer an offer
-* /status         what works, and what to do       /history        list what was said in the current room
-* /msg NAME TEXT  write to one peer                /inbox [NAME]   list such messages
-* /mute NAME      hide what a peer says            /unmute NAME    show it again; /muted lists the hidden ones
-* //text          send text that begins with /     /quit           end (so does Ctrl-D)";
 
 const NO_WHOLE_INVITATION: &str = "this has a part of an invitation, and was not sent. To join, paste the whole invitation \
     alone, from 'warren:' to its end, and press Enter; to pass it on, use /msg";
@@ -63,7 +37,7 @@ pub(super) fn invitation(
     let found = collector.feed(text, has_public, Instant::now())?;
     Some(match found.parse() {
         _ if is_passed_on => parse(text, current, is_typed),
-        Ok(invitation) if !(is_in_sentence && text.contains("warren:")) => ParsedLine::Accept(invitation),
+        Ok(invitation) if !(is_in_sentence && text.contains("warren:")) => accept(invitation),
         Err(error @ (InvitationError::NotBuilt | InvitationError::Room(_))) => bad(error),
         _ => ParsedLine::Bad(NO_WHOLE_INVITATION.into()),
     })
@@ -76,100 +50,33 @@ pub(super) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> Parse
     if line.trim_start().is_empty() {
         return ParsedLine::Nothing;
     }
-    let send = |text: &str, action| {
-        let content = if action { Content::Action(text.into()) } else { Content::Text(text.into()) };
-        ParsedLine::Command(Command::Send { room: current.cloned(), content })
+    let send = |text: &str| {
+        ParsedLine::Order(Order::of(Command::Send {
+            room: current.cloned(),
+            content: Content::Text(text.into()),
+        }))
     };
     if Invitation::begins(line) {
-        match accept(line) {
-            ParsedLine::Accept(invitation) if !invitation.addrs.is_empty() => {
-                return ParsedLine::Accept(invitation);
-            }
-            parsed if is_typed => return parsed,
+        match line.parse::<Invitation>() {
+            Ok(invitation) if is_typed || !invitation.addrs.is_empty() => return accept(invitation),
+            Err(error) if is_typed => return bad(error),
             // A program's line, such as `warren:started`, is data.
             _ => {}
         }
     }
-    let Some(command) = line.strip_prefix('/') else { return send(line, false) };
-    if command.starts_with('/') {
-        return send(command, false);
-    }
-
-    let (word, rest) = command.split_once(char::is_whitespace).unwrap_or((command, ""));
-    let rest = rest.trim();
-    match (word, rest) {
-        _ if line.contains('\n') && !matches!(word, "msg" | "me") => {
-            ParsedLine::Bad("only /msg and /me take several lines; nothing was sent".into())
-        }
-        ("help" | "h" | "?", _) => ParsedLine::Help,
-        ("quit" | "q" | "exit", _) => ParsedLine::Command(Command::Quit),
-        ("peers", _) => ParsedLine::Command(Command::Peers),
-        ("rooms", _) => ParsedLine::Command(Command::Rooms),
-        ("history", _) => {
-            let (room, limit) = (current.cloned(), limits::HISTORY_SHOWN);
-            ParsedLine::Command(Command::History { room, before: None, limit, wanted: Earlier::Conversation })
-        }
-        ("whoami", _) => ParsedLine::Command(Command::WhoAmI),
-        ("leave", "") => match current {
-            Some(room) => ParsedLine::Command(Command::Leave(room.clone())),
-            None => ParsedLine::Bad("name the room to leave: /leave ROOM".into()),
-        },
-        ("join" | "connect" | "nick" | "me" | "private" | "remove" | "mute" | "unmute", "") => {
-            ParsedLine::Bad(format!("/{word} needs a word after it; /help lists the commands"))
-        }
-        ("invite", "") => ParsedLine::Command(Command::Invite { room: current.cloned(), role: None }),
-        ("invite", room) => invite(room, None),
-        ("private", room) => invite(room, Some(Role::Member)),
-        ("revoke", _) => ParsedLine::Command(Command::Revoke { room: current.cloned(), keepers: false }),
-        ("remove", peer) => {
-            let remove = |peer| ParsedLine::Command(Command::Remove { room: current.cloned(), peer });
-            peer.parse().map_or_else(bad, remove)
-        }
-        ("mute", peer) => peer.parse().map_or_else(bad, |peer| ParsedLine::Command(Command::Mute(peer))),
-        ("unmute", peer) => peer.parse().map_or_else(bad, |peer| ParsedLine::Command(Command::Unmute(peer))),
-        ("muted", _) => ParsedLine::Command(Command::Muted),
-        ("msg" | "inbox", _) if !features::MAIL.is_built => bad(Refusal::NotBuilt(features::MAIL.noun)),
-        ("msg" | "inbox", _) => mail(word, rest),
-        ("names", _) => ParsedLine::Names,
-        ("send" | "files" | "accept" | "cancel", _) => {
-            super::transfers::parse(word, rest).map_or_else(ParsedLine::Bad, ParsedLine::Command)
-        }
-        ("status", _) => ParsedLine::Status,
-        ("join", line) if Invitation::is_meant(line) => accept(line),
-        ("join", room) => room.parse().map_or_else(bad, ParsedLine::Join),
-        ("leave", room) => room.parse().map_or_else(bad, |room| ParsedLine::Command(Command::Leave(room))),
-        ("nick", nick) => nick.parse().map_or_else(bad, |nick| ParsedLine::Command(Command::Nick(nick))),
-        ("me", text) => send(text, true),
-        ("connect", addr) => match addr.parse() {
-            Ok(addr) => ParsedLine::Command(Command::Connect(addr)),
-            Err(e) => bad(AddressError::new(addr, &e)),
-        },
-        _ => ParsedLine::Bad(format!(
-            "/{word} is not a command; /help lists the commands, //{word} sends it as text"
-        )),
+    match line.strip_prefix('/') {
+        None => send(line),
+        Some(text) if text.starts_with('/') => send(text),
+        Some(command) => chat::parse(command, current.map(Room::as_str))
+            .map_or_else(|bad| ParsedLine::Bad(bad.message), ParsedLine::Order),
     }
 }
 
-/// `/msg` or `/inbox`.
-fn mail(word: &str, rest: &str) -> ParsedLine {
-    let command = match (word, rest.split_once(char::is_whitespace)) {
-        ("msg", Some((peer, text))) => peer.parse().map(|peer| MailCommand::Send(peer, text.into())),
-        ("msg", None) => return ParsedLine::Bad("name the peer and the text: /msg NAME TEXT".into()),
-        _ if rest.is_empty() => Ok(MailCommand::Inbox { peer: None, peek: false }),
-        _ => rest.parse().map(|peer| MailCommand::Inbox { peer: Some(peer), peek: false }),
-    };
-    command.map_or_else(bad, |command| ParsedLine::Command(Command::Mail(command)))
+fn accept(invitation: Invitation) -> ParsedLine {
+    ParsedLine::Order(Order::of(Command::Accept(invitation)))
 }
 
-fn invite(room: &str, role: Option<Role>) -> ParsedLine {
-    room.parse().map_or_else(bad, |room| ParsedLine::Command(Command::Invite { room: Some(room), role }))
-}
-
-fn accept(line: &str) -> ParsedLine {
-    line.parse().map_or_else(bad, ParsedLine::Accept)
-}
-
-fn bad(error: impl ToString) -> ParsedLine {
+fn bad(error: InvitationError) -> ParsedLine {
     ParsedLine::Bad(error.to_string())
 }
 
@@ -177,47 +84,42 @@ fn bad(error: impl ToString) -> ParsedLine {
 mod tests {
     use super::*;
 
-    fn parse(line: &str, current: Option<&Room>) -> ParsedLine {
-        super::parse(line, current, true)
+    /// The command of a line, or its error.
+    fn parsed(line: &str, is_typed: bool) -> Result<Command, String> {
+        match parse(line, None, is_typed) {
+            ParsedLine::Order(order) => Ok(order.command),
+            ParsedLine::Nothing => Err(String::new()),
+            ParsedLine::Bad(why) => Err(why),
+        }
+    }
+
+    fn is_text(line: &str, wanted: &str) -> bool {
+        matches!(parsed(line, true), Ok(Command::Send { content: Content::Text(text), .. }) if text == wanted)
     }
 
     #[test]
     fn several_lines_are_one_text_and_no_command() {
-        assert!(
-            matches!(parse("one\n/quit\n", None), ParsedLine::Command(Command::Send { content: Content::Text(text), .. }) if text == "one\n/quit")
-        );
+        assert!(is_text("one\n/quit\n", "one\n/quit"));
         for text in ["/quit\nnow", "/mgs bob one\ntwo"] {
-            assert!(matches!(parse(text, None), ParsedLine::Bad(_)), "{text}");
+            assert!(parsed(text, true).expect_err(text).contains("nothing was sent"), "{text}");
         }
     }
 
     #[test]
     fn only_a_terminal_joins_by_an_invitation_without_an_address() {
-        assert!(matches!(parse("warren:den", None), ParsedLine::Accept(_)));
+        assert!(matches!(parsed("warren:den", true), Ok(Command::Accept(_))));
         for line in ["warren:den", "warren:two words", "warren:pump?a=1"] {
-            assert!(
-                matches!(super::parse(line, None, false), ParsedLine::Command(Command::Send { .. })),
-                "{line}"
-            );
+            assert!(matches!(parsed(line, false), Ok(Command::Send { .. })), "{line}");
         }
     }
 
     #[test]
     fn lines_are_sent_and_commands_are_parsed() {
-        assert!(
-            matches!(parse("hello", None), ParsedLine::Command(Command::Send { content: Content::Text(text), .. }) if text == "hello")
-        );
-        assert!(
-            matches!(parse("//etc", None), ParsedLine::Command(Command::Send { content: Content::Text(text), .. }) if text == "/etc")
-        );
-        assert!(matches!(
-            parse("/me waves", None),
-            ParsedLine::Command(Command::Send { content: Content::Action(_), .. })
-        ));
-        assert!(matches!(parse("/join den", None), ParsedLine::Join(room) if room.as_str() == "den"));
-        assert!(matches!(parse("  ", None), ParsedLine::Nothing));
-        assert!(matches!(parse("/help", None), ParsedLine::Help));
-        assert!(matches!(parse("/quit", None), ParsedLine::Command(Command::Quit)));
+        assert!(is_text("hello", "hello") && is_text("//etc", "/etc"));
+        assert!(matches!(parsed("/me waves", true), Ok(Command::Send { content: Content::Action(_), .. })));
+        assert!(matches!(parsed("/join den", true), Ok(Command::Join(room)) if room.as_str() == "den"));
+        assert!(matches!(parse("  ", None, true), ParsedLine::Nothing));
+        assert!(matches!(parsed("/quit", true), Ok(Command::Quit)));
     }
 
     #[test]
@@ -229,10 +131,8 @@ mod tests {
             ("/nick", "/nick"),
             ("/leave", "/leave ROOM"),
         ] {
-            match parse(line, None) {
-                ParsedLine::Bad(why) => assert!(why.contains(part), "{line}: {why}"),
-                other => panic!("{line}: {other:?}"),
-            }
+            let why = parsed(line, true).expect_err(line);
+            assert!(why.contains(part), "{line}: {why}");
         }
     }
 }

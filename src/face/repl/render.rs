@@ -1,143 +1,18 @@
-//! Answers and events as text for the terminal.
-
-use std::fmt::Write as _;
+//! Events as text for the terminal.
 
 use libp2p::PeerId;
 
 use super::Style;
 use crate::{
-    api::current::{Answer, Command, Event, MailEvent, Message, PeerInfo, RoomInfo, WhoAmI},
+    api::current::{Answer, Event, MailEvent, Transfer, TransferState},
     face::{
-        ctl::display,
-        json, local_time, qr,
+        commands::Asked,
+        display, json,
         text::{self, printable, short},
     },
     features, limits,
-    model::{Invitation, Nick},
+    model::Nick,
 };
-
-/// Formats the answer to a successful command.
-pub(super) fn answer(command: &Command, answer: &Answer, style: Style<'_>) -> Option<String> {
-    match (answer, command) {
-        (Answer::Done, Command::Nick(nick)) => Some(format!("* you are {nick} now")),
-        (Answer::Done, Command::Connect(addr)) => Some(format!("* dialling {addr}")),
-        (Answer::Done, Command::Revoke { .. }) => {
-            Some("* nobody can join by an earlier invitation now".into())
-        }
-        (Answer::Removed(peer, others), _) => Some(removed(peer, others)),
-        // There are no typed commands with the other answers.
-        (Answer::Done | Answer::Joined { .. } | Answer::Sent { .. } | Answer::Stats(..), _) => None,
-        (Answer::Status(..) | Answer::Nat(_) | Answer::Reloaded(_) | Answer::Fleet(_), _) => None,
-        (Answer::Peer(peer, nick), command) => {
-            let peer = plain_label(peer, nick.as_ref());
-            Some(match command {
-                Command::Mute(_) => {
-                    format!("* {peer} is muted: you do not see what it says; /unmute ends that")
-                }
-                _ => format!("* {peer} is not muted any more; /history has what it said"),
-            })
-        }
-        (Answer::Inbox(messages), _) if features::MAIL.is_built => {
-            let inbox = json::read(&json::answer_line("inbox", None, &Ok(Answer::Inbox(messages.clone()))))?;
-            Some(format!("* {}", display::answer(command, &inbox, style.terminal)))
-        }
-        // An event shows it.
-        (Answer::Direct(_) | Answer::Inbox(_) | Answer::Following(..), _) => None,
-        (Answer::Muted(peers), _) => Some(muted_list(peers)),
-        (Answer::Invitation(line), _) => Some(invitation(line, style)),
-        (Answer::Peers(peers), _) => Some(peer_list(peers)),
-        (Answer::Rooms(rooms), _) => Some(room_list(rooms, style)),
-        (Answer::Transfers(_), _) => super::transfers::list(command, answer),
-        (Answer::WhoAmI(me), _) => Some(who_am_i(me)),
-        (Answer::History(room, messages), _) if messages.is_empty() => {
-            Some(format!("* nothing was said in {} lately", style.room(room)))
-        }
-        (Answer::History(room, messages), _) => Some(history(&style.room(room), messages)),
-    }
-}
-
-/// Which unwanted peers may be there.
-fn removed(peer: &PeerId, others: &[PeerId]) -> String {
-    if others.is_empty() {
-        return format!("* removed {peer}; the room has a new key");
-    }
-    let others: Vec<String> = others.iter().map(ToString::to_string).collect();
-    format!(
-        "* removed {peer}; the room has a new key. Still members by the same invitation: {}",
-        others.join(", ")
-    )
-}
-
-/// Messages from before, with their times.
-fn history(room: &str, messages: &[Message]) -> String {
-    let mut list = format!("* said before in {room}:");
-    for message in messages {
-        let author = message.author.as_ref().map(|peer| plain_label(peer, message.nick.as_ref()));
-        let (time, (text, is_action)) = (local_time::date(message.time_ms), message.content.text());
-        let _ = write!(list, "\n{time}{}", text::message(room, author, is_action, text));
-    }
-    list
-}
-
-fn peer_list(peers: &[PeerInfo]) -> String {
-    if peers.is_empty() {
-        return "* nobody is connected; /connect ADDR dials a peer".into();
-    }
-    let mut list = format!("* {} connected:", peers.len());
-    for info in peers {
-        let addrs: Vec<_> = info.addrs.iter().map(ToString::to_string).collect();
-        let peer = text::peer(
-            &info.peer,
-            known(info.nick.as_ref()),
-            info.rtt.map(|rtt| rtt.as_secs_f64() * 1e3),
-            json::path(info.is_relayed),
-            &addrs.join(" "),
-            info.agent.as_deref().unwrap_or_default(),
-        );
-        // Writing to a string cannot fail.
-        let _ = write!(list, "\n  {peer}");
-    }
-    list
-}
-
-fn muted_list(peers: &[(PeerId, Option<Nick>)]) -> String {
-    if peers.is_empty() {
-        return "* nobody is muted; /mute NAME hides what a peer says".into();
-    }
-    peers.iter().fold("* muted:".into(), |list, (peer, nick)| {
-        format!("{list}\n  {peer} {}", text::name(known(nick.as_ref())))
-    })
-}
-
-/// An invitation with a QR code, if it fits.
-fn invitation(invitation: &Invitation, style: Style<'_>) -> String {
-    let line = invitation.to_string();
-    let code = qr::code(&line).map(|code| format!("\n{code}")).unwrap_or_default();
-    let hint = "* whoever types or pastes this line into warren joins";
-    format!("{hint} {}:{code}\n{line}", style.room(&invitation.room))
-}
-
-pub(super) fn room_list(rooms: &[RoomInfo], style: Style<'_>) -> String {
-    if rooms.is_empty() {
-        return "* you are in no room; /join ROOM enters one".into();
-    }
-    let mut list = "* rooms:".to_string();
-    for info in rooms {
-        let member = |(peer, nick): &(PeerId, Option<Nick>)| plain_label(peer, nick.as_ref());
-        let members: Vec<_> = info.members.iter().map(member).collect();
-        let _ =
-            write!(list, "\n  {}", text::room(info.room.as_str(), info.is_private, style.terminal, &members));
-    }
-    list
-}
-
-fn who_am_i(me: &WhoAmI) -> String {
-    let mut list = format!("* you are {} ({})", me.nick, me.peer);
-    for addr in me.listening.iter().chain(&me.external) {
-        let _ = write!(list, "\n  {}", text::with_peer(addr, &me.peer));
-    }
-    list
-}
 
 /// Formats an event; `None` if it is not shown.
 pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
@@ -158,7 +33,10 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         // libp2p words even an orderly end as an error. The log has the cause.
         Event::PeerDisconnected { peer, .. } => format!("* disconnected from {}", short(peer)),
-        Event::Transfer { .. } => super::transfers::render(event)?,
+        Event::Transfer { transfer, is_progress: false } if features::TRANSFERS.is_built => {
+            self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?))
+        }
+        Event::Transfer { .. } => return None,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
         Event::Reachability { verdict, .. } => format!("* {}", verdict.sentence()),
         Event::RoomFounded(room) => {
@@ -183,7 +61,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::History(messages) => {
             let latest = &messages[messages.len().saturating_sub(limits::HISTORY_JOINED)..];
             let first = latest.first().filter(|message| message.content.data().is_none())?;
-            history(&style.room(&first.room), latest)
+            style.answer(&Asked::history(), Answer::History(first.room.clone(), latest.to_vec()))
         }
         Event::Said(message) => {
             let (text, is_action) = message.content.text();
@@ -199,6 +77,18 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         // These are for programs.
         Event::Data(_) | Event::At(..) | Event::Stopped => return None,
     })
+}
+
+/// A transfer in a new state, of which `line` tells.
+fn transfer(transfer: &Transfer, line: &str) -> String {
+    let number = transfer.number;
+    match transfer.state {
+        TransferState::Offered if transfer.is_inbound => {
+            format!("* {line}; /accept {number} or /cancel {number}")
+        }
+        TransferState::Failed => format!("! {line}"),
+        _ => format!("* {line}"),
+    }
 }
 
 fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
@@ -221,13 +111,9 @@ fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
     }
 }
 
-fn plain_label(peer: &PeerId, nick: Option<&Nick>) -> String {
-    text::label(peer, known(nick), nick.is_some_and(Nick::is_taken))
-}
-
-/// The same in a colour that depends on the peer.
+/// A nickname with the end of the peer ID, in a colour that depends on the peer.
 fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
-    let text = plain_label(peer, nick);
+    let text = text::label(peer, nick.map_or("", Nick::as_str), nick.is_some_and(Nick::is_taken));
     if !style.colour {
         return text;
     }
@@ -237,16 +123,11 @@ fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
     format!("\x1b[{}m{text}\x1b[0m", 31 + sum % 6)
 }
 
-/// A nickname as [`text`] takes it: empty if it is unknown.
-fn known(nick: Option<&Nick>) -> &str {
-    nick.map_or("", Nick::as_str)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
-        api::current::{EventBus, Handle},
+        api::current::{EventBus, Handle, Message},
         model::Content,
     };
 

@@ -839,13 +839,11 @@ const invite = (room, role) => want("invite", { room, role }, async (answer) => 
   $("line").value = answer.invitation;
   $("line").select();
 });
-const remove = (nick) => want("remove", { room: current || undefined, nick }, ({ others }) =>
-  tell(["removed", ...others.map((peer) => `still a member by the same invitation: ${peer}`)].join("\n")));
-const revoke = () => want("revoke", { room: current || undefined }, () => tell("earlier invitations have ended"));
 const tell = (text) => (rooms.has(current) ? note(rooms.get(current), text) : toast(text));
-const mute = (nick) => want("mute", { nick }, (peer) => tell(`${label(peer)} is muted: you do not see what it says; /unmute ends that`));
-const unmute = (nick) => want("unmute", { nick }, (peer) => tell(`${label(peer)} is not muted any more`));
-const muted = () => want("muted", {}, (answer) => tell(`muted: ${answer.muted.map(label).join(", ") || "nobody"}`));
+// The node parses the line and words the answer, as for a terminal.
+const typed = (slash) => want(undefined, { slash, room: rooms.get(current)?.peer ? undefined : current || undefined }, ({ shown }) => {
+  if (shown) tell(shown);
+});
 const names = (room) => `${withKind(room)}: ${[me, ...room.members].map(label).join(", ")}`;
 const diagnose = () => {
   $("node").open = true;
@@ -853,44 +851,24 @@ const diagnose = () => {
   $("node").scrollIntoView();
 };
 
-const HELP = `/join ROOM or an invitation: join a room
-/leave [ROOM]: leave it
-/invite [ROOM]: show a line that lets others in
-/private ROOM: the same to a room that only invited peers read
-/remove PEER, /revoke: remove a member of it, end its invitations
-/names: list who is here; /rooms: in all rooms
-/nick NAME: change your name
-/me DOES: send an action
-/msg NAME TEXT: write to one peer; so does a click on a member
-/mute NAME: hide what a peer says; /unmute NAME: show it again; /muted: list the hidden ones
-/connect ADDR: dial a peer
-/peers, /whoami: show connections and addresses
-//text: send text that begins with /`;
-
-// As at a terminal (face/repl.rs).
+// The commands of the node's table (face/commands/table.rs) that change the view, or are not for a page: what to do with words
+// behind them, and what without. All others are `typed`.
 const commands = {
   join: [join],
   nick: [rename],
   me: [(text) => send(text, "action")],
   msg: [msg],
-  mute: [mute],
-  unmute: [unmute],
-  muted: [, muted],
-  connect: [connect],
   send: [, () => "a page sends files by the button under Members"],
   leave: [(room) => leave(room), () => (current ? leave(current) : "name the room to leave: /leave ROOM")],
   invite: [(room) => invite(room), () => invite(current || undefined)],
   private: [(room) => invite(room, "member")],
-  remove: [remove],
-  revoke: [, revoke],
   names: [, () => (rooms.has(current) ? tell(names(rooms.get(current))) : "you are in no room; /join ROOM enters one")],
   rooms: [, () => tell([...rooms.values()].map(names).join("\n") || "you are in no room; /join ROOM enters one")],
   peers: [, diagnose],
   whoami: [, diagnose],
-  help: [, () => tell(HELP)],
   quit: [, () => "/quit would end the node for everybody who uses it: close this page instead, or run 'warren ctl quit'"],
 };
-Object.assign(commands, { h: commands.help, "?": commands.help, q: commands.quit, exit: commands.quit });
+Object.assign(commands, { q: commands.quit, exit: commands.quit });
 
 const isPaste = watchPastes($("text"));
 
@@ -907,10 +885,9 @@ function say(text) {
   const why = !isMeant && refusal(text);
   if (why) return why + ". /msg NAME TEXT passes an invitation to one peer";
   if (word === undefined) return send(text.replace(/^\/\//, "/"));
-  const [given, bare = given && (() => `/${word} needs a word after it; /help lists the commands`)] = Object.hasOwn(commands, word) ? commands[word] : [];
-  if (!bare) return `/${word} is not a command; /help lists the commands, //${word} sends it as text`;
+  const [given, bare = () => typed(text)] = Object.hasOwn(commands, word) ? commands[word] : [];
   if (hasLines(text) && !/^(join|msg|me)$/.test(word)) return `/${word} takes one line; //${word} sends all as text`;
-  if (rooms.get(current)?.peer && (/^re(move|voke)$/.test(word) || !rest && /^(leave|invite)$/.test(word))) return `/${word} works in rooms only`;
+  if (rooms.get(current)?.peer && (/^re(move|voke)$/.test(word) || !rest && /^(leave|invite|history)$/.test(word))) return `/${word} works in rooms only`;
   return given && rest ? given(rest) : bare();
 }
 

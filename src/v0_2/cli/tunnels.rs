@@ -2,6 +2,8 @@
 
 use argh::{ArgsInfo, FromArgs};
 
+use crate::cli::current;
+
 /// Forward a local port to a port of a peer, as 'warren forward 2222 PEER:22', until interrupted. That peer needs
 /// 'allow-forward 22 from' this node's peer ID. If no node runs on this machine, this command runs one.
 #[derive(ArgsInfo, FromArgs, Debug)]
@@ -96,4 +98,20 @@ pub struct Ask {
     /// name of the service
     #[argh(positional)]
     pub name: String,
+}
+
+twins! {
+    struct Forward, current::Forward { stdio, bootstrap, control, ports }
+}
+
+twins! {
+    struct Ssh, current::Ssh { bootstrap, control, peer }
+}
+
+twins! {
+    struct Serve, current::Serve { from, jobs, timeout, control, name, command }
+}
+
+twins! {
+    struct Ask, current::Ask { timeout, bootstrap, control, peer, name }
 }

@@ -1,63 +1,64 @@
-//! Formats the answers of a node for humans.
+//! The one renderer: answers and events of a node, from their JSON, as text for people. Pure.
 
 use std::fmt::Write as _;
 
 use tinyjson::JsonValue;
 
-use crate::{
-    api::current::{Command, Reachability, quic_addr},
-    face::{json::Reading, local_time, text},
-    features,
-};
+use super::{json::Reading, local_time, qr, text};
+use crate::api::current::{Reachability, quic_addr};
 
-/// Formats the answer to a successful command, without the last newline. `is_terminal`: no script reads it, so the name of
-/// each room says whether it is private.
-pub(in crate::face) fn answer(command: &Command, answer: &JsonValue, is_terminal: bool) -> String {
-    let is_private = is_terminal.then(|| answer.has("private"));
-    match command {
-        Command::Status => status(answer),
-        Command::Peers => peers(answer),
-        Command::Rooms => rooms(answer, is_terminal),
-        Command::History { .. } => history(answer, is_private),
-        Command::File(_) if features::TRANSFERS.is_built => super::transfers::list(answer),
-        Command::File(_) => String::new(),
-        Command::Nat => nat(answer),
-        Command::Reload => reload(answer),
-        Command::Join(_) | Command::Accept(_) => {
-            format!("in {} now", text::room_name(answer.text("room"), is_private))
-        }
-        Command::Leave(room) => format!("left {room}"),
-        Command::Invite { .. } => answer.text("invitation").into(),
-        Command::Revoke { keepers: true, .. } => "no node keeps the room any more".into(),
-        Command::Revoke { .. } => "no earlier invitation admits any more".into(),
-        Command::Remove { .. } => match answer.texts("others").join(", ") {
-            others if others.is_empty() => {
-                format!("removed {}; the room has a new key", answer.text("peerId"))
+/// The answer to a successful command, and who reads it.
+pub(super) struct View<'a> {
+    /// The fields of the command.
+    pub(super) asked: &'a JsonValue,
+    pub(super) answer: &'a JsonValue,
+    /// No script reads it.
+    pub(super) is_terminal: bool,
+    /// Whether the room of the answer is private, if its name is to say so.
+    pub(super) is_private: Option<bool>,
+}
+
+impl View<'_> {
+    /// Fills a template. It has forms with `|` between them, of which the first is taken whose gaps all have a value.
+    ///
+    /// | Gap | Value |
+    /// |---|---|
+    /// | `{nick}` | a string or strings of the answer, or else of the command |
+    /// | `{@lines}`, `{@count}` | the `lines`, each indented as the gap is, and their number |
+    /// | `{@peer}`, `{@label}` | the peer of the answer, as [`peer`] and [`label`] have it |
+    /// | `{@room}`, `{@kind}` | the room of the answer, at a terminal with its kind; that word alone |
+    pub(super) fn fill(&self, template: &str, lines: fn(&View<'_>) -> Vec<String>) -> String {
+        let lines = lines(self);
+        template.split('|').find_map(|form| self.fill_form(form, &lines)).unwrap_or_default()
+    }
+
+    fn fill_form(&self, mut form: &str, lines: &[String]) -> Option<String> {
+        let (mut text, answer) = (String::new(), self.answer);
+        while let Some((before, rest)) = form.split_once('{') {
+            let gap;
+            (gap, form) = rest.split_once('}')?;
+            let value = match gap {
+                "@lines" => lines.join(if before.ends_with("\n  ") { "\n  " } else { "\n" }),
+                "@count" => lines.len().to_string(),
+                "@peer" => peer(answer),
+                "@label" => label(answer),
+                "@room" => text::room_name(answer.text("room"), self.is_private),
+                "@kind" if answer.has("private") => "private".into(),
+                "@kind" if self.is_terminal => "public".into(),
+                field if answer.has(field) => answer.texts(field).join(", ") + answer.text(field),
+                field => self.asked.text(field).into(),
+            };
+            if value.is_empty() {
+                return None;
             }
-            others => {
-                let peer = answer.text("peerId");
-                format!(
-                    "removed {peer}; the room has a new key; still members by the same invitation: {others}"
-                )
-            }
-        },
-        Command::Nick(nick) => format!("called {nick} now"),
-        Command::Connect(addr) => format!("dialling {addr}"),
-        Command::Disconnect(peer) => format!("disconnected from {peer}"),
-        Command::Mute(_) => format!("muted {}", peer(answer)),
-        Command::Unmute(_) => format!("no longer muted: {}", peer(answer)),
-        Command::Muted => match answer.list("muted") {
-            [] => "nobody is muted".into(),
-            muted => lines(muted.iter().map(peer)),
-        },
-        Command::Mail(_) if features::MAIL.is_built => inbox(answer),
-        Command::Mail(_) => String::new(),
-        Command::Quit => "the node ends".into(),
-        Command::Send { .. } | Command::WhoAmI | Command::Stats => String::new(),
-        Command::Follow { .. } | Command::Confirm { .. } => String::new(),
-        Command::Visit(_) | Command::Listen { .. } | Command::Disconnected | Command::Tunnel(_) => {
-            String::new()
+            text = text + before + &value;
         }
+        Some(text + form)
+    }
+
+    /// A line for each object in a list of the answer.
+    fn each(&self, list: &str, line: &dyn Fn(&JsonValue) -> String) -> Vec<String> {
+        self.answer.list(list).iter().map(line).collect()
     }
 }
 
@@ -93,15 +94,13 @@ pub(super) fn words(message: &JsonValue) -> &str {
     if message.has("bytes") { message.text("bytes") } else { message.text("text") }
 }
 
-fn status(status: &JsonValue) -> String {
+pub(super) fn status(view: &View<'_>) -> Vec<String> {
+    let status = view.answer;
     let count = |name| status.number(name).unwrap_or_default();
     let up = count("uptimeMs") as u64 / 1000;
     let peer = status.text("peerId");
-    let mut text = format!("{} ({peer})\n", status.text("nick"));
-    let mut row = |name: &str, value: String| {
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{name:<12}{value}");
-    };
+    let mut lines = vec![format!("{} ({peer})", status.text("nick"))];
+    let mut row = |name: &str, value: String| lines.push(format!("{name:<12}{value}"));
     row("up", format!("{} d {:02}:{:02}:{:02}", up / 86_400, up / 3600 % 24, up / 60 % 60, up % 60));
     for name in ["listening", "external"] {
         status.texts(name).iter().for_each(|addr| row(name, text::with_peer(addr, &peer)));
@@ -140,8 +139,7 @@ fn status(status: &JsonValue) -> String {
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
     row("advice", status.text("advice").into());
-    text.truncate(text.trim_end().len());
-    text
+    lines
 }
 
 /// How far back a room reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did not fit`.
@@ -178,22 +176,34 @@ fn verdict(answer: &JsonValue) -> Reachability {
     Reachability::ALL.into_iter().find(is_given).unwrap_or_default()
 }
 
-fn peers(answer: &JsonValue) -> String {
-    let peers = answer.list("peers");
-    if peers.is_empty() {
-        return "nobody is connected".into();
+pub(super) fn peers(view: &View<'_>) -> Vec<String> {
+    view.each("peers", &|one| {
+        let rtt = one.number("rttMs").map_or_else(|| "-".into(), |ms| format!("{ms:.1} ms"));
+        let (addrs, agent) = (one.texts("addrs").join(" "), text::one_line(one.text("agent")));
+        format!("{}  {rtt}  {}  {addrs}  {agent}", peer(one), one.text("path"))
+    })
+}
+
+pub(super) fn muted(view: &View<'_>) -> Vec<String> {
+    view.each("muted", &peer)
+}
+
+/// The node's own addresses, as each option takes them.
+pub(super) fn addresses(view: &View<'_>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for name in ["listening", "external"] {
+        view.answer
+            .texts(name)
+            .iter()
+            .for_each(|addr| lines.push(text::with_peer(addr, &view.answer.text("peerId"))));
     }
-    let peer = |peer: &JsonValue| {
-        text::peer(
-            &peer.text("peerId"),
-            peer.text("nick"),
-            peer.number("rttMs"),
-            peer.text("path"),
-            &peer.texts("addrs").join(" "),
-            peer.text("agent"),
-        )
-    };
-    lines(peers.iter().map(peer))
+    lines
+}
+
+/// An invitation below its QR code, if that fits.
+pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
+    let line = view.answer.text("invitation");
+    vec![qr::code(line).map(|code| code + "\n").unwrap_or_default() + line]
 }
 
 /// A nickname with the end of the peer ID.
@@ -206,36 +216,38 @@ pub(super) fn peer(peer: &JsonValue) -> String {
     format!("{} {}", peer.text("peerId"), text::name(peer.text("nick")))
 }
 
-fn rooms(answer: &JsonValue, is_terminal: bool) -> String {
-    let rooms = answer.list("rooms");
-    if rooms.is_empty() {
-        return "in no room".into();
-    }
-    let room = |room: &JsonValue| {
+/// Each room with its other members. Scripts expect the bare name of a public room.
+pub(super) fn rooms(view: &View<'_>) -> Vec<String> {
+    view.each("rooms", &|room| {
+        let is_private = room.has("private");
+        let name = text::room_name(room.text("room"), (is_private || view.is_terminal).then_some(is_private));
         let members: Vec<String> = room.list("members").iter().map(label).collect();
-        text::room(room.text("room"), room.has("private"), is_terminal, &members)
-    };
-    lines(rooms.iter().map(room))
+        name + ": " + &if members.is_empty() { "nobody else yet".into() } else { members.join(", ") }
+    })
 }
 
-fn history(answer: &JsonValue, is_private: Option<bool>) -> String {
-    let line = |one: &JsonValue| {
-        local_time::date(one.number("timeMs").unwrap_or_default() as u64) + &message_in(one, is_private)
-    };
-    lines(answer.list("messages").iter().map(line))
+/// The same of the room that the command names, or else of the first one.
+pub(super) fn current_room(view: &View<'_>) -> Vec<String> {
+    let is_current =
+        |room: &JsonValue| !view.asked.has("room") || room.text("room") == view.asked.text("room");
+    let at = view.answer.list("rooms").iter().position(is_current);
+    at.map(|at| vec![rooms(view).swap_remove(at)]).unwrap_or_default()
 }
 
-fn inbox(answer: &JsonValue) -> String {
-    let mut list = String::from("direct messages:");
-    for one in answer.list("messages") {
-        let time = local_time::date(one.number("timeMs").unwrap_or_default() as u64);
-        let _ = write!(list, "\n{time}{}", text::direct(one.text("state"), &label(one), one.text("text")));
-    }
-    if answer.list("messages").is_empty() { list + " none" } else { list }
+pub(super) fn history(view: &View<'_>) -> Vec<String> {
+    view.each("messages", &|one| date(one) + &message_in(one, view.is_private))
 }
 
-fn nat(answer: &JsonValue) -> String {
-    let family = |nat: &JsonValue| {
+pub(super) fn inbox(view: &View<'_>) -> Vec<String> {
+    view.each("messages", &|one| date(one) + &text::direct(one.text("state"), &label(one), one.text("text")))
+}
+
+fn date(message: &JsonValue) -> String {
+    local_time::date(count(message, "timeMs"))
+}
+
+pub(super) fn nat(view: &View<'_>) -> Vec<String> {
+    let mut all = view.each("nats", &|nat| {
         let addrs = nat.texts("external").into_iter().filter_map(|addr| addr.parse().ok());
         let external = or_none(addrs.map(|addr| quic_addr(addr).to_string()).collect::<Vec<_>>().join(" "));
         format!(
@@ -246,29 +258,41 @@ fn nat(answer: &JsonValue) -> String {
             nat.text("ports"),
             nat.text("reach"),
         )
-    };
-    let mut all: Vec<String> = answer.list("nats").iter().map(family).collect();
+    });
     if all.is_empty() {
         all.push("nat         unknown yet".into());
     }
-    all.push(format!("dialled     {}", verdict(answer).sentence()));
-    all.push(format!("relays      {}", or_none(answer.texts("relays").join(" "))));
-    all.join("\n")
+    all.push(format!("dialled     {}", verdict(view.answer).sentence()));
+    all.push(format!("relays      {}", or_none(view.answer.texts("relays").join(" "))));
+    all
 }
 
-fn reload(answer: &JsonValue) -> String {
-    let changed = match answer.texts("changed") {
-        changed if changed.is_empty() => "nothing has changed".into(),
-        changed => format!("changed: {}", changed.join(", ")),
-    };
-    match answer.texts("restart") {
-        restart if restart.is_empty() => changed,
-        restart => format!("{changed}\nonly a restart changes: {}", restart.join(", ")),
-    }
+pub(super) fn transfers(view: &View<'_>) -> Vec<String> {
+    view.each("files", &transfer)
 }
 
-fn lines(lines: impl Iterator<Item = String>) -> String {
-    lines.collect::<Vec<_>>().join("\n")
+/// As `file 3 from ada (…RzfL4S), 'map.png', 81234 bytes: offered`.
+pub(super) fn transfer(transfer: &JsonValue) -> String {
+    let way = if transfer.text("direction") == "inbound" { "from" } else { "to" };
+    let (number, size, name) = (count(transfer, "transfer"), count(transfer, "size"), transfer.text("name"));
+    format!("file {number} {way} {}, '{name}', {size} bytes: {}", label(transfer), transfer_state(transfer))
+}
+
+pub(super) fn transfer_state(transfer: &JsonValue) -> String {
+    text::one_line(&match (transfer.text("state"), transfer.text("cause")) {
+        ("running", _) => {
+            format!("running, {} %", count(transfer, "offset") * 100 / count(transfer, "size").max(1))
+        }
+        ("done", _) if transfer.text("direction") == "inbound" => {
+            format!("saved as {}", transfer.text("path"))
+        }
+        (state, "") => state.into(),
+        (state, cause) => format!("{state} ({cause})"),
+    })
+}
+
+pub(super) fn count(object: &JsonValue, name: &str) -> u64 {
+    object.number(name).unwrap_or_default() as u64
 }
 
 fn or_none(text: String) -> String {
@@ -283,14 +307,18 @@ mod tests {
     use crate::{
         api::current::{Answer, Diagnosis, Health, HostError, HostKind, NatInfo, Stats, WhoAmI},
         config::OptionChanges,
-        face::json,
+        face::{
+            commands::{self, Asked},
+            json,
+        },
         metrics::DialOutcome,
     };
 
     /// Formats an answer by way of the JSON that the node writes.
-    fn formatted(command: Command, sent: Answer) -> String {
+    fn formatted(name: &str, sent: Answer) -> String {
         let line = json::answer_line("cmd", Some("1"), &Ok(sent));
-        answer(&command, &json::read(&line).expect("an object"), false)
+        Asked::bare(commands::named(name).expect(name))
+            .in_shell(&json::read(&line).expect("an object"), false)
     }
 
     #[test]
@@ -323,10 +351,8 @@ mod tests {
             members: 0,
             advice: "start it".into(),
         };
-        let text = formatted(
-            Command::Status,
-            Answer::Status(me.clone(), Box::new(stats), diagnosis, None, Vec::new()),
-        );
+        let text =
+            formatted("status", Answer::Status(me.clone(), Box::new(stats), diagnosis, None, Vec::new()));
         let parts = [
             format!("ada ({})", me.peer),
             format!("listening   /ip4/127.0.0.1/tcp/4001/p2p/{}", me.peer),
@@ -339,18 +365,41 @@ mod tests {
             "not shown   2 forged".into(),
         ];
         parts.iter().for_each(|part| assert!(text.contains(part.as_str()), "{part} in {text}"));
-        assert_eq!(formatted(Command::Peers, Answer::Peers(vec![])), "nobody is connected");
-        assert_eq!(formatted(Command::Rooms, Answer::Rooms(vec![])), "in no room");
+        assert_eq!(formatted("peers", Answer::Peers(vec![])), "nobody is connected");
+        assert_eq!(formatted("rooms", Answer::Rooms(vec![])), "in no room");
         let mut info = NatInfo::default();
         info.relays.push(me.peer);
-        let nat = formatted(Command::Nat, Answer::Nat(info));
+        let nat = formatted("nat", Answer::Nat(info));
         assert!(nat.contains(&me.peer.to_string()), "{nat}");
         assert!(nat.contains("it is not known"), "{nat}");
         let changes = OptionChanges { live: vec!["room".into(), "nick".into()], restart: vec!["dht".into()] };
         assert_eq!(
-            formatted(Command::Reload, Answer::Reloaded(changes)),
+            formatted("reload", Answer::Reloaded(changes)),
             "changed: room, nick\nonly a restart changes: dht"
         );
+    }
+
+    #[test]
+    fn the_first_form_whose_gaps_are_filled_is_taken() {
+        let asked = &json::read(r#"{"room":"asked","nick":"{room}|"}"#).expect("an object");
+        let answer = &json::read(r#"{"room":"den","all":["a","b"],"none":[]}"#).expect("an object");
+        let view = View { asked, answer, is_terminal: false, is_private: Some(true) };
+        for (template, text) in [
+            ("{room} {nick}", "den {room}|"),
+            ("{none}|{@kind}|{absent}|{all} in {@room}", "a, b in den (private)"),
+            ("{@count}:\n  {@lines}.", "2:\n  x\n  y."),
+            ("{absent}", ""),
+        ] {
+            assert_eq!(view.fill(template, |_| vec!["x".into(), "y".into()]), text);
+        }
+    }
+
+    #[test]
+    fn unknown_properties_of_a_peer_have_a_sign() {
+        let line = r#"{"peers":[{"peerId":"16Uiu2HAmABCDEF","path":"direct","addrs":["/ip4/192.0.2.1"]}]}"#;
+        let answer = &json::read(line).expect("an object");
+        let view = View { asked: answer, answer, is_terminal: false, is_private: None };
+        assert_eq!(peers(&view), ["16Uiu2HAmABCDEF ?  -  direct  /ip4/192.0.2.1  "]);
     }
 
     #[test]

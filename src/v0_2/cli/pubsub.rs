@@ -2,6 +2,8 @@
 
 use argh::{ArgsInfo, FromArgs};
 
+use crate::cli::current;
+
 /// Send messages to a room: the given text, or else each line of standard input that is not empty. With a subject, as
 /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
 /// command runs a node until it ends. The exit code is 4 if a member that is connected did not get all messages.
@@ -54,58 +56,54 @@ pub struct Publish {
 /// long as it takes.
 #[derive(ArgsInfo, FromArgs, Clone, Debug)]
 #[argh(subcommand, name = "sub", help_triggers("-h", "--help"))]
-pub(crate) struct Subscribe {
+pub struct Subscribe {
     /// room whose messages to print, if its name has a slash
     #[argh(option, arg_name = "name")]
-    pub(crate) room: Option<String>,
+    pub room: Option<String>,
 
     /// end after so many messages
     #[argh(option, short = 'n', arg_name = "count")]
-    pub(crate) count: Option<String>,
+    pub count: Option<String>,
 
     /// end after this time; the exit code is 1 if fewer messages than --count came
     #[argh(option, arg_name = "seconds")]
-    pub(crate) timeout: Option<String>,
+    pub timeout: Option<String>,
 
     /// begin with what was said since then, as 2h, 3d or 30m ago
     #[argh(option, arg_name = "time")]
-    pub(crate) since: Option<String>,
+    pub since: Option<String>,
 
     /// begin with the last message of each subject, if it was sent with --retain
     #[argh(switch)]
-    pub(crate) last: bool,
-
-    /// note in this file what was printed, and go on from there if it exists; then --since and --last have no effect
-    #[argh(option, arg_name = "path")]
-    pub(crate) cursor: Option<String>,
+    pub last: bool,
 
     /// print room and author even if the output is not a terminal
     #[argh(switch)]
-    pub(crate) names: bool,
+    pub names: bool,
 
     /// print only what was sent, byte for byte, without line ends
     #[argh(switch)]
-    pub(crate) raw: bool,
+    pub raw: bool,
 
     /// print JSON lines, with the texts as their authors wrote them
     #[argh(switch)]
-    pub(crate) json: bool,
+    pub json: bool,
 
     /// address of a peer to connect to; may be repeated
     #[argh(option, arg_name = "multiaddr")]
-    pub(crate) bootstrap: Vec<String>,
+    pub bootstrap: Vec<String>,
 
     /// be a node with the key in this file, created if it is missing, although another one runs
     #[argh(option, arg_name = "path")]
-    pub(crate) identity: Option<String>,
+    pub identity: Option<String>,
 
     /// socket of the node to use (default: as for `warren ctl`)
     #[argh(option, arg_name = "path")]
-    pub(crate) control: Option<String>,
+    pub control: Option<String>,
 
     /// name of the room, with subjects after a slash or without
     #[argh(positional)]
-    pub(crate) words: Vec<String>,
+    pub words: Vec<String>,
 }
 
 /// Print a line that lets others into a room of the node that runs on this machine: they paste it into `warren run --room`,
@@ -153,4 +151,23 @@ pub struct Page {
     /// name of the room (default: the node's first one)
     #[argh(positional)]
     pub room: Option<String>,
+}
+
+twins! {
+    struct Publish, current::Publish { room, retain, file, wait, keep_going, json, bootstrap, identity, control, words }
+}
+
+twins! {
+    struct Invite, current::Invite { private, owner, keeper, revoke, control, room }
+}
+
+twins! {
+    struct Page, current::Page { private, control, room }
+}
+
+twins! {
+    struct Subscribe, current::Subscribe {
+        room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
+        cursor: None
+    }
 }

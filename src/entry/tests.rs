@@ -1,0 +1,137 @@
+use super::*;
+
+fn words(line: &str) -> Vec<String> {
+    line.split_whitespace().map(str::to_owned).collect()
+}
+
+fn parse(line: &str) -> Result<Given, Exit> {
+    WARREN.parse(&cli::split(&words(line)).iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+fn given(line: &str) -> Given {
+    parse(line).unwrap_or_else(|exit| panic!("{line}: {exit:?}"))
+}
+
+fn usage(line: &str) -> String {
+    let Err(Exit::Usage(message)) = parse(line) else { panic!("{line} is not refused") };
+    message
+}
+
+fn help(line: &str) -> String {
+    let Err(Exit::Help(text)) = parse(line) else { panic!("{line} gives no help") };
+    text
+}
+
+/// Each grammar with the words that lead to it.
+fn all(path: &str, grammar: Grammar) -> Vec<(String, Grammar)> {
+    let below =
+        (grammar.commands)().into_iter().flat_map(|below| all(&format!("{path} {}", below.name), below));
+    [(path.to_owned(), grammar)].into_iter().chain(below).collect()
+}
+
+#[test]
+fn an_error_names_the_word_the_nearest_right_one_and_the_help() {
+    for (line, part) in [
+        ("run --rom den", "'--room'"),
+        ("relay --max-reservation 3", "'--max-reservations'"),
+        ("rnu", "'run'"),
+        ("ctl stats", "'status'"),
+        ("status --jsn", "did you mean '--json'?; see 'warren status --help'"),
+        ("ssh -p 22 pi", "options of ssh follow the peer"),
+        ("ctl join", "<room> is missing: name of the room, or an invitation; see 'warren ctl join --help'"),
+        ("leave den attic", "attic"),
+        ("ctl --control a status --control b", "duplicate"),
+        ("sub den -n", "'-n'"),
+        ("ctl", "a subcommand is missing: overview, status"),
+    ] {
+        assert!(usage(line).contains(part), "{}", usage(line));
+    }
+    assert!(!usage("run --zzzzzz").contains("did you mean"));
+}
+
+#[test]
+fn options_of_the_forerunners_work() {
+    let given = given("peer -l /ip4/127.0.0.1/tcp/1 -b x -r y -c den");
+    let run = NodeOptions::given(Mode::Run, &given.own);
+    assert_eq!(given.path, ["run"]);
+    assert_eq!([run.bootstrap, run.relay, run.room], [["x"], ["y"], ["den"]]);
+}
+
+#[test]
+fn the_options_of_ctl_stand_before_or_behind_a_command() {
+    for line in [
+        "ctl --json --peer pi msg --wait 3 bob hi",
+        "ctl --peer=pi msg --wait 3 bob hi --json",
+        "msg --wait 3 --json bob --peer pi hi",
+    ] {
+        let given = given(line);
+        let ctl = Ctl::new(&given.shared);
+        assert_eq!(
+            (given.path.last(), ctl.json, ctl.peer.as_deref()),
+            (Some(&"msg"), true, Some("pi")),
+            "{line}"
+        );
+        assert_eq!(given.own, [(0, "3".into()), (1, "bob".into()), (2, "hi".into())], "{line}");
+    }
+}
+
+#[test]
+fn words_for_a_room_or_another_program_are_not_interpreted() {
+    assert_eq!(Publish::new(&given("pub den help -- -h --a=b").own).words, ["den", "help", "-h", "--a=b"]);
+    assert_eq!(Ssh::new(&given("ssh --control c pi -vv --help").own).peer, ["pi", "-vv", "--help"]);
+    let serve = Serve::new(&given("serve up --from a --from b -- uptime -p").own);
+    assert_eq!((serve.name.as_str(), serve.from, serve.command), ("up", words("a b"), words("uptime -p")));
+    for line in ["help pub", "pub den -h", "--help pub"] {
+        assert!(help(line).starts_with("Usage: warren pub "), "{line}");
+    }
+}
+
+#[test]
+fn each_help_fits_a_terminal_and_has_all_options() {
+    let all = all("", WARREN);
+    assert!(all.len() > 40);
+    for (path, grammar) in all {
+        let (help, info) = (help(&format!("{path} --help")), grammar.info());
+        assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+        let mut names: Vec<&str> = info.flags.iter().map(|flag| flag.long).collect();
+        names.extend(info.commands.iter().map(|command| command.name));
+        for (at, name) in names.iter().enumerate() {
+            assert!(!names[..at].contains(name), "warren{path} has '{name}' twice");
+            let is_hidden = ["--help", "--disable-udp", "--ipv6", "--secret-key-seed"].contains(name);
+            assert!(is_hidden || help.contains(name) || !cfg!(feature = "default"), "'{name}' in {help}");
+        }
+        let mut from_first_operand = grammar.specs.iter().skip_while(|spec| !spec.is_operand);
+        assert!(
+            from_first_operand.all(|spec| spec.is_operand),
+            "warren{path} has an option behind an operand"
+        );
+    }
+}
+
+#[test]
+fn a_shell_is_told_what_may_follow() {
+    let proposed = |line: &str| -> Vec<String> {
+        let lines = cli::proposals(WARREN, &words(line));
+        lines.lines().map(|line| line.split('\t').next().unwrap_or_default().into()).collect()
+    };
+    for (line, there, absent) in [
+        ("", "send-file", "overview"),
+        ("ctl --control status", "overview", "run"),
+        ("ctl nat", "--peer", "--udp-port"),
+        ("relay --nonsense", "--port", "--publish"),
+        ("run --dht", "public", "--room"),
+        ("relay --dht", "off", "public"),
+        ("run --dht=off", "--room", "off"),
+        ("id --state-dir", ":directories", ":files"),
+        ("send-file bob", ":files", "status"),
+        ("completions", "fish", "run"),
+    ] {
+        let proposed = proposed(line);
+        assert!(
+            proposed.contains(&there.into()) && !proposed.contains(&absent.into()),
+            "{line}: {proposed:?}"
+        );
+    }
+    assert!(proposed("run --nick").is_empty());
+    assert!(cli::proposals(WARREN, &words("run")).contains("\n--nick\tnickname\n"));
+}

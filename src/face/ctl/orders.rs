@@ -1,0 +1,182 @@
+//! `warren ctl`: gives a command of the table to a node, and prints the answer. Here are also the few commands that
+//! are more than one question and its answer.
+
+use std::{io, os::fd::AsFd};
+
+use super::{
+    CtlError, RefusedCommand, client::ReceivedLine, fleet::Addressee, input::InputLines, is_terminal, mail,
+    print, print_json, transfers,
+};
+use crate::{
+    api::current::Command,
+    cli::current::{Ctl, Values},
+    face::{
+        commands::{self, Asked, Order, Row},
+        display,
+        json::{BadLine, Object, Reading},
+        text::one_line,
+    },
+    features,
+    model::Room,
+    standard_streams::print_error,
+};
+
+/// A command line of `warren ctl`.
+pub(super) struct Job<'a> {
+    row: &'static Row,
+    values: &'a Values,
+    pub(super) node: Addressee,
+    pub(super) is_json: bool,
+}
+
+/// Runs the command of this name.
+pub(crate) fn run(options: &Ctl, name: &str, values: &Values) -> Result<(), CtlError> {
+    let row =
+        commands::of_shell(name).ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
+    let job = Job { row, values, node: Addressee::new(options)?, is_json: options.json };
+    row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
+    let other = match (name, job.has("peer")) {
+        ("overview", _) => return overview(&job),
+        ("send", _) => return send(&job),
+        ("listen", _) => return listen(&job),
+        ("msg", _) if features::MAIL.is_built => return mail::send(&job),
+        ("send-file", _) if features::TRANSFERS.is_built => return transfers::send(&job),
+        ("mute", false) if job.has("undo") => return Err(CtlError::NobodyToUnmute),
+        ("mute", false) => "muted",
+        ("mute", true) if job.has("undo") => "unmute",
+        _ => match (job.has("accept"), job.has("cancel")) {
+            (true, true) => return Err(CtlError::AcceptAndCancel),
+            (true, false) => "accept_file",
+            (false, true) => "cancel_file",
+            (false, false) => row.name,
+        },
+    };
+    let (Order { command, asked }, mut call) = job.order(other)?;
+    // To list an inbox marks its messages as read.
+    if job.node.is_all() && name != "inbox" {
+        return job.node.ask_all(&command, &call, &asked, job.is_json);
+    }
+    let mut client = job.node.connect()?;
+    match &command {
+        Command::Join(room) => client.warn_of(room),
+        // A node of 0.2 does not read an invitation that a mail program has wrapped.
+        Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
+        _ => {}
+    }
+    let answer = client.ask(&call);
+    if let Command::Join(_) = command {
+        // A warning about the room comes behind the answer, and before the next one. Without it the room is joined, too.
+        let _ = client.ask(&Object::command("whoami"));
+    }
+    job.show(&asked, answer)
+}
+
+impl Job<'_> {
+    /// What was given for an argument.
+    pub(super) fn words(&self, name: &str) -> Vec<&str> {
+        self.row.words(self.values, name)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        !self.words(name).is_empty()
+    }
+
+    /// The arguments as the command of this `cmd`: checked, and in JSON.
+    fn order(&self, name: &str) -> Result<(Order, Object), CtlError> {
+        let call = self.row.call(name, self.values).map_err(usage)?;
+        let order = commands::named(name).and_then(|row| Asked::new(row, &call).order());
+        Ok((order.map_err(usage)?, call))
+    }
+
+    fn show(&self, asked: &Asked, answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
+        if self.is_json {
+            return print_json(answer);
+        }
+        // With --peer, another machine has written it.
+        asked.in_shell(&answer?.value, is_terminal()).split('\n').try_for_each(|line| print(&one_line(line)))
+    }
+}
+
+fn usage(bad: BadLine) -> CtlError {
+    CtlError::Usage(bad.message)
+}
+
+/// One process and one connection for what a page shows every few seconds.
+fn overview(job: &Job<'_>) -> Result<(), CtlError> {
+    let mut client = job.node.connect()?;
+    for name in ["status", "rooms", "peers", "nat"] {
+        if !job.is_json && name != "status" {
+            print("")?;
+        }
+        let (order, call) = job.order(name)?;
+        job.show(&order.asked, client.ask(&call))?;
+    }
+    Ok(())
+}
+
+/// Sends the given words, or each non-empty line of standard input, each after the node has accepted the last one.
+fn send(job: &Job<'_>) -> Result<(), CtlError> {
+    let room: Option<Room> = job.words("room").pop().map(str::parse).transpose()?;
+    let mut client = job.node.connect()?;
+    let mut send = |text: &str| {
+        let answer = client.ask(&Object::command("send").maybe("room", room.as_ref()).text("text", text));
+        if job.is_json { print_json(answer) } else { answer.map(drop) }
+    };
+    if job.has("text") {
+        return send(&job.words("text").join(" "));
+    }
+    let mut lines = InputLines::new()?;
+    while let Some(text) = lines.next() {
+        match send(&text?) {
+            Err(CtlError::Refused(refusal)) => {
+                return Err(CtlError::Line { line: lines.number, why: refusal.why });
+            }
+            printed => printed?,
+        }
+    }
+    Ok(())
+}
+
+/// Prints received messages until the node ends or the output is closed.
+fn listen(job: &Job<'_>) -> Result<(), CtlError> {
+    let mut rooms: Vec<Room> = Vec::new();
+    for room in job.words("room") {
+        rooms.push(room.parse()?);
+    }
+    let (json, has_own, has_names) = (job.is_json, job.has("own"), job.has("names"));
+    let mut client = job.node.connect()?;
+    client.ask(&Object::command("listen"))?;
+    let status = client.ask(&Object::command("whoami"))?.value;
+    let joined = status.texts("rooms");
+    if let Some(room) = rooms.iter().find(|room| !joined.contains(&room.as_str())) {
+        let why = format!("not in room '{room}'; join it first");
+        return Err(CtlError::Refused(RefusedCommand { why, line: None }));
+    }
+    let is_terminal = is_terminal();
+    loop {
+        let ReceivedLine { line, value } = match client.next_event(io::stdout().as_fd(), None)? {
+            Some(received) => received,
+            None => return Ok(()),
+        };
+        let is_wanted = rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room"));
+        match value.text("event") {
+            "said" if !has_own => {}
+            // `warren ctl history` lists it.
+            "message" if value.has("history") => {}
+            "message" | "said" if is_wanted => match (json, has_names || is_terminal) {
+                (true, _) => print(&line)?,
+                (false, true) => print(&display::message(&value, is_terminal))?,
+                (false, false) => print(&one_line(value.text("text")))?,
+            },
+            "gap" if is_wanted && json => print(&line)?,
+            "gap" if is_wanted => print_error(&display::gap(&value)),
+            "lagged" if json => print(&line)?,
+            "lagged" => {
+                let missed = value.number("missed").unwrap_or_default();
+                print_error(&format!("{missed} events were dropped: the reader of this output is too slow"));
+            }
+            "stopped" => return Ok(()),
+            _ => {}
+        }
+    }
+}
