@@ -5,6 +5,7 @@
 
 mod behaviour;
 mod browsers;
+mod commands;
 #[cfg(feature = "kad")]
 mod dht;
 #[cfg(not(feature = "kad"))]
@@ -59,14 +60,14 @@ use crate::{
             Answer, Command, Event, EventBus, Handle, Inbox, Refusal, Request, SnapshotRequest, Stats, WhoAmI,
         },
     },
-    config::{self, current::Config},
+    config::current::Config,
     connections::{
         Connections,
         dial_error::{detail, is_missing_family, is_permanent},
         manager,
     },
     directory::{Contacts, Directory},
-    features, limits,
+    limits,
     mail::{self, Mail},
     metrics::Metrics,
     model::{Nick, Room},
@@ -391,98 +392,6 @@ impl Node {
             false => Vec::new(),
         };
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
-    }
-
-    fn on_request(&mut self, Request { command, answer, client, is_remote }: Request) {
-        self.renew_webtransport(SystemTime::now());
-        if is_remote && let Some(refusal) = self.refuse_remote(&command) {
-            return reply(&answer, Err(refusal));
-        }
-        let result = match command {
-            Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
-                Err(Refusal::NotBuilt(features::MODERATION.noun))
-            }
-            Command::Send { room, content } => {
-                return self.in_rooms(|rooms, cx| rooms.send_message(room, content, (client, answer), cx));
-            }
-            Command::Join(room) => self.join(room.clone()).map(|()| self.joined(room)),
-            Command::Accept(_)
-            | Command::Invite { .. }
-            | Command::Revoke { .. }
-            | Command::Remove { .. }
-            | Command::Mute(_)
-            | Command::Unmute(_) => return self.change_stored(command, client, answer),
-            Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
-            Command::Visit(room) => {
-                self.api.event_bus.visit(client, &room);
-                self.in_rooms(|rooms, cx| rooms.visit_room(room, client, cx)).map(|()| Answer::Done)
-            }
-            Command::Listen { own, live } => {
-                self.api.event_bus.listen(client, own);
-                if let Some(is_live) = live {
-                    self.api.event_bus.set_live(client, is_live);
-                }
-                Ok(Answer::Done)
-            }
-            Command::Disconnected => {
-                self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
-                Ok(Answer::Done)
-            }
-            Command::Connect(addr) => self.connect(addr).map(|()| Answer::Done),
-            Command::Disconnect(peer) => match self.swarm.disconnect_peer_id(peer) {
-                Ok(()) => Ok(Answer::Done),
-                Err(()) => Err(Refusal::NotConnected(peer)),
-            },
-            Command::Mail(command) => {
-                return self.mail.on_command(command, answer, &mut self.rooms, &mut self.contacts);
-            }
-            Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
-            Command::Tunnel(command) => {
-                return self.tunnels.on_command(
-                    command,
-                    &answer,
-                    &mut Directory::new(&self.rooms, &mut self.contacts),
-                );
-            }
-            Command::Nick(nick) => {
-                self.rooms.set_nick(nick);
-                Ok(Answer::Done)
-            }
-            Command::Peers => {
-                Ok(Answer::Peers(self.connections.table.infos(|peer| self.rooms.nick_of(peer))))
-            }
-            Command::History { room, before, limit, wanted } => {
-                self.rooms.list_history(room, before, limit, &wanted)
-            }
-            Command::Follow { room, start, has_last } => self.rooms.follow(room, start, has_last, client),
-            Command::Confirm { room, lines } => return self.rooms.confirm(room, lines, answer),
-            Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
-            Command::File(command) => {
-                return self.transfers.on_command(
-                    command,
-                    answer,
-                    &mut Directory::new(&self.rooms, &mut self.contacts),
-                );
-            }
-            Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
-            Command::Stats => Ok(Answer::Stats(Box::new(self.stats()), self.api.metrics.losses())),
-            Command::Status => {
-                self.connections.check_named(&self.swarm, Instant::now());
-                let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
-                Ok(Answer::Status(self.who_am_i(), stats, self.diagnosis(), budget, self.rooms.reaches()))
-            }
-            Command::Nat => Ok(Answer::Nat(self.nat_info())),
-            Command::Reload => return self.reload(answer),
-            Command::Quit => Ok(Answer::Done),
-        };
-        reply(&answer, result);
-    }
-
-    fn connect(&mut self, addr: Multiaddr) -> Result<(), Refusal> {
-        config::dialable(&addr)
-            .map_err(String::from)
-            .and_then(|()| self.connections.dial(addr.clone(), &mut self.swarm))
-            .map_err(|why| Refusal::Dial { addr, why })
     }
 
     /// Has the rooms do something, and passes on what they report.

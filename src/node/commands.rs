@@ -1,0 +1,105 @@
+//! What the node does for each command.
+
+use std::time::{Instant, SystemTime};
+
+use libp2p::Multiaddr;
+
+use super::{Node, reply};
+use crate::{
+    api::current::{Answer, Command, Refusal, Request},
+    config,
+    directory::Directory,
+    features,
+};
+
+impl Node {
+    pub(super) fn on_request(&mut self, Request { command, answer, client, is_remote }: Request) {
+        self.renew_webtransport(SystemTime::now());
+        if is_remote && let Some(refusal) = self.refuse_remote(&command) {
+            return reply(&answer, Err(refusal));
+        }
+        let result = match command {
+            Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
+                Err(Refusal::NotBuilt(features::MODERATION.noun))
+            }
+            Command::Send { room, content } => {
+                return self.in_rooms(|rooms, cx| rooms.send_message(room, content, (client, answer), cx));
+            }
+            Command::Join(room) => self.join(room.clone()).map(|()| self.joined(room)),
+            Command::Accept(_)
+            | Command::Invite { .. }
+            | Command::Revoke { .. }
+            | Command::Remove { .. }
+            | Command::Mute(_)
+            | Command::Unmute(_) => return self.change_stored(command, client, answer),
+            Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
+            Command::Visit(room) => {
+                self.api.event_bus.visit(client, &room);
+                self.in_rooms(|rooms, cx| rooms.visit_room(room, client, cx)).map(|()| Answer::Done)
+            }
+            Command::Listen { own, live } => Ok(self.add_listener(client, own, live)),
+            Command::Disconnected => {
+                self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
+                Ok(Answer::Done)
+            }
+            Command::Connect(addr) => self.connect(addr).map(|()| Answer::Done),
+            Command::Disconnect(peer) => match self.swarm.disconnect_peer_id(peer) {
+                Ok(()) => Ok(Answer::Done),
+                Err(()) => Err(Refusal::NotConnected(peer)),
+            },
+            Command::Mail(command) => {
+                return self.mail.on_command(command, answer, &mut self.rooms, &mut self.contacts);
+            }
+            Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
+            Command::Tunnel(command) => {
+                let directory = &mut Directory::new(&self.rooms, &mut self.contacts);
+                return self.tunnels.on_command(command, &answer, directory);
+            }
+            Command::Nick(nick) => {
+                self.rooms.set_nick(nick);
+                Ok(Answer::Done)
+            }
+            Command::Peers => {
+                Ok(Answer::Peers(self.connections.table.infos(|peer| self.rooms.nick_of(peer))))
+            }
+            Command::History { room, before, limit, wanted } => {
+                self.rooms.list_history(room, before, limit, &wanted)
+            }
+            Command::Follow { room, start, has_last } => self.rooms.follow(room, start, has_last, client),
+            Command::Confirm { room, lines } => return self.rooms.confirm(room, lines, answer),
+            Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
+            Command::File(command) => {
+                let directory = &mut Directory::new(&self.rooms, &mut self.contacts);
+                return self.transfers.on_command(command, answer, directory);
+            }
+            Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
+            Command::Stats => Ok(Answer::Stats(Box::new(self.stats()), self.api.metrics.losses())),
+            Command::Status => Ok(self.status()),
+            Command::Nat => Ok(Answer::Nat(self.nat_info())),
+            Command::Reload => return self.reload(answer),
+            Command::Quit => Ok(Answer::Done),
+        };
+        reply(&answer, result);
+    }
+
+    pub(super) fn connect(&mut self, addr: Multiaddr) -> Result<(), Refusal> {
+        config::dialable(&addr)
+            .map_err(String::from)
+            .and_then(|()| self.connections.dial(addr.clone(), &mut self.swarm))
+            .map_err(|why| Refusal::Dial { addr, why })
+    }
+
+    fn add_listener(&mut self, client: u32, own: bool, live: Option<bool>) -> Answer {
+        self.api.event_bus.listen(client, own);
+        if let Some(is_live) = live {
+            self.api.event_bus.set_live(client, is_live);
+        }
+        Answer::Done
+    }
+
+    fn status(&mut self) -> Answer {
+        self.connections.check_named(&self.swarm, Instant::now());
+        let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
+        Answer::Status(self.who_am_i(), stats, self.diagnosis(), budget, self.rooms.reaches())
+    }
+}
