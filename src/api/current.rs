@@ -56,6 +56,8 @@ pub(crate) enum Command {
     File(FileCommand),
     /// Use a service of a peer, or offer one.
     Tunnel(TunnelCommand),
+    /// Return the peer that a name means, as it does for a direct message.
+    WhoIs(PeerName),
     /// Change the nickname.
     Nick(Nick),
     /// List the connected peers.
@@ -111,6 +113,7 @@ impl Command {
                         | FileCommand::Cancel(_)
                         | FileCommand::List
                 )
+                | Command::WhoIs(_)
                 | Command::Nick(_)
                 | Command::Peers
                 | Command::Rooms
@@ -170,7 +173,7 @@ pub(crate) enum Answer {
     Joined { room: Room, is_private: bool },
     /// To [`Command::Remove`]: the peer, and the others that came by the same invitation.
     Removed(PeerId, Vec<PeerId>),
-    /// To [`Command::Mute`] and [`Command::Unmute`]: the peer that was meant.
+    /// To [`Command::Mute`], [`Command::Unmute`] and [`Command::WhoIs`]: the peer that was meant.
     Peer(PeerId, Option<Nick>),
     /// To [`MailCommand::Send`].
     Direct(Box<Direct>),

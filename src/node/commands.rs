@@ -55,6 +55,11 @@ impl Node {
                 let directory = &mut Directory::new(&self.rooms, &mut self.contacts);
                 return self.tunnels.on_command(command, &answer, directory);
             }
+            Command::WhoIs(name) => {
+                let directory = Directory::new(&self.rooms, &mut self.contacts);
+                let nick = |peer| self.rooms.nick_of(&peer).or_else(|| directory.nick_of(&peer));
+                directory.recipient(&name).map(|peer| Answer::Peer(peer, nick(peer)))
+            }
             Command::Nick(nick) => {
                 self.rooms.set_nick(nick);
                 Ok(Answer::Done)

@@ -2,7 +2,7 @@
 
 use crate::{
     control::steered,
-    net::{Dir, Json, finish},
+    net::{Dir, Json, Node, finish, until},
 };
 
 #[test]
@@ -18,4 +18,20 @@ fn the_everyday_commands_need_no_ctl() {
     for (words, code) in [(&["leave", "den"][..], 1), (&["join", "a b"], 2), (&["msg", "nobody", "hi"], 1)] {
         assert_eq!(run(words).code, Some(code), "{words:?}");
     }
+}
+
+#[test]
+fn whois_names_a_peer_in_each_spelling() {
+    let (mut ada, path) = steered("ada", &[]);
+    let mut bob = Node::start("bob", &["--nick", "bob", "--bootstrap", &ada.addr]);
+    bob.meets(&ada);
+    let found = until("bob's name", || {
+        Some(ada.ask("whois", &[("nick", "bob")])).filter(|found| found.has("peerId"))
+    });
+    assert_eq!((found.text("peerId"), found.text("nick")), (bob.peer.as_str(), "bob"));
+    let whois = |name| finish(&Dir::new(), &["ctl", "--control", &path, "whois", name]);
+    assert_eq!(whois(&bob.peer).stdout, format!("{} bob\n", bob.peer));
+    assert_eq!(whois("eve").code, Some(1));
+    ada.program.write("{\"slash\":\"/whois bob\"}\n");
+    assert_eq!(ada.wait("the words", |event| event.has("shown")).text("shown"), format!("{} bob", bob.peer));
 }

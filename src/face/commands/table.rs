@@ -67,6 +67,11 @@ pub(super) static TABLE: &[Row] = &[
         .lists(display::addresses)
         .chat("whoami", "show your peer ID and addresses")
         .tells("you are {nick} ({peerId})\n  {@lines}|you are {nick} ({peerId})"),
+    command("whois", |f| Ok(Command::WhoIs(f.peer()?)))
+        .takes(&[PEER])
+        .shell("whois", "Show the peer ID and the nickname of a peer, also of a known one that is away.")
+        .says("{@peer}")
+        .chat("whois", "show the whole peer ID of a name"),
     command("stats", |_| Ok(Command::Stats)),
     command("peers", |_| Ok(Command::Peers))
         .lists(display::peers)
