@@ -147,9 +147,11 @@ impl Home {
         let word = format!("{to} {:?}", Instant::now());
         socket.set_read_timeout(Some(Duration::from_millis(100))).expect("a socket");
         let any: IpAddr = if to.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
-        let outside = self.outside.on(|| Ok(UdpSocket::bind((any, 0))?)).expect("a socket");
         let mut buffer = [0; 256];
         for _ in 0..10 {
+            // A new flow each time: miniupnpd answers a repeated request by replacing its rule, and a flow that begins in
+            // between is never translated.
+            let outside = self.outside.on(|| Ok(UdpSocket::bind((any, 0))?)).expect("a socket");
             // The gateway may say that there is no way: then it does not arrive.
             let _ = outside.send_to(word.as_bytes(), to);
             while let Ok(len) = socket.recv(&mut buffer) {
