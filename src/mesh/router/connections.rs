@@ -38,7 +38,10 @@ impl Router {
         if !peer.is_read {
             self.actions.push_back(Action::Read { peer: id, connection, is_on: false });
         }
-        // A peer that is back may be missing in a mesh.
+        // A peer that is back is grafted at once: what is forwarded before a graft is not offered after it.
+        for topic in peer.subscribed.iter() {
+            self.graft_missing(topic, now);
+        }
         self.expect_heartbeat(now);
         self.is_dirty = true;
     }

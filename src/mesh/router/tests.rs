@@ -239,6 +239,23 @@ fn a_message_in_a_small_room_wakes_nobody_later() {
     }
 }
 
+#[test]
+fn a_peer_that_is_back_gets_what_is_forwarded_before_the_next_heartbeat() {
+    let mut network = Network::full(2, &["den"]);
+    network.nodes.extend(Network::new(3).nodes.pop());
+    network.join(2, "den");
+    let link = network.connect(1, 2);
+    network.run(Duration::from_secs(5));
+    network.disconnect(link, 0);
+    network.disconnect(link, 1);
+    network.run(Duration::from_secs(30));
+    network.connect(1, 2);
+    network.run(Duration::from_millis(100));
+    network.publish(0, "den", "at once").expect("published");
+    network.run(Duration::from_millis(100));
+    assert_eq!(network.texts(2), ["at once"]);
+}
+
 /// Its own end of the old connection is gone, the far end still has it.
 #[test]
 fn both_ends_speak_again_after_an_address_change() {
