@@ -106,6 +106,14 @@ pub const HISTORY_TIMEOUT: Duration = Duration::from_secs(64);
 /// How long a peer may take for one step. One that takes longer has the next exchange tried with another.
 pub const HISTORY_PATIENCE: Duration = Duration::from_secs(15);
 
+/// After an exchange that took longer, the next window has 32 kB: twice that passes in time at 64 kbit/s.
+pub(crate) const HISTORY_HALVINGS: u8 = 5;
+
+const _: () = assert!((HISTORY_SYNC_BYTES - 2 * HISTORY_ENTRIES) >> HISTORY_HALVINGS > ENVELOPE_BYTES);
+
+/// After an exchange that took less than this, the next window is twice as large.
+pub(crate) const HISTORY_QUICK: Duration = Duration::from_secs(4);
+
 /// How long a node that has nothing of a room yet takes it from one neighbour only: others would send it the same.
 pub const HISTORY_FIRST: Duration = Duration::from_secs(10);
 

@@ -126,7 +126,9 @@ pub(crate) async fn respond(
     let mut answer = Hello::new(&topic, since, own.has_last, &pass).with(&own.window);
     let common = hello.common(&answer);
     ended.window = hello.window();
-    let is_complete = ended.window.from == Timestamp::default() && own.window.until == Timestamp::END;
+    let is_complete = ended.window.from == Timestamp::default()
+        && own.window.until == Timestamp::END
+        && !ended.window.only_fetches;
     // A peer that has more than this node keeps begins again.
     ended.is_whole =
         is_complete && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);

@@ -31,8 +31,10 @@ pub(crate) struct Sweep {
     pub(crate) needed: Timestamp,
     /// Those of the neighbour, once it has answered. `Some(None)`: it is of 0.2.
     pub(crate) terms: Option<Option<Terms>>,
-    /// The neighbour was sent as much as it takes unasked, and fetches the rest itself.
-    pub(super) has_pushed: bool,
+    /// The neighbour was sent as much as it takes unasked, or the link is slow: it fetches the rest itself.
+    pub(crate) has_pushed: bool,
+    /// See [`Window::halvings`](super::window::Window::halvings).
+    pub(crate) halvings: u8,
     /// Messages wait for its end, so an exchange that the neighbour begins does not replace it.
     is_awaited: bool,
     /// The latest window has brought something new, or was about to.
@@ -64,6 +66,7 @@ impl Sweep {
             needed: Timestamp::END,
             terms: None,
             has_pushed: false,
+            halvings: 0,
             is_awaited: false,
             is_fetching: false,
             failures: 0,
@@ -108,7 +111,8 @@ impl Schedule {
             from: sweep.from.min(other.from),
             needed: sweep.needed.min(other.needed),
             terms: sweep.terms.or(other.terms),
-            has_pushed: sweep.has_pushed && other.has_pushed,
+            has_pushed: sweep.has_pushed && other.has_pushed || sweep.halvings.max(other.halvings) > 0,
+            halvings: sweep.halvings.max(other.halvings),
             is_awaited: sweep.is_awaited || other.is_awaited,
             is_fetching: sweep.is_fetching || other.is_fetching,
             failures: sweep.failures.max(other.failures),
@@ -122,6 +126,11 @@ impl Schedule {
 
     pub(crate) fn is_running(&self, room: &Room) -> bool {
         self.running.contains_key(room)
+    }
+
+    /// Whether an exchange runs or is planned.
+    pub(crate) fn has_work(&self, room: &Room) -> bool {
+        self.is_running(room) || self.due.iter().any(|((other, _), _)| other == room)
     }
 
     /// Whether a sweep has just brought messages, and goes on.
@@ -226,7 +235,12 @@ impl Schedule {
                     return true;
                 }
                 let (terms, has_pushed) = (Some(ended.window.terms), sweep.has_pushed || ended.has_pushed);
-                (now, Sweep { from, terms, has_pushed, is_fetching: has_news, failures: 0, ..sweep })
+                let is_quick = now < ended.began + limits::HISTORY_QUICK;
+                let halvings = sweep.halvings.saturating_sub(u8::from(is_quick));
+                (
+                    now,
+                    Sweep { from, terms, has_pushed, halvings, is_fetching: has_news, failures: 0, ..sweep },
+                )
             }
             Err(error) => {
                 log::debug!("compared no history of '{room}' with {peer}: {error}");
@@ -239,7 +253,8 @@ impl Schedule {
                 // It has answered, and its messages take too long: they may yet come, so others should wait for them.
                 let is_slow = now >= ended.began + limits::HISTORY_PATIENCE && ended.until > sweep.from;
                 let is_fetching = has_news || is_slow && sweep.is_awaited;
-                (now + pause, Sweep { failures, is_fetching, ..sweep })
+                let halvings = if is_slow { limits::HISTORY_HALVINGS } else { sweep.halvings };
+                (now + pause, Sweep { failures, is_fetching, halvings, ..sweep })
             }
         };
         self.request(room, peer, next.0, next.1);

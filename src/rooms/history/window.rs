@@ -3,10 +3,13 @@
 //!
 //! ```text
 //! Hello::window = from, until, needed, budget, bytes, flags, run, next << 32 | gap_end       8 bytes each, big-endian
-//! flags         = 1 the side is a keeper, 2 it is still fetching from others
+//! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages, halvings << 8
 //! ```
 
-use crate::rooms::{clock::Timestamp, cursor::Place, order::Progress};
+use crate::{
+    limits,
+    rooms::{clock::Timestamp, cursor::Place, order::Progress},
+};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Window {
@@ -19,6 +22,10 @@ pub(crate) struct Window {
     pub(crate) terms: Option<Terms>,
     /// Of the initiator's messages in it. The responder ends the window before it has much more.
     pub(crate) bytes: usize,
+    /// How often [`Self::step`] is halved, so that an exchange ends in time on a slow link.
+    pub(crate) halvings: u8,
+    /// The initiator sends no messages, so the responder may still lack some afterwards.
+    pub(crate) only_fetches: bool,
     /// What the side lacks may yet reach it.
     pub(crate) is_fetching: bool,
     /// How far the side has come in the other one's messages.
@@ -41,10 +48,19 @@ impl Terms {
 }
 
 impl Window {
+    /// Bytes that the responder's side may have more than the initiator's. They fit into one exchange, each message with its
+    /// length.
+    pub(crate) fn step(&self) -> usize {
+        (limits::HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES) >> self.halvings
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let Some(Terms { budget, is_keeper }) = self.terms else { return Vec::new() };
         let Progress { next, gap_end } = self.progress;
-        let flags = u64::from(is_keeper) | u64::from(self.is_fetching) << 1;
+        let flags = u64::from(is_keeper)
+            | u64::from(self.is_fetching) << 1
+            | u64::from(self.only_fetches) << 2
+            | u64::from(self.halvings) << 8;
         let (from, until, needed) = (self.from.bits(), self.until.bits(), self.needed.bits());
         let numbers = u64::from(next.number) << 32 | u64::from(gap_end);
         let words = [from, until, needed, budget as u64, self.bytes as u64, flags, next.run, numbers];
@@ -65,6 +81,8 @@ impl Window {
             needed: Timestamp::from_bits(needed),
             terms: Some(Terms { budget: size(budget), is_keeper: flags & 1 != 0 }),
             bytes: size(bytes),
+            halvings: ((flags >> 8) as u8).min(limits::HISTORY_HALVINGS),
+            only_fetches: flags & 4 != 0,
             is_fetching: flags & 2 != 0,
             progress: Progress {
                 next: Place { run, number: (numbers >> 32) as u32 },

@@ -88,10 +88,12 @@ impl Rooms {
     pub(super) fn poll_readers(&mut self) {
         for (room, state) in self.joined.iter_mut() {
             let Some(until) = &mut state.pause else { continue };
-            if self.memory.exchanges.schedule.is_fetching(room) {
+            let schedule = &self.memory.exchanges.schedule;
+            if schedule.is_fetching(room) {
                 *until = self.now + limits::ORDER_SETTLE;
             }
-            if state.order.is_settled() || *until <= self.now {
+            // The last lines of a killed run may have reached only one of the neighbours.
+            if state.order.is_settled() && !schedule.has_work(room) || *until <= self.now {
                 state.pause = None;
             }
         }

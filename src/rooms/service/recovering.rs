@@ -70,9 +70,7 @@ impl Rooms {
         let pass = Some(self.pass(room, peer)).filter(|pass| pass.accepts(&hello.proof))?;
         cx.metrics.recalled(Recall::Answered);
         let window = hello.window();
-        // So much more than the peer has fits into one exchange, with a length before each message.
-        let most = window.bytes + limits::HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES;
-        let mut offer = self.offer(room, peer, window, most, pass)?;
+        let mut offer = self.offer(room, peer, window, window.bytes + window.step(), pass)?;
         offer.own.window.terms = window.terms.map(|_| self.terms(room));
         Some((room.clone(), offer))
     }
@@ -87,13 +85,22 @@ impl Rooms {
                 let mut subscribers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
                 state.members.is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
-            let Sweep { from, needed, terms, .. } = self.memory.exchanges.schedule.sweep(&room, peer);
+            let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, .. } =
+                self.memory.exchanges.schedule.sweep(&room, peer);
             let own = self.terms(&room);
             let terms = terms.map_or(Some(own), |terms| terms.map(|terms| terms.and(own)));
-            let window = Window { from, until: Timestamp::END, needed, terms, ..Window::default() };
-            if is_there
-                && let Some(offer) = self.offer(&room, &peer, window, usize::MAX, self.pass(&room, &peer))
-            {
+            let window = Window {
+                from,
+                until: Timestamp::END,
+                needed,
+                terms,
+                halvings,
+                only_fetches,
+                ..Window::default()
+            };
+            // The neighbour may have as much again that this node lacks.
+            let most = if halvings > 0 { window.step() } else { usize::MAX };
+            if is_there && let Some(offer) = self.offer(&room, &peer, window, most, self.pass(&room, &peer)) {
                 cx.metrics.recalled(Recall::Asked);
                 return Some((room, peer, offer));
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     clients::{Read, Reader},
-    network::Network,
+    network::{Link, Machine, Network},
 };
 use crate::{
     api::current::{Answer, Refusal},
@@ -102,6 +102,44 @@ fn lines_are_not_confirmed_while_a_member_stands_still() {
 fn lines_are_not_confirmed_if_the_history_has_lost_them_meanwhile() {
     let answer = confirm(SMALL, 8 * SECOND);
     assert!(matches!(&answer, Err(Refusal::Undelivered(why)) if why.contains("--keep-bytes")), "{answer:?}");
+}
+
+#[test]
+fn a_node_that_is_back_at_once_after_a_kill_knows_the_names() {
+    for is_silent in [false, true] {
+        let mut network = pair(LARGE);
+        network.run(30 * SECOND);
+        network.kill(1, is_silent);
+        network.start(1);
+        network.run(5 * SECOND);
+        assert!(network.machines[1].node.rooms.nick_of(&network.machines[0].id).is_some(), "{is_silent}");
+    }
+}
+
+#[test]
+fn members_catch_up_over_a_link_of_64_kilobits() {
+    // One slow link, two of them, and another member behind one.
+    let all = [&[[0, 2], [0, 1], [2, 3]][..], &[[0, 2], [0, 1], [2, 1], [2, 3]], &[[0, 2], [0, 1], [1, 3]]];
+    for links in all {
+        fastrand::seed(1);
+        let mut network = Network::new(&[LARGE; 4], links, false);
+        network.machines[0].speaker.padding = 2000;
+        let is_slow = |link: &&mut Link| link.ends[1] == 1;
+        network.links.iter_mut().filter(is_slow).for_each(|link| (link.cuts, link.rate) = (1, 8000));
+        network.run(limits::DEAD_LINK + SECOND);
+        say(&mut network, 300);
+        network.run(30 * SECOND);
+        network.links.iter_mut().for_each(|link| link.cuts = 0);
+        // The lines alone take 80 s.
+        network.run(180 * SECOND);
+        for Machine { follower, .. } in &network.machines[1..] {
+            assert_eq!(
+                (follower.lines_of(0), follower.log.len()),
+                (Vec::from_iter(0..300), 300),
+                "{links:?}"
+            );
+        }
+    }
 }
 
 #[cfg(feature = "mqtt")]
