@@ -21,7 +21,7 @@ use libp2p::PeerId;
 pub(crate) use self::round::Neighbours;
 use self::{
     round::Round,
-    sequence::{Sequence, Setting},
+    sequence::{Held, Sequence, Setting},
 };
 use super::{
     clock::Timestamp,
@@ -32,10 +32,7 @@ use crate::{flat::FlatMap, limits};
 
 pub(crate) struct Order {
     sequences: FlatMap<Author, Box<Sequence>>,
-    /// Since then this node would have noticed what was said.
-    start: Timestamp,
-    /// Where the latest readers have resumed: they have listened for longer than this node.
-    resumed: Vec<Cursor>,
+    listening: Listening,
     /// This node has compared its history with a neighbour since it was last alone.
     is_settled: bool,
     round: Option<Round>,
@@ -46,6 +43,14 @@ pub(crate) struct Order {
     /// Of what is held.
     bytes: usize,
     ready: VecDeque<Turn>,
+}
+
+/// Since when a missing line is a loss.
+struct Listening {
+    /// Since then this node would have noticed what was said.
+    start: Timestamp,
+    /// Where the latest readers have resumed: they have listened for longer than this node.
+    resumed: Vec<Cursor>,
 }
 
 /// What to ask neighbours for.
@@ -70,8 +75,7 @@ impl Order {
     pub(crate) fn new(start: Timestamp, now: Instant) -> Self {
         Order {
             sequences: FlatMap::default(),
-            start,
-            resumed: Vec::new(),
+            listening: Listening { start, resumed: Vec::new() },
             is_settled: false,
             round: None,
             next_round: now,
@@ -122,20 +126,21 @@ impl Order {
     pub(crate) fn relieve(&mut self, now: Instant) {
         let largest = self.sequences.iter().max_by_key(|(_, sequence)| sequence.bytes).map(|(key, _)| *key);
         let is_first = std::cell::Cell::new(true);
-        self.release(&|sequence, _| Some(sequence.key()) == largest && is_first.replace(false), now);
+        self.release(&|sequence, _, _| Some(sequence.key()) == largest && is_first.replace(false), now);
     }
 
     /// Gives up all holes: this node leaves the room.
     pub(crate) fn end(&mut self, now: Instant) {
-        self.release(&|_, _| true, now);
+        self.release(&|_, _, _| true, now);
     }
 
     /// A reader goes on from a cursor.
     pub(crate) fn on_resumed(&mut self, cursor: Cursor) {
-        if self.resumed.len() >= limits::ORDER_READERS {
-            self.resumed.remove(0);
+        let resumed = &mut self.listening.resumed;
+        if resumed.len() >= limits::ORDER_READERS {
+            resumed.remove(0);
         }
-        self.resumed.push(cursor);
+        resumed.push(cursor);
     }
 
     pub(crate) fn is_settled(&self) -> bool {
@@ -150,7 +155,7 @@ impl Order {
     /// This node has all that a neighbour has of the time before `until`.
     pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
         self.is_settled |= until == Timestamp::END;
-        self.release(&|sequence, held| sequence.is_unknown() && held.post.time < until, now);
+        self.release(&|sequence, held, _| sequence.is_unknown() && held.post.time < until, now);
     }
 
     /// An exchange has succeeded. `is_fetching`: it has brought something, or the neighbour still gets messages from others.
@@ -184,41 +189,24 @@ impl Order {
 
     /// Ends the waits that are over, and begins a round if others remain.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
-        let (start, resumed) = (self.start, std::mem::take(&mut self.resumed));
-        // What a reader would be told as a gap is waited for like one, whenever it was said.
-        let start_for = |post: &Post| {
-            let is_missed = |cursor: &Cursor| cursor.missing(author_of(&post.author), post.place) > 0;
-            if resumed.iter().any(is_missed) { Timestamp::default() } else { start }
-        };
         if neighbours.peers.is_empty() {
             self.round = None;
-            self.release(&|sequence, held| sequence.is_over_alone(held, start_for(&held.post), now), now);
+            self.release(&|sequence, held, start| sequence.is_over_alone(held, start, now), now);
         } else if let Some(round) = self.round.take() {
-            let (has_ended, ends_beginnings) = round.state(neighbours, now);
-            let patience = if round.has_hope { limits::ORDER_PATIENCE_MOST } else { limits::ORDER_PATIENCE };
-            self.is_settled |= has_ended && !round.is_early || ends_beginnings;
-            let is_over = |sequence: &Sequence, held: &sequence::Held| {
-                let start = start_for(&held.post);
-                let is_given_up = || {
-                    let is_early = round.is_early && now < sequence.waits_since + limits::ORDER_PATIENCE;
-                    !sequence.is_gap(held, start) && !is_early
-                        || round.has_answered(&sequence.author)
-                        || now >= sequence.waits_since + patience
-                };
-                sequence.is_asked_for(round.began)
-                    && (has_ended && is_given_up() || ends_beginnings && !sequence.is_hole(held, start))
-            };
-            self.release(&is_over, now);
-            self.round = Some(round).filter(|_| !has_ended && self.bytes > 0);
+            let state = round.state(neighbours, now);
+            self.is_settled |= state.has_ended && !round.is_early || state.ends_beginnings;
+            self.release(&|sequence, held, start| round.ends_wait(state, sequence, held, start, now), now);
+            self.round = Some(round).filter(|_| !state.has_ended && self.bytes > 0);
         }
-        self.resumed = resumed;
         let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
         self.due = (self.bytes > 0).then_some(now + tick);
-        let may_ask = self.round.is_none() && !neighbours.peers.is_empty() && now >= self.next_round;
-        self.question(neighbours, now).filter(|_| may_ask).inspect(|question| {
-            self.round = Some(Round::new(question.peers.clone(), now));
-            self.next_round = now + limits::ORDER_PACE;
-        })
+        if self.round.is_some() || neighbours.peers.is_empty() || now < self.next_round {
+            return None;
+        }
+        let question = self.question(neighbours, now)?;
+        self.round = Some(Round::new(question.peers.clone(), now));
+        self.next_round = now + limits::ORDER_PACE;
+        Some(question)
     }
 
     /// The authors that this node has heard since it listens, each with the place of its next line.
@@ -234,7 +222,9 @@ impl Order {
         let mut question = Question { peers: Vec::new(), from: Timestamp::END, needed: Timestamp::END };
         let mut authors = Vec::new();
         for sequence in self.sequences.values() {
-            let Some((from, is_gap)) = sequence.question(self.start, self.is_settled, now) else { continue };
+            let Some((from, is_gap)) = sequence.question(&self.listening, self.is_settled, now) else {
+                continue;
+            };
             question.from = question.from.min(from);
             question.needed = question.needed.min(if is_gap { from } else { Timestamp::END });
             authors.push(sequence.author);
@@ -245,12 +235,15 @@ impl Order {
 
     fn setting(&self) -> Setting {
         let is_crowded = self.sequences.len() >= limits::ORDER_AUTHORS;
-        Setting { start: self.start, is_settled: self.is_settled, is_crowded }
+        Setting { start: self.listening.start, is_settled: self.is_settled, is_crowded }
     }
 
-    /// Gives their turns to the posts that have waited enough, and to those that follow them.
-    fn release(&mut self, is_over: &dyn Fn(&Sequence, &sequence::Held) -> bool, now: Instant) {
-        let setting = self.setting();
+    /// Gives their turns to the posts that have waited enough, and to those that follow them. `is_over` also gets the time since
+    /// which lines before the post would be missed.
+    fn release(&mut self, is_over: &dyn Fn(&Sequence, &Held, Timestamp) -> bool, now: Instant) {
+        let (setting, listening) = (self.setting(), &self.listening);
+        let is_over =
+            &|sequence: &Sequence, held: &Held| is_over(sequence, held, listening.start_for(&held.post));
         let mut waiting: Vec<_> =
             self.sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
         // By time, so that a conversation reads as it went.
@@ -271,6 +264,14 @@ impl Order {
         self.bytes -= sequence.bytes;
         while sequence.release(&|_, _| true, setting, now, &mut self.ready) {}
         // Its earlier lines must not count as missing when it speaks again.
-        self.start = self.start.max(sequence.latest.min(time));
+        self.listening.start = self.listening.start.max(sequence.latest.min(time));
+    }
+}
+
+impl Listening {
+    /// Since when the lines before a post would be missed. What a reader would be told as a gap is, whenever it was said.
+    fn start_for(&self, post: &Post) -> Timestamp {
+        let is_missed = |cursor: &Cursor| cursor.missing(author_of(&post.author), post.place) > 0;
+        if self.resumed.iter().any(is_missed) { Timestamp::default() } else { self.start }
     }
 }

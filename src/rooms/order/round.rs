@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use crate::limits;
+use super::sequence::{Held, Sequence};
+use crate::{limits, rooms::clock::Timestamp};
 
 /// Whom this node can ask.
 pub(crate) struct Neighbours {
@@ -23,6 +24,14 @@ pub(super) struct Round {
     pub(super) is_early: bool,
     pending: Vec<PeerId>,
     answered: Vec<PeerId>,
+}
+
+/// How far a round has come.
+#[derive(Clone, Copy)]
+pub(super) struct State {
+    pub(super) has_ended: bool,
+    /// It has lasted long enough for posts before which nothing is known to be missing.
+    pub(super) ends_beginnings: bool,
 }
 
 impl Neighbours {
@@ -51,17 +60,32 @@ impl Round {
         self.pending.retain(|other| other != peer);
     }
 
-    pub(super) fn has_answered(&self, peer: &PeerId) -> bool {
-        self.answered.contains(peer)
-    }
-
-    /// Whether it has ended, and whether it has lasted long enough for beginnings.
-    pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> (bool, bool) {
+    pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> State {
         let is_silent_for = |time| !neighbours.is_exchanging && now >= self.active + time;
         let has_ended = !self.pending.iter().any(|peer| neighbours.peers.contains(peer))
             || is_silent_for(limits::ORDER_SILENCE)
             || now >= self.began + limits::ORDER_PATIENCE_MOST;
         let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
-        (has_ended, has_one_answer || is_silent_for(limits::ORDER_SETTLE))
+        State { has_ended, ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE) }
+    }
+
+    /// Whether the first post of a sequence has waited enough. `start`: since when lines before it would be missed.
+    pub(super) fn ends_wait(
+        &self,
+        state: State,
+        sequence: &Sequence,
+        first: &Held,
+        start: Timestamp,
+        now: Instant,
+    ) -> bool {
+        let has_waited = |patience| now >= sequence.waits_since + patience;
+        let is_given_up = self.answered.contains(&sequence.author)
+            || match sequence.is_gap(first, start) {
+                true if self.has_hope => has_waited(limits::ORDER_PATIENCE_MOST),
+                true => has_waited(limits::ORDER_PATIENCE),
+                false => !self.is_early || has_waited(limits::ORDER_PATIENCE),
+            };
+        sequence.is_asked_for(self.began)
+            && (state.has_ended && is_given_up || state.ends_beginnings && !sequence.is_hole(first, start))
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Instant};
 
 use libp2p::PeerId;
 
-use super::Progress;
+use super::{Listening, Progress};
 use crate::{
     limits,
     rooms::{
@@ -199,12 +199,12 @@ impl Sequence {
     /// If neighbours are to be asked: from which time on, and whether that is for a gap.
     pub(super) fn question(
         &self,
-        start: Timestamp,
+        listening: &Listening,
         is_settled: bool,
         now: Instant,
     ) -> Option<(Timestamp, bool)> {
         let first = self.held.front().filter(|_| now >= self.waits_since + limits::ORDER_TICK)?;
-        let is_gap = self.is_gap(first, start);
+        let is_gap = self.is_gap(first, listening.start_for(&first.post));
         // An announcement can wait for the comparison with a new neighbour, which comes anyway.
         let is_urgent = is_gap
             || is_settled

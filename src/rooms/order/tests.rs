@@ -126,6 +126,38 @@ fn without_the_author_a_hole_is_waited_for_and_longer_while_the_node_is_alone() 
 }
 
 #[test]
+fn lines_from_before_the_start_are_waited_for_while_a_neighbour_still_fetches() {
+    let mut test = Test::new();
+    test.say(START - 9, &[1]);
+    test.wait(limits::ORDER_PACE);
+    test.say(START - 9, &[3]);
+    test.answer(false);
+    test.wait(limits::ORDER_PACE);
+    test.order.on_fetching();
+    test.answer(false);
+    test.say(START - 9, &[2]);
+    assert_eq!(test.turns(), "1 2 3");
+}
+
+#[test]
+fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
+    let mut test = Test::settled();
+    let (mut cursor, time) = (Cursor::default(), Timestamp::from_ms(START - 9));
+    let next = Place { run: time.bits(), number: 1 };
+    cursor.advance(crate::rooms::cursor::Position { author: author_of(&test.author), time, next }, time);
+    test.order.on_resumed(cursor);
+    test.say(START - 9, &[2]);
+    test.now += limits::ORDER_TICK;
+    let neighbours = Neighbours { peers: vec![test.author, test.other], is_exchanging: false };
+    assert_eq!(test.order.poll(&neighbours, test.now).map(|question| question.needed), Some(time.previous()));
+    test.asked = Some(test.now);
+    test.answer(false);
+    assert_eq!(test.turns(), "");
+    test.say(START - 9, &[0, 1]);
+    assert_eq!(test.turns(), "0 1 2");
+}
+
+#[test]
 fn a_hole_outlasts_neighbours_that_are_busy_or_still_fetching() {
     let mut test = Test::settled();
     test.say(START + 1, &[0, 2]);

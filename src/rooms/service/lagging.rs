@@ -35,8 +35,10 @@ enum State {
     Stalled,
     /// It may lack lines of this node before this number.
     Behind(u32),
-    /// It has told its readers of a gap that ends at this number.
-    Lost(u32),
+    /// It has passed them all. The latest gap that it has told its readers ends at this number, or it is 0.
+    Passed {
+        gap_end: u32,
+    },
 }
 
 /// A client that waits until the neighbours have its lines.
@@ -56,7 +58,7 @@ impl Rooms {
             let before = state.lagging.iter().position(|other| other.peer == peer);
             let evicted = before.or((state.lagging.len() >= limits::LAGGING).then_some(0));
             let before = evicted.map(|at| state.lagging.remove(at)).filter(|other| other.peer == peer);
-            let is_open = |other: &Lagging| !matches!(other.state, State::Lost(_));
+            let is_open = |other: &Lagging| !matches!(other.state, State::Passed { .. });
             let from = before.filter(is_open).map_or(from, |before| before.from);
             state.lagging.push(Lagging { peer, from, state: State::Stalled, active: self.now, passed: 0 });
         }
@@ -74,7 +76,7 @@ impl Rooms {
         }
         let is_done = if ended.window.terms.is_some() { passed >= until } else { !ended.has_pushed };
         if is_done && ended.result.is_ok() && ended.sweep.is_some() {
-            lagging.state = State::Lost(progress.gap_end);
+            lagging.state = State::Passed { gap_end: progress.gap_end };
         }
     }
 
@@ -138,8 +140,8 @@ impl Rooms {
         let Some(state) = self.joined.get(room) else { return verdict };
         for lagging in &state.lagging {
             let why = match lagging.state {
-                State::Behind(end) | State::Lost(end) if end <= *first => continue,
-                State::Lost(_) => "the history no longer had them; raise --keep-bytes",
+                State::Behind(end) | State::Passed { gap_end: end } if end <= *first => continue,
+                State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
                 _ if is_late || self.now >= lagging.active + limits::CONFIRM_PATIENCE => {
                     "it stands still or is far behind, and fetches them later if a member still has them"
                 }
