@@ -21,12 +21,14 @@ pub(super) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, Confi
     Ok(Keep { age, bytes })
 }
 
-/// A share of the machine's memory, or of the lowest limit of this process's control groups, in whole MiB. `read` returns a
-/// file of the system, or nothing.
+/// A share of the machine's memory, or of the lowest limit of this process or its control groups, in whole MiB. `read` returns
+/// a file of the system, or nothing.
 fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
     let number = |word: Option<&str>| word?.trim().parse::<u64>().ok();
     let total = number(files::system_field(&read("/proc/meminfo"), "MemTotal:"));
-    let mut memory = total.unwrap_or(0).saturating_mul(1024);
+    // OpenWrt's service is limited in this way.
+    let data = number(files::system_field(&read("/proc/self/limits"), "Max data size"));
+    let mut memory = total.unwrap_or(0).saturating_mul(1024).min(data.unwrap_or(u64::MAX));
     for line in read("/proc/self/cgroup").lines() {
         // Version 2 names no controller.
         let (root, name, group) = match (line.split_once("::"), line.split_once(":memory:")) {
@@ -81,6 +83,14 @@ mod tests {
             assert_eq!(default_mib(total, &[]), expected);
         }
         assert_eq!(default_mib(4096, &[("/proc/meminfo", "")]), 4);
+    }
+
+    #[test]
+    fn the_limit_of_the_process_counts() {
+        for (limit, expected) in [("67108864", 4), ("1073741824", 32), ("unlimited", 128)] {
+            let limits = format!("Max file size  1  1  bytes\nMax data size  {limit}  unlimited  bytes\n");
+            assert_eq!(default_mib(4096, &[("/proc/self/limits", &limits)]), expected);
+        }
     }
 
     #[test]

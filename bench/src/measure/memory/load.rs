@@ -194,6 +194,10 @@ fn start(
         let (name, key) = (format!("node {number}"), Key::Seed(number as u64 + 1));
         let setup = Setup { carrier: Carrier::Tcp, key, bootstrap: &addrs, scratch };
         let mut command = program.command(&name, &setup)?;
+        // Growth is measured with a router's history. The small machine has to find that by itself.
+        if plan.small.is_none() && matches!(program.kind, Kind::Warren(_)) {
+            command.args(["--keep-bytes", "4M"]);
+        }
         if let (0, Some(small)) = (number, &plan.small) {
             if plan.is_watched(program) {
                 command.arg("--control").arg(control);
