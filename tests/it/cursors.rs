@@ -272,6 +272,21 @@ fn what_did_not_arrive_has_its_own_exit_code() {
 }
 
 #[test]
+fn a_publisher_is_told_of_a_member_that_stands_still_and_that_catches_up() {
+    let mut ada = Home::new("ada", &[]);
+    let (bob, _eve) = (Home::beside(&mut ada, "bob", &[]), Home::beside(&mut ada, "eve", &[]));
+    let cursor = bob.cursor();
+    bob.node.program.signal(Signal::STOP);
+    let mut publish = Program::start("pub", &ada.dir, &["pub", "lobby"]);
+    publish.write(lines(0..300, 10_000));
+    publish.close_input();
+    let code = publish.ends_within(2 * PATIENCE);
+    bob.node.program.signal(Signal::CONT);
+    assert!(code == Some(4) && publish.log().contains(&bob.node.peer), "{code:?}: {}", publish.log());
+    assert_run(&take(&mut bob.sub(&["--cursor", &cursor]), 300), 0..300);
+}
+
+#[test]
 fn a_node_of_0_2_still_serves_what_it_can() {
     let (dir, other) = (Dir::new(), Dir::new());
     let control = stand_in(&dir, "follow", "bad_command");
