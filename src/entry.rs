@@ -68,13 +68,16 @@ static SUBCOMMANDS: [(Grammar, Run); 14] = [
 pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> ExitCode {
     let split = cli::split(args);
     let words: Vec<&str> = split.iter().map(String::as_str).collect();
+    let is_version = |word: &&str| matches!(*word, "-V" | "--version");
+    let version = || concat!("warren ", env!("CARGO_PKG_VERSION"), "\n").into();
     let text = match words[..] {
-        ["-V" | "--version", ..] => concat!("warren ", env!("CARGO_PKG_VERSION"), "\n").into(),
+        [_, ..] if words.iter().all(is_version) => version(),
         // Only the scripts for shells ask this.
         ["completions", "--after", ..] if features::COMPLETIONS.is_built => {
             cli::proposals(WARREN, &args[2.min(args.len())..])
         }
         _ => match WARREN.parse(&words) {
+            Ok(_) if words.first().is_some_and(is_version) => version(),
             Ok(given) => return end(run(&given, &Process { trim, ssh, spawn })),
             Err(Exit::Help(text)) => text,
             Err(Exit::Usage(message)) => return usage(&message),

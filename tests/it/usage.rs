@@ -87,6 +87,7 @@ fn an_invalid_argument_is_quoted_with_a_remedy() {
         (&[], &["subcommand", "--help"]),
         (&["dance"], &["dance", "--help"]),
         (&["--frobnicate"], &["--frobnicate", "--help"]),
+        (&["--version", "--frobnicate"], &["--frobnicate", "--help"]),
         (&["run", "--frobnicate"], &["--frobnicate", "run --help"]),
         (&["run", "extra"], &["extra", "run --help"]),
         (&["run", "-x"], &["-x", "run --help"]),
