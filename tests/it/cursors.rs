@@ -160,6 +160,16 @@ fn lines_that_are_not_wanted_move_the_cursor() {
 }
 
 #[test]
+fn a_link_to_a_cursor_moves_that_cursor() {
+    let ada = Home::new("ada", &[]);
+    let (cursor, link) = (ada.cursor(), ada.dir.path("link"));
+    std::os::unix::fs::symlink(&cursor, &link).expect("a link");
+    ada.publish(0..3, 1);
+    let read = [&link, &cursor, &link].map(|path| ada.read(&["--cursor", path, "-n", "1"]).stdout);
+    assert_eq!(read, ["0\n", "1\n", "2\n"]);
+}
+
+#[test]
 fn a_cursor_outlasts_its_node() {
     let mut ada = Home::new("ada", &[]);
     let Home { dir, mut node } = Home::beside(&mut ada, "bob", &[]);

@@ -37,6 +37,9 @@ impl CursorFile {
     /// Returns the file, and its cursor unless it was missing or empty.
     pub(super) fn open(path: String, room: &Room) -> Result<(Self, Option<Cursor>), CtlError> {
         let file = open_locked(&path).map_err(|e| failure(&path, &e))?;
+        // The file is replaced from time to time, and a link to it must stay one.
+        let real = fs::canonicalize(&path).ok().and_then(|real| real.into_os_string().into_string().ok());
+        let path = real.unwrap_or(path);
         let mut this =
             CursorFile { path, file, head: format!("warren cursor 1 {room}\n"), words: String::new() };
         let cursor = this.read().map_err(|e| failure(&this.path, &e))?;
