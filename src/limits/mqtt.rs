@@ -99,6 +99,9 @@ pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
 /// Bytes of retained messages that a connection may have added if it is to use the last quarter of their budget.
 pub const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
 
+/// Or this part of the budget, if that is more: in a large budget each value costs more.
+pub(crate) const MQTT_RETAINED_MODEST_SHARE: usize = 32;
+
 /// The least time between two warnings about clients. Those in between have the level info.
 pub const MQTT_REPORT: Duration = Duration::from_secs(10);
 

@@ -54,7 +54,8 @@ impl Retained {
         let before = self.find(&message.topic).map_or(0, |at| self.cost(&self.entries[at].message));
         let after = self.cost(message);
         let total = (*added + after).saturating_sub(before);
-        let most = match total <= limits::MQTT_RETAINED_MODEST_BYTES {
+        let modest = limits::MQTT_RETAINED_MODEST_BYTES.max(self.budget / limits::MQTT_RETAINED_MODEST_SHARE);
+        let most = match total <= modest {
             true => self.budget,
             // Values can still grow when new topics are refused.
             false if before > 0 => self.budget / 8 * 7,

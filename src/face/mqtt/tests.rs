@@ -232,6 +232,22 @@ fn expired_values_make_way_and_a_refused_update_leaves_no_old_value() {
     assert_eq!(talk(broker, client, &subscribe("#")), Ok(vec![0x90, 3, 0, 1, 1]));
 }
 
+#[test]
+fn a_flood_of_retained_topics_leaves_room_for_a_sensor_in_any_budget() {
+    for budget in [256 << 10, 16 << 20] {
+        let broker = &mut Broker::new(Vec::new(), budget, 1);
+        broker.room = RoomState::Open;
+        let flood = &mut connect(broker, &[hello("flood")]);
+        for number in 0..limits::RETAINED_SUBJECTS {
+            talk(broker, flood, &publish(RETAIN, &format!("junk/{number}"), b"x")).expect("taken");
+            store(broker, 1);
+        }
+        let value = publish(RETAIN, "t", b"21");
+        let sensor = &mut connect(broker, &[hello("sensor"), value.clone()]);
+        assert!(talk(broker, sensor, &subscribe("t")).is_ok_and(|got| got.ends_with(&value)), "{budget}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 

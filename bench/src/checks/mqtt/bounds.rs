@@ -14,7 +14,7 @@ use super::{Bench, ROOM, client};
 
 const SLEEPERS: usize = 200;
 
-/// Twenty minutes of ten sensors, without the pauses: more than twice what a room remembers.
+/// Twenty minutes of ten sensors, without the pauses: more than a router remembers.
 const READINGS: usize = 12_000;
 
 pub(super) fn run(bench: &Bench<'_>) -> Result<()> {
