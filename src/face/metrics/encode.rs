@@ -33,8 +33,14 @@ pub(super) fn encode(
     Ok(text)
 }
 
-#[derive(Debug)]
 struct MetricSource<T>(T);
+
+/// A collector must have one. The derived one would link that of all that a snapshot holds.
+impl<T> std::fmt::Debug for MetricSource<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> Result {
+        f.write_str("MetricSource")
+    }
+}
 
 /// Writes metrics, one after the other.
 struct Encoder<'a>(DescriptorEncoder<'a>);
