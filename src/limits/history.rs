@@ -154,6 +154,9 @@ pub const HISTORY_PACE_ALL: Duration = Duration::from_secs(2);
 /// For so long an exchange counts in the share of its network.
 pub const HISTORY_PACE_PER_OWNER: Duration = Duration::from_secs(10);
 
+/// Peers whose next exchange does not count in that share, since it goes on where a full window has ended.
+pub(crate) const HISTORY_SWEEPS: usize = 16;
+
 const _: () = assert!(HISTORY_MESSAGE_BYTES < 1 << 21);
 const _: () = assert!(HISTORY_STEP_BYTES > ENVELOPE_BYTES && HISTORY_RANGE_BYTES >= 4096);
 const _: () = assert!(HISTORY_SYNC_BYTES / HISTORY_STEP_BYTES < HISTORY_STEPS / 2);

@@ -3,12 +3,14 @@
 
 #[cfg(test)]
 mod in_memory;
+mod rates;
 
 use std::{io, time::Instant};
 
 use libp2p::{PeerId, Stream, StreamProtocol};
 use smol::future;
 
+use self::rates::SyncRates;
 pub use super::{
     exchange::{Ended, Offer},
     schedule::delay,
@@ -19,24 +21,14 @@ use super::{
     sync::Hello,
 };
 use crate::{
-    discovery::scope::Prefix,
-    flat::FlatMap,
     limits,
     protocols::{Caller, Protocol, StreamEvent, Streams},
-    rate_limit::{self, Bucket, Rate},
     rooms::Room,
     timeout::io_timeout,
 };
 
 /// Peers that offer it remember their rooms.
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/history/1.0.0");
-
-/// Of the exchanges that one peer begins.
-const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: limits::HISTORY_PACE };
-
-/// Of those that the peers of one network begin, and all peers.
-const OWNER: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
-const ALL: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
 
 /// Exchanges with neighbours.
 pub struct Exchanges {
@@ -48,14 +40,6 @@ pub struct Exchanges {
     /// See [`Self::stay_in_memory`].
     #[cfg(test)]
     held: Option<Vec<in_memory::Begun>>,
-}
-
-/// How many exchanges peers may begin: each costs this node some milliseconds, and a slot for a while.
-#[derive(Default)]
-struct SyncRates {
-    peers: FlatMap<PeerId, Bucket>,
-    owners: FlatMap<Prefix, Bucket>,
-    all: Option<Bucket>,
 }
 
 /// The result of a task.
@@ -185,6 +169,7 @@ impl Exchanges {
                 let (room, offer) = offer(&peer, &topic, &hello.proof)?;
                 let displaced = ExchangeResult::Ended(Ended::new(peer, room.clone(), None, now));
                 let mut ended = self.schedule.answer(room, peer, now)?;
+                self.paces.on_served(peer, &offer.own.window);
                 let respond = async move {
                     let exchange = respond(stream, &hello, offer, &mut ended);
                     ended.result = io_timeout(limits::HISTORY_TIMEOUT, exchange).await;
@@ -196,25 +181,5 @@ impl Exchanges {
             StreamEvent::Done(ExchangeResult::Nothing) => {}
         }
         None
-    }
-}
-
-impl SyncRates {
-    /// Whether a peer may begin an exchange.
-    fn admit(&mut self, caller: Caller, now: Instant) -> bool {
-        let Some(peer) = PEER.take(self.peers.get(&caller.peer).copied(), now) else { return false };
-        rate_limit::store(&mut self.peers, limits::CONNECTIONS as usize, caller.peer, peer);
-        // Peers in this machine's own networks are exempt.
-        let Some(owner) = caller.origin.map(Prefix::of_owner) else { return true };
-        let of_owner = self.owners.get(&owner).copied();
-        if !rate_limit::has_share((&OWNER, of_owner), (&ALL, self.all), now) {
-            return false;
-        }
-        let (Some(used), Some(all)) = (OWNER.take(of_owner, now), ALL.take(self.all, now)) else {
-            return false;
-        };
-        self.all = Some(all);
-        rate_limit::store(&mut self.owners, limits::CONNECTIONS as usize, owner, used);
-        true
     }
 }

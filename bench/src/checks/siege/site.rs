@@ -142,5 +142,5 @@ impl<'a> Site<'a> {
 /// Becomes the program in `$0`. See sched(7) on autogroups, which not every kernel has.
 const APART: &str = r#"{ echo 5 >/proc/self/autogroup; } 2>/dev/null; exec "$0" "$@""#;
 
-/// There is no local network, and no other address family.
-const QUIET: [&str; 3] = ["--no-mdns", "--no-portmap", "--no-ipv6"];
+/// There is no local network, and no other address family. The aims for memory are those of a router.
+const QUIET: [&str; 5] = ["--no-mdns", "--no-portmap", "--no-ipv6", "--keep-bytes", "4M"];
