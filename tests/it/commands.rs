@@ -35,3 +35,41 @@ fn whois_names_a_peer_in_each_spelling() {
     ada.program.write("{\"slash\":\"/whois bob\"}\n");
     assert_eq!(ada.wait("the words", |event| event.has("shown")).text("shown"), format!("{} bob", bob.peer));
 }
+
+#[test]
+fn the_library_of_0_2_writes_commands_as_it_reads_them() {
+    for line in [
+        r#"{"cmd":"send","id":7,"room":"den","kind":"action","text":"a \"b\"\nü"}"#,
+        r#"{"cmd":"send","id":7,"subject":"a/b","bytes":"/wA=","retain":true}"#,
+        r#"{"cmd":"history","id":7,"limit":3,"before":9,"subject":"+/temp","retained":true}"#,
+        r#"{"cmd":"invite","id":7,"room":"den","role":"owner"}"#,
+        r#"{"cmd":"listen","id":7,"own":true}"#,
+        r#"{"cmd":"unmute","id":7,"nick":"ada"}"#,
+        r#"{"cmd":"quit","id":7}"#,
+    ] {
+        let parsed = warren::face::json::parse(line).expect(line);
+        assert_eq!(warren::face::json::command(&parsed.command, 7), line);
+    }
+}
+
+#[test]
+fn the_library_of_0_2_gives_the_commands_of_ctl() {
+    use warren::{
+        cli::{self, Subcommand},
+        face::ctl::{self, CtlError},
+    };
+
+    let (mut ada, path) = steered("ada", &[]);
+    let run = |words: &[&str]| {
+        let words = [&["ctl", "--control", &path], words].concat();
+        match cli::parse(&words.into_iter().map(String::from).collect::<Vec<_>>()).expect("valid").command {
+            Some(Subcommand::Ctl(args)) => ctl::run(args.0),
+            other => panic!("{other:?}"),
+        }
+    };
+    run(&["join", "--json", "--", "-den"]).expect("it joins");
+    assert_eq!(ada.done("whoami", &[]).texts("rooms"), ["lobby", "-den"]);
+    assert!(matches!(run(&["leave", "a b"]), Err(CtlError::Name(_))));
+    assert!(matches!(run(&["history", "--count", "x"]), Err(CtlError::Number { option: "count", .. })));
+    assert!(matches!(run(&["send", "--room", "attic", "hi"]), Err(CtlError::Refused(_))));
+}
