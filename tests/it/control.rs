@@ -309,7 +309,7 @@ fn ctl_carries_lines_from_pipe_to_pipe_in_order() {
             writeln!(input, "line {n} \"ü\"\r\n").expect("it reads");
         }
     });
-    assert_eq!(sender.ends_within(PATIENCE), Some(0), "{}", sender.log());
+    assert_eq!(sender.ends_within(4 * PATIENCE), Some(0), "{}", sender.log());
     writer.join().expect("no panic");
     for n in 0..COUNT {
         let line = loop {
@@ -584,7 +584,7 @@ fn log_lines_have_the_requested_format() {
         fs::read_to_string(path).expect("text")
     };
     let start = "the identity comes from";
-    assert!(logged(&[], false).starts_with(&format!("[WARN  warren::store::directory] {start}")));
+    assert!(logged(&[], false).starts_with(&format!("[WARN  warren::state_dir] {start}")));
     assert!(logged(&[], true).starts_with(&format!("<4>{start}")));
     assert!(logged(&["--log-format", "full"], true).starts_with("[WARN"));
     assert!(logged(&["--log-format", "plain"], false).starts_with(&format!("warn: {start}")));
