@@ -41,6 +41,7 @@ pub(crate) const ORDER_PACE: Duration = HISTORY_PACE;
 pub(crate) const ORDER_SETTLE: Duration = Duration::from_secs(4);
 
 /// How long a hole is waited for, unless its author has answered: a neighbour may yet get the messages from its own neighbours.
+/// Then they are asked once more.
 pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);
 
 /// The same if a neighbour that was asked does not answer. After an outage it is busy with its own recovery, and refuses.

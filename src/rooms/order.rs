@@ -185,6 +185,18 @@ impl Order {
         }
     }
 
+    /// A neighbour has said what [`Self::awaits_neighbour`] says here.
+    pub(crate) fn on_passed_on(&mut self) {
+        if let Some(round) = &mut self.round {
+            round.is_passed_on = true;
+        }
+    }
+
+    /// Whether messages wait for earlier ones of an author that this node can ask.
+    pub(crate) fn awaits_neighbour(&self, is_neighbour: &dyn Fn(&PeerId) -> bool) -> bool {
+        self.sequences.values().any(|sequence| sequence.is_waiting() && is_neighbour(&sequence.author))
+    }
+
     /// When [`Self::poll`] has something to do.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.due

@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! Hello::window = from, until, needed, budget, bytes, flags, run, next << 32 | gap_end       8 bytes each, big-endian
-//! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages, halvings << 8
+//! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
+//!                 8 it waits for messages of a neighbour, halvings << 8
 //! ```
 
 use crate::{
@@ -29,6 +30,8 @@ pub(crate) struct Window {
     pub(crate) only_fetches: bool,
     /// What the side lacks may yet reach it.
     pub(crate) is_fetching: bool,
+    /// The side waits for messages of one of its neighbours, which may be too busy to answer.
+    pub(crate) awaits_neighbour: bool,
     /// How far the side has come in the other one's messages.
     pub(crate) progress: Progress,
 }
@@ -61,6 +64,7 @@ impl Window {
         let flags = u64::from(is_keeper)
             | u64::from(self.is_fetching) << 1
             | u64::from(self.only_fetches) << 2
+            | u64::from(self.awaits_neighbour) << 3
             | u64::from(self.halvings) << 8;
         let (from, until, needed) = (self.from.bits(), self.until.bits(), self.needed.bits());
         let numbers = u64::from(next.number) << 32 | u64::from(gap_end);
@@ -85,6 +89,7 @@ impl Window {
             halvings: ((flags >> 8) as u8).min(limits::HISTORY_HALVINGS),
             only_fetches: flags & 4 != 0,
             is_fetching: flags & 2 != 0,
+            awaits_neighbour: flags & 8 != 0,
             progress: Progress {
                 next: Place { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,

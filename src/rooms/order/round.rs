@@ -22,6 +22,9 @@ pub(super) struct Round {
     pub(super) has_hope: bool,
     /// A neighbour has answered before it had all itself.
     pub(super) is_early: bool,
+    /// A neighbour waits for messages of an author that it can ask itself.
+    pub(super) is_passed_on: bool,
+    asked: Vec<PeerId>,
     pending: Vec<PeerId>,
     answered: Vec<PeerId>,
 }
@@ -50,7 +53,16 @@ impl Neighbours {
 
 impl Round {
     pub(super) fn new(pending: Vec<PeerId>, now: Instant) -> Self {
-        Round { began: now, active: now, has_hope: false, is_early: false, pending, answered: Vec::new() }
+        Round {
+            began: now,
+            active: now,
+            has_hope: false,
+            is_early: false,
+            is_passed_on: false,
+            asked: pending.clone(),
+            pending,
+            answered: Vec::new(),
+        }
     }
 
     pub(super) fn on_answer(&mut self, peer: &PeerId, is_answer: bool) {
@@ -79,10 +91,13 @@ impl Round {
         now: Instant,
     ) -> bool {
         let has_waited = |patience| now >= sequence.waits_since + patience;
+        // Those that have asked the author must not keep each other waiting.
+        let has_hope = self.has_hope || self.is_passed_on && !self.asked.contains(&sequence.author);
         let is_given_up = self.answered.contains(&sequence.author)
             || match sequence.is_gap(first, start) {
-                true if self.has_hope => has_waited(limits::ORDER_PATIENCE_MOST),
-                true => has_waited(limits::ORDER_PATIENCE),
+                true if has_hope => has_waited(limits::ORDER_PATIENCE_MOST),
+                // The first answers of a long round are out of date by its end.
+                true => self.began >= sequence.waits_since + limits::ORDER_PATIENCE,
                 false => !self.is_early || has_waited(limits::ORDER_PATIENCE),
             };
         sequence.is_asked_for(self.began)

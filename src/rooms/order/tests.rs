@@ -19,6 +19,8 @@ struct Test {
     author: PeerId,
     other: PeerId,
     is_alone: bool,
+    /// The author is no neighbour.
+    is_far: bool,
     /// When the latest round began.
     asked: Option<Instant>,
 }
@@ -32,6 +34,7 @@ impl Test {
             author,
             other,
             is_alone: false,
+            is_far: false,
             asked: None,
         }
     }
@@ -63,7 +66,8 @@ impl Test {
         let end = self.now + time;
         while let Some(due) = self.order.next_timeout().filter(|due| *due <= end) {
             self.now = self.now.max(due);
-            let peers = if self.is_alone { Vec::new() } else { vec![self.author, self.other] };
+            let skipped = if self.is_alone { 2 } else { usize::from(self.is_far) };
+            let peers = [self.author, self.other][skipped..].to_vec();
             if self.order.poll(&Neighbours { peers, is_exchanging: false }, self.now).is_some() {
                 self.asked = Some(self.now);
             }
@@ -156,6 +160,32 @@ fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     assert_eq!(test.turns(), "");
     test.say(START - 9, &[0, 1]);
     assert_eq!(test.turns(), "0 1 2");
+}
+
+#[test]
+fn neighbours_are_asked_again_after_a_round_that_a_busy_author_has_made_long() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0, 2]);
+    test.wait(2 * limits::ORDER_PATIENCE);
+    test.answer(false);
+    assert_eq!(test.turns(), "0");
+    test.answer(false);
+    assert_eq!(test.turns(), "gap:1 2");
+}
+
+#[test]
+fn a_hole_of_a_far_author_is_waited_for_while_a_neighbour_asks_it() {
+    for (is_far, expected) in [(true, "0"), (false, "0 gap:1 2")] {
+        let mut test = Test { is_far, ..Test::settled() };
+        test.say(START + 1, &[0, 2]);
+        assert!(test.order.awaits_neighbour(&|peer| *peer == test.author));
+        test.wait(2 * limits::ORDER_PATIENCE);
+        test.answer(false);
+        test.wait(limits::ORDER_PACE);
+        test.order.on_passed_on();
+        test.answer(false);
+        assert_eq!(test.turns(), expected);
+    }
 }
 
 #[test]

@@ -125,6 +125,7 @@ impl Rooms {
         let has_last =
             state.has_history && !self.privacy.is_kept(room) && window.from == Timestamp::default();
         window.is_fetching = self.memory.exchanges.schedule.is_fetching(room);
+        window.awaits_neighbour = state.order.awaits_neighbour(&|author| state.members.is_neighbour(author));
         window.progress = state.order.progress(peer);
         Some(Offer {
             topic: self.privacy.topic(room)?,
@@ -208,6 +209,9 @@ impl Rooms {
         if is_last && ended.sweep.is_some() {
             if ended.window.is_fetching {
                 state.order.on_fetching();
+            }
+            if ended.window.awaits_neighbour {
+                state.order.on_passed_on();
             }
             state.order.on_answer(peer, ended.began, is_complete, now);
         }
