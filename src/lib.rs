@@ -97,7 +97,8 @@
 //! # State
 //!
 //! By default a node writes no file, so it has a new [`PeerId`] at each start, and forgets its private rooms. With
-//! [`state_dir`](Builder::state_dir) it keeps both:
+//! [`state_dir`](Builder::state_dir) it keeps both. Messages outlast a restart only at other members, or in a
+//! [`history_dir`](Builder::history_dir).
 //!
 //! ```no_run
 //! # async fn example(invitation: &str) -> warren::Result<()> {

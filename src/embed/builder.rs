@@ -13,7 +13,7 @@ use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::E
 use crate::{
     cli::current::NodeOptions,
     config::current::{Config, IdentitySource},
-    features, identity, limits,
+    features, files, identity, limits,
     node::Node,
     on_thread,
     transport::egress,
@@ -59,7 +59,8 @@ impl Builder {
     ///
     /// It has the format of the program's `--state-dir`, and the same lock: while another node uses the directory,
     /// [`spawn`](Self::spawn) fails with [`ErrorKind::InUse`]. After a restart, [join](Warren::join) your rooms again
-    /// by their names.
+    /// by their names. Without mDNS or a bootstrap peer, two nodes that both restart meet again only if one
+    /// [listens](Self::listen) at a fixed port.
     pub fn state_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.state_dir = Some(dir.into());
         self
@@ -147,7 +148,7 @@ impl Builder {
     ///
     /// # Errors
     /// [`Invalid`](ErrorKind::Invalid) for a setting, [`InUse`](ErrorKind::InUse) or [`Storage`](ErrorKind::Storage) for
-    /// the state directory, and [`Network`](ErrorKind::Network) for an address of [`listen`](Self::listen).
+    /// a directory, and [`Network`](ErrorKind::Network) for an address of [`listen`](Self::listen).
     pub async fn spawn(self) -> Result<Warren> {
         let (started, start) = async_channel::bounded(1);
         let run = move || {
@@ -173,6 +174,16 @@ impl Builder {
 
     fn start(self, ending: Ending) -> Result<(Host, Box<Node>, Warren)> {
         let mut config = self.config()?;
+        if let Some(dir) = &self.history_dir {
+            // The program only warns, since it has a terminal or a log.
+            files::make_private_dir(dir).map_err(|why| {
+                let dir = dir.display();
+                Error::new(
+                    ErrorKind::Storage,
+                    format!("history_dir '{dir}' cannot be used: {why}; give another"),
+                )
+            })?;
+        }
         on_thread::start_reactor().map_err(no_thread)?;
         let host = match self.state_dir {
             Some(_) => Host::open(&mut config, limits::KEY_LOCK)?,

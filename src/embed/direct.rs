@@ -122,7 +122,8 @@ impl fmt::Debug for Inbox {
 }
 
 impl Receipt {
-    /// Waits until the peer, or its mailbox, has stored the message. That takes as long as both are away.
+    /// Waits until the peer, or its mailbox, has stored the message. That takes as long as both are away, or as the peer
+    /// takes none from this node, which an [`Event::Warning`](crate::Event::Warning) tells.
     ///
     /// # Errors
     /// [`Undelivered`](ErrorKind::Undelivered) if the message has made way in a full outbox, or if the node no longer

@@ -55,7 +55,8 @@ impl Room {
 
     /// Sends data to all members.
     ///
-    /// A subject has levels with a slash between them, as `cellar/temp`: up to 256 bytes without `+` and `#`.
+    /// A subject has levels with a slash between them, as `cellar/temp`: up to 256 bytes without `+` and `#`. Subject and
+    /// payload together may have 16 KiB.
     ///
     /// It returns when the message is on its way. Until then it waits for a first member, and for slow ones, so a loop
     /// cannot flood the room. If you drop the future, the message may or may not be sent.

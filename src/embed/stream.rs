@@ -34,7 +34,8 @@ use crate::{
 /// while the node runs. Before a [shutdown](Warren::shutdown), wait for the peer's answer.
 ///
 /// It implements [`AsyncRead`] and [`AsyncWrite`] of `futures`, also through `&Stream`, so that one task can read while
-/// another writes. The usual methods need no import. Where tokio's traits are required, wrap it with `tokio_util::compat`.
+/// another writes, with `futures::AsyncReadExt` and `AsyncWriteExt`. Otherwise the usual methods need no import. Where tokio's
+/// traits are required, wrap it with `tokio_util::compat`.
 pub struct Stream {
     /// Keeps the node running.
     _node: Warren,

@@ -37,6 +37,11 @@ use crate::{
 /// }
 /// # Ok(()) }
 /// ```
+///
+/// **One loss has no gap.** A node counts its messages anew after a restart. Its last ones from before are lost silently if no
+/// reachable member has them when it publishes again. A [`history_dir`](crate::Builder::history_dir) makes that unlikely.
+///
+/// A node that was removed from a private room gets no more messages, but its subscriptions do not end.
 #[must_use = "dropping a subscription ends it"]
 pub struct Subscription {
     /// Keeps the node running.
@@ -65,7 +70,7 @@ pub enum Start {
 }
 
 /// How far a subscription has read, from [`Subscription::cursor`]. It holds after a restart, and at any member of the room.
-/// Store it as text, with `to_string` and `parse`.
+/// Store it as text, with `to_string` and `parse`. It does not name its room or pattern, so keep one for each subscription.
 #[derive(Clone)]
 pub struct Cursor(cursor::Cursor);
 

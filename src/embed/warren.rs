@@ -62,7 +62,10 @@ impl Warren {
     ///
     /// A name has 1 to 64 bytes and no white space. **It leads to a public room, which anybody can read**, unless this
     /// node has the key of a private room of that name: because it has joined that by an invitation or created it, now or
-    /// earlier with the same [state directory](Builder::state_dir). [`Room::is_private`] tells which it is.
+    /// earlier with the same [state directory](Builder::state_dir). [`Room::is_private`] tells which it is. Check that
+    /// after an invitation, too: one that is cut off behind the room's name is that of a public room.
+    ///
+    /// Only members know that an invitation was revoked, so you learn it later, from [`Room::publish`].
     ///
     /// # Errors
     /// [`Invalid`](crate::ErrorKind::Invalid), [`Denied`](crate::ErrorKind::Denied) for an expired invitation,

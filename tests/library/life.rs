@@ -280,3 +280,13 @@ const _: fn(Warren, warren::Room, warren::Subscription, warren::Listener, warren
         });
         is_shared((node, room, subscription, listener, receipt));
     };
+
+#[test]
+fn a_history_directory_that_cannot_be_made_is_an_error() {
+    let refused =
+        smol::block_on(builder("ada").history_dir("/dev/null/history").spawn()).expect_err("no node");
+    assert!(
+        refused.kind() == ErrorKind::Storage && refused.to_string().contains("/dev/null/history"),
+        "{refused}"
+    );
+}
