@@ -138,6 +138,8 @@ impl<'a> Siege<'a> {
             let key = Key::Seed(number as u64 + 1);
             let setup = Setup { carrier: Carrier::Tcp, key, bootstrap, scratch: self.scratch };
             let mut command = self.warren.command(&format!("member-{number}"), &setup)?;
+            // The aim for memory is that of a router.
+            command.args(["--keep-bytes", "4M"]);
             // Or left and right would soon be connected.
             command.arg("--no-discovery");
             Ok(command)
