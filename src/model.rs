@@ -7,6 +7,7 @@ mod keep;
 mod message;
 pub(crate) mod names;
 pub(crate) mod post;
+pub(crate) mod relation;
 mod role;
 pub(crate) mod timestamp;
 

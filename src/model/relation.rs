@@ -1,0 +1,20 @@
+//! A secret that two ends share, and by which they find each other where no peer leads from one to the other.
+
+use libp2p::PeerId;
+
+/// The seed of an invitation, a pairing code, or the secret of two members or two contacts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Relation {
+    pub(crate) secret: [u8; 32],
+    pub(crate) with: With,
+}
+
+/// The other end of a relation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum With {
+    /// Any peer that was given the secret.
+    Guests,
+    /// The peer that gave it to this node.
+    Host,
+    Peer(PeerId),
+}
