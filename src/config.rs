@@ -3,6 +3,8 @@
 
 mod access;
 mod addresses;
+#[cfg(feature = "pairing")]
+pub(crate) mod contacts;
 pub(crate) mod current;
 mod error;
 mod file;
@@ -11,6 +13,8 @@ mod grantee;
 mod keep;
 mod mail;
 mod mqtt;
+#[cfg(feature = "pairing")]
+mod names;
 mod relay;
 mod reload;
 mod server_name;

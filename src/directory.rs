@@ -1,7 +1,8 @@
 //! The directory of peers: which peer a user means by a name.
 //!
-//! Rooms know their members, and [`Contacts`] the peers that are away. A command looks for a name in one list of sets after
-//! the other, until a list has it. A name that several peers of that list have is refused.
+//! The name of a contact ([`Paired`]) means that contact in every command. Otherwise, rooms know their members, and [`Seen`] the
+//! peers that are away. A command looks for a name in one list of sets after the other, until a list has it. A name that several
+//! peers of that list have is refused.
 //!
 //! | Command | Looks among | Then among |
 //! |---|---|---|
@@ -10,11 +11,18 @@
 //! | `unmute` | muted peers | |
 //! | `remove` | members of the room, and those that it lists | |
 
-mod contacts;
+#[cfg_attr(not(feature = "pairing"), path = "directory/inert/paired.rs")]
+mod paired;
+mod seen;
 
 use libp2p::PeerId;
 
-pub(crate) use self::contacts::{Contact, Contacts};
+pub(crate) use self::{
+    paired::Paired,
+    seen::{Seen, SeenPeer},
+};
+#[cfg(feature = "pairing")]
+pub(crate) use crate::config::contacts::Right;
 use crate::{
     api::current::Refusal,
     features,
@@ -25,7 +33,7 @@ use crate::{
 /// All that a node knows of the names of peers.
 pub(crate) struct Directory<'a> {
     pub(crate) rooms: &'a Rooms,
-    pub(crate) contacts: &'a mut Contacts,
+    pub(crate) seen: &'a mut Seen,
 }
 
 /// Peers with their nicknames.
@@ -34,7 +42,7 @@ enum Set<'a> {
     /// Of one room, or of all.
     Members(Option<&'a Room>),
     /// Those that this node has addressed, or all.
-    Contacts {
+    Seen {
         is_any: bool,
     },
     /// Of the latest messages. They may have left.
@@ -45,13 +53,13 @@ enum Set<'a> {
 }
 
 impl<'a> Directory<'a> {
-    pub(crate) fn new(rooms: &'a Rooms, contacts: &'a mut Contacts) -> Self {
-        Directory { rooms, contacts }
+    pub(crate) fn new(rooms: &'a Rooms, seen: &'a mut Seen) -> Self {
+        Directory { rooms, seen }
     }
 
     /// The peer to write to. Addressed peers rank with members, so that a member cannot take the name of one that is away.
     pub(crate) fn recipient(&self, name: &PeerName) -> Result<PeerId, Refusal> {
-        let among = |is_any| [Set::Members(None), Set::Contacts { is_any }];
+        let among = |is_any| [Set::Members(None), Set::Seen { is_any }];
         self.find(name, &[&among(false), &among(true)]).map_err(Refusal::PeerName)
     }
 
@@ -61,8 +69,8 @@ impl<'a> Directory<'a> {
         if peer == self.rooms.local() {
             return Err(Refusal::Itself(peer));
         }
-        if matches!(name, PeerName::Word(_)) && self.contacts.address(peer, self.rooms.nick_of(&peer)) {
-            self.contacts.is_unsaved = true;
+        if matches!(name, PeerName::Word(_)) && self.seen.address(peer, self.rooms.nick_of(&peer)) {
+            self.seen.is_unsaved = true;
         }
         Ok(peer)
     }
@@ -91,13 +99,19 @@ impl<'a> Directory<'a> {
     }
 
     /// Notes a member with its nickname, for when it is away.
-    pub(crate) fn see(&mut self, peer: PeerId) -> &mut Contact {
-        self.contacts.see(peer, self.rooms.nick_of(&peer))
+    pub(crate) fn see(&mut self, peer: PeerId) -> &mut SeenPeer {
+        self.seen.see(peer, self.rooms.nick_of(&peer))
     }
 
-    /// The nickname of a contact, marked if another member used it first.
+    /// The name of a contact, or the nickname of a seen peer, marked if another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
-        Some(self.rooms.marked(peer, self.contacts.get(peer)?.nick.clone()?))
+        let seen = || Some(self.rooms.marked(peer, self.seen.get(peer)?.nick.clone()?));
+        self.rooms.contact_name(peer).or_else(seen)
+    }
+
+    /// Whether the user has chosen to deal with a peer, which may therefore write without a common room.
+    pub(crate) fn is_addressed(&self, peer: &PeerId) -> bool {
+        self.seen.is_addressed(peer) || self.rooms.contact_name(peer).is_some()
     }
 
     fn find(&self, name: &PeerName, lists: &[&[Set<'_>]]) -> Result<PeerId, PeerNameError> {
@@ -105,6 +119,9 @@ impl<'a> Directory<'a> {
             PeerName::Id(peer) => return Ok(*peer),
             PeerName::Word(word) => word,
         };
+        if let Some(peer) = self.rooms.contact_called(word) {
+            return Ok(peer);
+        }
         for sets in lists {
             let mut known = Vec::new();
             sets.iter()
@@ -126,9 +143,9 @@ impl<'a> Directory<'a> {
                     members.iter().for_each(|(peer, member)| visit(peer, member.nick.as_ref()));
                 }
             }
-            Set::Contacts { is_any } => {
-                for contact in self.contacts.all.iter().filter(|contact| is_any || contact.is_addressed) {
-                    visit(&contact.peer, contact.nick.as_ref());
+            Set::Seen { is_any } => {
+                for known in self.seen.all.iter().filter(|known| is_any || known.is_addressed) {
+                    visit(&known.peer, known.nick.as_ref());
                 }
             }
             Set::Listed(peers) => peers.iter().for_each(|peer| visit(peer, None)),
@@ -166,8 +183,8 @@ mod tests {
         )
     }
 
-    fn seen(contacts: &mut Contacts, nick: &str) -> PeerId {
-        contacts.see(PeerId::random(), nick.parse().ok()).peer
+    fn see(seen: &mut Seen, nick: &str) -> PeerId {
+        seen.see(PeerId::random(), nick.parse().ok()).peer
     }
 
     fn name(word: &str) -> PeerName {
@@ -176,14 +193,14 @@ mod tests {
 
     #[test]
     fn a_peer_that_was_addressed_by_its_name_keeps_it() {
-        let (rooms, mut contacts) = (rooms(), Contacts::default());
-        let bob = seen(&mut contacts, "bob");
-        assert_eq!(Directory::new(&rooms, &mut contacts).address(&name("bob")), Ok(bob));
-        assert!(contacts.is_unsaved);
+        let (rooms, mut seen) = (rooms(), Seen::default());
+        let bob = see(&mut seen, "bob");
+        assert_eq!(Directory::new(&rooms, &mut seen).address(&name("bob")), Ok(bob));
+        assert!(seen.is_unsaved);
         for nick in ["bob", "eve", "eve"] {
-            seen(&mut contacts, nick);
+            see(&mut seen, nick);
         }
-        let mut directory = Directory::new(&rooms, &mut contacts);
+        let mut directory = Directory::new(&rooms, &mut seen);
         assert_eq!(directory.address(&name("bob")), Ok(bob));
         assert!(matches!(
             directory.address(&name("eve")),
@@ -194,19 +211,19 @@ mod tests {
 
     #[test]
     fn a_peer_id_needs_no_entry_and_makes_none() {
-        let (rooms, mut contacts, peer) = (rooms(), Contacts::default(), PeerId::random());
-        let (mut directory, local) = (Directory::new(&rooms, &mut contacts), rooms.local());
+        let (rooms, mut seen, peer) = (rooms(), Seen::default(), PeerId::random());
+        let (mut directory, local) = (Directory::new(&rooms, &mut seen), rooms.local());
         assert_eq!(directory.address(&PeerName::Id(peer)), Ok(peer));
         assert_eq!(directory.address(&PeerName::Id(local)), Err(Refusal::Itself(local)));
         assert_eq!(directory.to_mute(&PeerName::Id(local)), Err(MuteError::Itself(local).into()));
-        assert!(contacts.all.is_empty());
+        assert!(seen.all.is_empty());
     }
 
     #[test]
     fn each_command_looks_in_its_own_sets() {
-        let (rooms, mut contacts) = (rooms(), Contacts::default());
-        let (bob, den) = (seen(&mut contacts, "bob"), "den".parse().expect("a room"));
-        let directory = Directory::new(&rooms, &mut contacts);
+        let (rooms, mut seen) = (rooms(), Seen::default());
+        let (bob, den) = (see(&mut seen, "bob"), "den".parse().expect("a room"));
+        let directory = Directory::new(&rooms, &mut seen);
         assert_eq!(directory.to_mute(&name("bob")), Ok(bob));
         assert_eq!(directory.to_unmute(&name("bob")), Err(MuteError::NotMuted("bob".into()).into()));
         assert_eq!(directory.to_remove(&den, &name("bob")), Err(Refusal::NotPrivate(den)));

@@ -37,6 +37,7 @@ features! {
     METRICS: "metrics", "metrics";
     MODERATION: "moderation", "lists of muted, allowed and denied peers";
     MQTT: "mqtt", "MQTT";
+    PAIRING: "pairing", "pairing and contacts";
     PORTMAP: "portmap", "port mapping";
     PRIVATE: "private", "private rooms";
     QR: "qr", "QR codes";
@@ -57,7 +58,7 @@ pub const HAS_BROWSERS: bool = WEBSOCKET.is_built || WEBTRANSPORT.is_built;
 pub const HAS_TUNNELS: bool = FORWARD.is_built || REQUESTS.is_built || FLEET.is_built;
 
 /// Whether a part of this build needs connections to single peers.
-pub const HAS_LEASES: bool = HAS_TUNNELS || MAIL.is_built || TRANSFERS.is_built;
+pub const HAS_LEASES: bool = HAS_TUNNELS || MAIL.is_built || PAIRING.is_built || TRANSFERS.is_built;
 
 #[cfg(test)]
 mod tests {

@@ -7,6 +7,7 @@ mod authors;
 mod blocks;
 mod browsers;
 mod clients;
+mod contacts;
 mod delivery;
 mod discovery;
 mod embed;
@@ -29,7 +30,7 @@ pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{clients::*, delivery::*, embed::*, store::*};
+pub(crate) use self::{clients::*, contacts::*, delivery::*, embed::*, store::*};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

@@ -6,7 +6,7 @@
 //! mailbox, which offers it in the same way.
 //!
 //! `store` has the letters within their bounds, and `route` decides when to try again; both are pure. `journal` is the file,
-//! which also keeps the directory's contacts, and `Mail` acts for a node.
+//! which also keeps the peers that the directory has seen, and `Mail` acts for a node.
 
 mod journal;
 mod route;

@@ -6,6 +6,8 @@
 mod behaviour;
 mod browsers;
 mod commands;
+#[cfg_attr(not(feature = "pairing"), path = "node/inert/contacts.rs")]
+mod contacts;
 #[cfg(feature = "kad")]
 mod dht;
 #[cfg(not(feature = "kad"))]
@@ -66,7 +68,7 @@ use crate::{
         dial_error::{detail, is_missing_family, is_permanent},
         manager,
     },
-    directory::{Contacts, Directory},
+    directory::{Directory, Paired, Seen},
     limits,
     mail::{self, Mail},
     metrics::Metrics,
@@ -89,7 +91,8 @@ pub struct Node {
     browsers: Browsers,
     connections: Connections,
     rooms: Rooms,
-    contacts: Contacts,
+    seen: Seen,
+    paired: Paired,
     mail: Mail,
     traversal: Traversal,
     transfers: Transfers,
@@ -220,12 +223,12 @@ impl Node {
         let event_bus = EventBus::default();
         let (handle, inbox) = Handle::new(event_bus.clone());
         let (kept, now) = (config.kept.as_ref(), Instant::now());
-        let mut contacts = Contacts::default();
+        let mut seen = Seen::default();
         let mail = Mail::new(
             &config.mail,
             kept.map(|kept| &*kept.mail),
             config.stdin,
-            &mut contacts,
+            &mut seen,
             &key,
             &streams,
             &event_bus,
@@ -249,7 +252,8 @@ impl Node {
                 event_bus.clone(),
                 now,
             ),
-            contacts,
+            seen,
+            paired: Paired::open(kept),
             mail,
             traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
             transfers: Transfers::new(
@@ -277,7 +281,7 @@ impl Node {
         for room in &config.rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
-        self.transfers.configure(&config.file_rules, &self.rooms);
+        self.begin_contacts();
         Ok(())
     }
 
@@ -307,7 +311,7 @@ impl Node {
                 Some(Task::Transfers(event)) => self.transfers.on_event(event, &self.rooms),
                 Some(Task::Rooms(result)) => self.on_rooms(result),
                 Some(Task::Mail(input)) => {
-                    self.mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.contacts))
+                    self.mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.seen))
                 }
                 Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
                 Some(Task::Tunnel(caller, stream)) => self.tunnels.on_stream(caller, stream, &self.rooms),
@@ -368,6 +372,8 @@ impl Node {
             self.traversal.next_timeout(),
             self.dht.next_timeout(),
             self.tunnels.next_timeout(),
+            #[cfg(feature = "pairing")]
+            self.paired.next_timeout(),
         ];
         all.into_iter().flatten().min()
     }
@@ -376,13 +382,14 @@ impl Node {
     fn poll(&mut self) {
         let now = Instant::now();
         self.poll_listening(now);
+        self.poll_contacts(now);
         if self.timer.has_slept(now) {
             self.connections.on_wake(now);
             self.rooms.on_wake(now);
             self.traversal.port_mapping.on_wake();
         }
         self.renew_webtransport(self.timer.clocks.1);
-        self.mail.poll(&mut self.connections, &mut self.contacts, now);
+        self.mail.poll(&mut self.connections, &mut self.seen, now);
         self.poll_connections(now);
         self.dht.poll(&self.rooms, &mut self.swarm, now);
         self.poll_traversal(now);

@@ -68,4 +68,6 @@ pub(crate) fn open_directory(
 fn remove_leftovers(kept: &Kept) {
     kept.all().into_iter().for_each(|path| files::remove_leftovers(path));
     files::remove_leftovers(&store::with_suffix(&kept.private_rooms, ".names"));
+    #[cfg(feature = "pairing")]
+    files::remove_leftovers(&kept.contacts());
 }

@@ -220,6 +220,10 @@ pub(crate) enum Refusal {
     Mail(String),
     #[error("{0}")]
     File(String),
+    /// About a contact or a right.
+    #[cfg(feature = "pairing")]
+    #[error("{0}")]
+    Contact(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
     /// To [`Command::Confirm`].

@@ -114,7 +114,10 @@ impl Config {
             None => NodeOptions::new(given.mode),
         };
         all.merge(&given);
-        let config = check(all.clone())?;
+        let options = all.clone();
+        #[cfg(feature = "pairing")]
+        let options = names::with_stored(options)?;
+        let config = check(options)?;
         Ok(Config { source: ConfigSource::new(given, all), ..config })
     }
 }

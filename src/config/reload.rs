@@ -11,7 +11,7 @@ pub struct ConfigSource {
     /// Those of the command line, among them the name of the configuration file.
     given: Box<NodeOptions>,
     /// Those of the command line and of the file.
-    all: Box<NodeOptions>,
+    pub(super) all: Box<NodeOptions>,
 }
 
 /// The names of changed options.

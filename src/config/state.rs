@@ -66,6 +66,12 @@ impl Kept {
         own.or_else(|| usual_state_dir().as_deref().map(Kept::in_dir)).map(|kept| kept.private_rooms)
     }
 
+    /// The file of contacts and rights. It is named after that of muted peers, since this struct gains no field.
+    pub(crate) fn contacts(&self) -> PathBuf {
+        let name = self.muted.file_name().unwrap_or_default().to_string_lossy();
+        self.muted.with_file_name(format!("{}contacts", name.strip_suffix("muted").unwrap_or_default()))
+    }
+
     /// All but the directories.
     pub fn all(&self) -> [&PathBuf; 7] {
         let Kept { peers, clock, history, web_token, private_rooms, muted, mail, .. } = self;

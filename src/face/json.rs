@@ -420,6 +420,8 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Mute(_) => "mute",
         Refusal::Mail(_) => "direct",
         Refusal::File(_) => "file",
+        #[cfg(feature = "pairing")]
+        Refusal::Contact(_) => "contact",
         Refusal::Publish(_) => "publish",
         Refusal::Undelivered(_) => "undelivered",
         Refusal::Reload(_) => "reload",

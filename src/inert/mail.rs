@@ -9,7 +9,7 @@ use crate::{
     api::current::{Answer, Direct, EventBus, MailCommand, Refusal},
     config::MailConfig,
     connections::Connections,
-    directory::{Contact, Contacts, Directory},
+    directory::{Directory, Seen, SeenPeer},
     features,
     protocols::Streams,
     rooms::Rooms,
@@ -25,7 +25,7 @@ impl Mail {
         _: &MailConfig,
         _: Option<&Path>,
         _: bool,
-        _: &mut Contacts,
+        _: &mut Seen,
         _: &Keypair,
         _: &Streams,
         _: &EventBus,
@@ -40,7 +40,7 @@ impl Mail {
         _: MailCommand,
         answer: Sender<Result<Answer, Refusal>>,
         _: &mut Rooms,
-        _: &mut Contacts,
+        _: &mut Seen,
     ) {
         // The client may be gone.
         let _ = answer.try_send(Err(Refusal::NotBuilt(features::MAIL.noun)));
@@ -50,7 +50,7 @@ impl Mail {
         None
     }
 
-    pub(crate) fn on_card(&mut self, _: &mut Contact, _: &[u8], _: Instant) {}
+    pub(crate) fn on_card(&mut self, _: &mut SeenPeer, _: &[u8], _: Instant) {}
 
     pub(crate) fn on_connected(&mut self, _: PeerId, _: Instant) {}
 
@@ -64,7 +64,7 @@ impl Mail {
         None
     }
 
-    pub(crate) fn poll(&mut self, _: &mut Connections, _: &mut Contacts, _: Instant) {}
+    pub(crate) fn poll(&mut self, _: &mut Connections, _: &mut Seen, _: Instant) {}
 
-    pub(crate) async fn end(&mut self, _: &mut Contacts) {}
+    pub(crate) async fn end(&mut self, _: &mut Seen) {}
 }

@@ -1,4 +1,4 @@
-//! The file of letters and contacts. A change appends a record, which replaces earlier ones of the same letter or contact: so a
+//! The file of letters and seen peers. A change appends a record, which replaces earlier ones of the same letter or peer: so a
 //! letter costs flash its own size, and not that of all others. The file is written anew when enough of it may be obsolete.
 //!
 //! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the first four bytes of its
@@ -7,7 +7,7 @@
 //! | | | | | |
 //! |---|---|---|---|---|
 //! | a [`MailState`] | sender | recipient | ID | envelope |
-//! | 0, for a contact | peer ID | nickname | 1 if it is addressed | card |
+//! | 0, for a seen peer | peer ID | nickname | 1 if it is addressed | card |
 
 use std::{io, path::Path};
 
@@ -18,7 +18,7 @@ use super::{
     store::{Letter, Store},
     wire::hash,
 };
-use crate::{api::MailState, directory::Contacts, limits, model::Nick, store::StateFile};
+use crate::{api::MailState, directory::Seen, limits, model::Nick, store::StateFile};
 
 const CHECK_BYTES: usize = 4;
 
@@ -34,15 +34,15 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Reads what earlier runs have left.
-    pub(super) fn open(path: Option<&Path>, store: &mut Store, contacts: &mut Contacts) -> Self {
+    pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen) -> Self {
         let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES);
         let bytes = bytes.unwrap_or_default();
         let mut slack = 0;
-        if decode(&bytes, store, contacts) > 0 {
+        if decode(&bytes, store, seen) > 0 {
             file.set_damaged();
-            file.write_now(encode(store, contacts, true));
+            file.write_now(encode(store, seen, true));
         } else if !bytes.is_empty() {
-            slack = (encode(store, contacts, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
+            slack = (encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
                 .saturating_sub(bytes.len());
         }
         Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
@@ -62,8 +62,8 @@ impl Journal {
     }
 
     /// Trims the store, and begins to write what has changed, or all after a failure. Not to be called during a write.
-    pub(super) fn write(&mut self, store: &mut Store, contacts: &mut Contacts) {
-        let bytes = encode(store, contacts, false);
+    pub(super) fn write(&mut self, store: &mut Store, seen: &mut Seen) {
+        let bytes = encode(store, seen, false);
         store.trim();
         if !self.file.is_on_disk() || !self.has_failed && bytes.is_empty() {
             return;
@@ -72,7 +72,7 @@ impl Journal {
         self.slack = left.unwrap_or(limits::MAIL_JOURNAL_SLACK_BYTES);
         match left {
             Some(_) => self.file.append(bytes),
-            None => self.file.write(encode(store, contacts, true)),
+            None => self.file.write(encode(store, seen, true)),
         }
         self.writing = Some(self.file.written());
     }
@@ -94,14 +94,14 @@ impl Journal {
 }
 
 /// The records of all, or of what has changed. Afterwards nothing counts as changed.
-fn encode(store: &mut Store, contacts: &mut Contacts, is_whole: bool) -> Vec<u8> {
+fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
-    for contact in &mut contacts.all {
-        if std::mem::take(&mut contact.is_changed) || is_whole && contact.is_lasting() {
-            let nick = contact.nick.as_ref().map_or("", Nick::as_str).as_bytes();
+    for known in &mut seen.all {
+        if std::mem::take(&mut known.is_changed) || is_whole && known.is_lasting() {
+            let nick = known.nick.as_ref().map_or("", Nick::as_str).as_bytes();
             put_record(
                 &mut bytes,
-                &[&[0], &contact.peer.to_bytes(), nick, &[contact.is_addressed.into()], &contact.card],
+                &[&[0], &known.peer.to_bytes(), nick, &[known.is_addressed.into()], &known.card],
             );
         }
     }
@@ -128,10 +128,10 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
 
 /// Returns the number of damaged bytes. A damaged record is skipped by its length: a search for the next one would find records
 /// that a peer has forged inside a letter.
-fn decode(mut bytes: &[u8], store: &mut Store, contacts: &mut Contacts) -> usize {
+fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
     let mut damaged = 0;
     while !bytes.is_empty() {
-        bytes = take_record(bytes, store, contacts).unwrap_or_else(|| {
+        bytes = take_record(bytes, store, seen).unwrap_or_else(|| {
             let mut rest = bytes;
             let rest = take_field(&mut rest).and_then(|_| rest.get(CHECK_BYTES..)).unwrap_or_default();
             damaged += bytes.len() - rest.len();
@@ -143,14 +143,14 @@ fn decode(mut bytes: &[u8], store: &mut Store, contacts: &mut Contacts) -> usize
 }
 
 /// Applies the first record, and returns what follows it.
-fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, contacts: &mut Contacts) -> Option<&'a [u8]> {
+fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> Option<&'a [u8]> {
     let mut record = take_field(&mut bytes)?;
     let rest = bytes.strip_prefix(&hash(record)[..CHECK_BYTES])?;
     let mut field = || take_field(&mut record);
     let (kind, peer) = (*field()?.first()?, PeerId::from_bytes(field()?).ok()?);
     if kind == 0 {
-        let contact = contacts.see(peer, str::from_utf8(field()?).ok()?.parse().ok());
-        (contact.is_addressed, contact.card) = (field()? == [1], field()?.to_vec());
+        let known = seen.see(peer, str::from_utf8(field()?).ok()?.parse().ok());
+        (known.is_addressed, known.card) = (field()? == [1], field()?.to_vec());
         return Some(rest);
     }
     let state = *MailState::ALL.get(usize::from(kind) - 1)?;
@@ -177,17 +177,17 @@ mod tests {
 
     #[test]
     fn a_cut_or_a_flipped_bit_spares_earlier_records() {
-        let (local, contacts) = (PeerId::random(), &mut Contacts::default());
+        let (local, seen) = (PeerId::random(), &mut Seen::default());
         let letters = vec![Letter::new(local, PeerId::random(), MailState::Sent, b"hi".to_vec())];
         let mut store = Store { local, letters };
-        let mut bytes = encode(&mut store, contacts, false);
+        let mut bytes = encode(&mut store, seen, false);
         let first = bytes.len();
-        assert!(encode(&mut store, contacts, false).is_empty());
+        assert!(encode(&mut store, seen, false).is_empty());
         store.letters[0].set(MailState::Delivered);
-        bytes.extend(encode(&mut store, contacts, false));
+        bytes.extend(encode(&mut store, seen, false));
         let mut read = |bytes: &[u8]| {
             let mut store = Store { local, letters: Vec::new() };
-            let damaged = decode(bytes, &mut store, contacts);
+            let damaged = decode(bytes, &mut store, seen);
             (store.letters.iter().map(|letter| letter.state).collect::<Vec<_>>(), damaged)
         };
         assert_eq!(read(&bytes), (vec![MailState::Delivered], 0));

@@ -20,7 +20,7 @@ use crate::{
     api::current::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal},
     config::MailConfig,
     connections::Connections,
-    directory::{Contact, Contacts, Directory},
+    directory::{Directory, Seen, SeenPeer},
     flat::FlatMap,
     limits,
     model::PeerName,
@@ -93,18 +93,18 @@ pub(crate) enum Input {
 }
 
 impl Mail {
-    /// Reads the letters and the contacts of earlier runs from `file`.
+    /// Reads the letters and the seen peers of earlier runs from `file`.
     pub(crate) fn new(
         config: &MailConfig,
         file: Option<&Path>,
         is_attended: bool,
-        contacts: &mut Contacts,
+        seen: &mut Seen,
         key: &Keypair,
         streams: &Streams,
         event_bus: &EventBus,
     ) -> Self {
         let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
-        let journal = Journal::open(file, &mut store, contacts);
+        let journal = Journal::open(file, &mut store, seen);
         Mail {
             key: key.clone(),
             config: config.clone(),
@@ -141,12 +141,12 @@ impl Mail {
         command: MailCommand,
         answer: Sender<Result<Answer, Refusal>>,
         rooms: &mut Rooms,
-        contacts: &mut Contacts,
+        seen: &mut Seen,
     ) {
         let now = Instant::now();
         self.due = Some(now);
         let result = match command {
-            MailCommand::Send(name, text) => match self.send(&name, text, rooms, contacts, now) {
+            MailCommand::Send(name, text) => match self.send(&name, text, rooms, seen, now) {
                 Ok(direct) => {
                     let is_there = rooms.has_member(&direct.peer);
                     self.defer(Effect::Answer(answer, direct.clone(), is_there));
@@ -154,29 +154,27 @@ impl Mail {
                 }
                 Err(refusal) => Err(refusal),
             },
-            MailCommand::Typing(name) => Directory::new(rooms, contacts).recipient(&name).map(|peer| {
+            MailCommand::Typing(name) => Directory::new(rooms, seen).recipient(&name).map(|peer| {
                 self.send_mark(peer, now);
                 Answer::Done
             }),
-            MailCommand::Inbox { peer, peek } => {
-                self.list(peer.as_ref(), peek, &Directory::new(rooms, contacts))
-            }
+            MailCommand::Inbox { peer, peek } => self.list(peer.as_ref(), peek, &Directory::new(rooms, seen)),
         };
         // The client may be gone.
         let _ = answer.try_send(result);
     }
 
     /// A member has announced itself, with the card of its mailbox.
-    pub(crate) fn on_card(&mut self, contact: &mut Contact, card: &[u8], now: Instant) {
+    pub(crate) fn on_card(&mut self, known: &mut SeenPeer, card: &[u8], now: Instant) {
         const WRITES: Rate = Rate { burst: limits::MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
-        if contact.card != card && card.len() <= limits::MAIL_CARD_BYTES {
-            (contact.card, contact.is_changed) = (card.to_vec(), true);
+        if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
+            (known.card, known.is_changed) = (card.to_vec(), true);
             // Otherwise it is written with the next letter, or at the end.
             if let bucket @ Some(_) = WRITES.take(self.paces.card_writes, now) {
                 (self.paces.card_writes, self.is_unsaved, self.due) = (bucket, true, Some(now));
             }
         }
-        self.wake(&contact.peer, now);
+        self.wake(&known.peer, now);
     }
 
     pub(crate) async fn next(&mut self) -> Input {
@@ -212,25 +210,25 @@ impl Mail {
     }
 
     /// Writes what has changed, and offers the letters that are due.
-    pub(crate) fn poll(&mut self, connections: &mut Connections, contacts: &mut Contacts, now: Instant) {
-        if std::mem::take(&mut contacts.is_unsaved) {
+    pub(crate) fn poll(&mut self, connections: &mut Connections, seen: &mut Seen, now: Instant) {
+        if std::mem::take(&mut seen.is_unsaved) {
             (self.is_unsaved, self.due) = (true, Some(now));
         }
         if self.due.take_if(|due| *due <= now).is_some() {
-            self.save(contacts);
-            self.plan(connections, contacts, now);
-            self.dispatch(connections, contacts, now);
+            self.save(seen);
+            self.plan(connections, seen, now);
+            self.dispatch(connections, seen, now);
         }
     }
 
     /// Waits until all is written.
-    pub(crate) async fn end(&mut self, contacts: &mut Contacts) {
+    pub(crate) async fn end(&mut self, seen: &mut Seen) {
         self.is_unsaved = true;
-        self.save(contacts);
+        self.save(seen);
         while self.journal.is_writing() {
             let result = self.journal.written().await;
             self.on_written(result);
-            self.save(contacts);
+            self.save(seen);
         }
         let is_waiting = |letter: &&Letter| matches!(letter.state, MailState::Sent | MailState::Unread);
         let lost = self.store.letters.iter().filter(is_waiting).count();
@@ -247,7 +245,7 @@ impl Mail {
         name: &PeerName,
         text: String,
         rooms: &mut Rooms,
-        contacts: &mut Contacts,
+        seen: &mut Seen,
         now: Instant,
     ) -> Result<Direct, Refusal> {
         match text.len() {
@@ -255,8 +253,8 @@ impl Mail {
             1..=limits::TEXT_BYTES => {}
             bytes => return Err(Refusal::TooLong(bytes)),
         }
-        let (to, time) = (Directory::new(rooms, contacts).recipient(name)?, rooms.tick());
-        let directory = Directory::new(rooms, contacts);
+        let (to, time) = (Directory::new(rooms, seen).recipient(name)?, rooms.tick());
+        let directory = Directory::new(rooms, seen);
         let refusal = |why: &str| Refusal::Mail(format!("cannot write to {to}: {why}"));
         if to == self.store.local {
             return Err(Refusal::Itself(to));
@@ -272,7 +270,7 @@ impl Mail {
             let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
             self.show(expired, &directory);
         }
-        directory.contacts.address(to, rooms.nick_of(&to));
+        directory.seen.address(to, rooms.nick_of(&to));
         let direct = self.direct(&letter, &directory).ok_or_else(invalid)?;
         self.store.letters.push(letter);
         self.wake(&to, now);
@@ -349,12 +347,12 @@ impl Mail {
         self.is_unsaved = true;
     }
 
-    fn save(&mut self, contacts: &mut Contacts) {
+    fn save(&mut self, seen: &mut Seen) {
         if self.journal.is_writing() || !std::mem::take(&mut self.is_unsaved) {
             return;
         }
         self.covered = self.effects.len();
-        self.journal.write(&mut self.store, contacts);
+        self.journal.write(&mut self.store, seen);
         if !self.journal.is_writing() {
             self.take_effect(self.journal.file.obstacle().map(String::from));
         }

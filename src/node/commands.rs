@@ -48,15 +48,15 @@ impl Node {
                 Err(()) => Err(Refusal::NotConnected(peer)),
             },
             Command::Mail(command) => {
-                return self.mail.on_command(command, answer, &mut self.rooms, &mut self.contacts);
+                return self.mail.on_command(command, answer, &mut self.rooms, &mut self.seen);
             }
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Tunnel(command) => {
-                let directory = &mut Directory::new(&self.rooms, &mut self.contacts);
+                let directory = &mut Directory::new(&self.rooms, &mut self.seen);
                 return self.tunnels.on_command(command, &answer, directory);
             }
             Command::WhoIs(name) => {
-                let directory = Directory::new(&self.rooms, &mut self.contacts);
+                let directory = Directory::new(&self.rooms, &mut self.seen);
                 let nick = |peer| self.rooms.nick_of(&peer).or_else(|| directory.nick_of(&peer));
                 directory.recipient(&name).map(|peer| Answer::Peer(peer, nick(peer)))
             }
@@ -74,7 +74,7 @@ impl Node {
             Command::Confirm { room, lines } => return self.rooms.confirm(room, lines, answer),
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
             Command::File(command) => {
-                let directory = &mut Directory::new(&self.rooms, &mut self.contacts);
+                let directory = &mut Directory::new(&self.rooms, &mut self.seen);
                 return self.transfers.on_command(command, answer, directory);
             }
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),

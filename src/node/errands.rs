@@ -111,7 +111,7 @@ impl Errands {
 
     /// The oldest unread direct message, which is read then.
     pub(crate) async fn take_unread(&self) -> Result<Option<Direct>, Refusal> {
-        self.run(|node| Ok(node.mail.take_unread(&Directory::new(&node.rooms, &mut node.contacts)))).await
+        self.run(|node| Ok(node.mail.take_unread(&Directory::new(&node.rooms, &mut node.seen)))).await
     }
 
     /// Whether the node is in a private room whose owners have yet to list it, so that it has no rights there.

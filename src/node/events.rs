@@ -180,7 +180,7 @@ impl Node {
         self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
         let behaviour = self.swarm.behaviour_mut();
         let is_bootstrap = self.connections.bootstraps.has(&peer);
-        let has_rights = self.tunnels.names(&Grantee::Peer(peer));
+        let has_rights = self.tunnels.names(&Grantee::Peer(peer)) || self.rooms.contact_name(&peer).is_some();
         if is_bootstrap || has_rights || behaviour.relay_client.reservations().is_named(&peer) {
             behaviour.on_named(peer);
         }
@@ -242,6 +242,7 @@ impl Node {
             self.mail.on_connected(peer, now);
         }
         self.connections.on_identified(peer, id, info, now);
+        self.paired.note_addresses(peer, &self.connections.book, now);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
         if info.protocols.contains(&rooms::private::PROTOCOL) {
@@ -290,7 +291,7 @@ impl Node {
                 rooms::RoomEvent::Left(room) => self.dht.on_left(room, &mut self.swarm),
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
-                    self.mail.on_card(Directory::new(&self.rooms, &mut self.contacts).see(*peer), card, now);
+                    self.mail.on_card(Directory::new(&self.rooms, &mut self.seen).see(*peer), card, now);
                 }
                 _ => {}
             }

@@ -134,7 +134,7 @@ impl Node {
     }
 
     fn directory(&mut self) -> Directory<'_> {
-        Directory::new(&self.rooms, &mut self.contacts)
+        Directory::new(&self.rooms, &mut self.seen)
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {

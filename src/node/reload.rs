@@ -111,12 +111,11 @@ impl Node {
             self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(me)));
         }
         self.change_rooms(&leave, join, &new);
-        self.transfers.configure(&new.file_rules, &self.rooms);
         self.change_peers(&new, now);
-        self.change_access(&new);
-        self.tunnels.set_config(&new.tunnels, &self.rooms);
         self.swarm.behaviour_mut().set_relay_limits(&new);
         self.reloads.now = new;
+        self.change_access();
+        self.change_rights();
         // The operator may have set the clock or changed the network: members need a new announcement.
         self.rooms.announce_soon(now);
         Ok(changes)
@@ -137,7 +136,8 @@ impl Node {
     }
 
     /// Applies changes of the lists of peers that may connect.
-    fn change_access(&mut self, new: &Config) {
+    pub(super) fn change_access(&mut self) {
+        let new = &self.reloads.now;
         self.connections.book.set_access(settings::access(new));
         self.rooms.configure_authors(&settings::rooms(new));
         self.swarm.behaviour_mut().admission.set_access(settings::access(new));

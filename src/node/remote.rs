@@ -25,7 +25,8 @@ impl Node {
         };
         let members = Grantee::Room(room.clone());
         let has_rights = self.tunnels.names(&members)
-            || self.reloads.now.file_rules.iter().any(|rule| rule.from == members);
+            || self.reloads.now.file_rules.iter().any(|rule| rule.from == members)
+            || self.paired.names(&members);
         has_rights.then(|| Refusal::GrantsRights(room.clone()))
     }
 }

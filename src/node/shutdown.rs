@@ -19,7 +19,9 @@ impl Node {
     pub(super) async fn end(mut self, quit: Option<Request>) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
-        self.mail.end(&mut self.contacts).await;
+        self.mail.end(&mut self.seen).await;
+        #[cfg(feature = "pairing")]
+        self.paired.end().await;
         if quit.is_some() && self.rooms.has_just_sent() {
             self.deliver().await;
         }

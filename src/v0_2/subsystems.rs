@@ -17,7 +17,7 @@ use crate::{
         access::AccessLists,
         address_book::{Book, store::Store},
     },
-    directory::{Contacts, Directory},
+    directory::{Directory, Seen},
     model::{Content, Nick, PeerName, Role, Room, Secret, Timestamp},
     nat::{
         Action, Traversal, View,
@@ -210,7 +210,7 @@ impl Rooms {
 
     /// Removes a member of a private room.
     pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
-        let peer = Directory::new(self, &mut Contacts::default()).to_remove(name, peer);
+        let peer = Directory::new(self, &mut Seen::default()).to_remove(name, peer);
         convert(peer.and_then(|peer| self.expel(name, &peer)))
     }
 
@@ -221,19 +221,19 @@ impl Rooms {
 
     /// Hides the messages of a peer.
     pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let peer = Directory::new(self, &mut Contacts::default()).to_mute(name);
+        let peer = Directory::new(self, &mut Seen::default()).to_mute(name);
         convert(peer.and_then(|peer| self.mute_peer(peer)))
     }
 
     /// Shows them again.
     pub fn unmute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let peer = Directory::new(self, &mut Contacts::default()).to_unmute(name);
+        let peer = Directory::new(self, &mut Seen::default()).to_unmute(name);
         convert(peer.and_then(|peer| self.unmute_peer(peer)))
     }
 
     /// Returns the other peer that a name means.
     pub fn resolve(&self, name: &PeerName) -> Result<PeerId, Refusal> {
-        convert(Directory::new(self, &mut Contacts::default()).address(name))
+        convert(Directory::new(self, &mut Seen::default()).address(name))
     }
 
     /// Returns the latest messages of a room.

@@ -109,7 +109,7 @@ impl Mail {
         directory: &mut Directory<'_>,
         now: Instant,
     ) -> Verdict {
-        let is_addressed = directory.contacts.is_addressed(&peer);
+        let is_addressed = directory.is_addressed(&peer);
         if directory.rooms.is_silenced(&peer) || !is_addressed && !directory.rooms.has_member(&peer) {
             return Verdict::Refused;
         }
@@ -146,7 +146,7 @@ impl Mail {
             && !directory.rooms.is_silenced(&envelope.author)
         {
             // A holder of the token can make up authors, so all that are not addressed have one bucket and one share.
-            let is_addressed = directory.contacts.is_addressed(&envelope.author);
+            let is_addressed = directory.is_addressed(&envelope.author);
             let (payer, origin) =
                 if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
             if !take(&mut self.paces.letters, &LETTERS, payer, now) {
@@ -187,7 +187,7 @@ impl Mail {
         origin: Origin,
         directory: &mut Directory<'_>,
     ) -> Verdict {
-        directory.contacts.see(envelope.author, Some(envelope.nick));
+        directory.seen.see(envelope.author, Some(envelope.nick));
         let letter = Letter::new(envelope.author, self.store.local, MailState::Unread, data);
         self.keep(Letter { origin, ..letter }, directory)
     }

@@ -9,7 +9,7 @@ use super::{Mail, Outcome, take};
 use crate::{
     api::{MailState, MessageId},
     connections::{Connections, address_book::Source},
-    directory::{Contacts, Directory},
+    directory::{Directory, Seen},
     limits,
     mail::{
         route::MailRoute,
@@ -82,11 +82,11 @@ impl Mail {
     }
 
     /// Gives each waiting letter a route to its recipient, and one to the mailbox if the recipient is away or does not take it.
-    pub(super) fn plan(&mut self, connections: &Connections, contacts: &Contacts, now: Instant) {
+    pub(super) fn plan(&mut self, connections: &Connections, seen: &Seen, now: Instant) {
         let Self { store, couriers, .. } = self;
         couriers.retain(|Courier { route, offered, .. }| {
             let is_current = route.hop == route.to
-                || card_of(contacts, &route.to).is_some_and(|(_, mailbox, _)| mailbox == route.hop);
+                || card_of(seen, &route.to).is_some_and(|(_, mailbox, _)| mailbox == route.hop);
             offered.is_some() || is_current && store.letters.iter().any(|letter| route.carries(letter))
         });
         for letter in store.letters.iter().filter(|letter| letter.is_pending()) {
@@ -94,7 +94,7 @@ impl Mail {
             if (has_failed || !connections.table.has(&letter.to))
                 && letter.state == MailState::Sent
                 && letter.from == store.local
-                && let Some((_, mailbox, _)) = card_of(contacts, &letter.to)
+                && let Some((_, mailbox, _)) = card_of(seen, &letter.to)
                 && mailbox != store.local
             {
                 route_for(couriers, letter, mailbox, now);
@@ -103,7 +103,7 @@ impl Mail {
     }
 
     /// Has hops dialled, and offers a letter to each one that is ready.
-    pub(super) fn dispatch(&mut self, connections: &mut Connections, contacts: &Contacts, now: Instant) {
+    pub(super) fn dispatch(&mut self, connections: &mut Connections, seen: &Seen, now: Instant) {
         for at in 0..self.couriers.len() {
             let Courier { route, lease, .. } = &mut self.couriers[at];
             if let Some(due) = route.poll(now) {
@@ -114,14 +114,14 @@ impl Mail {
             if route.search.is_none() || route.from != self.store.local {
                 *lease = None;
             } else if lease.is_none() {
-                if let Some((_, mailbox, addr)) = card_of(contacts, &route.to) {
+                if let Some((_, mailbox, addr)) = card_of(seen, &route.to) {
                     // The recipient is a third party to that address.
                     connections.book.learn(mailbox, vec![addr], Source::Dht, now);
                 }
                 *lease = Some(self.streams.lease(hop));
             }
             if route.retry.is_none() && connections.table.has(&hop) && self.is_free(&hop) {
-                self.offer(at, contacts);
+                self.offer(at, seen);
             }
         }
     }
@@ -132,7 +132,7 @@ impl Mail {
     }
 
     /// Offers the oldest letter of a route. `None`: it waits for the journal, or the recipient's card is of no use.
-    fn offer(&mut self, at: usize, contacts: &Contacts) -> Option<()> {
+    fn offer(&mut self, at: usize, seen: &Seen) -> Option<()> {
         let route = &self.couriers[at].route;
         let letter = self
             .store
@@ -145,7 +145,7 @@ impl Mail {
             let owner = if letter.from == self.store.local { Vec::new() } else { hop.to_bytes() };
             Request { letter: letter.data.clone(), owner, token: Vec::new() }
         } else {
-            card_of(contacts, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
+            card_of(seen, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
         };
         self.couriers[at].offered = Some((letter.id, self.request(hop, request, Outcome::Offered)));
         Some(())
@@ -212,8 +212,8 @@ impl Mail {
     }
 }
 
-fn card_of(contacts: &Contacts, peer: &PeerId) -> Option<(Card, PeerId, Multiaddr)> {
-    Card::read(&contacts.get(peer)?.card)
+fn card_of(seen: &Seen, peer: &PeerId) -> Option<(Card, PeerId, Multiaddr)> {
+    Card::read(&seen.get(peer)?.card)
 }
 
 /// Finds or adds the route of a letter over a hop.

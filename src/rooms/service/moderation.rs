@@ -26,13 +26,22 @@ pub(super) struct Moderation {
     own_look: Look,
     authors: Authors,
     muted: Muted,
+    /// The names that the user gave to contacts, which are taken for all other peers.
+    #[cfg(feature = "pairing")]
+    pub(super) contacts: Vec<(PeerId, Nick, Look)>,
 }
 
 impl Moderation {
     pub(super) fn new(settings: &Settings<'_>, local: PeerId, nick: &Nick) -> Self {
         let authors = Authors::new(settings.deny, settings.author_rate);
-        let mut moderation =
-            Moderation { local, own_look: 0, authors, muted: Muted::open(settings.muted_file) };
+        let mut moderation = Moderation {
+            local,
+            own_look: 0,
+            authors,
+            muted: Muted::open(settings.muted_file),
+            #[cfg(feature = "pairing")]
+            contacts: Vec::new(),
+        };
         moderation.set_nick(nick);
         moderation
     }
@@ -98,14 +107,30 @@ impl Moderation {
         &self.muted.file
     }
 
-    /// A nickname of a peer for faces: they show whether it was another member's before, or is that of this node.
+    pub(super) fn contacts(&self) -> &[(PeerId, Nick, Look)] {
+        #[cfg(feature = "pairing")]
+        return &self.contacts;
+        #[cfg(not(feature = "pairing"))]
+        &[]
+    }
+
+    /// The contact whose name looks so.
+    pub(super) fn contact(&self, look: Look) -> Option<PeerId> {
+        self.contacts().iter().find(|(.., other)| *other == look).map(|(peer, ..)| *peer)
+    }
+
+    /// A nickname of a peer for faces: they show whether it was another member's before, or is that of this node or of
+    /// a contact.
     pub(super) fn mark_taken(&self, members: Option<&Members>, peer: &PeerId, nick: Nick) -> Nick {
         if !features::MODERATION.is_built {
             return nick;
         }
         let look = look_of(&nick);
         let is_others = || members.is_some_and(|members| members.is_taken(look, peer));
-        let is_taken = *peer != self.local && (look == self.own_look || is_others());
+        let is_taken = *peer != self.local
+            && self
+                .contact(look)
+                .map_or_else(|| look == self.own_look || is_others(), |other| other != *peer);
         nick.marked(is_taken)
     }
 }

@@ -6,8 +6,8 @@ use super::Rooms;
 use crate::{
     api::Earlier,
     config::Grantee,
-    limits,
-    model::{Nick, Room, Timestamp},
+    features, limits,
+    model::{Nick, Room, Timestamp, names::look_of},
 };
 
 impl Rooms {
@@ -52,6 +52,33 @@ impl Rooms {
     /// The nickname that a peer uses in any room.
     pub fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         self.joined.values().find_map(|state| state.members.member(peer)?.nick.clone())
+    }
+
+    /// The names that the user has given from now on.
+    #[cfg(feature = "pairing")]
+    pub(crate) fn set_contacts(&mut self, contacts: &[crate::config::contacts::Contact]) {
+        self.moderation.contacts.clear();
+        for contact in contacts {
+            self.moderation.contacts.push((contact.peer, contact.name.clone(), look_of(&contact.name)));
+        }
+    }
+
+    /// The name that the user has given to a peer, if that is a contact.
+    #[inline]
+    pub(crate) fn contact_name(&self, peer: &PeerId) -> Option<Nick> {
+        self.moderation.contacts().iter().find(|(other, ..)| other == peer).map(|(_, name, _)| name.clone())
+    }
+
+    /// The contact whose name looks like this one.
+    #[inline]
+    pub(crate) fn contact_called(&self, name: &Nick) -> Option<PeerId> {
+        features::PAIRING.is_built.then(|| self.moderation.contact(look_of(name)))?
+    }
+
+    /// What the user calls a peer: the name of a contact, or else its nickname.
+    #[inline]
+    pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
+        self.contact_name(peer).or_else(|| self.nick_of(peer))
     }
 
     /// Announcements carry this card from now on.

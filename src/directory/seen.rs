@@ -5,7 +5,7 @@ use libp2p::PeerId;
 
 use crate::{limits, model::Nick};
 
-pub(crate) struct Contact {
+pub(crate) struct SeenPeer {
     pub(crate) peer: PeerId,
     pub(crate) nick: Option<Nick>,
     /// The encoded card of its mailbox. Empty: it has none.
@@ -16,7 +16,7 @@ pub(crate) struct Contact {
     pub(crate) is_changed: bool,
 }
 
-impl Contact {
+impl SeenPeer {
     /// Whether it is worth a write to flash.
     pub(crate) fn is_lasting(&self) -> bool {
         self.is_addressed || !self.card.is_empty()
@@ -24,38 +24,38 @@ impl Contact {
 }
 
 #[derive(Default)]
-pub(crate) struct Contacts {
+pub(crate) struct Seen {
     /// The least recently seen first.
-    pub(crate) all: Vec<Contact>,
+    pub(crate) all: Vec<SeenPeer>,
     /// A name was pinned, and the journal is to be written soon.
     pub(crate) is_unsaved: bool,
 }
 
-impl Contacts {
-    pub(crate) fn get(&self, peer: &PeerId) -> Option<&Contact> {
-        self.all.iter().find(|contact| contact.peer == *peer)
+impl Seen {
+    pub(crate) fn get(&self, peer: &PeerId) -> Option<&SeenPeer> {
+        self.all.iter().find(|entry| entry.peer == *peer)
     }
 
     pub(crate) fn is_addressed(&self, peer: &PeerId) -> bool {
-        self.get(peer).is_some_and(|contact| contact.is_addressed)
+        self.get(peer).is_some_and(|entry| entry.is_addressed)
     }
 
     /// Marks a peer as addressed, and returns whether the journal lacks something of it.
     pub(crate) fn address(&mut self, peer: PeerId, nick: Option<Nick>) -> bool {
-        let contact = self.see(peer, nick);
-        contact.is_changed |= !std::mem::replace(&mut contact.is_addressed, true);
-        contact.is_changed
+        let entry = self.see(peer, nick);
+        entry.is_changed |= !std::mem::replace(&mut entry.is_addressed, true);
+        entry.is_changed
     }
 
     /// Finds or adds a peer. Its nickname is `nick` from now on, if that is known.
-    pub(crate) fn see(&mut self, peer: PeerId, nick: Option<Nick>) -> &mut Contact {
-        let mut contact = match self.all.iter().position(|contact| contact.peer == peer) {
+    pub(crate) fn see(&mut self, peer: PeerId, nick: Option<Nick>) -> &mut SeenPeer {
+        let mut entry = match self.all.iter().position(|entry| entry.peer == peer) {
             Some(at) => self.all.remove(at),
-            None => Contact { peer, nick: None, card: Vec::new(), is_addressed: false, is_changed: false },
+            None => SeenPeer { peer, nick: None, card: Vec::new(), is_addressed: false, is_changed: false },
         };
-        if nick.is_some() && contact.nick != nick {
-            contact.nick = nick;
-            contact.is_changed |= contact.is_lasting();
+        if nick.is_some() && entry.nick != nick {
+            entry.nick = nick;
+            entry.is_changed |= entry.is_lasting();
         }
         if self.all.len() >= limits::MAIL_CONTACTS {
             let passing = self.all.iter().position(|other| !other.is_lasting());
@@ -63,7 +63,7 @@ impl Contacts {
             self.all.remove(at.unwrap_or(0));
         }
         let at = self.all.len();
-        self.all.push(contact);
+        self.all.push(entry);
         &mut self.all[at]
     }
 }
@@ -74,12 +74,12 @@ mod tests {
 
     #[test]
     fn made_up_members_do_not_push_out_an_addressed_peer() {
-        let (mut contacts, bob) = (Contacts::default(), PeerId::random());
-        contacts.see(bob, None).is_addressed = true;
+        let (mut seen, bob) = (Seen::default(), PeerId::random());
+        seen.see(bob, None).is_addressed = true;
         for _ in 0..2 * limits::MAIL_CONTACTS {
-            contacts.see(PeerId::random(), None).card = vec![1];
+            seen.see(PeerId::random(), None).card = vec![1];
         }
-        assert!(contacts.is_addressed(&bob));
-        assert_eq!(contacts.all.len(), limits::MAIL_CONTACTS);
+        assert!(seen.is_addressed(&bob));
+        assert_eq!(seen.all.len(), limits::MAIL_CONTACTS);
     }
 }

@@ -1,0 +1,26 @@
+//! Limits of contacts, and of the rights that the user grants to a running node.
+
+use std::time::Duration;
+
+use super::{ADDRESS_BYTES, GRANTS};
+
+/// Contacts of a node, and as many names that contacts once had. Unit: names.
+pub(crate) const CONTACTS: usize = 64;
+
+/// The last known addresses of one contact. Unit: addresses. QUIC and TCP, in its own network, outside, and at a relay.
+pub(crate) const CONTACT_ADDRESSES: usize = 6;
+
+/// Bytes of the file with contacts and rights that are read.
+pub(crate) const CONTACTS_FILE_BYTES: u64 = 512 * 1024;
+
+/// The least time between two writes of that file for new addresses alone. Unit: time. A contact must not wear out flash.
+pub(crate) const CONTACT_ADDRESSES_SAVE: Duration = Duration::from_secs(10 * 60);
+
+/// How long a removed contact stays connected, without its rights, so that it learns the end of its channels. Unit: time.
+pub(crate) const CONTACT_GOODBYE: Duration = Duration::from_millis(300);
+
+// As text, an address has less than three times its bytes, and each other line less than 300.
+const _: () = assert!(
+    CONTACTS * CONTACT_ADDRESSES * 3 * ADDRESS_BYTES + (2 * CONTACTS + GRANTS) * 300
+        < CONTACTS_FILE_BYTES as usize
+);
