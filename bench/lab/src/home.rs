@@ -97,6 +97,8 @@ impl Home {
             let spare =
                 sites::add_uplink(lab, &host, "lte", &format!("{name}-lte"), number.wrapping_add(SPARE), 22)?;
             extras.spare = Some(spare.host);
+        } else if kind == Kind::Masquerade {
+            lab.nft(&lab.hub(), LONG_WAY)?;
         } else if kind == Kind::Ipv6Pinhole {
             let files = extras.files.insert(Scratch::new()?);
             extras.miniupnpd =
@@ -193,26 +195,19 @@ const FORWARD: &str = "echo 1 >/proc/sys/net/ipv4/ip_forward
     echo 30 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout
     echo 300 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout_stream";
 
+/// The Internet has several routers between two gateways, and the lab has one. That one takes what would have died at
+/// any of six.
+const LONG_WAY: &str = "table ip way { chain routers { type filter hook prerouting priority raw
+    ip ttl <= 6 ip ttl set 1
+}
+}";
+
 /// Only answers come in, and the gateway itself does not answer: a packet that nobody asked for and that it took for
 /// itself would hold its tuple, and the next mapping would jump to another port.
-const RESTRICTED: &str = r#"
-    chain forwarding { type filter hook forward priority 0
-        iifname "wan" ct state established,related accept
-        iifname "wan" drop
-    }
-    chain incoming { type filter hook input priority 0
-        iifname "wan" ct state new drop
-    }
-"#;
+const RESTRICTED: &str = include_str!("../nat/restricted.nft");
 
 /// Ports stay what they are, as long as that is possible. An empty prerouting chain has answers found.
-const CONE: &str = r#"
-    chain out { type nat hook postrouting priority srcnat
-        oifname "wan" meta l4proto { tcp, udp } masquerade
-        oifname "wan" masquerade
-    }
-    chain in { type nat hook prerouting priority dstnat; }
-"#;
+const CONE: &str = include_str!("../nat/cone.nft");
 
 /// What a cone does with ports, and what it does once it has been rebooted: ports that the kernel gives to no socket,
 /// so it keeps none. Still each inside port has one outside.
@@ -220,47 +215,16 @@ const STABLE: &str = "meta l4proto { tcp, udp } masquerade\n";
 const MOVED: &str = "meta l4proto { tcp, udp } masquerade to :10000-19999\n";
 
 /// What is sent to a port that the inside has used is for whoever used it.
-const FULL_CONE: &str = r#"
-    map cone { type inet_service : ipv4_addr . inet_service; flags dynamic,timeout; timeout 5m; }
-    chain out { type nat hook postrouting priority srcnat
-        oifname "wan" meta l4proto udp update @cone { udp sport : ip saddr . udp sport }
-        oifname "wan" masquerade
-    }
-    chain in { type nat hook prerouting priority dstnat
-        iifname "wan" meta l4proto udp dnat to udp dport map @cone
-    }
-    chain incoming { type filter hook input priority 0
-        iifname "wan" ct state new drop
-    }
-"#;
+const FULL_CONE: &str = include_str!("../nat/full-cone.nft");
 
 /// Of TCP only answers come in.
-const FULL_FILTER: &str = r#"
-    chain forwarding { type filter hook forward priority 0
-        iifname "wan" meta l4proto udp accept
-        iifname "wan" ct state established,related accept
-        iifname "wan" drop
-    }
-"#;
+const FULL_FILTER: &str = include_str!("../nat/full-filter.nft");
 
 /// As above, but only from addresses that the inside has sent to.
-const ADDRESS_FILTER: &str = r#"
-    set asked { type ipv4_addr . inet_service . ipv4_addr; flags dynamic,timeout; timeout 5m; }
-    chain forwarding { type filter hook forward priority 0
-        iifname "lan" meta l4proto udp update @asked { ip saddr . udp sport . ip daddr }
-        iifname "wan" ct state established,related accept
-        iifname "wan" meta l4proto udp ip daddr . udp dport . ip saddr @asked accept
-        iifname "wan" drop
-    }
-"#;
+const ADDRESS_FILTER: &str = include_str!("../nat/address-filter.nft");
 
 /// Each destination sees another port.
-const RANDOM: &str = r#"
-    chain out { type nat hook postrouting priority srcnat
-        oifname "wan" masquerade fully-random
-    }
-    chain in { type nat hook prerouting priority dstnat; }
-"#;
+const RANDOM: &str = include_str!("../nat/random.nft");
 
 /// Each destination sees the next port. `PORTS` is a map from numbers to ports: a bare number would be taken for a
 /// port in the order of bytes that this machine has.
@@ -271,22 +235,10 @@ const SEQUENTIAL: &str = r#"
     chain in { type nat hook prerouting priority dstnat; }
 "#;
 
-const NO_UDP: &str = r#"
-    chain silence { type filter hook forward priority -1
-        meta l4proto udp drop
-    }
-"#;
+const NO_UDP: &str = include_str!("../nat/no-udp.nft");
 
 /// IPv6 has no NAT.
-const IPV6: &str = r#"
-table ip6 home {
-    chain forwarding { type filter hook forward priority 0
-        iifname "wan" ct state established,related accept
-        iifname "wan" meta l4proto ipv6-icmp icmpv6 type { packet-too-big, destination-unreachable } accept
-        iifname "wan" drop
-    }
-}
-"#;
+const IPV6: &str = include_str!("../nat/ipv6.nft");
 
 /// The same with a chain for pinholes. The NAT of IPv4 is the carrier's, and maps no ports.
 const PINHOLES: &str = r#"
@@ -317,6 +269,7 @@ fn rules(kind: Kind) -> String {
         Kind::FullCone => (&[FULL_CONE, FULL_FILTER], ""),
         Kind::AddressRestricted => (&[FULL_CONE, ADDRESS_FILTER], ""),
         Kind::PortRestricted | Kind::Cgnat | Kind::TwoUplinks | Kind::Nat64 => (&[CONE, RESTRICTED], ""),
+        Kind::Masquerade => (&[CONE], ""),
         Kind::SymmetricSequential => (&[SEQUENTIAL, RESTRICTED], ""),
         Kind::SymmetricRandom => (&[RANDOM, RESTRICTED], ""),
         Kind::UdpBlocked => (&[CONE, RESTRICTED, NO_UDP], ""),

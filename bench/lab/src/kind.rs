@@ -16,6 +16,9 @@ pub enum Kind {
     AddressRestricted,
     /// Endpoint-independent mapping, address-and-port-dependent filtering.
     PortRestricted,
+    /// The same by `masquerade` alone, which gives a port away to a packet that arrives before the inside has sent
+    /// there. A packet that leaves a gateway with a TTL of up to 6 dies on the way.
+    Masquerade,
     /// Address-and-port-dependent mapping and filtering; each mapping has the next port.
     SymmetricSequential,
     /// The same, with random ports.
@@ -69,7 +72,7 @@ pub const BLOCKS: [Kind; 8] = {
 
 /// All kinds that have a name.
 pub fn all() -> impl Iterator<Item = Kind> {
-    KINDS.into_iter().chain(BLOCKS).chain([TwoUplinks, Nat64, Ipv6Pinhole])
+    KINDS.into_iter().chain(BLOCKS).chain([Masquerade, TwoUplinks, Nat64, Ipv6Pinhole])
 }
 
 impl fmt::Display for Kind {
@@ -80,6 +83,7 @@ impl fmt::Display for Kind {
             FullCone => "full-cone",
             AddressRestricted => "address-restricted",
             PortRestricted => "port-restricted",
+            Masquerade => "masquerade",
             SymmetricSequential => "symmetric-sequential",
             SymmetricRandom => "symmetric-random",
             Cgnat => "cgnat",

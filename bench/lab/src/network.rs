@@ -363,7 +363,7 @@ impl Lab {
         cables.iter().map(of).collect()
     }
 
-    fn hub(&self) -> Host {
+    pub(crate) fn hub(&self) -> Host {
         Host { space: format!("{}-hub", self.prefix) }
     }
 

@@ -122,7 +122,7 @@ fn wanted(kind: Kind) -> Found {
         Kind::Public => (Mapping::None, Filtering::EndpointIndependent),
         Kind::FullCone => (Mapping::EndpointIndependent, Filtering::EndpointIndependent),
         Kind::AddressRestricted => (Mapping::EndpointIndependent, Filtering::AddressDependent),
-        Kind::PortRestricted | Kind::Cgnat | Kind::TwoUplinks | Kind::Nat64 => {
+        Kind::PortRestricted | Kind::Masquerade | Kind::Cgnat | Kind::TwoUplinks | Kind::Nat64 => {
             (Mapping::EndpointIndependent, Filtering::AddressAndPortDependent)
         }
         Kind::SymmetricSequential => (Mapping::Sequential, Filtering::AddressAndPortDependent),

@@ -60,7 +60,9 @@ pub(crate) enum Expected {
 /// By the table in which RFC 4787's kinds meet; the order does not matter.
 pub(crate) fn expected(a: Kind, b: Kind) -> Expected {
     match (a, b) {
-        (TwoUplinks | Nat64, other) | (other, TwoUplinks | Nat64) => return expected(other, PortRestricted),
+        (Masquerade | TwoUplinks | Nat64, other) | (other, Masquerade | TwoUplinks | Nat64) => {
+            return expected(other, PortRestricted);
+        }
         (Ipv6Pinhole, other) | (other, Ipv6Pinhole) => return expected(other, Ipv6Firewall),
         (Block(Exclusive(_) | SmallTable), Block(_)) | (Block(_), Block(Exclusive(_) | SmallTable)) => {
             return Expected::Either;
