@@ -33,6 +33,7 @@ features! {
     HISTORY: "history", "history on disk";
     KAD: "kad", "Kademlia";
     MAIL: "mail", "messages to one peer";
+    MAINLINE: "mainline", "the mainline DHT";
     MDNS: "mdns", "mDNS";
     METRICS: "metrics", "metrics";
     MODERATION: "moderation", "lists of muted, allowed and denied peers";

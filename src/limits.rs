@@ -3,6 +3,8 @@
 //! The limits suit a home router with 64 MB of RAM, of which warren may use a quarter. Where two limits depend on
 //! each other, a `const` assertion below says how.
 
+#[cfg(feature = "mainline")]
+mod approach;
 mod authors;
 mod blocks;
 mod browsers;
@@ -26,6 +28,8 @@ mod web;
 
 use std::time::Duration;
 
+#[cfg(feature = "mainline")]
+pub(crate) use self::approach::*;
 pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,

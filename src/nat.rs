@@ -103,6 +103,8 @@ pub struct Traversal {
     pub autonat: AutoNat,
     pub hole_punch: HolePunch,
     uplinks: Option<Uplinks>,
+    #[cfg(feature = "mainline")]
+    pub(crate) approaches: hole_punch::Approaches,
 }
 
 /// An event of one of the parts.
@@ -129,6 +131,8 @@ impl Traversal {
             autonat: AutoNat::from_settings(settings, key, streams),
             hole_punch: HolePunch::new(streams, punch),
             uplinks: Uplinks::from_settings(settings),
+            #[cfg(feature = "mainline")]
+            approaches: hole_punch::Approaches::default(),
         }
     }
 
@@ -139,7 +143,7 @@ impl Traversal {
 
     /// Waits for the next event.
     pub async fn next(&mut self) -> Event {
-        let Self { stun, port_mapping, autonat, hole_punch, uplinks } = self;
+        let Self { stun, port_mapping, autonat, hole_punch, uplinks, .. } = self;
         let uplink = future::poll_fn(|cx| match uplinks {
             Some(uplinks) if egress::IS_BUILT => uplinks.poll(cx).map(Event::Uplink),
             _ => Poll::Pending,
@@ -184,12 +188,19 @@ impl Traversal {
 
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.autonat.next_timeout().into_iter().chain(self.hole_punch.next_timeout()).min()
+        self.autonat.next_timeout().into_iter().chain(self.next_punch()).min()
+    }
+
+    fn next_punch(&self) -> Option<Instant> {
+        let due = self.hole_punch.next_timeout();
+        #[cfg(feature = "mainline")]
+        let due = due.into_iter().chain(self.approaches.next_timeout()).min();
+        due
     }
 
     /// Whether [`Self::poll`] has something to do. To be asked after each event, too.
     pub fn is_due(&self, now: Instant) -> bool {
-        self.autonat.is_due(now) || self.hole_punch.next_timeout().is_some_and(|due| due <= now)
+        self.autonat.is_due(now) || self.next_punch().is_some_and(|due| due <= now)
     }
 
     /// Does what is due.
@@ -223,6 +234,8 @@ impl Traversal {
         self.uplinks().into_iter().for_each(Uplinks::suspect);
         self.autonat.on_disconnected(peer);
         self.hole_punch.on_disconnected(peer);
+        #[cfg(feature = "mainline")]
+        self.approaches.on_disconnected(peer);
     }
 
     /// A peer reports an address at which it sees this node.

@@ -344,6 +344,11 @@ pub const PUNCH_PATIENCE: Duration = Duration::from_secs(4);
 /// How long the same peer is backed off after a punch. Unit: time.
 pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
 
+/// The TTL of a packet that opens this node's NAT and must not arrive at the peer's. Unit: hops. It passes one NAT, and
+/// ends at the router behind that.
+#[cfg(feature = "stun")]
+pub(crate) const OPENER_HOPS: u8 = 2;
+
 /// Punched sockets that wait for their dial. Unit: sockets.
 pub const PUNCH_QUEUED_SOCKETS: usize = 4;
 

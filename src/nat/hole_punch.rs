@@ -28,6 +28,8 @@ use libp2p::{
 use smol::future;
 
 use self::udp::UdpPunch;
+#[cfg(feature = "mainline")]
+pub(crate) use self::udp::approach::{Approach, Approaches, Stage};
 use super::{Action, View};
 use crate::{
     flat::FlatMap,
@@ -226,9 +228,9 @@ impl HolePunch {
             }
             log::debug!("attempt {count} at a direct connection to {peer}");
             let (own, stream) = (self.own_addresses(view), self.dcutr.open(peer));
-            let number = self.begin(peer, DcutrRole::B);
+            let (number, open) = (self.begin(peer, DcutrRole::B), self.udp.opener(view));
             self.dcutr.spawn(async move {
-                let addrs = async { dcutr::initiate(stream.await?, &own).await };
+                let addrs = async { dcutr::initiate_with(stream.await?, &own, open).await };
                 Agreement { peer, number, role: DcutrRole::B, addrs: addrs.await }
             });
         }
@@ -329,9 +331,9 @@ impl HolePunch {
     /// Agrees with a peer that begins.
     fn respond(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
         let (own, peer) = (self.own_addresses(view), caller.peer);
-        let number = self.begin(peer, DcutrRole::A);
+        let (number, open) = (self.begin(peer, DcutrRole::A), self.udp.opener(view));
         let agreement = move |addrs| Agreement { peer, number, role: DcutrRole::A, addrs };
-        let respond = async move { agreement(dcutr::respond(stream, &own).await) };
+        let respond = async move { agreement(dcutr::respond_with(stream, &own, open).await) };
         self.dcutr.serve(caller, respond, agreement(Err(dcutr::Error::Timeout)));
     }
 

@@ -165,10 +165,13 @@ impl Node {
         let established = Established { peer, id, addr: addr.clone(), is_inbound };
         let change = self.connections.on_established(established, &self.rooms, &mut self.swarm, now);
         let is_relayed = scope::is_circuit(&addr);
+        let is_punched = was_relayed;
+        #[cfg(feature = "mainline")]
+        let is_punched = self.ends_approach(peer, &addr) || is_punched;
         // A peer that comes through a relay or a punched path could not dial this node.
-        let is_unaided = is_inbound && !is_relayed && !was_relayed && !is_requested;
+        let is_unaided = is_inbound && !is_relayed && !is_punched && !is_requested;
         self.exposure.was_dialled |= is_inbound
-            && !was_relayed
+            && !is_punched
             && scope::ip_of(&addr).is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
         let is_private =
             self.traversal.autonat.is_private() && !self.exposure.is_relay && !self.exposure.is_external;
@@ -199,6 +202,18 @@ impl Node {
             }
             Change::None => {}
         }
+    }
+
+    /// Returns whether a connection took the path of an approach. The address book forgets such a path: a dial that the
+    /// peer does not expect can make its gateway give the port away.
+    #[cfg(feature = "mainline")]
+    fn ends_approach(&mut self, peer: PeerId, addr: &Multiaddr) -> bool {
+        use crate::connections::address_book::Source;
+        let is_punched = self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics);
+        for source in [Source::Dialled, Source::Saved].into_iter().filter(|_| is_punched) {
+            self.connections.book.forget_source(peer, Some(addr), source);
+        }
+        is_punched
     }
 
     /// One of several connections to a peer is closed.
@@ -420,6 +435,10 @@ impl Node {
     pub(super) fn poll_traversal(&mut self, now: Instant) {
         if self.traversal.is_due(now) {
             self.traverse(&mut |traversal, view, _, actions| traversal.poll(view, actions));
+            #[cfg(feature = "mainline")]
+            self.traverse(&mut |traversal, view, metrics, actions| {
+                traversal.poll_approaches(view.now, metrics, actions)
+            });
         }
         let is_public =
             self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable();

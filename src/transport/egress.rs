@@ -225,13 +225,7 @@ impl Exit {
         size: usize,
         to: SocketAddr,
     ) -> io::Result<()> {
-        let mut control = Vec::new();
-        // `IPPROTO_IP`, `IP_PKTINFO` (ip(7)).
-        add_control(
-            &mut control,
-            [0, 8],
-            [self.interface.get().to_ne_bytes(), self.ip.octets(), [0; 4]].as_flattened(),
-        );
+        let mut control = self.control();
         let are_several = bytes.len() > size;
         if are_several {
             // `SOL_UDP`, `UDP_SEGMENT` (udp(7)).
@@ -249,6 +243,34 @@ impl Exit {
             sent => sent.map(drop),
         }
     }
+
+    /// The control message that chooses this uplink.
+    fn control(self) -> Vec<u8> {
+        let mut control = Vec::new();
+        // `IPPROTO_IP`, `IP_PKTINFO` (ip(7)).
+        add_control(
+            &mut control,
+            [0, 8],
+            [self.interface.get().to_ne_bytes(), self.ip.octets(), [0; 4]].as_flattened(),
+        );
+        control
+    }
+}
+
+/// Sends a datagram of no protocol that ends after `hops`. The TTL is that of this one datagram, not the socket's.
+#[cfg(feature = "stun")]
+pub(crate) fn send_opener(
+    socket: &UdpSocket,
+    exit: Option<Exit>,
+    to: SocketAddr,
+    hops: u8,
+) -> io::Result<()> {
+    let mut control = exit.map(Exit::control).unwrap_or_default();
+    // `IPPROTO_IP`, `IP_TTL` (ip(7)); `IPPROTO_IPV6`, `IPV6_HOPLIMIT` (ipv6(7)).
+    add_control(&mut control, if to.is_ipv4() { [0, 2] } else { [41, 52] }, &u32::from(hops).to_ne_bytes());
+    let (addr, buffers) = (to.into(), [IoSlice::new(&[0])]);
+    let message = MsgHdr::new().with_addr(&addr).with_buffers(&buffers).with_control(&control);
+    SockRef::from(socket).sendmsg(&message, 0).map(drop)
 }
 
 /// Appends a `struct cmsghdr` and its data (cmsg(3)).

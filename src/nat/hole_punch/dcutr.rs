@@ -8,6 +8,9 @@
 //!     SYNC ────────────────────────────────────▶     A dials
 //!     half a round trip later B dials, or opens its NAT
 //! ```
+//! Before it answers the other's CONNECT, each peer opens its NAT with packets that end on the way: a gateway with
+//! nothing but `masquerade` would give the port away to a dial that arrives first.
+//!
 //! Each message is a protobuf behind its length as a varint. Source: libp2p/specs, relay/DCUtR.md.
 
 use std::{
@@ -61,12 +64,22 @@ pub async fn initiate(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: &[Multiaddr],
 ) -> Result<Vec<Multiaddr>, Error> {
+    initiate_with(stream, own, |_| {}).await
+}
+
+/// The same. `open` opens this node's NAT towards A's addresses before A may dial.
+pub(super) async fn initiate_with(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    own: &[Multiaddr],
+    open: impl Fn(&[Multiaddr]),
+) -> Result<Vec<Multiaddr>, Error> {
     let exchange = async {
         let mut stream = stream;
         write(&mut stream, CONNECT, own).await?;
         let sent = Instant::now();
         let addrs = read(&mut stream, CONNECT).await?;
         let round_trip = sent.elapsed();
+        open(&addrs);
         write(&mut stream, SYNC, &[]).await?;
         if addrs.is_empty() {
             return Err(Error::NoAddresses);
@@ -85,9 +98,19 @@ pub async fn respond(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: &[Multiaddr],
 ) -> Result<Vec<Multiaddr>, Error> {
+    respond_with(stream, own, |_| {}).await
+}
+
+/// The same. `open` opens this node's NAT towards B's addresses before B may dial.
+pub(super) async fn respond_with(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    own: &[Multiaddr],
+    open: impl Fn(&[Multiaddr]),
+) -> Result<Vec<Multiaddr>, Error> {
     let exchange = async {
         let mut stream = stream;
         let addrs = read(&mut stream, CONNECT).await?;
+        open(&addrs);
         write(&mut stream, CONNECT, own).await?;
         read(&mut stream, SYNC).await?;
         if addrs.is_empty() { Err(Error::NoAddresses) } else { Ok(addrs) }
@@ -140,6 +163,18 @@ mod tests {
         let (of_a, of_b) = (addrs(1..3), addrs(7..8));
         let (at_b, at_a) = smol::block_on(future::join(initiate(b, &of_b), respond(a, &of_a)));
         assert_eq!((at_b.expect("agreed"), at_a.expect("agreed")), (of_a, of_b));
+    }
+
+    #[test]
+    fn both_nats_are_open_before_either_peer_dials() {
+        let ((a, b), of_a, of_b) = (duplex(), addrs(1..2), addrs(7..8));
+        let opened = std::cell::RefCell::new(Vec::new());
+        let open = |addrs: &[Multiaddr]| opened.borrow_mut().extend_from_slice(addrs);
+        let at_b = async { initiate_with(b, &of_b, open).await.map(|_| opened.borrow().clone()) };
+        let at_a = async { respond_with(a, &of_a, open).await.map(|_| opened.borrow().clone()) };
+        let (at_b, at_a) = smol::block_on(future::join(at_b, at_a));
+        let both = [&of_b[..], &of_a[..]].concat();
+        assert_eq!((at_b.expect("agreed"), at_a.expect("agreed")), (both.clone(), both));
     }
 
     #[test]

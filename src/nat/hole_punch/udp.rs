@@ -14,6 +14,8 @@
 //! ports, each peer sends to the ports that the other NAT assigns next. RFC 5128, section 3.5, describes prediction;
 //! guessing random ports uses the birthday paradox. If both NATs take random ports from blocks, both peers `search`.
 
+#[cfg(feature = "mainline")]
+pub(crate) mod approach;
 mod budget;
 mod coordinator;
 pub mod plan;
@@ -23,7 +25,7 @@ mod wire;
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr, UdpSocket},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use async_io::Async;
@@ -43,7 +45,10 @@ use crate::{
     limits,
     nat::stun::survey,
     timeout::timeout,
-    transport::quic::{Datagrams, PUNCH_MAGIC},
+    transport::{
+        egress,
+        quic::{Datagrams, PUNCH_MAGIC},
+    },
 };
 
 /// The twin in `nat/inert` has `false`.
@@ -179,7 +184,7 @@ pub async fn execute(
             Part::Open { sockets, to } => {
                 let sockets = sockets.min(*spare).max(1);
                 *spare = spare.saturating_sub(sockets);
-                open(sockets, to, token).await
+                open(sockets, to, token, None).await
             }
             Part::Search { ip, ports, is_dialer } => {
                 search::search(ip, &ports, is_dialer, token, spare).await
@@ -243,8 +248,14 @@ fn acknowledge(socket: &Async<UdpSocket>, to: SocketAddr, token: PunchToken) {
     }
 }
 
-/// Symmetric: sends probes from many new sockets to one port, until one arrives from there.
-async fn open(count: usize, to: SocketAddr, token: PunchToken) -> Result<PunchedPath, Error> {
+/// Symmetric: sends probes from many new sockets to one port, until one arrives from there. `early`: the peer may not
+/// have begun, so the first round is one of openers with this TTL, and rounds are this far apart.
+async fn open(
+    count: usize,
+    to: SocketAddr,
+    token: PunchToken,
+    early: Option<(u8, Duration)>,
+) -> Result<PunchedPath, Error> {
     let mut sockets = Vec::with_capacity(count);
     for n in 0..count {
         match survey::socket(to.ip()).and_then(Async::new) {
@@ -256,14 +267,19 @@ async fn open(count: usize, to: SocketAddr, token: PunchToken) -> Result<Punched
     }
     let winner = {
         let send = async {
+            let (mut hops, pause) = early.unzip();
             loop {
                 for burst in sockets.chunks(limits::PUNCH_BURST) {
                     for socket in burst {
-                        let _ = socket.get_ref().send_to(&packet(PacketType::Probe, token), to);
+                        let _ = match hops {
+                            Some(hops) => egress::send_opener(socket.get_ref(), None, to, hops),
+                            None => socket.get_ref().send_to(&packet(PacketType::Probe, token), to).map(drop),
+                        };
                     }
                     Delay::new(limits::PUNCH_PACE).await;
                 }
-                Delay::new(limits::PUNCH_REPEAT).await;
+                hops = None;
+                Delay::new(pause.unwrap_or(limits::PUNCH_REPEAT)).await;
             }
         };
         let received = sockets.iter().map(|socket| receive(socket, |from| from == to, token).boxed());
@@ -412,7 +428,7 @@ mod tests {
                 .expect("listens");
             let datagrams = transport.datagrams(crate::transport::quic::DatagramKind::Punch);
             let main = datagrams.local_addrs()[0];
-            let symmetric = open(3, main, [9; 16]);
+            let symmetric = open(3, main, [9; 16], None);
             let independent = async {
                 // The source of the first probe stands for a port that was guessed correctly.
                 let first = datagrams.recv().await.expect("a probe");

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use libp2p::{PeerId, Stream};
+use libp2p::{Multiaddr, PeerId, Stream};
 
 use super::{
     super::{Action, View, stun},
@@ -33,6 +33,10 @@ impl UdpPunch {
 
     pub async fn next(&mut self) -> StreamEvent<Punched> {
         std::future::pending().await
+    }
+
+    pub(crate) fn opener(&self, _: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
+        |_| {}
     }
 
     pub fn propose(&mut self, _: PeerId, _: &View<'_>) -> bool {

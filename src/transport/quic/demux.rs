@@ -72,6 +72,12 @@ impl Datagrams {
         socket.send_to(bytes, to, None)
     }
 
+    /// Opens this node's NAT towards `to`, for the same socket, with a datagram that ends after `hops`.
+    #[cfg(feature = "stun")]
+    pub(crate) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
+        self.sockets.of_family(to).ok_or(io::ErrorKind::AddrNotAvailable)?.send_opener(to, hops)
+    }
+
     /// Responds to the sender of `request`, from the socket that is bound at `bound` if there is one, else from the one
     /// that received it; and from the address at which it arrived, if the socket has it.
     ///

@@ -131,6 +131,20 @@ impl Socket {
         self.try_send(&transmit)
     }
 
+    /// See [`egress::send_opener`]. It takes the way that QUIC takes.
+    #[cfg(feature = "stun")]
+    pub(super) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
+        let is_free = self.local.ip().is_unspecified();
+        let (socket, exit, to) = match (egress::lookup(to.ip(), None), to.ip()) {
+            (Egress::Uplink(exit), _) if is_free => (self, Some(exit), to),
+            (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
+                (self.translated()?, None, (prefix.embed(ip), to.port()).into())
+            }
+            _ => (self, None, to),
+        };
+        egress::send_opener(socket.io.get_ref(), exit, to, hops)
+    }
+
     fn try_send(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         let to = transmit.destination;
         let is_free = self.local.ip().is_unspecified();

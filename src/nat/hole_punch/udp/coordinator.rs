@@ -25,7 +25,7 @@ use crate::{
         hole_punch::HolePunch,
         stun::{self, verdict::Verdict},
     },
-    net::scope,
+    net::{address::Endpoint, scope},
     protocols::{Protocol, StreamEvent, Streams},
     relay::attestation,
     transport::Datagrams,
@@ -33,29 +33,31 @@ use crate::{
 
 pub struct UdpPunch {
     streams: Streams,
-    protocol: Protocol<Punched>,
+    pub(super) protocol: Protocol<Punched>,
     /// The datagrams of punches at the listening sockets. `None` while a punch uses them, and without QUIC.
     datagrams: Option<Datagrams>,
+    /// The same, to send openers at any time.
+    pub(super) openers: Option<Datagrams>,
     /// This node's NAT, once STUN knows it.
-    nat: Option<Nat>,
+    pub(super) nat: Option<Nat>,
     /// A proposal that waits for the NAT to be known, and until when.
     waiting: Option<(PeerId, Stream, Instant)>,
     /// Peers that are backed off after a punch, and until when.
     backed_off: FlatMap<PeerId, Instant>,
-    budget: PunchBudget,
+    pub(super) budget: PunchBudget,
 }
 
 /// How a punch ended.
 pub struct Punched {
-    peer: PeerId,
+    pub(super) peer: PeerId,
     /// The agreed plan, if there was one.
-    kind: Option<PlanKind>,
-    path: Result<PunchedPath, Error>,
+    pub(super) kind: Option<PlanKind>,
+    pub(super) path: Result<PunchedPath, Error>,
     /// The mappings that it made in a NAT with random ports.
-    mappings: usize,
+    pub(super) mappings: usize,
     /// The peer's address, if the plan was a search.
-    searched: Option<Ipv4Addr>,
-    datagrams: Datagrams,
+    pub(super) searched: Option<Ipv4Addr>,
+    pub(super) datagrams: Datagrams,
 }
 
 impl HolePunch {
@@ -78,6 +80,7 @@ impl UdpPunch {
         UdpPunch {
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, 1, true),
+            openers: datagrams.clone(),
             datagrams,
             nat: None,
             waiting: None,
@@ -89,6 +92,19 @@ impl UdpPunch {
     /// Waits for the next event.
     pub async fn next(&mut self) -> StreamEvent<Punched> {
         self.protocol.next().await
+    }
+
+    /// Returns what opens this node's NAT towards those of a peer's addresses that QUIC may dial.
+    pub(crate) fn opener(&self, view: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
+        let (openers, networks) = (self.openers.clone(), view.networks.clone());
+        move |addrs| {
+            for addr in addrs.iter().filter(|addr| networks.may_dial_peer(addr)) {
+                if let (Some(openers), Some(to)) = (&openers, Endpoint::from_quic(addr)) {
+                    // The dial will report what is wrong with the address.
+                    let _ = openers.send_opener((to.ip, to.port).into(), limits::OPENER_HOPS);
+                }
+            }
+        }
     }
 
     /// STUN has a new verdict on the NAT of IPv4.
@@ -188,7 +204,7 @@ impl UdpPunch {
 
     /// Takes the datagrams for a punch to this peer, unless the peer is backed off, or earlier punches hold all the
     /// mappings that the NAT can spare.
-    fn take_datagrams(&mut self, peer: PeerId, now: Instant) -> Option<Datagrams> {
+    pub(super) fn take_datagrams(&mut self, peer: PeerId, now: Instant) -> Option<Datagrams> {
         self.backed_off.retain(|_, until| *until > now);
         if self.backed_off.contains_key(&peer) || self.exhausted_until(now).is_some() {
             return None;

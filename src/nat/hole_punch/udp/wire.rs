@@ -9,7 +9,7 @@
 //! - kind 1: step is 1 if the node probes within blocks;
 //! - kind 3: step, unless it is 0, is the [`Block`]'s offset (4 bits) and its size less one (12 bits); port is its first.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -25,20 +25,41 @@ pub(super) struct PunchHello {
 
 const HELLO_BYTES: usize = 1 + 4 + 2 + 2 + 16;
 
+impl Nat {
+    /// Kind, address, port and step, as in a hello.
+    pub(crate) fn to_bytes(self) -> [u8; 9] {
+        let (kind, port, step) = match self {
+            Nat::EndpointIndependent { addr, knows_blocks } => (1, addr.port(), knows_blocks.into()),
+            Nat::Sequential { last, step } => (2, last.port(), step),
+            Nat::Random { .. } => (3, 0, 0),
+            Nat::Block { block, .. } => {
+                (3, block.first, (u16::from(block.offset) << 12 | (block.size - 1)).cast_signed())
+            }
+        };
+        let ([a, b, c, d], [p0, p1], [s0, s1]) = (self.ip().octets(), port.to_be_bytes(), step.to_be_bytes());
+        [kind, a, b, c, d, p0, p1, s0, s1]
+    }
+
+    /// `None`: these bytes are no NAT, as nine zeros are.
+    pub(crate) fn from_bytes([kind, a, b, c, d, p0, p1, s0, s1]: [u8; 9]) -> Option<Self> {
+        let ip = Ipv4Addr::new(a, b, c, d);
+        let (port, step) = (u16::from_be_bytes([p0, p1]), i16::from_be_bytes([s0, s1]));
+        let addr = SocketAddrV4::new(ip, port);
+        Some(match kind {
+            1 if port != 0 => Nat::EndpointIndependent { addr, knows_blocks: step & 1 == 1 },
+            2 => Nat::Sequential { last: addr, step },
+            3 if step & 0xfff != 0 => {
+                let size = (step.cast_unsigned() & 0xfff) + 1;
+                Nat::Block { ip, block: Block { offset: s0 >> 4, first: port, size, reuses_ports: false } }
+            }
+            3 => Nat::Random { ip },
+            _ => return None,
+        })
+    }
+}
+
 pub(super) async fn write(stream: &mut (impl AsyncWrite + Unpin), hello: &PunchHello) -> Result<(), Error> {
-    let (kind, ip, port, step) = match hello.nat {
-        Nat::EndpointIndependent { addr, knows_blocks } => (1, *addr.ip(), addr.port(), knows_blocks.into()),
-        Nat::Sequential { last, step } => (2, *last.ip(), last.port(), step),
-        Nat::Random { ip } => (3, ip, 0, 0),
-        Nat::Block { ip, block } => {
-            (3, ip, block.first, (u16::from(block.offset) << 12 | (block.size - 1)).cast_signed())
-        }
-    };
-    let mut bytes = vec![HELLO_BYTES as u8, kind];
-    bytes.extend(ip.octets());
-    bytes.extend(port.to_be_bytes());
-    bytes.extend(step.to_be_bytes());
-    bytes.extend(hello.token);
+    let bytes = [&[HELLO_BYTES as u8][..], &hello.nat.to_bytes(), &hello.token].concat();
     stream.write_all(&bytes).await?;
     Ok(stream.flush().await?)
 }
@@ -47,22 +68,8 @@ pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<PunchH
     let mut bytes = [0; 1 + HELLO_BYTES];
     stream.read_exact(&mut bytes).await?;
     let [length, kind, a, b, c, d, p0, p1, s0, s1, token @ ..] = bytes;
-    let ip = Ipv4Addr::new(a, b, c, d);
-    let (port, step) = (u16::from_be_bytes([p0, p1]), i16::from_be_bytes([s0, s1]));
-    let nat = match (usize::from(length), kind) {
-        (HELLO_BYTES, 1) if port != 0 => Nat::EndpointIndependent {
-            addr: std::net::SocketAddrV4::new(ip, port),
-            knows_blocks: step & 1 == 1,
-        },
-        (HELLO_BYTES, 2) => Nat::Sequential { last: std::net::SocketAddrV4::new(ip, port), step },
-        (HELLO_BYTES, 3) if step & 0xfff != 0 => {
-            let size = (step.cast_unsigned() & 0xfff) + 1;
-            Nat::Block { ip, block: Block { offset: s0 >> 4, first: port, size, reuses_ports: false } }
-        }
-        (HELLO_BYTES, 3) => Nat::Random { ip },
-        _ => return Err(Error::Malformed),
-    };
-    Ok(PunchHello { nat, token })
+    let nat = Nat::from_bytes([kind, a, b, c, d, p0, p1, s0, s1]);
+    Ok(PunchHello { nat: nat.filter(|_| usize::from(length) == HELLO_BYTES).ok_or(Error::Malformed)?, token })
 }
 
 pub(super) async fn write_go(stream: &mut (impl AsyncWrite + Unpin)) -> Result<(), Error> {
