@@ -12,6 +12,7 @@ mod file_rule;
 mod grantee;
 mod keep;
 mod mail;
+mod mainline;
 mod mqtt;
 #[cfg(feature = "pairing")]
 mod names;
@@ -23,7 +24,6 @@ mod state;
 mod transports;
 mod tunnels;
 
-pub(crate) use self::keep::time;
 pub use self::{
     addresses::{AddressError, dialable},
     error::ConfigError,
@@ -38,6 +38,7 @@ pub use self::{
     state::Kept,
     tunnels::{Port, Service, TunnelConfig},
 };
+pub(crate) use self::{keep::time, mainline::MainlineConfig};
 
 use std::path::{Path, PathBuf};
 
@@ -55,12 +56,15 @@ pub use crate::relay::settings::RelayLimits;
 pub use crate::v0_2::config::Config;
 use crate::{
     cli::{self, current::NodeOptions},
-    files, identity, limits,
+    features, files, identity, limits,
     logs::LogConfig,
     model::{Invitation, Room, Secret},
     net::scope::Prefix,
     transport::TransportSet,
 };
+
+/// `--stun-server public`: the servers of Google and Twilio.
+const PUBLIC_STUN: [(&str, u16); 2] = [("stun.l.google.com", 19302), ("global.stun.twilio.com", 3478)];
 
 /// Which DHT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -174,6 +178,7 @@ fn check_node(
 ) -> Result<current::Config, ConfigError> {
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mail = MailConfig::new(&options)?;
+    let mainline = MainlineConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
     let tunnels = TunnelConfig::new(&options)?;
     let mqtt = mqtt::check(&options)?;
@@ -213,6 +218,7 @@ fn check_node(
         web_origins: transports::web_origins(&options.allow_origin)?,
         lan: lan(&options.lan)?,
         dht: dht(options.dht)?.filter(|_| !options.no_discovery),
+        mainline,
         no_discovery: options.no_discovery,
         allow,
         deny,
@@ -269,8 +275,16 @@ fn identity_source(
 }
 
 fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
-    at_most("stun-server", values.len(), limits::STUN_SERVER_NAMES)?;
-    values.iter().map(|value| Ok(value.parse()?)).collect()
+    let mut servers = Vec::new();
+    for value in values {
+        if features::STUN.is_built && value == "public" {
+            servers.extend(PUBLIC_STUN.map(|(host, port)| ServerName { host: host.into(), port }));
+        } else {
+            servers.push(value.parse()?);
+        }
+    }
+    at_most("stun-server", servers.len(), limits::STUN_SERVER_NAMES)?;
+    Ok(servers)
 }
 
 /// The UDP port to listen at, if it is chosen.

@@ -12,8 +12,8 @@ pub struct Feature {
 }
 
 macro_rules! features {
-    ($($constant:ident: $name:literal, $noun:literal;)*) => {
-        $(pub const $constant: Feature =
+    ($($visibility:vis $constant:ident: $name:literal, $noun:literal;)*) => {
+        $($visibility const $constant: Feature =
             Feature { name: $name, is_built: cfg!(feature = $name), noun: $noun };)*
 
         /// All features, in the order of their names.
@@ -22,34 +22,34 @@ macro_rules! features {
 }
 
 features! {
-    AUTONAT: "autonat", "AutoNAT";
-    COMPLETIONS: "completions", "completions for shells";
-    CONTROL: "control", "the control socket";
-    DNS: "dns", "name resolution";
-    EDITOR: "editor", "the line editor";
-    FLEET: "fleet", "the control of other nodes";
-    FOREIGN_KEYS: "foreign-keys", "RSA and ECDSA keys";
-    FORWARD: "forward", "forwarded ports";
-    HISTORY: "history", "history on disk";
-    KAD: "kad", "Kademlia";
-    MAIL: "mail", "messages to one peer";
-    MAINLINE: "mainline", "the mainline DHT";
-    MDNS: "mdns", "mDNS";
-    METRICS: "metrics", "metrics";
-    MODERATION: "moderation", "lists of muted, allowed and denied peers";
-    MQTT: "mqtt", "MQTT";
-    PAIRING: "pairing", "pairing and contacts";
-    PORTMAP: "portmap", "port mapping";
-    PRIVATE: "private", "private rooms";
-    QR: "qr", "QR codes";
-    QUIC: "quic", "QUIC";
-    RELAY_SERVER: "relay-server", "the relay";
-    REQUESTS: "requests", "requests to peers";
-    STUN: "stun", "STUN";
-    TRANSFERS: "transfers", "file transfers";
-    WEB: "web", "the web page";
-    WEBSOCKET: "websocket", "WebSocket";
-    WEBTRANSPORT: "webtransport", "WebTransport";
+    pub AUTONAT: "autonat", "AutoNAT";
+    pub COMPLETIONS: "completions", "completions for shells";
+    pub CONTROL: "control", "the control socket";
+    pub DNS: "dns", "name resolution";
+    pub EDITOR: "editor", "the line editor";
+    pub FLEET: "fleet", "the control of other nodes";
+    pub FOREIGN_KEYS: "foreign-keys", "RSA and ECDSA keys";
+    pub FORWARD: "forward", "forwarded ports";
+    pub HISTORY: "history", "history on disk";
+    pub KAD: "kad", "Kademlia";
+    pub MAIL: "mail", "messages to one peer";
+    pub(crate) MAINLINE: "mainline", "the mainline DHT";
+    pub MDNS: "mdns", "mDNS";
+    pub METRICS: "metrics", "metrics";
+    pub MODERATION: "moderation", "lists of muted, allowed and denied peers";
+    pub MQTT: "mqtt", "MQTT";
+    pub(crate) PAIRING: "pairing", "pairing and contacts";
+    pub PORTMAP: "portmap", "port mapping";
+    pub PRIVATE: "private", "private rooms";
+    pub QR: "qr", "QR codes";
+    pub QUIC: "quic", "QUIC";
+    pub RELAY_SERVER: "relay-server", "the relay";
+    pub REQUESTS: "requests", "requests to peers";
+    pub STUN: "stun", "STUN";
+    pub TRANSFERS: "transfers", "file transfers";
+    pub WEB: "web", "the web page";
+    pub WEBSOCKET: "websocket", "WebSocket";
+    pub WEBTRANSPORT: "webtransport", "WebTransport";
 }
 
 /// Whether browsers can connect to this build.

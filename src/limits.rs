@@ -15,6 +15,8 @@ mod discovery;
 mod embed;
 mod history;
 mod mail;
+#[cfg(feature = "mainline")]
+mod mainline;
 mod mesh;
 mod mqtt;
 mod nat;
@@ -29,7 +31,7 @@ mod web;
 use std::time::Duration;
 
 #[cfg(feature = "mainline")]
-pub(crate) use self::approach::*;
+pub(crate) use self::{approach::*, mainline::*};
 pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,

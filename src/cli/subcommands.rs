@@ -11,7 +11,7 @@ arguments! {
     /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
     struct Nat = subcommand("nat").with_help_word();
 
-    /// STUN server, as host or host:port; may be repeated
+    /// STUN server, as host or host:port, or 'public' for those of Google and Twilio; may be repeated
     stun_server: Vec<String> = value("host:port");
 
     /// relay (only relays serve STUN), as /ip4/.../udp/.../quic-v1; may be repeated
@@ -101,6 +101,12 @@ arguments! {
     /// address of a peer to connect to; may be repeated
     bootstrap: Vec<String> = value("multiaddr");
 
+    /// if this command runs a node, find peers through BitTorrent's mainline DHT
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
     /// run a node with the key in this file, created if it is missing, even if another one runs
     identity: Option<String> = value("path");
 
@@ -146,6 +152,12 @@ arguments! {
 
     /// address of a peer to connect to; may be repeated
     bootstrap: Vec<String> = value("multiaddr");
+
+    /// if this command runs a node, find peers through BitTorrent's mainline DHT
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
 
     /// be a node with the key in this file, created if it is missing, although another one runs
     identity: Option<String> = value("path");
@@ -206,6 +218,12 @@ arguments! {
     /// address of a peer to connect to; may be repeated
     bootstrap: Vec<String> = value("multiaddr");
 
+    /// if this command runs a node, find peers through BitTorrent's mainline DHT
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");
 
@@ -220,6 +238,12 @@ arguments! {
 
     /// address of a peer to connect to; may be repeated
     bootstrap: Vec<String> = value("multiaddr");
+
+    /// if this command runs a node, find peers through BitTorrent's mainline DHT
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
 
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");
@@ -262,6 +286,12 @@ arguments! {
 
     /// address of a peer to connect to; may be repeated
     bootstrap: Vec<String> = value("multiaddr");
+
+    /// if this command runs a node, find peers through BitTorrent's mainline DHT
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
 
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");

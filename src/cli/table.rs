@@ -155,11 +155,19 @@ options! {
 
     ["Finding and reaching peers"]
 
+    /// find peers through BitTorrent's mainline DHT, so that two homes need no relay; its nodes see this machine's IP
+    /// address
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// node by which to enter that DHT instead of the built-in ones; implies --mainline; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
     /// relay at which to make a reservation while peers cannot dial this node; may be repeated (default: relays among
     /// the connected peers)
     relay: Vec<String> = value("multiaddr").short('r').only(Mode::Run).reloads();
 
-    /// STUN server, as host or host:port; may be repeated (default: the relays and bootstrap peers)
+    /// STUN server, as host or host:port, or 'public' for those of Google and Twilio; may be repeated (default: the
+    /// relays and bootstrap peers)
     stun_server: Vec<String> = value("host:port").only(Mode::Run).reloads().needs(features::STUN);
 
     /// external address at which peers can dial this node; may be repeated

@@ -44,6 +44,8 @@ pub(crate) struct Config {
     pub(crate) lan: Vec<Prefix>,
     /// The DHT in which to find the members of rooms, if any.
     pub(crate) dht: Option<DhtNetwork>,
+    /// BitTorrent's mainline DHT.
+    pub(crate) mainline: MainlineConfig,
     /// Request port mappings from the router.
     pub(crate) portmap: bool,
     /// Dial only the peers that the operator named.
@@ -125,6 +127,15 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(feature = "stun")]
+    #[test]
+    fn the_public_stun_servers_have_one_name() {
+        let stun_server = ["public", "public:1"].map(String::from).to_vec();
+        let config = Config::new(NodeOptions { stun_server, ..NodeOptions::default() }).expect("valid");
+        let names: Vec<_> = config.stun_servers.iter().map(ToString::to_string).collect();
+        assert_eq!(names, ["stun.l.google.com:19302", "global.stun.twilio.com:3478", "public:1"]);
+    }
 
     /// 0.2 prints `warren:den` as the invitation of a node without an address, and a private one that is cut short looks
     /// the same. Neither must lead to a public room that has the whole value as its name.

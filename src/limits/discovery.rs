@@ -265,6 +265,9 @@ pub const HEARSAY_ADDRESSES: usize = 2;
 /// Networks that are remembered because they have answered, and as many because they have not. Unit: networks, of 40 bytes.
 pub const HEARSAY_NETWORKS: usize = 512;
 
+/// Hosts that `--mainline-node` may name. Unit: hosts.
+pub(crate) const MAINLINE_HOST_NAMES: usize = 16;
+
 const _: () = assert!(HEARSAY_BURST as u64 + 3600 / HEARSAY_PACE.as_secs() <= 10);
 const _: () = assert!(HEARSAY_NETWORKS >= BOOK_PEERS && HEARSAY_BURST >= BOOK_TRIES);
 

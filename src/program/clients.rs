@@ -9,7 +9,7 @@ use super::{Fault, handle_signals};
 use crate::{
     api::Handle,
     cli::current as cli,
-    config::current::{Config, IdentitySource},
+    config::current::{Config, IdentitySource, MainlineConfig},
     embed::Host,
     face::{
         control,
@@ -43,17 +43,26 @@ pub(crate) fn page(args: cli::Page) -> Result<(), Fault> {
 
 /// `warren pub`.
 pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
-    client(features::CONTROL, || ctl::send_to_room(args, own_node))
+    client(features::CONTROL, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::send_to_room(args, &|wanted| own_node(wanted, &options))
+    })
 }
 
 /// `warren sub`.
 pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
-    client(features::CONTROL, || ctl::print_room(args, own_node))
+    client(features::CONTROL, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::print_room(args, &|wanted| own_node(wanted, &options))
+    })
 }
 
 /// `warren forward`.
 pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
-    client(features::FORWARD, || ctl::forward_port(args, own_node))
+    client(features::FORWARD, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::forward_port(args, &|wanted| own_node(wanted, &options))
+    })
 }
 
 /// `warren ssh`. `execute` replaces this process by `ssh` with these arguments, or returns why it cannot.
@@ -71,7 +80,10 @@ pub(crate) fn serve(args: cli::Serve, spawn: ctl::Spawn) -> Result<(), Fault> {
 
 /// `warren ask`.
 pub(crate) fn ask(args: cli::Ask) -> Result<(), Fault> {
-    client(features::REQUESTS, || ctl::ask_peer(args, own_node))
+    client(features::REQUESTS, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::ask_peer(args, &|wanted| own_node(wanted, &options))
+    })
 }
 
 /// Inlined, so that a build without the feature has none of `run`.
@@ -92,12 +104,20 @@ fn finish(result: Result<(), CtlError>) -> Result<(), Fault> {
     ctl::unless_closed(result).map_err(|e| Fault::Ctl { code: e.code(), why: e.to_string() })
 }
 
+/// The options of a command that are those of the node that it may run.
+fn node_options(mainline: bool, nodes: &[String]) -> Result<cli::NodeOptions, CtlError> {
+    let options = cli::NodeOptions { mainline, mainline_node: nodes.to_vec(), ..cli::NodeOptions::default() };
+    options.check_built().map_err(|e| CtlError::Usage(e.to_string()))?;
+    MainlineConfig::new(&options).map_err(|e| CtlError::Usage(e.to_string()))?;
+    Ok(options)
+}
+
 /// Runs a node for one client, whose end of the connection is returned. It ends with the program.
-fn own_node(wanted: OwnNode) -> Result<UnixStream, String> {
+fn own_node(wanted: OwnNode, options: &cli::NodeOptions) -> Result<UnixStream, String> {
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    let args = cli::NodeOptions { bootstrap, identity, ..cli::NodeOptions::default() };
+    let args = cli::NodeOptions { bootstrap, identity, ..options.clone() };
     let mut config = Config { rooms: Vec::new(), ..Config::new(args).map_err(|e| e.to_string())? };
     logs::set(config.log);
     // A temporary identity would have no rights.

@@ -130,7 +130,7 @@ pub fn page(args: Page) -> Result<(), CtlError> {
 /// # Errors
 /// See [`CtlError`].
 pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
-    ctl::send_to_room(args.into(), start)
+    ctl::send_to_room(args.into(), &start)
 }
 
 /// Prints the messages of a room.
@@ -138,7 +138,7 @@ pub fn publish(args: Publish, start: Start) -> Result<(), CtlError> {
 /// # Errors
 /// See [`CtlError`].
 pub fn subscribe(args: Subscribe, start: Start) -> Result<(), CtlError> {
-    ctl::print_room(args.into(), start)
+    ctl::print_room(args.into(), &start)
 }
 
 /// Forwards a port until the node ends, or standard input and output until the peer closes.
@@ -146,7 +146,7 @@ pub fn subscribe(args: Subscribe, start: Start) -> Result<(), CtlError> {
 /// # Errors
 /// See [`CtlError`].
 pub fn forward(args: Forward, start: Start) -> Result<(), CtlError> {
-    ctl::forward_port(args.into(), start)
+    ctl::forward_port(args.into(), &start)
 }
 
 /// The command line of an `ssh` that reaches the peer through `warren forward --stdio`.
@@ -162,7 +162,7 @@ pub fn ssh_command(args: Ssh) -> Result<Vec<String>, CtlError> {
 /// # Errors
 /// See [`CtlError`].
 pub fn request(args: Ask, start: Start) -> Result<(), CtlError> {
-    ctl::ask_peer(args.into(), start)
+    ctl::ask_peer(args.into(), &start)
 }
 
 /// Answers requests until a signal comes or the node ends.

@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Forwards a port until the node ends, or standard input and output until the peer closes.
-pub(crate) fn forward_port(args: Forward, start: Start) -> Result<(), CtlError> {
+pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlError> {
     let usage = || {
         CtlError::Usage(format!("'{}' is not like '2222 PEER:22' or '--stdio PEER:22'", args.ports.join(" ")))
     };
@@ -68,7 +68,12 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     };
     let program = env::current_exe().map_or("warren".into(), |path| path.display().to_string());
     let mut proxy = format!("-oProxyCommand={} forward --stdio {peer}:%p", quote(&program));
-    for (option, values) in [("control", args.control.as_slice()), ("bootstrap", &args.bootstrap)] {
+    if args.mainline {
+        proxy += " --mainline";
+    }
+    let control = ("control", args.control.as_slice());
+    for (option, values) in [control, ("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)]
+    {
         values.iter().for_each(|value| proxy += &format!(" --{option} {}", quote(value)));
     }
     let mut command = vec!["ssh".into(), proxy, format!("-oHostKeyAlias={peer}"), format!("{user}{peer}")];
@@ -80,7 +85,7 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
 pub(super) fn node(
     control: Option<String>,
     words: Vec<String>,
-    start: Start,
+    start: Start<'_>,
 ) -> Result<ControlClient, CtlError> {
     let mut own = OwnNode { bootstrap: Vec::new(), identity: None, is_user: true };
     for word in words {

@@ -29,13 +29,13 @@ pub struct OwnNode {
 }
 
 /// Starts a node, and returns the client's end of a control connection with it.
-pub(super) type Start = fn(OwnNode) -> Result<UnixStream, String>;
+pub(super) type Start<'a> = &'a dyn Fn(OwnNode) -> Result<UnixStream, String>;
 
 /// Sends the given text, or each line of standard input.
 ///
 /// # Errors
 /// The first line that could not be sent; with `--keep-going`, that there were some. Or that sent lines did not arrive.
-pub(crate) fn send_to_room(args: Publish, start: Start) -> Result<(), CtlError> {
+pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, addrs } = target(args.room, args.words)?;
     let subject = path.map(|path| path.parse()).transpose()?;
     if args.retain && subject.is_none() {
@@ -214,7 +214,7 @@ pub(super) fn peers(words: Vec<String>, addrs: Vec<Multiaddr>) -> Result<Vec<Mul
 pub(super) fn open(
     control: Option<String>,
     own: OwnNode,
-    start: Start,
+    start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
     if own.identity.is_none() {
         let is_named = control.is_some();

@@ -47,7 +47,7 @@ use crate::{
 pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
 
 /// Sends one request, and prints the response.
-pub(crate) fn ask_peer(args: Ask, start: Start) -> Result<(), CtlError> {
+pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
     let open = Upgrade::Open(args.peer.parse()?, Service::named(&args.name).map_err(CtlError::Usage)?);
     let time = seconds(args.timeout, 2 * limits::REQUEST_SECONDS)?;
     let mut request = Vec::new();

@@ -36,7 +36,7 @@ use crate::{
 ///
 /// # Errors
 /// Fewer messages than asked for came in time, the cursor file cannot be used, or the node has ended.
-pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start) -> Result<(), CtlError> {
+pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, addrs } = pubsub::target(args.room, args.words)?;
     if let Some(word) = words.first() {
         return Err(CtlError::Word(word.clone()));

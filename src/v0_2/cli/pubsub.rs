@@ -154,7 +154,10 @@ pub struct Page {
 }
 
 twins! {
-    struct Publish, current::Publish { room, retain, file, wait, keep_going, json, bootstrap, identity, control, words }
+    struct Publish, current::Publish {
+        room, retain, file, wait, keep_going, json, bootstrap, identity, control, words;
+        mainline: false, mainline_node: Vec::new()
+    }
 }
 
 twins! {
@@ -168,6 +171,6 @@ twins! {
 twins! {
     struct Subscribe, current::Subscribe {
         room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
-        cursor: None
+        cursor: None, mainline: false, mainline_node: Vec::new()
     }
 }

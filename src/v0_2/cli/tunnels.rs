@@ -101,11 +101,11 @@ pub struct Ask {
 }
 
 twins! {
-    struct Forward, current::Forward { stdio, bootstrap, control, ports }
+    struct Forward, current::Forward { stdio, bootstrap, control, ports; mainline: false, mainline_node: Vec::new() }
 }
 
 twins! {
-    struct Ssh, current::Ssh { bootstrap, control, peer }
+    struct Ssh, current::Ssh { bootstrap, control, peer; mainline: false, mainline_node: Vec::new() }
 }
 
 twins! {
@@ -113,5 +113,5 @@ twins! {
 }
 
 twins! {
-    struct Ask, current::Ask { timeout, bootstrap, control, peer, name }
+    struct Ask, current::Ask { timeout, bootstrap, control, peer, name; mainline: false, mainline_node: Vec::new() }
 }
