@@ -7,6 +7,8 @@ pub(crate) mod event_bus;
 pub(crate) mod feed;
 mod mail;
 mod nat;
+#[cfg(feature = "pairing")]
+mod pairing;
 mod requests;
 #[cfg(feature = "metrics")]
 mod snapshot;

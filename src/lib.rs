@@ -181,6 +181,8 @@ mod net;
 pub mod node;
 #[doc(hidden)]
 pub mod on_thread;
+#[cfg(feature = "pairing")]
+mod pairing;
 #[doc(hidden)]
 pub mod program;
 mod protocols;

@@ -20,6 +20,7 @@ mod mainline;
 mod mesh;
 mod mqtt;
 mod nat;
+mod pairing;
 mod private;
 mod relay;
 mod store;
@@ -36,7 +37,7 @@ pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{clients::*, contacts::*, delivery::*, embed::*, store::*};
+pub(crate) use self::{clients::*, contacts::*, delivery::*, embed::*, pairing::*, store::*};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

@@ -18,6 +18,8 @@ mod errands;
 mod events;
 mod listening;
 mod membership;
+#[cfg(feature = "pairing")]
+mod pairing;
 mod reload;
 mod remote;
 pub(crate) mod settings;
@@ -93,6 +95,8 @@ pub struct Node {
     rooms: Rooms,
     seen: Seen,
     paired: Paired,
+    #[cfg(feature = "pairing")]
+    pairing: crate::pairing::Pairing,
     mail: Mail,
     traversal: Traversal,
     transfers: Transfers,
@@ -194,6 +198,8 @@ enum Task {
     Mail(mail::Input),
     Attestation(Caller, Stream),
     Tunnel(Caller, Box<Stream>),
+    #[cfg(feature = "pairing")]
+    Pairing(crate::pairing::Event),
     Snapshot(SnapshotRequest),
     Timer,
 }
@@ -254,6 +260,8 @@ impl Node {
             ),
             seen,
             paired: Paired::open(kept),
+            #[cfg(feature = "pairing")]
+            pairing: crate::pairing::Pairing::new(local, &streams),
             mail,
             traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
             transfers: Transfers::new(
@@ -315,6 +323,8 @@ impl Node {
                 }
                 Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
                 Some(Task::Tunnel(caller, stream)) => self.tunnels.on_stream(caller, stream, &self.rooms),
+                #[cfg(feature = "pairing")]
+                Some(Task::Pairing(event)) => self.on_pairing(event),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
                 Some(Task::Timer) => {}
                 None => return self.end(None).await,
@@ -351,6 +361,8 @@ impl Node {
             pin!(self.attestor.next().map(|(asker, stream)| Task::Attestation(asker, stream))),
             pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot)),
             pin!(self.tunnels.next().map(|(caller, stream)| Task::Tunnel(caller, stream))),
+            #[cfg(feature = "pairing")]
+            pin!(self.pairing.next().map(Task::Pairing)),
             pin!(api.event_bus.hungry().map(|()| Task::Timer)),
             pin!(api.errands.next().map(Task::Errand)),
         ];
@@ -374,6 +386,8 @@ impl Node {
             self.tunnels.next_timeout(),
             #[cfg(feature = "pairing")]
             self.paired.next_timeout(),
+            #[cfg(feature = "pairing")]
+            self.pairing.next_timeout(),
         ];
         all.into_iter().flatten().min()
     }
@@ -383,6 +397,8 @@ impl Node {
         let now = Instant::now();
         self.poll_listening(now);
         self.poll_contacts(now);
+        #[cfg(feature = "pairing")]
+        self.poll_pairing(now);
         if self.timer.has_slept(now) {
             self.connections.on_wake(now);
             self.rooms.on_wake(now);

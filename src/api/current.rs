@@ -4,6 +4,8 @@
 use async_channel::Receiver;
 use libp2p::{Multiaddr, PeerId};
 
+#[cfg(feature = "pairing")]
+pub(crate) use super::pairing::{PairOutcome, PairWish};
 pub(crate) use super::{event_bus::Item, requests::Request, *};
 use crate::{
     config::OptionChanges,
@@ -58,6 +60,9 @@ pub(crate) enum Command {
     Tunnel(TunnelCommand),
     /// Return the peer that a name means, as it does for a direct message.
     WhoIs(PeerName),
+    /// Open a pairing, or with `None` only end the one that this client has. [`Event::Pairing`] follows.
+    #[cfg(feature = "pairing")]
+    Pair(Option<Box<PairWish>>),
     /// Change the nickname.
     Nick(Nick),
     /// List the connected peers.
@@ -183,6 +188,9 @@ pub(crate) enum Answer {
     Fleet(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Muted`].
     Muted(Vec<(PeerId, Option<Nick>)>),
+    /// To [`Command::Pair`]: the number of its outcome, the code if this node has made it, and how long it waits.
+    #[cfg(feature = "pairing")]
+    Pairing { number: u32, code: Option<crate::model::code::Code>, wait: Duration },
     /// To [`Command::Reload`].
     Reloaded(OptionChanges),
 }
@@ -320,6 +328,9 @@ pub(crate) enum Event {
     Mail(Box<MailEvent>),
     /// A transfer is in a new state. `is_progress`: only its offset is new.
     Transfer { transfer: Box<Transfer>, is_progress: bool },
+    /// A pairing has ended, unless its client ended it.
+    #[cfg(feature = "pairing")]
+    Pairing(Box<PairOutcome>),
     /// The type of the node's NAT, as far as it is known now.
     Nat(NatSummary),
     /// Whether peers can dial this node, and at which addresses, according to peers that have tried.

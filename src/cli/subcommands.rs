@@ -193,6 +193,35 @@ arguments! {
     room: Option<String> = operand();
 }
 
+#[cfg(feature = "pairing")]
+arguments! {
+    /// Pair with another machine, so that each knows the other by a name from then on. Without a code, this prints one and
+    /// waits; the other machine gives it to its 'warren pair'. If no node runs on this machine, this command runs one, and
+    /// stays on as the node if it grants anything.
+    struct Pair = subcommand("pair");
+
+    /// what to call the other machine (default: its nickname or host name)
+    name: Option<String> = value("name");
+
+    /// what it may use here: a port as 22 or 53/udp, files, or operator; may be repeated
+    allow: Vec<String> = value("right");
+
+    /// also admit it to this private room, which is made if there is none of that name
+    room: Option<String> = value("name");
+
+    /// how long to wait for it, at most 600 (default: 600; with a code 60)
+    wait: Option<String> = value("seconds");
+
+    /// address of a peer to connect to, such as a relay that both use; may be repeated
+    bootstrap: Vec<String> = value("multiaddr");
+
+    /// the node's socket (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// the code that the other machine has printed
+    code: Vec<String> = operand();
+}
+
 arguments! {
     /// Print an HTML file with which a browser joins a room of the node that runs on this machine.
     struct Page = subcommand("page").needs(features::CONTROL);

@@ -41,7 +41,7 @@ pub struct Candidates {
     /// Reported members of this node's rooms, and since when. Boxed, since a full table has 2.5 kB.
     rooms: Box<LinearMap<Room, FlatMap<PeerId, Instant>, { limits::ROOMS }>>,
     /// Peers of the local network, and until when their rooms need not be checked again.
-    lan: FlatMap<PeerId, Instant>,
+    pub(super) lan: FlatMap<PeerId, Instant>,
     /// Peers of an earlier run, the best first.
     saved: Vec<PeerId>,
 }

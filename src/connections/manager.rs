@@ -352,6 +352,11 @@ impl Connections {
         self.schedule_dials(now);
     }
 
+    /// The peers that mDNS has found, connected or not.
+    pub(crate) fn lan_peers(&self) -> impl Iterator<Item = &PeerId> {
+        self.candidates.lan.keys()
+    }
+
     /// A peer has left the local network.
     pub fn on_lan_peer_gone(&mut self, peer: PeerId) {
         log::debug!("{peer} has left the local network");

@@ -55,8 +55,8 @@ impl fmt::Display for DhtQuery {
 
 /// The rooms of this node, with the times of their next queries.
 pub struct Rendezvous {
-    /// Boxed, since a full table has 12 kB.
-    rooms: Box<LinearMap<Room, RoomTasks, { limits::ROOMS }>>,
+    /// The two ends of a pairing count as a room. Boxed, since a full table has 12 kB.
+    rooms: Box<LinearMap<Room, RoomTasks, { limits::ROOMS + limits::PAIRINGS }>>,
     /// Known nodes of the DHT: without any, no query is possible.
     routes: usize,
     /// No announcement before this time: an address at a relay is expected.

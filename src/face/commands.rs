@@ -4,6 +4,8 @@
 //! gives it. An answer takes the way back: its JSON fills the row's template. Pure.
 
 pub(super) mod chat;
+#[cfg(feature = "pairing")]
+pub(super) mod pairing;
 mod row;
 mod table;
 

@@ -118,6 +118,17 @@ pub(crate) fn event_line(event: &Event) -> String {
         }
         Event::Mail(event) if features::MAIL.is_built => mail::event(event),
         Event::Mail(_) => String::new(),
+        #[cfg(feature = "pairing")]
+        Event::Pairing(outcome) => {
+            let contact = outcome.contact.as_ref();
+            Object::event(if contact.is_some() { "paired" } else { "pairing_failed" })
+                .number("pairing", outcome.number)
+                .maybe("peerId", contact.map(|(peer, _)| peer))
+                .maybe("name", contact.map(|(_, name)| name))
+                .maybe("room", outcome.room.as_ref())
+                .text("message", &outcome.message)
+                .line()
+        }
         Event::Problem(text) => error(None, None, "trouble", text),
         Event::Stopped => Object::event("stopped").line(),
     }
@@ -168,6 +179,10 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         }
         Answer::Removed(peer, others) => {
             ok.show("peerId", peer).array("others", others.iter().map(|peer| string(&peer.to_base58())))
+        }
+        #[cfg(feature = "pairing")]
+        Answer::Pairing { number, code, wait } => {
+            ok.number("pairing", number).maybe("code", code.as_ref()).number("wait", wait.as_secs())
         }
         Answer::Reloaded(changes) => ok
             .array("changed", changes.live.iter().map(|option| string(option)))

@@ -141,6 +141,10 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
 /// Whether a line may be written to a file: nothing that is typed in a private room, and no direct message. An invalid line
 /// may be a direct message with a slip in its command.
 fn is_kept(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
+    #[cfg(feature = "pairing")]
+    if let ParsedLine::Order(Order { command: Command::Pair(_), .. }) = parsed {
+        return false;
+    }
     !matches!(room, Some((_, true)))
         && !matches!(
             parsed,

@@ -64,9 +64,11 @@ impl Invitation {
         after_scheme(line).is_some_and(|rest| rest.starts_with(|c: char| !c.is_whitespace()))
     }
 
-    /// A text without the keys of private rooms: for errors, which quote what was typed, and for files.
+    /// A text without the keys of private rooms, and without pairing codes: for errors, which quote what was typed, and for files.
     pub fn hide_secrets(text: &str) -> String {
         let text = wrapped::hide(text);
+        #[cfg(feature = "pairing")]
+        let text = super::code::Code::hide(&text);
         let (mut hidden, mut rest) = (String::new(), text.as_str());
         while let Some(at) = rest.to_ascii_lowercase().find(SCHEME) {
             let (before, invitation) = rest.split_at(at);

@@ -38,7 +38,11 @@ impl Node {
                 self.in_rooms(|rooms, cx| rooms.visit_room(room, client, cx)).map(|()| Answer::Done)
             }
             Command::Listen { own, live } => Ok(self.add_listener(client, own, live)),
+            #[cfg(feature = "pairing")]
+            Command::Pair(wish) => return self.pair(wish, client, answer),
             Command::Disconnected => {
+                #[cfg(feature = "pairing")]
+                self.close_pairing(&|open| open.client == client);
                 self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
                 Ok(Answer::Done)
             }

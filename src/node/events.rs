@@ -131,6 +131,8 @@ impl Node {
                 let is_awaited = self.swarm.behaviour().relay_client.reservations().is_awaited();
                 if let Some((room, peers)) = self.dht.on_event(event, is_awaited, &mut self.api.metrics, now)
                 {
+                    #[cfg(feature = "pairing")]
+                    self.on_providers(&room, &peers, now);
                     self.connections.on_found(&room, peers, &self.rooms, &mut self.swarm, now);
                 }
             }

@@ -88,7 +88,7 @@ impl Node {
     }
 
     /// Joins the room of an invitation, and returns the name that it has here.
-    fn accept(&mut self, Invitation { room, addrs, secret }: Invitation) -> Result<Room, Refusal> {
+    pub(super) fn accept(&mut self, Invitation { room, addrs, secret }: Invitation) -> Result<Room, Refusal> {
         let room = match secret {
             Some(secret) => self.in_rooms(|rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
             None => {
@@ -114,7 +114,12 @@ impl Node {
         }
     }
 
-    fn invite(&mut self, room: Option<Room>, role: Option<Role>, client: u32) -> Result<Invitation, Refusal> {
+    pub(super) fn invite(
+        &mut self,
+        room: Option<Room>,
+        role: Option<Role>,
+        client: u32,
+    ) -> Result<Invitation, Refusal> {
         let room = match room {
             // It need not exist.
             Some(room) if role.is_some() => room,

@@ -130,6 +130,13 @@ pub(super) static TABLE: &[Row] = &[
         .lists(display::invitation)
         .chat("private", "make a private room, or invite to it")
         .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
+    #[cfg(feature = "pairing")]
+    command("pair", super::pairing::command),
+    #[cfg(feature = "pairing")]
+    variant_of("pair", super::pairing::typed)
+        .takes(&[operand("code", "").fills("words").times(Times::Optional)])
+        .lists(super::pairing::lines)
+        .chat("pair", "make a contact; --name, --allow, --room"),
     command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? }))
         .chat("revoke", "end its open invitations")
         .tells("nobody can join by an earlier invitation now"),

@@ -21,6 +21,10 @@ pub(super) enum ParsedLine {
 const NO_WHOLE_INVITATION: &str = "this has a part of an invitation, and was not sent. To join, paste the whole invitation \
     alone, from 'warren:' to its end, and press Enter; to pass it on, use /msg";
 
+#[cfg(feature = "pairing")]
+const HAS_CODE: &str =
+    "this looks like a pairing code, and was not sent. /pair CODE pairs, and /msg passes a code on";
+
 /// What to do with lines that arrived together, if they have an invitation or a part of one. The text around it is dropped.
 /// `is_typed`: they come from a terminal.
 pub(super) fn invitation(
@@ -56,6 +60,14 @@ pub(super) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> Parse
             content: Content::Text(text.into()),
         }))
     };
+    #[cfg(feature = "pairing")]
+    if is_typed
+        && !line.starts_with("/pair")
+        && !line.starts_with("/msg")
+        && crate::model::code::Code::is_in(line)
+    {
+        return ParsedLine::Bad(HAS_CODE.into());
+    }
     if Invitation::begins(line) {
         match line.parse::<Invitation>() {
             Ok(invitation) if is_typed || !invitation.addrs.is_empty() => return accept(invitation),
@@ -120,6 +132,17 @@ mod tests {
         assert!(matches!(parsed("/join den", true), Ok(Command::Join(room)) if room.as_str() == "den"));
         assert!(matches!(parse("  ", None, true), ParsedLine::Nothing));
         assert!(matches!(parsed("/quit", true), Ok(Command::Quit)));
+    }
+
+    #[test]
+    #[cfg(feature = "pairing")]
+    fn a_typed_pairing_code_does_not_reach_a_room() {
+        let code = "K7QD-M2XW-9HTF-4BNR";
+        for before in ["", "warren pair ", " /pair ", "/me has ", "/nick ", "/join ", "one\n"] {
+            assert_eq!(parsed(&format!("{before}{code}"), true).expect_err(before), HAS_CODE);
+        }
+        assert!(matches!(parsed(&format!("/pair {code}"), true), Ok(Command::Pair(Some(_)))));
+        assert!(matches!(parsed(code, false), Ok(Command::Send { .. })), "a program's line is data");
     }
 
     #[test]

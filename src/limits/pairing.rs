@@ -1,0 +1,36 @@
+//! Limits of pairing.
+
+use std::time::Duration;
+
+use super::INVITATION_BYTES;
+
+/// Pairings that are open at once, one for each client. A stranger's proof is tried against each code.
+pub(crate) const PAIRINGS: usize = 4;
+
+/// How long a code works, and the longest time that any pairing waits.
+pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
+
+/// How long the end that was given a code looks for the other one: guessing the port of a NAT takes up to a minute.
+pub(crate) const PAIRING_SEARCH: Duration = Duration::from_secs(60);
+
+/// The time after which `warren pair` says what it waits for.
+pub(crate) const PAIRING_SILENCE: Duration = Duration::from_secs(2);
+
+/// How long an exchange with one peer may take, with the dial: four round trips.
+pub(crate) const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
+
+/// The time after which a peer whose exchange broke off is asked again.
+pub(crate) const PAIRING_RETRY: Duration = Duration::from_secs(2);
+
+/// Exchanges that a node begins at once, and that it serves.
+pub(crate) const PAIRING_EXCHANGES: usize = 16;
+
+/// Peers that one search asks without a sign that they have the code: more than a node is connected to and knows in its
+/// network, unless it is a large relay.
+pub(crate) const PAIRING_PEERS: usize = 1024;
+
+/// Rights that one pairing grants.
+pub(crate) const PAIRING_RIGHTS: usize = 16;
+
+/// Bytes of what an end says of itself: a name, those rights, and an invitation.
+pub(crate) const PAIRING_GREETING_BYTES: usize = INVITATION_BYTES + 2048;
