@@ -202,16 +202,12 @@ fn check_node(
     // Peers on the network cannot dial a node that listens on the loopback interface only.
     let mdns = !options.no_mdns && !options.no_discovery && !listen.iter().all(is_loopback);
     let portmap = !options.no_portmap && !listen.iter().all(is_loopback);
+    let bootstrap = addresses("bootstrap", &options.bootstrap, &dialable)?;
     Ok(current::Config {
         listen,
         is_listen_named: !options.listen.is_empty(),
         transports,
-        bootstrap: [
-            addresses("bootstrap", &options.bootstrap, &dialable)?,
-            invited,
-            mail.mailbox.as_slice().to_vec(),
-        ]
-        .concat(),
+        bootstrap: [bootstrap, invited, mail.mailbox.as_slice().to_vec()].concat(),
         stun_servers: stun_servers(&options.stun_server)?,
         relays: relays(&options.relay)?,
         external: addresses("external", &options.external, &external)?,
@@ -227,6 +223,7 @@ fn check_node(
         mail,
         file_rules: file_rule::rules(&options.accept_files, &options.allow_files)?,
         is_relay: relay_port.is_some(),
+        relays_for_members: !options.no_relaying,
         relay_limits: RelayLimits::default(),
         needs_key_file: relay_port.is_some() || state_dir.is_some(),
         private_rooms: Kept::private_rooms(&identity, state_dir.clone()),

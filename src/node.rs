@@ -20,6 +20,7 @@ mod listening;
 mod membership;
 #[cfg(feature = "pairing")]
 mod pairing;
+mod relaying;
 mod reload;
 mod remote;
 pub(crate) mod settings;

@@ -221,27 +221,44 @@ def serve_ssh(pi: Member) -> list[str]:
     return ["-F", os.devnull, "-i", str(key), *(f"-o{line}" for line in settings)]
 
 
+def log_in(user: Member, host: str, options: list[str], began: float, seconds: float) -> float:
+    words = ["ssh", *user.dht, f"{getpass.getuser()}@{host}", *options, "echo $((6 * 7))"]
+    output = user.run(*words, seconds=began + seconds - time.monotonic())
+    expect(output == "42", f"ssh printed {output!r}")
+    return time.monotonic() - began
+
+
+def member_relay(trial: Trial) -> str:
+    """ssh between two homes with random ports, through a third member with an open port and without the DHT."""
+    pi, ada, bob = trial.member("pi", "forwarded"), trial.member("ada", "random"), trial.member("bob", "random")
+    for member in (pi, ada, bob):
+        member.dht = []
+    pi.start("--udp-port", str(RELAY_PORT), "--external", f"/ip4/{pi.home.public}/udp/{RELAY_PORT}/quic-v1")
+    invitation = pi.invite()
+    options = serve_ssh(bob)
+    began = time.monotonic()
+    ada.start("--room", invitation)
+    bob.start("--room", invitation, "--allow-forward", f"22 from {ada.peer_id}")
+    talk(ada, bob, PROMPTLY)
+    took = log_in(ada, bob.peer_id, options, began, 60)
+    expect(pi.ask("stats")["circuits"], "ssh did not go through the member")
+    return f"ssh after {took:.1f} s"
+
+
 def pairing(trial: Trial) -> str:
     """`warren pair` at both ends and `warren ssh`; the last again after a restart with new addresses."""
     pi, laptop = trial.member("pi"), trial.member("laptop")
-
-    def log_in(options: list[str], began: float, seconds: float) -> float:
-        words = ["ssh", *laptop.dht, f"{getpass.getuser()}@pi", *options, "echo $((6 * 7))"]
-        output = laptop.run(*words, seconds=began + seconds - time.monotonic())
-        expect(output == "42", f"ssh printed {output!r}")
-        return time.monotonic() - began
-
     options = serve_ssh(pi)
     lines: list[str] = []
     pi.spawn(trial.lab.warren, "pair", "--allow", "22", "--name", "laptop", *pi.dht, on_line=lines.append)
     code = until("the Pi prints a code", PROMPTLY, lambda: re.search(r"\b\w{4}(-\w{4}){3}\b", " ".join(lines)))[0]
     began = time.monotonic()
     laptop.run("pair", code, "--name", "pi", *laptop.dht)
-    first = log_in(options, began, 30)
+    first = log_in(laptop, "pi", options, began, 30)
     for member in (pi, laptop):
         member.stop()
         member.home.renumber()
     serve_ssh(pi)
     began = time.monotonic()
     pi.start()
-    return f"ssh after {first:.1f} s; with new addresses after {log_in(options, began, 60):.1f} s"
+    return f"ssh after {first:.1f} s; with new addresses after {log_in(laptop, 'pi', options, began, 60):.1f} s"

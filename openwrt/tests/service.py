@@ -48,6 +48,7 @@ RUN = {
     "discovery": ("0", ["no-discovery"]),
     "mdns": ("off", ["no-mdns"]),
     "portmap": ("false", ["no-portmap"]),
+    "relaying": ("0", ["no-relaying"]),
     "ipv6": ("no", ["no-ipv6"]),
     "metrics": ("127.0.0.1:9464", ["metrics 127.0.0.1:9464"]),
     "web": ("127.0.0.1:8464", ["web 127.0.0.1:8464"]),

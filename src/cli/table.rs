@@ -190,6 +190,9 @@ options! {
     /// do not request port mappings from the home router (PCP, NAT-PMP, UPnP)
     no_portmap: bool = switch();
 
+    /// do not relay for the members of private rooms, as a node that peers can dial otherwise does
+    no_relaying: bool = switch().only(Mode::Run).needs(features::RELAY_SERVER);
+
     ["Sockets"]
 
     /// address to listen on; may be repeated (default: all interfaces, at a free port or at the --port of a relay)

@@ -64,6 +64,8 @@ pub(crate) struct Config {
     pub(crate) tunnels: TunnelConfig,
     /// Run as a relay.
     pub(crate) is_relay: bool,
+    /// Otherwise, relay for the members of private rooms while peers can dial this node.
+    pub(crate) relays_for_members: bool,
     /// Limits on what a relay gives to its peers.
     pub(crate) relay_limits: RelayLimits,
     /// The files beside the key; none for a temporary identity.

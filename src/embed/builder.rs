@@ -130,6 +130,12 @@ impl Builder {
         self
     }
 
+    /// Whether to relay for the members of private rooms while peers can dial this node. The default is `true`.
+    pub fn relaying(mut self, is_on: bool) -> Self {
+        self.options.no_relaying = !is_on;
+        self
+    }
+
     /// How long the node remembers the messages of its rooms, up to 30 days, and in how many bytes, up to 256 MiB.
     /// Slow readers and members that were away catch up from this history. The default is 72 hours and a 32nd of the
     /// machine's memory.

@@ -100,6 +100,20 @@ pub const RELAY_NETWORK_MIB_MOST: u64 = 1 << 20;
 /// Members of the relay's rooms in one network have a budget of their own, which is so many times as large.
 pub const RELAY_MEMBER_PART: u32 = 4;
 
+/// Members of its private rooms that can be reached through a node that is no `warren relay`. Unit: reservations. A family.
+pub(crate) const MEMBER_RESERVATIONS: usize = 16;
+
+/// Circuits through such a node. Unit: circuits, each with two [`RELAY_BUFFER`]s: half a megabyte in all.
+///
+/// What their ends do not read counts against [`UNREAD_BYTES`], which does not grow for them.
+pub(crate) const MEMBER_CIRCUITS: usize = 16;
+
+/// Circuits there from one member, and as many to one. Unit: circuits.
+pub(crate) const MEMBER_CIRCUITS_PER_PEER: usize = 8;
+
+/// What they carry for one network in an hour before they are slow. Unit: MiB. Chat, ssh and some photos.
+pub(crate) const MEMBER_NETWORK_MIB: u64 = 64;
+
 /// What a slow circuit carries at once ... Unit: KiB. A chat message of the greatest length.
 pub const RELAY_SLOW_BURST: u32 = 18;
 
@@ -140,6 +154,8 @@ pub const RELAY_STALL: Duration = Duration::from_secs(30);
 const _: () =
     assert!(RELAY_CIRCUITS_PER_PEER < RELAY_CIRCUITS && RELAY_BURST_PER_PEER < RELAY_BURST_PER_OWNER);
 const _: () = assert!(RELAY_CIRCUITS_PER_PEER <= RELAY_CIRCUITS_PER_PEER_MOST);
+// The peers that it serves are not pruned.
+const _: () = assert!(MEMBER_RESERVATIONS + MEMBER_CIRCUITS <= CONNECTIONS as usize / 3);
 const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 const _: () = assert!(RELAY_NETWORK_MIB_MOST * 1024 <= u32::MAX as u64);
 const _: () = assert!(RELAY_BURST_PER_OWNER as u64 > RELAY_RESERVATIONS + RELAY_CIRCUITS);

@@ -48,7 +48,7 @@ pub(super) struct Behaviour {
 impl Behaviour {
     /// Changes the limits of the relay, if this node is one.
     pub(super) fn set_relay_limits(&mut self, config: &Config) {
-        if let Some(relay) = self.relay_server_mut() {
+        if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
             relay.set_limits(config.relay_limits);
             self.admission.set_most(most_connections(config));
         }
@@ -108,7 +108,7 @@ impl Behaviour {
 
     /// What a relay carries may wait here until it is read.
     pub(super) fn set_unread(&mut self, budget: Arc<Budget>) {
-        if let Some(relay) = self.relay_server_mut() {
+        if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
             relay.set_unread(budget);
         }
     }
@@ -142,6 +142,13 @@ impl Behaviour {
     pub(super) fn on_member(&mut self, peer: &PeerId) {
         if let Some(relay) = self.relay_server_mut() {
             relay.set_standing(peer, relay::server::Standing::Member);
+        }
+    }
+
+    /// Whether a private room of this node lists a connected peer.
+    pub(super) fn set_listed(&mut self, peer: PeerId, is_listed: bool) {
+        if let Some(relay) = self.relay_server_mut() {
+            relay.set_member(peer, is_listed);
         }
     }
 
@@ -186,7 +193,12 @@ impl Behaviour {
 }
 
 fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behaviour> {
-    config.is_relay.then(|| relay::server::Behaviour::new(key.public().to_peer_id(), config.relay_limits))
+    let local = key.public().to_peer_id();
+    if config.is_relay {
+        return Some(relay::server::Behaviour::new(local, config.relay_limits));
+    }
+    (features::PRIVATE.is_built && config.relays_for_members)
+        .then(|| relay::server::Behaviour::for_members(local))
 }
 
 #[cfg(feature = "kad")]

@@ -150,6 +150,7 @@ impl Node {
     }
 
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
+        self.relay_if_listed(peer);
         let (addr, is_inbound) = match endpoint {
             ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
             // Through a relay, the peer's address says nothing, and ours is the relay's.
@@ -273,16 +274,7 @@ impl Node {
         let dialled = self.connections.table.dialled(&peer);
         dht::on_identified(&mut self.swarm, (peer, id), info, dialled);
         if info.protocols.contains(&relay::HOP) {
-            let networks = self.connections.book.networks();
-            if features::HAS_BROWSERS {
-                self.swarm.behaviour_mut().identify.browsers.on_relay(peer, &info.listen_addrs, networks);
-            }
-            let addr = dialled.or(info.listen_addrs.iter().find(|addr| networks.may_dial(addr)));
-            if let Some(addr) = addr.filter(|addr| !scope::is_circuit(addr)).cloned()
-                && let Ok(addr) = addr.with_p2p(peer)
-            {
-                self.swarm.behaviour_mut().relay_client.on_relay(peer, id, addr);
-            }
+            self.on_relay_found(peer, id, info);
         }
     }
 
@@ -303,9 +295,13 @@ impl Node {
                 // Its meeting point would be that of the public room of its name.
                 rooms::RoomEvent::Joined(room) if self.rooms.is_keyless(room) => {}
                 rooms::RoomEvent::Joined(room) => {
+                    self.review_relaying();
                     self.dht.on_joined(room, &self.rooms.meeting_point(room), now);
                 }
-                rooms::RoomEvent::Left(room) => self.dht.on_left(room, &mut self.swarm),
+                rooms::RoomEvent::Left(room) => {
+                    self.review_relaying();
+                    self.dht.on_left(room, &mut self.swarm);
+                }
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
                     self.mail.on_card(Directory::new(&self.rooms, &mut self.seen).see(*peer), card, now);
@@ -313,6 +309,9 @@ impl Node {
                 _ => {}
             }
             self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
+        }
+        if self.rooms.take_list_change() {
+            self.review_relaying();
         }
     }
 
@@ -468,7 +467,10 @@ impl Node {
     pub(super) fn ask_peers_for_stun(&mut self) {
         let Self { swarm, connections, traversal, .. } = self;
         let reservations = swarm.behaviour().relay_client.reservations();
-        let is_helpful = |peer: &PeerId| connections.bootstraps.has(peer) || reservations.is_used(peer);
+        let is_helpful = |peer: &PeerId| {
+            connections.bootstraps.has(peer)
+                || reservations.is_used(peer) && !reservations.is_for_members(peer)
+        };
         let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
         traversal
             .stun

@@ -1,7 +1,8 @@
 //! The relays at which this node has a reservation, and those at which it needs one. Pure.
 //!
 //! A node that peers cannot dial is reached through a relay, where it makes a reservation. It keeps reservations at two
-//! relays: when one relay fails, the other one still works. Relays that the operator named come first.
+//! relays: when one relay fails, the other one still works. Relays that the operator named come first. Only one of the
+//! two is a member that relays for its private rooms, since other peers cannot use that.
 //!
 //! Reservations are renewed by a monotonic clock: after their lifetime if that is known, and otherwise after the usual
 //! one of relays.
@@ -13,7 +14,7 @@ use libp2p::{Multiaddr, PeerId, core::transport::ListenerId};
 
 use crate::{
     backoff::{self, Backoff},
-    limits,
+    features, limits,
     named_hosts::{Health, HostError, HostKind, HostState, NamedHost},
 };
 
@@ -35,6 +36,8 @@ struct KnownRelay {
     addr: Multiaddr,
     /// The address that the operator named.
     named: Option<Multiaddr>,
+    /// It serves only the members of its private rooms.
+    is_for_members: bool,
     state: ReservationState,
     /// The delay before the next request, if this one fails.
     delay: Duration,
@@ -122,6 +125,28 @@ impl Reservations {
         self.insert(peer, KnownRelay::new(addr, None, now));
     }
 
+    /// A relay that was found serves only the members of its private rooms, or everybody.
+    pub(crate) fn set_for_members(&mut self, peer: &PeerId, is_for_members: bool) {
+        if let Some(relay) = self.known.get_mut(peer) {
+            relay.is_for_members = is_for_members;
+        }
+    }
+
+    pub(crate) fn is_for_members(&self, peer: &PeerId) -> bool {
+        features::PRIVATE.is_built && self.known.get(peer).is_some_and(|relay| relay.is_for_members)
+    }
+
+    /// Whether an idle relay is of no further use, since another member relays already.
+    fn is_spare(&self, relay: &KnownRelay) -> bool {
+        let is_member = |relay: &KnownRelay| relay.is_for_members && relay.named.is_none();
+        features::PRIVATE.is_built
+            && is_member(relay)
+            && self
+                .known
+                .values()
+                .any(|other| is_member(other) && !matches!(other.state, ReservationState::Idle(_)))
+    }
+
     /// Sets how many reservations this node needs: none if every peer can dial it. Returns whether that has changed.
     pub fn set_wanted(&mut self, wanted: usize) -> bool {
         std::mem::replace(&mut self.wanted, wanted) != wanted
@@ -165,7 +190,10 @@ impl Reservations {
             return Some(renewal);
         }
         let is_due = |relay: &KnownRelay| matches!(relay.state, ReservationState::Idle(at) if at <= now);
-        let due = self.known.iter().filter(|(_, relay)| used < self.wanted && is_due(relay));
+        let due = self
+            .known
+            .iter()
+            .filter(|(_, relay)| used < self.wanted && is_due(relay) && !self.is_spare(relay));
         let (peer, relay) = due.min_by_key(|&(peer, relay)| (relay.named.is_none(), relay.delay, peer))?;
         Some(ReservationAction::Reserve(*peer, relay.addr.clone()))
     }
@@ -190,7 +218,7 @@ impl Reservations {
         let used =
             self.known.values().filter(|relay| !matches!(relay.state, ReservationState::Idle(_))).count();
         let due = |relay: &KnownRelay| match relay.state {
-            ReservationState::Idle(at) => (used < self.wanted).then_some(at),
+            ReservationState::Idle(at) => (used < self.wanted && !self.is_spare(relay)).then_some(at),
             ReservationState::Requested(_) => None,
             ReservationState::Held { renew: Renew::At(at), expires, .. } => Some(at.min(expires)),
             ReservationState::Held { renew: Renew::Requested, expires, .. } => Some(expires),
@@ -303,7 +331,7 @@ impl Reservations {
 impl KnownRelay {
     fn new(addr: Multiaddr, named: Option<Multiaddr>, now: Instant) -> Self {
         let (state, delay) = (ReservationState::Idle(now), RETRY.first);
-        KnownRelay { addr, named, state, delay, health: Health::new(now) }
+        KnownRelay { addr, named, is_for_members: false, state, delay, health: Health::new(now) }
     }
 
     /// Backs off for the current delay, less up to a half of it, and doubles the next one. The next request goes to the
@@ -355,6 +383,23 @@ mod tests {
             requested.push((peer, listener));
         }
         requested
+    }
+
+    #[cfg(feature = "private")]
+    #[test]
+    fn members_get_one_reservation_and_leave_the_other_to_a_relay() {
+        let now = Instant::now();
+        let mut relays = relays(&[], 2, now);
+        let [one, other, relay] = [(); 3].map(|()| PeerId::random());
+        for member in [one, other] {
+            relays.on_relay_found(member, addr(member), now);
+            relays.set_for_members(&member, true);
+        }
+        assert!(matches!(relays.poll(now), Some(ReservationAction::Reserve(..))));
+        relays.on_requested(&one, ListenerId::next());
+        assert_eq!((relays.poll(now), relays.next_timeout()), (None, None));
+        relays.on_relay_found(relay, addr(relay), now);
+        assert_eq!(relays.poll(now), Some(ReservationAction::Reserve(relay, addr(relay))));
     }
 
     #[test]

@@ -8,6 +8,9 @@
 //! libp2p's own server refuses to renew reservations while it is full, leaves circuits open that nothing can close,
 //! lets one peer be the end of any number of circuits, has no limits per network, and can be made to panic. So this is
 //! another one. Source: libp2p/specs, relay/circuit-v2.md. Vouchers, which no client checks, are left out.
+//!
+//! A node that is no `warren relay` serves the members of its private rooms, and only while it has an external address.
+//! Other peers do not even see the protocol; identify tells a member when it appears.
 
 mod budget;
 mod circuit;
@@ -29,8 +32,8 @@ use libp2p::{
     core::{Endpoint, transport::PortUse},
     multiaddr::Protocol,
     swarm::{
-        ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, NotifyHandler, Stream, THandler,
-        THandlerInEvent, THandlerOutEvent, ToSwarm,
+        CloseConnection, ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, NotifyHandler, Stream,
+        THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
     },
 };
 use warren_timer::Delay;
@@ -57,6 +60,8 @@ use crate::{
 pub struct Behaviour {
     local: PeerId,
     limits: Limits,
+    /// It serves only the peers that [`Self::set_member`] names.
+    is_for_members: bool,
     quota: Quota,
     budgets: SharedBudgets,
     /// Connected peers.
@@ -83,6 +88,10 @@ struct PeerState {
     connections: HashMap<ConnectionId, Option<IpAddr>>,
     buckets: PeerBuckets,
     standing: Standing,
+    /// A private room of this node lists it.
+    is_member: bool,
+    /// Its connections offer the protocol of a relay for members.
+    is_offered: bool,
 }
 
 /// What the node needs to know.
@@ -99,6 +108,7 @@ impl Behaviour {
         Self {
             local,
             limits,
+            is_for_members: false,
             quota: Quota::new(limits),
             budgets: SharedBudgets::new(&limits),
             peers: HashMap::new(),
@@ -111,6 +121,47 @@ impl Behaviour {
             timer: Delay::never(),
             waker: None,
         }
+    }
+
+    /// A relay for the members of private rooms.
+    pub(crate) fn for_members(local: PeerId) -> Self {
+        Self { is_for_members: true, ..Self::new(local, Limits::FOR_MEMBERS) }
+    }
+
+    pub(crate) fn is_for_members(&self) -> bool {
+        self.is_for_members
+    }
+
+    /// Whether a private room of this node lists a connected peer. One that is no longer listed loses its reservation
+    /// and its circuits with its connections.
+    pub(crate) fn set_member(&mut self, peer: PeerId, is_member: bool) {
+        let Some(known) = self.peers.get_mut(&peer).filter(|_| self.is_for_members) else { return };
+        known.standing = known.standing.max(Standing::Member);
+        if std::mem::replace(&mut known.is_member, is_member) && !is_member && self.active.contains(&peer) {
+            self.queue
+                .push_back(ToSwarm::CloseConnection { peer_id: peer, connection: CloseConnection::All });
+        }
+        self.update_offers();
+    }
+
+    /// Tells the handlers whose peers are served from now on, or no longer.
+    fn update_offers(&mut self) {
+        let is_dialable = self.own.iter().next().is_some();
+        for (peer, known) in &mut self.peers {
+            let is_offered = is_dialable && known.is_member;
+            if std::mem::replace(&mut known.is_offered, is_offered) != is_offered {
+                for id in known.connections.keys() {
+                    let (handler, event) = (NotifyHandler::One(*id), HandlerCommand::Serve(is_offered));
+                    self.queue.push_back(ToSwarm::NotifyHandler { peer_id: *peer, handler, event });
+                }
+            }
+        }
+        self.wake();
+    }
+
+    /// The handler of a new connection. There are no circuits over circuits.
+    fn handler(&self, is_relayed: bool) -> Handler {
+        Handler::new(self.limits, !is_relayed && !self.is_for_members)
     }
 
     /// Changes the limits. Existing reservations and circuits stay; the limits of a circuit apply to peers that connect
@@ -173,7 +224,10 @@ impl Behaviour {
         let Some(known) = self.peers.get_mut(&peer) else { return };
         let ip = known.connections.get(&connection).copied().flatten();
         let origin = ip.filter(|ip| !self.networks.is_neighbour(*ip));
-        let allowed = self.quota.admit((&peer, &request), &mut known.buckets, origin, now);
+        let allowed = match self.is_for_members && !known.is_offered {
+            true => Err(QuotaRefusal::NotServed),
+            false => self.quota.admit((&peer, &request), &mut known.buckets, origin, now),
+        };
         let response = match request {
             HopRequest::Reserve => {
                 allowed.and_then(|()| self.quota.reserve((peer, connection), origin, now)).map(|()| {
@@ -300,8 +354,7 @@ impl NetworkBehaviour for Behaviour {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        let is_relayed = scope::is_circuit(local) || scope::is_circuit(remote);
-        Ok(Handler::new(self.limits, is_relayed))
+        Ok(self.handler(scope::is_circuit(local) || scope::is_circuit(remote)))
     }
 
     fn handle_established_outbound_connection(
@@ -312,13 +365,16 @@ impl NetworkBehaviour for Behaviour {
         _: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(Handler::new(self.limits, scope::is_circuit(addr)))
+        Ok(self.handler(scope::is_circuit(addr)))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
+            // A reservation of this node is no address at which it relays.
+            FromSwarm::ExternalAddrConfirmed(confirmed) if scope::is_circuit(confirmed.addr) => {}
             FromSwarm::ExternalAddrConfirmed(_) | FromSwarm::ExternalAddrExpired(_) => {
                 self.own.on_swarm_event(event, |_| ());
+                self.update_offers();
             }
             FromSwarm::ConnectionEstablished(made) => {
                 let peer = self.peers.entry(made.peer_id).or_default();
@@ -326,6 +382,9 @@ impl NetworkBehaviour for Behaviour {
                 if !made.endpoint.is_relayed() {
                     let ip = scope::ip_of(made.endpoint.get_remote_address());
                     peer.connections.insert(made.connection_id, ip);
+                    if peer.is_offered {
+                        self.notify_handler(made.peer_id, made.connection_id, HandlerCommand::Serve(true));
+                    }
                 }
             }
             FromSwarm::ConnectionClosed(closed) => self.on_disconnected(closed.peer_id, closed.connection_id),
@@ -360,6 +419,6 @@ fn status(refusal: QuotaRefusal) -> Status {
     match refusal {
         QuotaRefusal::Full | QuotaRefusal::RateLimited => Status::RESOURCE_LIMIT_EXCEEDED,
         QuotaRefusal::NoReservation => Status::NO_RESERVATION,
-        QuotaRefusal::Itself => Status::PERMISSION_DENIED,
+        QuotaRefusal::Itself | QuotaRefusal::NotServed => Status::PERMISSION_DENIED,
     }
 }

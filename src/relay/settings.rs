@@ -35,6 +35,17 @@ impl Default for RelayLimits {
 }
 
 impl RelayLimits {
+    /// Those of a node that relays for the members of its private rooms.
+    pub(crate) const FOR_MEMBERS: Self = Self {
+        reservations: limits::MEMBER_RESERVATIONS,
+        circuits: limits::MEMBER_CIRCUITS,
+        circuits_per_peer: limits::MEMBER_CIRCUITS_PER_PEER,
+        circuit_time: Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES * 60),
+        circuit_bytes: limits::RELAY_CIRCUIT_MIB << 20,
+        // Each peer with a circuit has the standing of a member.
+        network_bytes: (limits::MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
+    };
+
     /// Connections that a relay may have at once: those of any node, one per reservation, and one per circuit.
     pub fn connections(&self) -> u32 {
         limits::CONNECTIONS.saturating_add((self.reservations + self.circuits) as u32)

@@ -131,7 +131,7 @@ twins! {
         lan, dht, portmap, no_discovery, allow, deny, author_rate, mail, file_rules, tunnels, is_relay,
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
-        live: false, mainline: Default::default(),
+        live: false, mainline: Default::default(), relays_for_members: true,
     }
 }
 

@@ -49,6 +49,7 @@ mod pubsub;
 #[cfg(feature = "quic")]
 mod quic;
 mod reboot;
+mod relaying;
 mod repl;
 mod rpcs;
 #[cfg(feature = "default")]

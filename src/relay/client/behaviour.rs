@@ -123,6 +123,11 @@ impl Behaviour {
         self.wake();
     }
 
+    /// See [`Reservations::set_for_members`].
+    pub(crate) fn set_for_members(&mut self, relay: &PeerId, is_for_members: bool) {
+        self.reservations.set_for_members(relay, is_for_members);
+    }
+
     /// A dial of this peer has failed, for whatever it was.
     pub fn on_dial_error(&mut self, peer: &PeerId, cause: &dyn Fn() -> HostError, now: Instant) {
         self.reservations.on_error(peer, cause, now);

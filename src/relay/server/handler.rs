@@ -37,8 +37,8 @@ use crate::{
 /// A connection of a relay.
 pub struct Handler {
     limits: Limits,
-    /// The connection goes through another relay: there are no circuits over circuits.
-    is_relayed: bool,
+    /// The peer may send requests on this connection.
+    is_serving: bool,
     /// Exchanges of messages, and circuits.
     tasks: FuturesUnordered<BoxFuture<'static, TaskResult>>,
     /// Requests that are being read or answered, up to [`limits::RELAY_REQUESTS`].
@@ -59,6 +59,8 @@ pub struct CircuitOffer {
 /// What the behaviour requests of the handler.
 #[derive(Debug)]
 pub enum HandlerCommand {
+    /// Accept requests from now on, or no longer.
+    Serve(bool),
     /// Write this response, and close the stream.
     Respond(Stream, Vec<u8>),
     /// Offer the peer a circuit.
@@ -89,10 +91,10 @@ enum TaskResult {
 }
 
 impl Handler {
-    pub(super) fn new(limits: Limits, is_relayed: bool) -> Self {
+    pub(super) fn new(limits: Limits, is_serving: bool) -> Self {
         Self {
             limits,
-            is_relayed,
+            is_serving,
             tasks: FuturesUnordered::new(),
             requests: 0,
             offers: VecDeque::new(),
@@ -161,9 +163,9 @@ impl ConnectionHandler for Handler {
     type OutboundOpenInfo = CircuitOffer;
 
     fn listen_protocol(&self) -> SubstreamProtocol<Self::InboundProtocol> {
-        let upgrade = match self.is_relayed {
-            false => Either::Left(ReadyUpgrade::new(HOP)),
-            true => Either::Right(DeniedUpgrade),
+        let upgrade = match self.is_serving {
+            true => Either::Left(ReadyUpgrade::new(HOP)),
+            false => Either::Right(DeniedUpgrade),
         };
         SubstreamProtocol::new(upgrade, ())
     }
@@ -174,6 +176,7 @@ impl ConnectionHandler for Handler {
 
     fn on_behaviour_event(&mut self, command: HandlerCommand) {
         match command {
+            HandlerCommand::Serve(is_serving) => self.is_serving = is_serving,
             HandlerCommand::Respond(mut stream, bytes) => {
                 let task = async move {
                     respond(&mut stream, &bytes).await;

@@ -38,6 +38,8 @@ pub(super) enum QuotaRefusal {
     Itself,
     /// The peer or its network sent too many requests lately.
     RateLimited,
+    /// The relay is for members, and the peer has just ceased to be one, or the relay to be dialable.
+    NotServed,
 }
 
 /// The token buckets of a peer. It has two, so that a peer that dials much can still be dialled.

@@ -215,6 +215,7 @@ impl Rooms {
     pub(super) fn poll_private(&mut self, now: Instant, cx: &mut Context<'_>) {
         self.privacy.keys.poll(self.clock.time(), now);
         while let Some((room, event)) = self.privacy.keys.next_event() {
+            self.privacy.has_changed = true;
             match event {
                 PrivateEvent::Opened => {
                     self.outlet.faces().emit(Event::RoomOpened(room.clone()));

@@ -21,6 +21,16 @@ impl Rooms {
         self.privacy.keys.get(room).map(|access| access.listed())
     }
 
+    /// Whether a private room that this node is in lists a peer.
+    pub(crate) fn lists(&self, peer: &PeerId) -> bool {
+        self.order().iter().any(|room| self.privacy.keys.get(room).is_some_and(|access| access.lists(peer)))
+    }
+
+    /// Whether the list of a private room may have changed since the last call.
+    pub(crate) fn take_list_change(&mut self) -> bool {
+        features::PRIVATE.is_built && std::mem::take(&mut self.privacy.has_changed)
+    }
+
     /// Visits the authors of the latest messages, with the nicknames that they had then.
     pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
         for room in self.joined.order() {

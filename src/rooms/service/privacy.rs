@@ -25,6 +25,8 @@ use crate::{
 
 pub(super) struct Privacy {
     pub(super) keys: PrivateRooms,
+    /// A private room has reported an event that the node has not heard of.
+    pub(super) has_changed: bool,
     names: KnownNames,
     /// Joined rooms that were private when this node joined them.
     joined: Vec<Room>,
@@ -37,7 +39,8 @@ impl Privacy {
         let keys = PrivateRooms::from_settings(settings, key, streams);
         let mut names = KnownNames::open(settings.private_file, settings.owns_files);
         keys.names().for_each(|name| names.note(name, true));
-        Privacy { keys, names, joined: Vec::new(), never_public: settings.never_public.cloned() }
+        let never_public = settings.never_public.cloned();
+        Privacy { keys, has_changed: false, names, joined: Vec::new(), never_public }
     }
 
     /// Returns whether a room is private, if it may be joined.

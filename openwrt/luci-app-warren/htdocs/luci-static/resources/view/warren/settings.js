@@ -79,6 +79,8 @@ const NETWORK = [
 	[ form.Flag, 'open_port', _('Open the port'), _('Lets peers in from the WAN through the firewall.'), {} ],
 	[ form.Flag, 'portmap', _('Port mapping'), _('Ask the router in front of this one, by PCP, NAT-PMP or UPnP.'),
 		{ 'default': '1' } ],
+	[ form.Flag, 'relaying', _('Relay for members'), _('Of private rooms, if peers can dial this node.'),
+		{ 'default': '1', depends: { mode: 'run' } } ],
 	[ form.Flag, 'ipv6', _('IPv6'), '', { 'default': '1' } ],
 	[ form.DynamicList, 'listen', _('Listening addresses'), _('Without one, all interfaces.'), { validate: isAddress } ],
 	[ form.DynamicList, 'external', _('External addresses'), _('Where peers reach the node, besides its own addresses.'),

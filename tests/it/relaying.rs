@@ -1,0 +1,77 @@
+//! A member that peers can dial relays for the members of its private rooms, and for nobody else.
+
+use std::sync::Arc;
+
+use crate::net::{Dir, Node, free_port, until};
+
+/// A node that founds the room `den`, and an invitation. `is_dialable`: it knows its external address.
+fn host(is_dialable: bool, options: &[&str]) -> (Node, String) {
+    let addr = format!("/ip4/127.0.0.1/tcp/{}", free_port());
+    let external: &[&str] = if is_dialable { &["--external", &addr] } else { &[] };
+    let words = [&["run", "--no-discovery", "--listen", &addr], external, options].concat();
+    let mut node = Node::start_in(Arc::new(Dir::new()), "pi", &words);
+    let invitation =
+        node.done("invite", &[("room", "den"), ("role", "member")]).text("invitation").to_owned();
+    (node, invitation)
+}
+
+fn relays(node: &mut Node) -> Vec<String> {
+    node.done("nat", &[]).texts("relays")
+}
+
+fn connect_through(relay: &Node, source: &mut Node, target: &Node) {
+    source.done("connect", &[("addr", &format!("{}/p2p-circuit/p2p/{}", relay.addr, target.peer))]);
+}
+
+fn is_refused(relay: &Node, source: &mut Node, target: &Node) {
+    connect_through(relay, source, target);
+    source.wait("a failed dial", |event| {
+        event.text("error") == "trouble" && event.text("message").contains("/p2p-circuit")
+    });
+    assert!(!source.peers().contains(&target.peer));
+}
+
+#[test]
+fn members_reserve_by_themselves_and_strangers_get_nothing() {
+    let (mut pi, invitation) = host(true, &[]);
+    let [mut ada, mut bob] = ["ada", "bob"].map(|name| Node::start(name, &["--room", &invitation]));
+    for member in [&mut ada, &mut bob] {
+        until("a reservation", || (relays(member) == [pi.peer.clone()]).then_some(()));
+    }
+    connect_through(&pi, &mut bob, &ada);
+    assert_eq!(bob.event_of("peer_connected", &ada.peer).text("path"), "relayed");
+
+    // It shares the public lobby with pi.
+    let mut eve = Node::beside(&pi, "eve", &["--relay", &pi.addr]);
+    pi.meets(&eve);
+    until("that eve's reservation fails", || {
+        let named = eve.done("status", &[]).list("named");
+        named.iter().any(|host| host.text("kind") == "relay" && host.text("state") == "down").then_some(())
+    });
+    is_refused(&pi, &mut eve, &ada);
+    assert_eq!(pi.stat("reservations"), 2.0);
+
+    pi.done("remove", &[("room", "den"), ("peerId", &bob.peer)]);
+    pi.until_stat("reservations", 1);
+    pi.until_stat("circuits", 0);
+    assert_eq!(relays(&mut ada), [pi.peer.clone()]);
+    pi.done("leave", &[("room", "den")]);
+    pi.until_stat("reservations", 0);
+}
+
+#[test]
+fn a_node_does_not_relay_if_it_cannot_be_dialled_or_is_told_not_to() {
+    for (is_dialable, options) in [(false, &[][..]), (true, &["--no-relaying"])] {
+        let (mut pi, invitation) = host(is_dialable, options);
+        let mut ada = Node::start("ada", &["--room", &invitation, "--relay", &pi.addr]);
+        pi.meets(&ada);
+        ada.done("send", &[("room", "den"), ("text", "hello")]);
+        pi.hear("hello");
+        // Each change of the room lists its newcomers.
+        pi.done("revoke", &[("room", "den")]);
+        let tries = |ada: &mut Node| ada.program.log().matches("no reservation at the relay").count();
+        let before = tries(&mut ada);
+        until("that ada is refused again", || (tries(&mut ada) > before).then_some(()));
+        assert_eq!(pi.stat("reservations"), 0.0);
+    }
+}
