@@ -1,8 +1,10 @@
-//! Peer discovery: mDNS, the DHT, and the addresses that peers report.
+//! Peer discovery: mDNS, the DHTs, and the addresses that peers report.
 
 pub mod hearsay;
 #[cfg(feature = "kad")]
 pub mod kad;
+#[cfg(feature = "mainline")]
+pub(crate) mod mainline;
 #[cfg(feature = "mdns")]
 pub mod mdns;
 #[cfg(feature = "kad")]

@@ -152,6 +152,12 @@ pub struct Side {
 }
 
 impl Side {
+    /// The sockets, for a protocol that registers for its datagrams later.
+    #[cfg(feature = "mainline")]
+    pub(crate) fn sockets(&self) -> Datagrams {
+        self.stun.clone()
+    }
+
     pub fn split(side: Option<Side>) -> (Option<Datagrams>, Option<Datagrams>) {
         side.map(|side| (side.stun, side.punch)).unzip()
     }

@@ -65,6 +65,26 @@ impl Hearsay {
     }
 }
 
+/// The same budgets for single datagrams, each of which counts as a dial.
+#[cfg(feature = "mainline")]
+impl Hearsay {
+    pub(crate) fn allows(&self, ip: IpAddr, now: Instant) -> bool {
+        let dials = self.lock();
+        dials.is_free(ip) || DIALS.take(dials.unanswered.get(&Prefix::of_owner(ip)).copied(), now).is_some()
+    }
+
+    pub(crate) fn on_sent(&self, ip: IpAddr, now: Instant) {
+        let mut dials = self.lock();
+        if !dials.is_free(ip) {
+            dials.take(Prefix::of_owner(ip), now);
+        }
+    }
+
+    pub(crate) fn on_answer(&self, ip: IpAddr, now: Instant) {
+        self.lock().answered(Prefix::of_owner(ip), now);
+    }
+}
+
 #[derive(Debug, Default)]
 struct Dials {
     networks: Networks,

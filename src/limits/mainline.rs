@@ -24,8 +24,14 @@ pub(crate) const MAINLINE_CLOSEST: usize = 8;
 /// an ID that fits their address (BEP 42), only so many others are used.
 pub(crate) const MAINLINE_ENOUGH: usize = MAINLINE_CLOSEST / 2;
 
-/// A poll asks two of twice so many closest nodes, one from each half, in rotation. Other writers reach the first half.
-pub(crate) const MAINLINE_POLL_TURNS: usize = 3;
+/// A lookup that finds fewer nodes with BEP 44 looks further around the slot, ...
+pub(crate) const MAINLINE_FEW: u8 = 6;
+
+/// ... by so many queries.
+pub(crate) const MAINLINE_WIDER: usize = 3;
+
+/// A poll asks one of the two closest nodes, which each writer finds, and one of the next so many, in rotation.
+pub(crate) const MAINLINE_POLL_TURNS: usize = 4;
 
 /// Queries of a lookup to new nodes at once in one IP family, without the late ones.
 pub(crate) const MAINLINE_PARALLEL: usize = 4;
@@ -115,5 +121,5 @@ pub(crate) const MAINLINE_FILE_BYTES: u64 = 16 * 1024;
 pub(crate) const MAINLINE_SAVE: Duration = Duration::from_secs(12 * 3600);
 
 const _: () = assert!(MAINLINE_NODE_BURST as u64 + 10 / MAINLINE_NODE_PACE.as_secs() <= 25);
-const _: () = assert!(2 * MAINLINE_POLL_TURNS <= MAINLINE_CLOSEST && MAINLINE_SEEDS <= MAINLINE_CANDIDATES);
+const _: () = assert!(2 + MAINLINE_POLL_TURNS <= MAINLINE_CLOSEST && MAINLINE_SEEDS <= MAINLINE_CANDIDATES);
 const _: () = assert!(MAINLINE_LATE[1].as_millis() < MAINLINE_LOST.as_millis());

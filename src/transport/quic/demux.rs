@@ -1,5 +1,5 @@
-//! Separates other protocols from QUIC: STUN and hole punching use the same socket, so that the address that they
-//! discover or open is the one at which QUIC is reachable.
+//! Separates other protocols from QUIC: STUN, hole punching and the mainline DHT use the same socket, so that the address
+//! that they discover or open is the one at which QUIC is reachable.
 
 use std::{
     fmt, io,
@@ -105,6 +105,14 @@ impl Datagrams {
         }
     }
 
+    /// The messages of the mainline DHT that the sockets receive, until the result is dropped.
+    #[cfg(feature = "mainline")]
+    pub(crate) fn krpc(&self) -> async_channel::Receiver<Datagram> {
+        let (sender, queue) = async_channel::bounded(limits::DATAGRAM_QUEUE);
+        self.sockets.table().krpc = Some(sender);
+        queue
+    }
+
     /// The bound addresses of the sockets.
     pub fn local_addrs(&self) -> Vec<SocketAddr> {
         self.sockets.table().sockets.iter().filter_map(Weak::upgrade).map(|socket| socket.local).collect()
@@ -127,6 +135,8 @@ struct Table {
     sockets: Vec<Weak<Socket>>,
     stun: Option<async_channel::Sender<Datagram>>,
     punch: Option<async_channel::Sender<Datagram>>,
+    #[cfg(feature = "mainline")]
+    krpc: Option<async_channel::Sender<Datagram>>,
     /// Sockets that have punched a path through two NATs, and its remote address.
     punched: heapless::Vec<(SocketAddr, UdpSocket), { limits::PUNCH_QUEUED_SOCKETS }>,
 }
@@ -155,6 +165,24 @@ impl Sockets {
             // The receiver may be gone.
             let _ = sender.try_send(Datagram::new(meta, to, bytes));
         }
+    }
+
+    /// Takes a datagram if it is a message of the mainline DHT, and those are wanted.
+    ///
+    /// Its first byte is also that of a QUIC packet. So it is recognised as a bencoded dictionary with the key `y`, which a
+    /// QUIC packet resembles with a probability of less than 1 in 2^50.
+    #[cfg(feature = "mainline")]
+    pub(super) fn deliver_krpc(&self, meta: Meta, to: SocketAddr, bytes: &[u8]) -> bool {
+        if !matches!(bytes, [b'd', _, b':', .., b'e']) || !bytes.windows(5).any(|part| part == b"1:y1:") {
+            return false;
+        }
+        let table = self.table();
+        let Some(sender) = table.krpc.as_ref().filter(|sender| !sender.is_closed()) else { return false };
+        if bytes.len() <= limits::MAINLINE_ANSWER_BYTES {
+            // If the queue is full, the answer is lost as on its way.
+            let _ = sender.try_send(Datagram::new(meta, to, bytes));
+        }
+        true
     }
 
     pub(super) fn take_punched(&self, remote: SocketAddr) -> Option<UdpSocket> {
@@ -226,6 +254,24 @@ mod tests {
             deliver();
         }
         assert_eq!(datagrams.queue.len(), limits::DATAGRAM_QUEUE);
+    }
+
+    #[cfg(feature = "mainline")]
+    #[test]
+    fn the_dht_takes_only_its_messages_and_only_while_it_is_on() {
+        let sockets = Arc::new(Sockets::default());
+        let addr = SocketAddr::from(([127, 0, 0, 1], 9));
+        let takes =
+            |bytes: &[u8]| sockets.deliver_krpc(Meta { from: addr, local_ip: None, ecn: None }, addr, bytes);
+        let answer = b"d1:rd2:id20:mnopqrstuvwxyz123456e1:t2:aa1:y1:re";
+        assert!(!takes(answer));
+        let queue = sockets.register(DatagramKind::Stun).krpc();
+        assert!(takes(answer));
+        assert!(!takes(b"d1:a short header of QUIC that happens to end in e"));
+        assert!(takes(&[b"d1:v1500:", &[0; 1500][..], b"1:y1:re"].concat()));
+        assert_eq!(queue.len(), 1, "not the oversized one");
+        drop(queue);
+        assert!(!takes(answer));
     }
 
     #[test]

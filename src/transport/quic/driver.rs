@@ -93,6 +93,8 @@ impl EndpointDriver {
         for _ in 0..limits::QUIC_RECEIVE_CALLS {
             let polled = self.receiver.poll(socket, cx, |meta, bytes| match DatagramKind::of(bytes) {
                 Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
+                #[cfg(feature = "mainline")]
+                None if sockets.deliver_krpc(meta, socket.local, bytes) => {}
                 None => state.core.handle_datagram(now, meta, bytes),
             });
             match polled {

@@ -1,0 +1,66 @@
+//! The IDs of nodes and slots, and how an ID is bound to an IP address (BEP 42).
+
+use std::net::IpAddr;
+
+use sha1::{Digest, Sha1};
+
+use crate::net::scope;
+
+pub(super) type Id = [u8; 20];
+
+pub(super) fn hash(first: &[u8], second: &[u8]) -> Id {
+    Sha1::new().chain_update(first).chain_update(second).finalize().into()
+}
+
+/// As a number with the most significant byte first.
+pub(super) fn distance(mut one: Id, other: &Id) -> Id {
+    one.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
+    one
+}
+
+/// The ID with the first 21 bits that a node at this address has to have. Any ID fits a local address.
+pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
+    if !scope::is_public(ip) {
+        return id;
+    }
+    let (mut masked, len) = match ip {
+        IpAddr::V4(ip) => (u64::from(ip.to_bits() & 0x030f_3fff) << 32, 4),
+        IpAddr::V6(ip) => ((ip.to_bits() >> 64) as u64 & 0x0103_070f_1f3f_7fff, 8),
+    };
+    masked |= u64::from(id[19]) << 61;
+    let [first, second, third, _] = crc32c(&masked.to_be_bytes()[..len]).to_be_bytes();
+    (id[0], id[1], id[2]) = (first, second, third & 0xf8 | id[2] & 7);
+    id
+}
+
+fn crc32c(bytes: &[u8]) -> u32 {
+    let mut crc = u32::MAX;
+    for byte in bytes {
+        crc ^= u32::from(*byte);
+        for _ in 0..8 {
+            crc = (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
+        }
+    }
+    !crc
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_are_bound_as_in_the_examples_of_bep_42() {
+        for (ip, last, first) in [
+            ([124, 31, 75, 21], 1, [0x5f, 0xbf, 0xb8]),
+            ([21, 75, 31, 124], 86, [0x5a, 0x3c, 0xe8]),
+            ([65, 23, 51, 170], 22, [0xa5, 0xd4, 0x30]),
+            ([84, 124, 73, 14], 65, [0x1b, 0x03, 0x20]),
+            ([43, 213, 53, 83], 90, [0xe5, 0x6f, 0x68]),
+            ([192, 168, 1, 1], 90, [0, 0, 0]),
+        ] {
+            let mut id = [0; 20];
+            id[19] = last;
+            assert_eq!(bound_to(ip.into(), id)[..3], first, "{ip:?}");
+        }
+    }
+}
