@@ -191,6 +191,8 @@ pub struct Handle {
     /// Separate for the same reason: metrics are of interest just then.
     snapshots: SnapshotSender,
     event_bus: EventBus,
+    /// Its client is an operator, which may do less than the page.
+    is_operator: bool,
 }
 
 /// The node's side of all handles.
@@ -208,7 +210,7 @@ impl Handle {
         let (stop, stop_in) = async_channel::bounded(1);
         let (snapshots, snapshots_in) = snapshot_channel();
         let inbox = Inbox { requests: requests_in, stop: stop_in, snapshots: snapshots_in };
-        (Self { requests, stop, snapshots, event_bus }, inbox)
+        (Self { requests, stop, snapshots, event_bus, is_operator: false }, inbox)
     }
 
     /// Stops the node now. [`Command::Quit`] waits until earlier commands are done.

@@ -38,11 +38,11 @@ pub use self::{
     state::Kept,
     tunnels::{Port, Service, TunnelConfig},
 };
-pub(crate) use self::{keep::time, mainline::MainlineConfig};
+pub(crate) use self::{keep::time, mainline::MainlineConfig, state::user_file};
 
 use std::path::{Path, PathBuf};
 
-use libp2p::{Multiaddr, identity::Keypair};
+use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
 use self::{
     addresses::{addresses, external, is_loopback, listenable, relays, without_peer},
@@ -183,15 +183,9 @@ fn check_node(
     let tunnels = TunnelConfig::new(&options)?;
     let mqtt = mqtt::check(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
-    let listen = match options.listen.is_empty() {
-        true => everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports),
-        false => {
-            let check = |addr: &Multiaddr| listenable(&without_peer(addr), transports);
-            addresses("listen", &options.listen, &check)?.iter().map(without_peer).collect()
-        }
-    };
+    let listen = listen(&options, relay_port.unwrap_or(0), udp_port, transports)?;
     let listed = options.room_file.as_deref().map(room_file).transpose()?.unwrap_or_default();
-    let Named { rooms, invited, secrets } = rooms(&[options.room, listed].concat(), default_rooms)?;
+    let Named { rooms, invited, inviters, secrets } = rooms(&[options.room, listed].concat(), default_rooms)?;
     check_publish(&options.publish)?;
     let (allow, deny) = access::lists(&options.allow, &options.deny)?;
     let state_dir = path("state-dir", options.state_dir)?;
@@ -230,6 +224,9 @@ fn check_node(
         kept: Kept::new(&identity, state_dir),
         rooms,
         secrets,
+        inviters,
+        remembers: options.remember && !options.no_remember,
+        is_interactive: false,
         nick: options.nick.as_deref().map(str::parse).transpose()?,
         control: control(options.control, &identity)?,
         identity,
@@ -249,6 +246,20 @@ fn check_node(
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format)? },
         source: ConfigSource::default(),
     })
+}
+
+/// The addresses that the operator named, or else all interfaces.
+fn listen(
+    options: &NodeOptions,
+    port: u16,
+    udp_port: Option<u16>,
+    transports: TransportSet,
+) -> Result<Vec<Multiaddr>, ConfigError> {
+    if options.listen.is_empty() {
+        return Ok(everywhere(port, udp_port, !options.no_ipv6, transports));
+    }
+    let check = |addr: &Multiaddr| listenable(&without_peer(addr), transports);
+    Ok(addresses("listen", &options.listen, &check)?.iter().map(without_peer).collect())
 }
 
 fn identity_source(
@@ -301,6 +312,8 @@ struct Named {
     rooms: Vec<Room>,
     /// Members that invitations name.
     invited: Vec<Multiaddr>,
+    /// The peers of their marks.
+    inviters: Vec<(Room, PeerId)>,
     secrets: Vec<(Room, Secret)>,
 }
 
@@ -329,7 +342,10 @@ fn rooms(values: &[String], default: &[&str]) -> Result<Named, ConfigError> {
     for name in names {
         let room: Room = match Invitation::is_meant(name) {
             true => {
-                let invitation: Invitation = name.parse()?;
+                let mut invitation: Invitation = name.parse()?;
+                if let Some(inviter) = Invitation::take_mark(&mut invitation.addrs) {
+                    named.inviters.push((invitation.room.clone(), inviter));
+                }
                 named.invited.extend(invitation.addrs.into_iter().filter(|addr| dialable(addr).is_ok()));
                 named.secrets.extend(invitation.secret.map(|secret| (invitation.room.clone(), secret)));
                 invitation.room

@@ -13,6 +13,7 @@ pub mod inert;
 pub mod json;
 pub mod json_lines;
 pub mod local_time;
+mod mainline;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 #[cfg(feature = "mqtt")]

@@ -5,6 +5,7 @@
 
 mod behaviour;
 mod browsers;
+mod choice;
 mod commands;
 #[cfg_attr(not(feature = "pairing"), path = "node/inert/contacts.rs")]
 mod contacts;
@@ -22,6 +23,7 @@ mod membership;
 mod pairing;
 mod relaying;
 mod reload;
+mod remembered;
 mod remote;
 pub(crate) mod settings;
 mod shutdown;
@@ -55,6 +57,7 @@ use self::{
     errands::{Errand, ErrandQueue},
     listening::Listening,
     reload::Reloads,
+    remembered::Remembered,
 };
 #[cfg(not(test))]
 pub use crate::v0_2::node::StartError;
@@ -105,6 +108,8 @@ pub struct Node {
     attestor: Attestor,
     tunnels: Tunnels,
     reloads: Reloads,
+    remembered: Remembered,
+    meeting: choice::Meeting,
     exposure: Exposure,
     api: Api,
     timer: Timer,
@@ -226,7 +231,8 @@ impl Node {
         let browsers = Browsers::new(&handshakes, side.as_ref());
         let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
         behaviour.set_unread(budget);
-        let nick = config.nick.clone().unwrap_or_else(|| nick_of(&local));
+        let remembered = Remembered::open(config);
+        let nick = config.nick.clone().or(remembered.nick()).unwrap_or_else(|| nick_of(&local));
         let event_bus = EventBus::default();
         let (handle, inbox) = Handle::new(event_bus.clone());
         let (kept, now) = (config.kept.as_ref(), Instant::now());
@@ -274,6 +280,8 @@ impl Node {
             attestor: Attestor::new(&streams, config.is_relay),
             tunnels: Tunnels::new(&config.tunnels, local, &streams),
             reloads: Reloads::new(config),
+            remembered,
+            meeting: choice::Meeting { is_on: config.mainline.is_on },
             exposure: Exposure::new(config),
             api: Api::new(inbox, event_bus, now),
             timer: Timer::new(now),
@@ -287,9 +295,8 @@ impl Node {
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
-        for room in &config.rooms {
-            self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
-        }
+        self.restore_mainline();
+        self.join_at_start(config)?;
         self.begin_contacts();
         Ok(())
     }

@@ -19,7 +19,7 @@ use self::named::Named;
 pub use crate::v0_2::program::*;
 use crate::{
     api::current::{Command, Handle},
-    cli,
+    cli::{self, current::NodeOptions},
     config::{
         self,
         current::{Config, ConfigError, IdConfig, IdentitySource, NatConfig},
@@ -101,14 +101,32 @@ impl From<NoKey> for Fault {
 }
 
 /// `warren run` and `warren relay`. `trim` gives freed memory back to the system.
-pub(crate) fn check_and_run(args: cli::current::NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
+pub(crate) fn check_and_run(mut args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
-    let config = Config::new(args)?;
+    let found = config::user_file().filter(|_| args.config.is_none() && args.mode == cli::Mode::Run);
+    if found.is_some() {
+        args.config.clone_from(&found);
+    }
+    let mut config = Config::new(args)?;
+    let is_chat = features::EDITOR.is_built && config.stdin && !config.json;
+    config.is_interactive = is_chat && io::stdin().is_terminal() && io::stdout().is_terminal();
+    if let Some(file) = found {
+        // Without -v the log has only warnings, and nobody may have this file in mind.
+        logs::set(config.log);
+        log::warn!("options are read from '{file}'");
+    }
     if is_check { Ok(()) } else { node(config, trim) }
 }
 
 /// `warren id`.
-pub(crate) fn show_id(args: cli::current::Id) -> Result<(), Fault> {
+pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
+    // It is the identity that `warren run` has.
+    if let (None, None, None, config @ Some(_)) =
+        (&args.identity, &args.state_dir, &args.secret_key_seed, config::user_file())
+    {
+        let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
+        (args.identity, args.state_dir) = of_file.source.key_options();
+    }
     let config = IdConfig::check(args)?;
     logs::set(LogConfig::default());
     let key = match &config.identity {
@@ -153,6 +171,9 @@ fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Fault> {
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
     let host = Host::open(&mut config, limits::KEY_LOCK)?;
+    if features::HISTORY.is_built {
+        config.settle_memory();
+    }
     if let Some(path) = &config.identity_out {
         identity::save(&host.key, path)?;
     }

@@ -9,7 +9,7 @@ pub(crate) use super::pairing::{PairOutcome, PairWish};
 pub(crate) use super::{event_bus::Item, requests::Request, *};
 use crate::{
     config::OptionChanges,
-    limits,
+    features, limits,
     model::{
         Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Reach, Role, Room,
         cursor::{Cursor, Position},
@@ -84,6 +84,10 @@ pub(crate) enum Command {
     Status,
     /// Return the type of the node's NAT, and whether peers can dial the node.
     Nat,
+    /// Turn the mainline DHT on or off, and remember that. The page may give it, and operators may not.
+    Mainline(bool),
+    /// Return what the user has chosen.
+    MainlineChoice,
     /// Read the configuration file again.
     Reload,
     /// Stop the node.
@@ -129,6 +133,8 @@ impl Command {
                 | Command::Stats
                 | Command::Status
                 | Command::Nat
+                | Command::Mainline(_)
+                | Command::MainlineChoice
                 | Command::Reload
                 | Command::Quit
         )
@@ -172,8 +178,12 @@ pub(crate) enum Answer {
     Status(WhoAmI, Box<Stats>, Diagnosis, Option<usize>, Vec<(Room, Reach)>),
     /// To [`Command::Nat`].
     Nat(NatInfo),
-    /// To [`Command::Invite`].
-    Invitation(Invitation),
+    /// To [`Command::Invite`], with whether it works in the local network only.
+    Invitation(Invitation, bool),
+    /// To [`Command::Mainline`] and [`Command::MainlineChoice`]. `choice`: whether the DHT is on; `None` if it is off
+    /// and the user was never asked. `is_wanted`: since the last choice, a room was joined by an invitation that may
+    /// need it. `is_local`: invitations of this node work in the local network only.
+    Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
     /// To [`Command::Join`] and [`Command::Accept`]: the name that the room has here.
     Joined { room: Room, is_private: bool },
     /// To [`Command::Remove`]: the peer, and the others that came by the same invitation.
@@ -275,6 +285,8 @@ pub(crate) enum Refusal {
     NotStored(String),
     #[error("the page and operators cannot give this command; give it on the node's machine")]
     LocalOnly,
+    #[error("{0}")]
+    Mainline(&'static str),
     #[error("the node is shutting down")]
     Ended,
 }
@@ -342,6 +354,11 @@ pub(crate) enum Event {
 }
 
 impl Handle {
+    /// The handle of an operator on another machine, as its clones are.
+    pub(crate) fn for_operator(self) -> Self {
+        Handle { is_operator: true, ..self }
+    }
+
     /// Readers that subscribe from now on do without [`Event::History`], or not, until their client says otherwise.
     pub(crate) fn set_live_default(&self, is_live: bool) {
         self.event_bus.set_live_default(is_live);
@@ -382,6 +399,12 @@ impl Handle {
         is_remote: bool,
     ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
+        if features::MAINLINE.is_built && self.is_operator && matches!(command, Command::Mainline(_)) {
+            let why = "operators cannot turn the mainline DHT on or off; do that on the node's machine";
+            // The channel is new, so it has room.
+            let _ = answer.try_send(Err(Refusal::Mainline(why)));
+            return Ok(receiver);
+        }
         self.requests.send(command, answer, is_remote).await?;
         Ok(receiver)
     }

@@ -25,10 +25,17 @@ options! {
     /// do not read standard input: run until a signal stops the node
     no_stdin: bool = switch();
 
+    /// keep nickname, rooms and conversation for the next start (default: only at a terminal)
+    remember: bool = switch().only(Mode::Run).needs(features::HISTORY);
+
+    /// do not keep or use them, even at a terminal
+    no_remember: bool = switch().only(Mode::Run);
+
     /// directory for persistent state (default: $XDG_STATE_HOME/warren or ~/.local/state/warren)
     state_dir: Option<String> = value("dir");
 
-    /// file with more options, one per line as `room home`; the command line takes precedence
+    /// file with more options, one per line as `room home`; the command line takes precedence (default of `warren run`:
+    /// ~/.config/warren/warren.conf, if it exists)
     config: Option<String> = value("file");
 
     /// check the options and the configuration file, report what is wrong, and exit

@@ -38,6 +38,12 @@ pub(crate) struct Config {
     pub(crate) rooms: Vec<Room>,
     /// What opens the private ones among them.
     pub(crate) secrets: Vec<(Room, Secret)>,
+    /// The peers whose invitations to them say that they can be found in the mainline DHT.
+    pub(crate) inviters: Vec<(Room, PeerId)>,
+    /// Nickname and rooms outlast a restart.
+    pub(crate) remembers: bool,
+    /// A person reads the chat at a terminal, and types there.
+    pub(crate) is_interactive: bool,
     /// The nickname. The default is the end of the peer ID.
     pub(crate) nick: Option<Nick>,
     /// Local networks in addition to those of the interfaces.
@@ -123,6 +129,16 @@ impl Config {
         let options = names::with_stored(options)?;
         let config = check(options)?;
         Ok(Config { source: ConfigSource::new(given, all), ..config })
+    }
+
+    /// Decides what the node remembers, once it has its files. At a terminal it does so by itself, unless options show
+    /// that it is there for one task.
+    pub(crate) fn settle_memory(&mut self) {
+        let is_for_chat = self.is_interactive && !self.is_relay && !self.plain && self.publish.is_empty();
+        self.remembers |= is_for_chat && !self.source.forbids_memory();
+        if self.remembers && self.history.is_none() {
+            self.history = self.kept.as_ref().map(|kept| kept.named("conversation"));
+        }
     }
 }
 

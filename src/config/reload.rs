@@ -55,6 +55,20 @@ impl ConfigSource {
         Config::new(NodeOptions::clone(&self.given))
     }
 
+    /// Whether the rooms are the user's, and not the default one.
+    pub(crate) fn names_rooms(&self) -> bool {
+        !self.all.room.is_empty() || self.all.room_file.is_some()
+    }
+
+    pub(crate) fn forbids_memory(&self) -> bool {
+        self.all.no_remember
+    }
+
+    /// The options that say where the key is: `--identity` and `--state-dir`.
+    pub(crate) fn key_options(&self) -> (Option<String>, Option<String>) {
+        (self.all.identity.clone(), self.all.state_dir.clone())
+    }
+
     fn file(&self) -> Option<&str> {
         self.given.config.as_deref()
     }

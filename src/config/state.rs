@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::IdentitySource;
+use crate::features;
 
 /// The files of a node beside its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,10 +67,17 @@ impl Kept {
         own.or_else(|| usual_state_dir().as_deref().map(Kept::in_dir)).map(|kept| kept.private_rooms)
     }
 
-    /// The file of contacts and rights. It is named after that of muted peers, since this struct gains no field.
+    /// The file of contacts and rights.
     pub(crate) fn contacts(&self) -> PathBuf {
-        let name = self.muted.file_name().unwrap_or_default().to_string_lossy();
-        self.muted.with_file_name(format!("{}contacts", name.strip_suffix("muted").unwrap_or_default()))
+        self.named("contacts")
+    }
+
+    /// A file that 0.2 does not have: `DIR/NAME`, or `KEY.NAME`.
+    pub(crate) fn named(&self, name: &str) -> PathBuf {
+        match self.peers.extension() {
+            Some(_) => self.peers.with_extension(name),
+            None => self.peers.with_file_name(name),
+        }
     }
 
     /// All but the directories.
@@ -97,8 +105,18 @@ impl Kept {
 
 /// The state directory by the XDG base directory specification.
 pub(super) fn usual_state_dir() -> Option<PathBuf> {
+    usual_dir("XDG_STATE_HOME", ".local/state")
+}
+
+/// The configuration file of this user, if there is one. Those in `/etc/warren` are for the services that name them.
+pub(crate) fn user_file() -> Option<String> {
+    let path =
+        features::HISTORY.is_built.then(|| usual_dir("XDG_CONFIG_HOME", ".config"))??.join("warren.conf");
+    let is_there = !path.starts_with("/etc/warren") && path.exists();
+    path.into_os_string().into_string().ok().filter(|_| is_there)
+}
+
+fn usual_dir(variable: &str, in_home: &str) -> Option<PathBuf> {
     let absolute = |name: &str| env::var_os(name).map(PathBuf::from).filter(|p| p.is_absolute());
-    let base =
-        absolute("XDG_STATE_HOME").or_else(|| absolute("HOME").map(|home| home.join(".local/state")))?;
-    Some(base.join("warren"))
+    Some(absolute(variable).or_else(|| absolute("HOME").map(|home| home.join(in_home)))?.join("warren"))
 }

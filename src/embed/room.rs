@@ -228,7 +228,7 @@ impl Room {
             return Err(Refusal::NotPrivate(self.id()).into());
         }
         match self.ask(Command::Invite { room: Some(self.id()), role }).await? {
-            Answer::Invitation(invitation) => Ok(Invitation::new(invitation)),
+            Answer::Invitation(invitation, _) => Ok(Invitation::new(invitation)),
             _ => Err(Error::unexpected()),
         }
     }

@@ -238,7 +238,7 @@ pub async fn serve_client(stream: UnixStream, handle: Handle) {
 
 /// The same for an operator on another machine, which cannot upgrade: that would lend it the rights of this node at others.
 pub(super) async fn serve_operator(stream: UnixStream, handle: Handle) {
-    serve_lines(stream, handle, None, Carrier::Remote).await;
+    serve_lines(stream, handle.for_operator(), None, Carrier::Remote).await;
 }
 
 /// Serves JSON lines until the client disconnects or upgrades, until the node ends, or for some `time`.

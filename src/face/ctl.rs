@@ -8,6 +8,7 @@ mod fleet;
 mod forward;
 mod input;
 mod mail;
+mod mainline;
 mod orders;
 mod page;
 mod pubsub;
@@ -45,10 +46,12 @@ use crate::{
     config::{self, AddressError},
     face::{
         json::{self, Object, Reading},
+        mainline::{LOCAL_ONLY, TO_INVITE},
         qr,
     },
+    features,
     model::{InvitationError, NameError, PeerNameError, Role, Room},
-    standard_streams::write,
+    standard_streams::{print_error, write},
 };
 
 /// Why `warren ctl` ends without success.
@@ -197,23 +200,29 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         }
         _ => return Err(CtlError::Invite),
     };
-    let line = &invitation(&mut client, room, role)?;
+    mainline::offer(&mut client, TO_INVITE, "localOnly")?;
+    let answer = invitation(&mut client, room, role)?.value;
+    let line = answer.text("invitation");
     if is_terminal()
         && let Some(code) = qr::code(line)
     {
         print(&code)?;
     }
-    print(line)
+    print(line)?;
+    if features::MAINLINE.is_built && answer.has("localOnly") {
+        print_error(&format!("{LOCAL_ONLY}; --relay or 'warren ctl mainline on' lets other homes in"));
+    }
+    Ok(())
 }
 
 fn invitation(
     client: &mut ControlClient,
     room: Option<Room>,
     role: Option<Role>,
-) -> Result<String, CtlError> {
+) -> Result<ReceivedLine, CtlError> {
     let call =
         Object::command("invite").maybe("room", room.as_ref()).maybe("role", role.map(Role::word).as_ref());
-    Ok(client.ask(&call)?.value.text("invitation").into())
+    client.ask(&call)
 }
 
 /// The advice of a node that runs on this machine, if there is one that this user may ask.

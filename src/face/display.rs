@@ -4,8 +4,11 @@ use std::fmt::Write as _;
 
 use tinyjson::JsonValue;
 
-use super::{json::Reading, local_time, qr, text};
-use crate::api::current::{Reachability, quic_addr};
+use super::{json::Reading, local_time, mainline, qr, text};
+use crate::{
+    api::current::{Reachability, quic_addr},
+    features,
+};
 
 /// The answer to a successful command, and who reads it.
 pub(super) struct View<'a> {
@@ -200,10 +203,14 @@ pub(super) fn addresses(view: &View<'_>) -> Vec<String> {
     lines
 }
 
-/// An invitation below its QR code, if that fits.
+/// An invitation below its QR code, if that fits, and above a warning, if it needs one.
 pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
     let line = view.answer.text("invitation");
-    vec![qr::code(line).map(|code| code + "\n").unwrap_or_default() + line]
+    let mut text = qr::code(line).map(|code| code + "\n").unwrap_or_default() + line;
+    if features::MAINLINE.is_built && view.answer.has("localOnly") {
+        text = text + "\n! " + mainline::LOCAL_ONLY;
+    }
+    vec![text]
 }
 
 /// A nickname with the end of the peer ID.

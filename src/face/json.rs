@@ -172,11 +172,17 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Inbox(messages) => mail::inbox(ok, messages),
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
-        Answer::Invitation(invitation) => ok.show("room", &invitation.room).show("invitation", invitation),
-        Answer::Joined { room, is_private } => {
-            let ok = ok.show("room", room);
-            if *is_private { ok.flag("private", true) } else { ok }
-        }
+        Answer::Invitation(invitation, is_local) => ok
+            .show("room", &invitation.room)
+            .show("invitation", invitation)
+            .flag_if("localOnly", features::MAINLINE.is_built && *is_local),
+        Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
+        Answer::Mainline { choice, is_wanted, is_local } => ok
+            .text("state", if *choice == Some(true) { "on" } else { "off" })
+            .flag_if("unasked", choice.is_none())
+            .flag_if("wanted", *is_wanted)
+            .flag_if("localOnly", *is_local),
+        Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
         Answer::Removed(peer, others) => {
             ok.show("peerId", peer).array("others", others.iter().map(|peer| string(&peer.to_base58())))
         }
@@ -262,7 +268,7 @@ fn values(batch: &Message, is_history: bool) -> String {
     let mut lines = Vec::new();
     batch.unpack(&mut |value| {
         let object = message(Object::event("data"), value);
-        lines.push(if is_history { object.flag("history", true) } else { object }.line());
+        lines.push(object.flag_if("history", is_history).line());
     });
     lines.join("\n")
 }
@@ -285,7 +291,7 @@ pub(crate) fn content(object: Object, content: &Content) -> Object {
         Ok(text) => object.text("text", text),
         Err(_) => object.text("bytes", &base64::encode(&data.bytes)),
     };
-    if data.is_retained { object.flag("retain", true) } else { object }
+    object.flag_if("retain", data.is_retained)
 }
 
 fn member(name: &str, room: &Room, peer: &PeerId, nick: Option<&Nick>) -> String {
@@ -332,13 +338,11 @@ fn named_peer((peer, nick): &(PeerId, Option<Nick>)) -> String {
 }
 
 fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
-    let object = object.maybe("nick", nick);
-    if nick.is_some_and(Nick::is_taken) { object.flag("nickTaken", true) } else { object }
+    object.maybe("nick", nick).flag_if("nickTaken", nick.is_some_and(Nick::is_taken))
 }
 
 fn room_info(info: &RoomInfo) -> String {
-    let object = Object::new().show("room", &info.room);
-    let object = if info.is_private { object.flag("private", true) } else { object };
+    let object = Object::new().show("room", &info.room).flag_if("private", info.is_private);
     object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh).line()
 }
 
@@ -448,6 +452,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Expired(_) | Refusal::TooManyInvitations => "invitation",
         Refusal::NotAMember(_) | Refusal::IsOwner(_) => "no_member",
         Refusal::NotStored(_) => "not_stored",
+        Refusal::Mainline(_) => "mainline",
         Refusal::Ended => "ended",
     }
 }

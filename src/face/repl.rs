@@ -10,6 +10,7 @@ mod interactive;
 #[path = "repl/inert.rs"]
 mod interactive;
 mod parse;
+mod question;
 mod render;
 
 use std::{io, path::PathBuf};
@@ -23,6 +24,7 @@ use self::{
     input::{Input, Source},
     interactive::Interactive,
     parse::ParsedLine,
+    question::Question,
     render::render,
 };
 use super::{
@@ -32,7 +34,7 @@ use super::{
 };
 use crate::{
     api::current::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal},
-    limits,
+    features, limits,
     model::{Invitation, Room},
 };
 
@@ -41,6 +43,9 @@ enum Shown {
     Text(String),
     /// Typed lines go to this room from now on.
     Room(Option<Room>),
+    /// Whether the next line may answer a question.
+    #[cfg_attr(not(feature = "editor"), expect(dead_code))]
+    Asking(bool),
     /// A typed line that the editor may keep in its file.
     #[cfg_attr(not(feature = "editor"), expect(dead_code))]
     Keep(String),
@@ -106,31 +111,55 @@ pub async fn run(
 }
 
 async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::Result<()> {
+    let mut question = Question::new(matches!(source, Source::Editor(_)));
     let (handle, mut input) = (style.node, Input::new(source));
     let mut current: Option<Room> = None;
-    while let Some((parsed, line)) = input.next(current.as_ref()).await? {
-        if is_kept(&parsed, handle.room(current.as_ref())) && style.terminal {
-            // The terminal may have ended.
-            let _ = replies.send(Shown::Keep(line)).await;
+    let mut shown = Vec::new();
+    // An order that has succeeded. The inner `None` is the start of the node.
+    let mut done = Some(None);
+    loop {
+        if features::MAINLINE.is_built {
+            if let Some(order) = done.take() {
+                shown.extend(question.raise(order, handle).await);
+            }
+            shown.extend(question.news());
         }
+        for reply in shown.drain(..) {
+            if replies.send(reply).await.is_err() {
+                return future::pending().await;
+            }
+        }
+        let parsed = match question.repeated.take() {
+            Some(order) => ParsedLine::Order(order),
+            None => {
+                let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
+                let parsed = question.close(parsed, &line);
+                if is_kept(&parsed, handle.room(current.as_ref())) && style.terminal {
+                    // The terminal may have ended.
+                    let _ = replies.send(Shown::Keep(line)).await;
+                }
+                parsed
+            }
+        };
         let before = current.clone();
-        let reply = match parsed {
+        shown.push(Shown::Text(match parsed {
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
-            ParsedLine::Order(Order { command, asked }) => match handle.request(command.clone()).await {
-                Ok(answer) => answered(&command, &asked, answer, style, &mut current),
+            ParsedLine::Order(order) => match handle.request(order.command.clone()).await {
+                Ok(answer) => {
+                    let text = answered(&order.command, &order.asked, answer, style, &mut current);
+                    done = features::MAINLINE.is_built.then_some(Some(order));
+                    text
+                }
                 Err(refusal @ Refusal::NoPeers(_)) => {
                     let advice = advice(handle).await.map(|advice| format!("\n* {advice}"));
                     format!("! {refusal}{}", advice.unwrap_or_default())
                 }
-                Err(refusal) => refused(&command, &refusal, &mut current),
+                Err(refusal) => refused(&order.command, &refusal, &mut current),
             },
-        };
-        let room = (current != before).then(|| Shown::Room(current.clone()));
-        for reply in [Shown::Text(reply)].into_iter().chain(room) {
-            if replies.send(reply).await.is_err() {
-                return future::pending().await;
-            }
+        }));
+        if current != before {
+            shown.push(Shown::Room(current.clone()));
         }
     }
     // End of input. Nothing waits for the answer.

@@ -2,6 +2,8 @@
 //!
 //! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without padding. Unknown
 //! parameters are ignored. What follows a `#` is a secret, and never part of an error.
+//!
+//! A node that can be found in the mainline DHT puts its *mark* first: `m=ADDR`, whose address is the peer ID alone.
 
 #[cfg(feature = "private")]
 pub(crate) mod secret;
@@ -12,14 +14,14 @@ mod wrapped;
 
 use std::{fmt, str::FromStr};
 
-use libp2p::{Multiaddr, multiaddr::Protocol};
+use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use self::secret::Secret;
 pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
 use super::{NameError, Room};
 use crate::{
     base64::{decode_url, encode_url},
-    limits,
+    features, limits,
 };
 
 const SCHEME: &str = "warren:";
@@ -27,7 +29,8 @@ const SCHEME: &str = "warren:";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invitation {
     pub room: Room,
-    /// Addresses of members, each with its peer ID.
+    /// Addresses of members, each with its peer ID. A bare `/p2p/PEER` is not for dialling: that member can be found in
+    /// the mainline DHT.
     pub addrs: Vec<Multiaddr>,
     /// What opens a private room.
     pub secret: Option<Secret>,
@@ -86,6 +89,25 @@ impl Invitation {
     pub fn has_secret(text: &str) -> bool {
         wrapped::has_secret(text)
     }
+
+    /// Removes the mark from the addresses, and returns its peer.
+    pub(crate) fn take_mark(addrs: &mut Vec<Multiaddr>) -> Option<PeerId> {
+        let at = addrs.iter().position(|addr| marked(addr).is_some())?;
+        marked(&addrs.remove(at))
+    }
+
+    /// Whether the inviting node can be found in the mainline DHT.
+    pub(crate) fn has_mark(&self) -> bool {
+        self.addrs.iter().any(|addr| marked(addr).is_some())
+    }
+}
+
+/// The peer of an address that is a mark.
+fn marked(addr: &Multiaddr) -> Option<PeerId> {
+    match features::MAINLINE.is_built.then(|| addr.iter().next())? {
+        Some(Protocol::P2p(peer)) => Some(peer),
+        _ => None,
+    }
 }
 
 /// Bytes at the beginning of a text that base64url may have.
@@ -126,7 +148,8 @@ impl fmt::Display for Invitation {
         }
         for (number, addr) in self.addrs.iter().enumerate() {
             let separator = if number == 0 && self.secret.is_none() { '?' } else { '&' };
-            write!(f, "{separator}a={}", encode_url(addr.as_ref()))?;
+            let name = if marked(addr).is_some() { 'm' } else { 'a' };
+            write!(f, "{separator}{name}={}", encode_url(addr.as_ref()))?;
         }
         if let Some(secret) = &self.secret {
             write!(f, "#{secret}")?;
@@ -143,7 +166,7 @@ impl FromStr for Invitation {
         let Some((mut line, is_public)) = wrapped::find(text) else { return Self::from_line(text) };
         let whole = Self::from_line(&line);
         // The last address of a public one may run into the text that follows it.
-        while is_public && whole.is_err() && line.pop().is_some() && !line.ends_with("a=") {
+        while is_public && whole.is_err() && line.pop().is_some() && !line.ends_with('=') {
             if let Ok(invitation) = Self::from_line(&line) {
                 return Ok(invitation);
             }
@@ -163,7 +186,11 @@ impl Invitation {
             return Err(InvitationError::Damaged);
         }
         let room = decode_percent(room).ok_or(InvitationError::Encoding)?.parse()?;
-        let addrs = parameters.split('&').filter_map(|parameter| parameter.strip_prefix("a="));
+        let addrs = parameters.split('&').filter_map(|parameter| match parameter.as_bytes() {
+            [b'a', b'=', ..] => parameter.get(2..),
+            [b'm', b'=', ..] if features::MAINLINE.is_built => parameter.get(2..),
+            _ => None,
+        });
         let addrs = addrs.take(limits::INVITATION_ADDRESSES).map(address).collect::<Result<_, _>>()?;
         Ok(Invitation { room, addrs, secret })
     }
@@ -190,7 +217,6 @@ fn decode_percent(word: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use libp2p::PeerId;
     use proptest::prelude::*;
 
     use super::*;
@@ -208,6 +234,21 @@ mod tests {
             assert_eq!(format!(" {line}\n").parse(), Ok(invitation.clone()));
             assert_eq!(line.replace('?', "?later=1&").parse(), Ok(invitation));
         }
+    }
+
+    #[test]
+    #[cfg(feature = "mainline")]
+    fn the_mark_is_a_parameter_of_its_own_and_no_address() {
+        let peer = PeerId::random();
+        let addr = "/ip4/192.0.2.7/tcp/4001".parse::<Multiaddr>().expect("valid").with(Protocol::P2p(peer));
+        let addrs = vec![Protocol::P2p(peer).into(), addr.clone()];
+        let invitation = Invitation { room: "den".parse().expect("valid"), addrs, secret: None };
+        let line = invitation.to_string();
+        assert!(line.starts_with("warren:den?m=") && line.matches("a=").count() == 1, "{line}");
+        let mut read: Invitation = line.parse().expect("valid");
+        assert!(read == invitation && read.has_mark());
+        assert_eq!(Invitation::take_mark(&mut read.addrs), Some(peer));
+        assert_eq!((Invitation::take_mark(&mut read.addrs), read.addrs), (None, vec![addr]));
     }
 
     #[test]

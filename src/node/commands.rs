@@ -22,10 +22,15 @@ impl Node {
             Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
                 Err(Refusal::NotBuilt(features::MODERATION.noun))
             }
+            Command::Mainline(_) | Command::MainlineChoice if !features::MAINLINE.is_built => {
+                Err(Refusal::NotBuilt(features::MAINLINE.noun))
+            }
+            Command::Mainline(is_on) => return self.choose_mainline(is_on, answer),
+            Command::MainlineChoice => Ok(self.mainline_answer()),
             Command::Send { room, content } => {
                 return self.in_rooms(|rooms, cx| rooms.send_message(room, content, (client, answer), cx));
             }
-            Command::Join(room) => self.join(room.clone()).map(|()| self.joined(room)),
+            Command::Join(room) => self.join_named(room),
             Command::Accept(_)
             | Command::Invite { .. }
             | Command::Revoke { .. }
@@ -65,6 +70,7 @@ impl Node {
                 directory.recipient(&name).map(|peer| Answer::Peer(peer, nick(peer)))
             }
             Command::Nick(nick) => {
+                self.remembered.set_nick(Some(&nick));
                 self.rooms.set_nick(nick);
                 Ok(Answer::Done)
             }

@@ -1,22 +1,53 @@
 //! Joining, leaving and inviting: what concerns the rooms, and the connections that they need.
 
 use async_channel::Sender;
-use libp2p::Multiaddr;
+use libp2p::{Multiaddr, multiaddr::Protocol};
 
-use super::{Node, reply};
+use super::{Node, StartFault, reply};
 use crate::{
     api::current::{Answer, Command, Event, Refusal},
     config::current::Config,
     directory::Directory,
-    limits,
+    features, limits,
     model::{Invitation, Role, Room},
     net::peer_of,
     rooms::Stored,
 };
 
 impl Node {
+    /// Joins the rooms that the options name, or else the remembered ones in place of the default one.
+    pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
+        let is_default = !config.rooms.is_empty() && !config.source.names_rooms();
+        let remembered = if is_default { self.remembered.rooms() } else { Vec::new() };
+        let rooms = if remembered.is_empty() { &config.rooms } else { &remembered };
+        for room in rooms {
+            self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
+        }
+        // The first room stays the first: at a terminal, each one goes before the others.
+        if remembered.is_empty() {
+            for room in rooms.iter().chain(rooms.first()) {
+                self.remembered.on_joined(room, rooms);
+            }
+        }
+        if config.nick.is_some() {
+            self.remembered.set_nick(config.nick.as_ref());
+        }
+        config.inviters.iter().for_each(|(room, inviter)| self.on_mark(room, *inviter));
+        Ok(())
+    }
+
+    /// Joins a room that a reload has added.
+    pub(super) fn join_or_report(&mut self, room: &Room, config: &Config) {
+        match self.join_configured(room, config) {
+            Ok(()) => self.remembered.on_joined(room, self.rooms.order()),
+            Err(why) => {
+                self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")))
+            }
+        }
+    }
+
     /// Joins a room of the configuration. One that stays closed is no reason not to run.
-    pub(super) fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
+    fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
         let result = match config.secrets.iter().find(|(other, _)| other == room) {
             Some((_, secret)) => self.in_rooms(|rooms, cx| {
                 let is_new = !rooms.is_private(room);
@@ -52,7 +83,9 @@ impl Node {
         let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
-            Command::Invite { room, role } => self.invite(room, role, client).map(Answer::Invitation),
+            Command::Invite { room, role } => {
+                self.invite(room, role, client).map(|line| Answer::Invitation(line, self.is_local_only()))
+            }
             Command::Revoke { room, keepers } => {
                 let room = self.room(room);
                 room.and_then(|room| self.rooms.revoke_invitations(&room, keepers)).map(|()| Answer::Done)
@@ -71,7 +104,7 @@ impl Node {
         };
         let stored = match &result {
             Ok(Answer::Joined { .. }) if !is_accepted => return reply(&answer, result),
-            Err(_) | Ok(Answer::Invitation(Invitation { secret: None, .. })) => {
+            Err(_) | Ok(Answer::Invitation(Invitation { secret: None, .. }, _)) => {
                 return reply(&answer, result);
             }
             Ok(Answer::Peer(..)) => Stored::Muted,
@@ -83,12 +116,22 @@ impl Node {
         }
     }
 
+    /// Joins a room by its name, as the user has asked.
+    pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
+        self.join(room.clone())?;
+        self.remembered.on_joined(&room, self.rooms.order());
+        Ok(self.joined(room))
+    }
+
     pub(super) fn joined(&self, room: Room) -> Answer {
         Answer::Joined { is_private: self.rooms.is_private(&room), room }
     }
 
     /// Joins the room of an invitation, and returns the name that it has here.
-    pub(super) fn accept(&mut self, Invitation { room, addrs, secret }: Invitation) -> Result<Room, Refusal> {
+    pub(super) fn accept(
+        &mut self,
+        Invitation { room, mut addrs, secret }: Invitation,
+    ) -> Result<Room, Refusal> {
         let room = match secret {
             Some(secret) => self.in_rooms(|rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
             None => {
@@ -96,6 +139,10 @@ impl Node {
                 room
             }
         };
+        self.remembered.on_joined(&room, self.rooms.order());
+        if let Some(inviter) = Invitation::take_mark(&mut addrs) {
+            self.on_mark(&room, inviter);
+        }
         let local = *self.swarm.local_peer_id();
         for addr in addrs.into_iter().filter(|addr| peer_of(addr) != Some(local)) {
             if let Err(refusal) = self.connect(addr) {
@@ -130,11 +177,21 @@ impl Node {
         if secret.is_some() && !was_private {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
+        if role.is_some() {
+            self.remembered.on_joined(&room, self.rooms.order());
+        }
         // A keeper does not even learn its name.
         let room = if role == Some(Role::Keeper) { self.rooms.kept_name(&room) } else { room };
         let local = *self.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
-        let addrs = self.advertised().into_iter().filter_map(with_peer);
+        let mut addrs = self.advertised();
+        if features::MAINLINE.is_built && self.meeting.is_on() {
+            if secret.is_none() {
+                self.meeting.on_invitation(&room, local);
+            }
+            addrs.insert(0, Protocol::P2p(local).into());
+        }
+        let addrs = addrs.into_iter().filter_map(with_peer);
         Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
     }
 
@@ -143,6 +200,7 @@ impl Node {
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
+        self.remembered.on_left(room);
         self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
     }
 }

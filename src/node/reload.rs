@@ -8,9 +8,9 @@ use smol::future;
 
 use super::{Node, nick_of, others, reply, settings};
 use crate::{
-    api::current::{Answer, Event, Refusal},
+    api::current::{Answer, Refusal},
     config::current::{Config, ConfigError, ConfigSource, OptionChanges},
-    limits, logs,
+    features, limits, logs,
     model::Room,
     on_thread::on_thread,
 };
@@ -107,6 +107,7 @@ impl Node {
             logs::set(new.log);
         }
         if old.nick != new.nick {
+            self.remembered.set_nick(new.nick.as_ref());
             let me = self.swarm.local_peer_id();
             self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(me)));
         }
@@ -126,10 +127,14 @@ impl Node {
         for room in leave {
             // It may have been left before. A private room is not forgotten: the file may name it again.
             let _ = self.in_rooms(|rooms, cx| rooms.part(room, cx));
+            self.remembered.on_left(room);
         }
         for room in join {
-            if let Err(why) = self.join_configured(&room, new) {
-                self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")));
+            self.join_or_report(&room, new);
+        }
+        for inviter in new.inviters.iter().filter(|_| features::MAINLINE.is_built) {
+            if !self.reloads.now.inviters.contains(inviter) {
+                self.on_mark(&inviter.0, inviter.1);
             }
         }
         self.rooms.sort(&new.rooms);

@@ -10,7 +10,7 @@ use warren_timer::Delay;
 use super::{Node, Task, reply};
 use crate::{
     api::current::{Answer, Event, Refusal, Request},
-    limits,
+    features, limits,
 };
 
 impl Node {
@@ -22,6 +22,9 @@ impl Node {
         self.mail.end(&mut self.seen).await;
         #[cfg(feature = "pairing")]
         self.paired.end().await;
+        if features::MAINLINE.is_built || features::HISTORY.is_built {
+            self.remembered.file.flush().await;
+        }
         if quit.is_some() && self.rooms.has_just_sent() {
             self.deliver().await;
         }

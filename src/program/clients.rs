@@ -9,7 +9,7 @@ use super::{Fault, handle_signals};
 use crate::{
     api::Handle,
     cli::current as cli,
-    config::current::{Config, IdentitySource, MainlineConfig},
+    config::current::{Config, IdentitySource, MainlineConfig, user_file},
     embed::Host,
     face::{
         control,
@@ -117,8 +117,13 @@ fn own_node(wanted: OwnNode, options: &cli::NodeOptions) -> Result<UnixStream, S
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    let args = cli::NodeOptions { bootstrap, identity, ..options.clone() };
-    let mut config = Config { rooms: Vec::new(), ..Config::new(args).map_err(|e| e.to_string())? };
+    // With the user's identity go the user's options, but not the rooms and what is said there.
+    let config = user_file().filter(|_| is_user);
+    let args = cli::NodeOptions { bootstrap, identity, config, ..options.clone() };
+    let mut config = Config::new(args).map_err(|e| e.to_string())?;
+    (config.rooms, config.publish, config.inviters) = Default::default();
+    // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.
+    (config.history, config.remembers) = (None, is_user && !config.source.forbids_memory());
     logs::set(config.log);
     // A temporary identity would have no rights.
     if let IdentitySource::State(path) = &config.identity

@@ -247,7 +247,7 @@ twins! {
 twins! {
     enum Answer, current::Answer {
         Done, Sent { room, id }, Peers(a), Rooms(a), History(a, b), WhoAmI(a), Transfers(a), Stats(a; Vec::new()),
-        Status(a, b, c; None, Vec::new()), Nat(a), Invitation(a), Joined { room, is_private }, Removed(a, b),
+        Status(a, b, c; None, Vec::new()), Nat(a), Invitation(a; false), Joined { room, is_private }, Removed(a, b),
         Peer(a, b), Direct(a), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
     _ => Answer: Answer::Done

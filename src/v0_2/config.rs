@@ -132,6 +132,7 @@ twins! {
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
         live: false, mainline: Default::default(), relays_for_members: true,
+        inviters: Vec::new(), remembers: false, is_interactive: false,
     }
 }
 

@@ -7,6 +7,8 @@ mod autonat;
 #[cfg(feature = "default")]
 mod browsers;
 mod chat;
+#[cfg(feature = "default")]
+mod choosing;
 #[cfg(feature = "control")]
 mod commands;
 #[cfg(feature = "control")]
@@ -50,6 +52,8 @@ mod pubsub;
 mod quic;
 mod reboot;
 mod relaying;
+#[cfg(feature = "default")]
+mod remembering;
 mod repl;
 mod rpcs;
 #[cfg(feature = "default")]

@@ -46,6 +46,7 @@ fn terminal_without_editor(dir: &Dir, bob: &Node) -> Pty {
     let mut command = Command::new("sh");
     command.args(["-c", "\"$@\" | cat", "sh", env!("CARGO_BIN_EXE_warren")]).args(options(bob));
     command.args(["--state-dir", &dir.path("state"), "--control", &dir.path("control")]);
+    command.env("XDG_CONFIG_HOME", dir.path("config"));
     let mut ada = Pty::start(command);
     ada.shows(" is in lobby");
     ada
@@ -274,7 +275,7 @@ fn the_editor_loses_no_line_on_a_full_or_read_only_disk() {
         let mut command = Command::new("unshare");
         command.args(["-m", "sh", "-c", &script, &state, env!("CARGO_BIN_EXE_warren")]).env("LINES", &lines);
         command.args(options(&bob)).args(["--state-dir", &state, "--identity", &dir.path("ada/key")]);
-        command.args(["--control", &dir.path("control")]);
+        command.args(["--control", &dir.path("control")]).env("XDG_CONFIG_HOME", dir.path("config"));
         let mut ada = Pty::start(command);
         ada.shows(" is in lobby");
         ada.press("\u{1b}[A again\r/whoami\r");

@@ -194,6 +194,7 @@ impl Terminal {
         let mut command = Command::new("script");
         command.args(["-q", "-e", "-f", "-c", &run, &typescript]);
         command.env("NO_COLOR", no_color).env_remove("RUST_LOG").env("XDG_STATE_HOME", dir.path("state"));
+        command.env("XDG_CONFIG_HOME", dir.path("config"));
         command.stdin(Stdio::piped()).stdout(Stdio::null());
         let mut script = command.spawn().expect("script starts");
         let keys = script.stdin.take();

@@ -219,6 +219,7 @@ fn an_operator_asks_its_fleet_and_learns_which_node_is_missing() {
     let (peer, missing) = (pi.node.peer.clone(), libp2p::PeerId::random().to_base58());
     assert_eq!(ada.run(&["ctl", "--peer", &peer, "nick", "cellar"], "").code, Some(0));
     assert_eq!(pi.node.done("whoami", &[]).text("nick"), "cellar");
+    assert_fails(&ada.run(&["ctl", "--peer", &peer, "mainline", "off"], ""), "operators cannot");
     assert_fails(&ada.run(&["ctl", "--all", "join", "secret"], ""), "--fleet");
     ada.configure(&format!("metrics 127.0.0.1:{port}\nfleet {peer}\nfleet {missing}"));
     let all = ada.run(&["ctl", "--all", "--timeout", "5", "--json", "status"], "");

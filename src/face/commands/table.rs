@@ -9,7 +9,7 @@ use crate::{
     api::current::{Command, FileCommand, MailCommand},
     cli::current::{Spec, Times},
     face::display,
-    features::{MAIL, TRANSFERS},
+    features::{MAIL, MAINLINE, TRANSFERS},
     limits,
     model::{Content, Role},
 };
@@ -250,6 +250,15 @@ pub(super) static TABLE: &[Row] = &[
     command("nat", |_| Ok(Command::Nat))
         .lists(display::nat)
         .shell("nat", "Show the type of the node's NAT, and whether peers can dial the node."),
+    command("mainline", |f| f.mainline())
+        .takes(&[operand("state", "on or off (default: show which it is)").fills("state").times(Times::Optional)])
+        .shell(
+            "mainline",
+            "Turn BitTorrent's DHT on or off, in which nodes find each other without a server. The node remembers that.",
+        )
+        .says("the mainline DHT is {state}")
+        .chat("mainline", "on, off: find other homes by BitTorrent's DHT")
+        .needs(MAINLINE),
     command("reload", |_| Ok(Command::Reload))
         .shell("reload", "Read the configuration file again, as SIGHUP does.")
         .says(

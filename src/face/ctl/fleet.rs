@@ -48,6 +48,11 @@ impl Addressee {
         features::FLEET.is_built && self.is_all
     }
 
+    /// Whether it is the node on this machine.
+    pub(super) fn is_local(&self) -> bool {
+        self.peer.is_none()
+    }
+
     /// Connects with the one node that is meant.
     pub(super) fn connect(&self) -> Result<ControlClient, CtlError> {
         if self.is_all() && self.peer.is_none() {

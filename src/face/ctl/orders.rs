@@ -5,7 +5,7 @@ use std::{io, os::fd::AsFd};
 
 use super::{
     CtlError, RefusedCommand, client::ReceivedLine, fleet::Addressee, input::InputLines, is_terminal, mail,
-    print, print_json, transfers,
+    mainline, print, print_json, transfers,
 };
 use crate::{
     api::current::Command,
@@ -14,6 +14,7 @@ use crate::{
         commands::{self, Asked, Order, Row},
         display,
         json::{BadLine, Object, Reading},
+        mainline::TO_JOIN,
         text::one_line,
     },
     features,
@@ -68,7 +69,17 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values) -> Result<(), CtlE
         // A warning about the room comes behind the answer, and before the next one. Without it the room is joined, too.
         let _ = client.ask(&Object::command("whoami"));
     }
-    job.show(&asked, answer)
+    job.show(&asked, answer)?;
+    if matches!(&command, Command::Accept(invitation) if invitation.has_mark())
+        && job.node.is_local()
+        // A program that wants JSON gets no question.
+        && !mainline::offer(&mut client, TO_JOIN, if job.is_json { "" } else { "unasked" })?
+    {
+        print_error(&format!(
+            "{TO_JOIN} That is off here: --mainline or 'warren ctl mainline on' turns it on"
+        ));
+    }
+    Ok(())
 }
 
 impl Job<'_> {

@@ -29,6 +29,6 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
         );
     }
     let role = args.private.then_some(Role::Member);
-    let line = invitation(&mut client, room, role)?;
-    print(page.configured(&addrs, Some(&line)).trim_end())
+    let answer = invitation(&mut client, room, role)?.value;
+    print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())
 }

@@ -174,7 +174,8 @@ pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target
     let mut words = words.into_iter();
     let word = words.next().ok_or(CtlError::NoRoom)?;
     if Invitation::is_meant(&word) {
-        let Invitation { room, addrs, secret } = word.parse()?;
+        let Invitation { room, mut addrs, secret } = word.parse()?;
+        Invitation::take_mark(&mut addrs);
         if secret.is_some() {
             return Err(CtlError::Private(room));
         }

@@ -64,6 +64,16 @@ impl Fields {
             .map_err(|e: InvitationError| BadLine::new("bad_value", e.to_string()))
     }
 
+    /// Without a state, the command asks for it.
+    pub(in crate::face) fn mainline(&self) -> Result<Command, BadLine> {
+        match self.optional("state")? {
+            None => Ok(Command::MainlineChoice),
+            Some("on" | "ON") => Ok(Command::Mainline(true)),
+            Some("off" | "OFF") => Ok(Command::Mainline(false)),
+            Some(word) => Err(bad_value("state", word, "use on or off")),
+        }
+    }
+
     /// The path of a file. No shell has read a typed one.
     pub(in crate::face) fn path(&self) -> Result<String, BadLine> {
         let path = self.text("path")?;

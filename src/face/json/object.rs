@@ -50,6 +50,11 @@ impl Object {
         self.raw(name, if value { "true" } else { "false" })
     }
 
+    /// A flag that is left out unless it is true.
+    pub(crate) fn flag_if(self, name: &str, value: bool) -> Self {
+        if value { self.flag(name, true) } else { self }
+    }
+
     pub(crate) fn maybe_number(self, name: &str, value: Option<f64>) -> Self {
         match value {
             Some(value) => self.number(name, value),

@@ -44,6 +44,8 @@ pub(super) struct Interactive<'a> {
     words: Words,
     /// The peer whose typing mark was shown since the last direct message.
     typist: Option<PeerId>,
+    /// The next line may answer a question.
+    is_asking: bool,
 }
 
 /// What a word can be completed to.
@@ -81,7 +83,18 @@ impl<'a> Interactive<'a> {
         let (history, lines) = LineHistory::load(history);
         let editor = Editor::new(lines);
         let (keys, words) = (KeyDecoder::default(), Words::default());
-        Ok(Interactive { terminal, output, style, editor, keys, history, room: None, words, typist: None })
+        Ok(Interactive {
+            terminal,
+            output,
+            style,
+            editor,
+            keys,
+            history,
+            room: None,
+            words,
+            typist: None,
+            is_asking: false,
+        })
     }
 
     /// Serves the terminal until the node has ended. Complete lines go to `typed`, which closes with the input.
@@ -135,6 +148,10 @@ impl<'a> Interactive<'a> {
                 Input::Shown(Shown::Text(text)) | Input::Log(text) => self.show(&text).await?,
                 Input::Shown(Shown::Room(room)) => {
                     self.room = room;
+                    self.draw("").await?;
+                }
+                Input::Shown(Shown::Asking(is_asking)) => {
+                    self.is_asking = is_asking;
                     self.draw("").await?;
                 }
                 Input::Shown(Shown::Keep(line)) => self.history.append(&line),
@@ -196,7 +213,8 @@ impl<'a> Interactive<'a> {
 
     fn prompt(&self) -> String {
         let first = self.style.node.room(None).map(|(first, _)| first);
-        self.room.as_ref().or(first.as_ref()).map(|room| self.style.room(room)).unwrap_or_default() + "> "
+        let room = self.room.as_ref().or(first.as_ref()).map(|room| self.style.room(room));
+        format!("{}{}> ", if self.is_asking { "[yes/no] " } else { "" }, room.unwrap_or_default())
     }
 
     /// Shows a text above the typed line.

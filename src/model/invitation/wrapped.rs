@@ -167,13 +167,13 @@ fn squeeze(text: &str, squeezed: &mut String) {
     }
 }
 
-/// Where the last `warren:ROOM?p` or `warren:ROOM?a=` begins whose `?` is not before `from`, and whether it is public.
+/// Where the last `warren:ROOM?p`, `?a=` or `?m=` begins whose `?` is not before `from`, and whether it is public.
 fn beginning(squeezed: &str, from: usize) -> Option<(usize, bool)> {
     let bytes = squeezed.as_bytes();
     for at in (from..bytes.len()).rev() {
         let is_public = match &bytes[at..] {
             [b'?', b'p'] | [b'?', b'p', b'&' | b'#' | b'%', ..] => false,
-            [b'?', b'a', b'=', ..] => true,
+            [b'?', b'a' | b'm', b'=', ..] => true,
             _ => continue,
         };
         // Each byte of the name may be percent-encoded.

@@ -115,6 +115,11 @@ impl Rooms {
         }
     }
 
+    /// Warns the faces, and the log if no person reads them.
+    pub(crate) fn report(&mut self, problem: &str) {
+        self.outlet.report(problem.into());
+    }
+
     /// The user has joined a room, and not only visits it.
     pub(crate) fn note_public(&mut self, room: &Room) {
         self.privacy.note_public(room);

@@ -41,6 +41,7 @@ let current = null;
 let early = []; // messages for rooms that this page does not know yet
 let me = { peerId: "", nick: "", rooms: [] };
 let peers = [];
+let localInvite = null; // [room, role] of an invitation that works in this network only, until the user answers
 
 let socket = null;
 let tries = 0;
@@ -185,7 +186,8 @@ const handlers = {
   listening_stopped: soon,
   nat: soon,
   reachability: soon,
-  error: (event) => notice(event.message, event.error === "trouble" ? alarm : toast),
+  // The page asks about the DHT instead.
+  error: ({ error, message }) => notice(message, message.includes("--mainline") ? soon : error === "trouble" ? alarm : toast),
   lagged: (event) => notice(`This page was too slow and missed ${event.missed} events`),
   stopped: () => notice("The node has ended"),
 };
@@ -234,6 +236,7 @@ async function lookNow() {
   drawRooms();
   drawTalk();
   listFiles();
+  offerMainline();
   if (!isOpen) return;
   peers = withPeers.peers;
   drawPeers();
@@ -835,9 +838,27 @@ const invite = (room, role) => want("invite", { room, role }, async (answer) => 
   }
   view("talk");
   $("invitation").hidden = false;
-  $("invitation").firstElementChild.textContent = `Send this line to others. Whoever pastes it into warren joins the ${answer.invitation.includes("#") ? "private" : "public"} room ${answer.room}:`;
+  const start = answer.localOnly ? "This line works in this network only: the node has no open port and no relay." : "Send this line to others.";
+  $("invitation").firstElementChild.textContent = `${start} Whoever pastes it into warren joins the ${answer.invitation.includes("#") ? "private" : "public"} room ${answer.room}:`;
   $("line").value = answer.invitation;
   $("line").select();
+  localInvite = answer.localOnly ? [answer.room, role] : null;
+  await offerMainline();
+});
+
+// Offers BitTorrent's DHT beside an invitation that needs it, or after the user has joined by one that may.
+async function offerMainline() {
+  const { state, wanted } = await ask("mainline");
+  if ($("invitation").hidden) localInvite = null;
+  const why = localInvite ? "Other homes can find this node in BitTorrent's DHT, without a server." : "From another network, the inviting node is found in BitTorrent's DHT.";
+  // Screen readers repeat an alert whenever it is written.
+  if ($("why").textContent !== why) $("why").textContent = why;
+  $("mainline").hidden = state !== "off" || !(localInvite || wanted);
+}
+const chooseMainline = (state) => want("mainline", { state }, () => {
+  const again = state === "on" && localInvite;
+  localInvite = null;
+  return again ? invite(...again) : offerMainline();
 });
 const tell = (text) => (rooms.has(current) ? note(rooms.get(current), text) : toast(text));
 // The node parses the line and words the answer, as for a terminal.
@@ -938,10 +959,13 @@ submit("ask", "token", (text) => {
 const press = (id, act) => ($(id).onclick = async () => toast((await act()) || ""));
 press("leave", () => leave(current));
 press("invite", () => invite(current));
+press("yes", () => chooseMainline("on"));
+press("no", () => chooseMainline("off"));
 $("copy").onclick = () => copy($("line").value, $("copy"));
 $("close").onclick = () => {
   $("invitation").hidden = true;
   $("invite").focus();
+  offerMainline();
 };
 $("dismiss").onclick = () => ($("trouble").hidden = true);
 $("node").ontoggle = look;

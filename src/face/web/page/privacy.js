@@ -2,7 +2,7 @@
 // src/model/invitation.rs and invitation/secret.rs specify invitations.
 
 const PRIVATE = /warren:[^?#:]+\?[\w&=-]*(?:#|%23)[\w-]{72}/i;
-const PUBLIC = /warren:[^?#:]+\?a=[\w&=-]{40,}/i;
+const PUBLIC = /warren:[^?#:]+\?[am]=[\w&=-]{40,}/i;
 const ALONE = RegExp(`^[<("']*(?:https?:[^#]*#)?(${PRIVATE.source}|${PUBLIC.source})[.)"']*$`, "i");
 const PEER_ID = /\b(12D3KooW|Qm|16Uiu2\w{3})\w{44}\b/g;
 

@@ -4,6 +4,9 @@ use crate::base64::encode_url;
 const ADDRESSES: &str = "a=BMCoTQIGuAWlAycAJQgCEiED610aDgfSHFIUjTCXb8o6i9swuFKyubl1fpsJuI9VTVo\
                          &a=BMCoTQKRAo8BzQOlAycAJQgCEiED610aDgfSHFIUjTCXb8o6i9swuFKyubl1fpsJuI9VTVo";
 
+/// Says that the same peer is in the mainline DHT.
+const DHT_MARK: &str = "m=pQMnACUIAhIhA-tdGg4H0hxSFI0wl2_KOovbMLhSsrm5dX6bCbiPVU1a&";
+
 /// What stands before each line, and what ends it.
 const MARKS: [(&str, &str); 6] =
     [("", "\n"), ("> ", "\n"), (">> ", "\r\n"), ("> > ", " \n"), ("    ", "\r\n"), ("\t", "\n\n")];
@@ -19,11 +22,12 @@ fn secret(random: &mut fastrand::Rng) -> String {
 fn each_wrapping(is_private: bool, mut check: impl FnMut(&str, &str, Vec<String>)) {
     let mut random = fastrand::Rng::with_seed(38);
     for width in 20..=100 {
-        for (mark, end) in MARKS {
+        for ((mark, end), dht) in MARKS.into_iter().flat_map(|marks| [(marks, ""), (marks, DHT_MARK)]) {
+            let dht = if cfg!(feature = "mainline") { dht } else { "" };
             let secret = secret(&mut random);
             let line = match is_private {
-                true => format!("warren:family?p&{ADDRESSES}#{secret}"),
-                false => format!("warren:family?{ADDRESSES}"),
+                true => format!("warren:family?p&{dht}{ADDRESSES}#{secret}"),
+                false => format!("warren:family?{dht}{ADDRESSES}"),
             };
             let lines = line.as_bytes().chunks(width - mark.len());
             let lines = lines.map(|part| format!("{mark}{}{end}", String::from_utf8_lossy(part)));

@@ -1,0 +1,75 @@
+//! Asks the user of a chat whether the node may use the mainline DHT. The question stops nothing: a line that is no
+//! answer has its usual effect, and withdraws it.
+
+use super::{
+    Shown,
+    parse::{ParsedLine, parse},
+};
+use crate::{
+    api::current::{Answer, Command, Handle},
+    face::{
+        commands::Order,
+        mainline::{QUESTION, TO_INVITE, TO_JOIN, answer},
+    },
+    features,
+};
+
+#[derive(Default)]
+pub(super) struct Question {
+    /// A person reads and types.
+    has_user: bool,
+    /// The next line may answer it.
+    is_open: bool,
+    /// The prompt says so.
+    is_shown: bool,
+    /// The order that has raised it, if that is to be repeated after a yes.
+    invite: Option<Order>,
+    /// That order, once the answer is yes.
+    pub(super) repeated: Option<Order>,
+}
+
+impl Question {
+    pub(super) fn new(has_user: bool) -> Self {
+        Question { has_user, ..Question::default() }
+    }
+
+    /// What to say at the start, or after an order that has succeeded.
+    pub(super) async fn raise(&mut self, after: Option<Order>, node: &Handle) -> Option<Shown> {
+        let is_invite = match after.as_ref().map(|order| &order.command) {
+            _ if !(features::MAINLINE.is_built && features::EDITOR.is_built && self.has_user) => return None,
+            Some(Command::Invite { .. }) => true,
+            Some(Command::Accept(invitation)) if invitation.has_mark() => false,
+            None => false,
+            Some(_) => return None,
+        };
+        let Ok(Answer::Mainline { choice, is_wanted, is_local }) =
+            node.request(Command::MainlineChoice).await
+        else {
+            return None;
+        };
+        let why = if is_invite { is_local.then_some(TO_INVITE) } else { is_wanted.then_some(TO_JOIN) }?;
+        if choice.is_some() {
+            // The node itself warns those that join.
+            return is_invite.then(|| Shown::Text("* /mainline on, or --relay, lets other homes in".into()));
+        }
+        (self.is_open, self.invite) = (true, after.filter(|_| is_invite));
+        Some(Shown::Text(format!("* {why}\n  {QUESTION}")))
+    }
+
+    /// What the prompt does not show yet.
+    pub(super) fn news(&mut self) -> Option<Shown> {
+        (std::mem::replace(&mut self.is_shown, self.is_open) != self.is_open)
+            .then_some(Shown::Asking(self.is_open))
+    }
+
+    /// What a typed line means, now that it may be an answer.
+    pub(super) fn close(&mut self, parsed: ParsedLine, line: &str) -> ParsedLine {
+        if !features::MAINLINE.is_built || matches!(parsed, ParsedLine::Nothing) || !self.is_open {
+            return parsed;
+        }
+        self.is_open = false;
+        let Some(is_on) = answer(line) else { return parsed };
+        self.repeated = self.invite.take().filter(|_| is_on);
+        parse(if is_on { "/mainline on" } else { "/mainline off" }, None, true)
+    }
+}
