@@ -43,7 +43,9 @@ const CTL: Grammar = Grammar {
     ..Ctl::GRAMMAR
 };
 
-/// In the order of the help, in which the everyday commands of `ctl` follow the first two.
+/// What the help has first. The others follow in the order of their tables.
+const EVERYDAY: [&str; 8] = ["run", "invite", "join", "pair", "ssh", "send-file", "msg", "status"];
+
 static SUBCOMMANDS: [(Grammar, Run); 14] = [
     (node_grammar(Mode::Run), |given, process| node(Mode::Run, given, process)),
     (node_grammar(Mode::Relay), |given, process| node(Mode::Relay, given, process)),
@@ -98,12 +100,13 @@ pub fn args_info() -> CommandInfoWithArgs {
 }
 
 fn subcommands() -> Vec<Grammar> {
-    let mut all = Vec::new();
-    for (at, (grammar, _)) in SUBCOMMANDS.iter().enumerate() {
-        if at == 2 {
-            all.append(&mut commands::grammars(true));
+    let mut all = commands::grammars(true);
+    SUBCOMMANDS.iter().for_each(|(grammar, _)| all.push(*grammar));
+    for name in EVERYDAY.iter().rev() {
+        if let Some(at) = all.iter().position(|grammar| grammar.name == *name) {
+            let grammar = all.remove(at);
+            all.insert(0, grammar);
         }
-        all.push(*grammar);
     }
     all
 }

@@ -42,7 +42,7 @@ use crate::{
     nat_report,
     node::{Node, StartFault},
     on_thread,
-    standard_streams::print,
+    standard_streams::{print, waiting},
     state_dir::NoKey,
     task,
     timeout::timeout,
@@ -155,6 +155,7 @@ pub(crate) fn show_nat(args: cli::current::Nat) -> Result<(), Fault> {
     let config = NatConfig::check(args)?;
     logs::set(LogConfig::default());
     on_thread::start_reactor().map_err(Fault::Threads)?;
+    let _waiting = waiting(&"answers of the router and of STUN servers");
     let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
     let running = features::CONTROL.is_built.then(ctl::advice).flatten();
     found.advice = running.or_else(|| found.relay_advice());
@@ -223,10 +224,12 @@ fn run_node(mut config: Config, host: &Host, trim: Option<fn()>) -> Result<(), F
     let web = web.map(|web| when_open(executor, &handle, web, WebServer::run));
     let stop = handle_signals(signals, config.source.has_file(), handle.clone(), executor.clone());
     let ending = handle.clone();
+    // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.
+    let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
     let face = async {
         match config.json {
             true => json_lines::run(&handle, events, input, output, Carrier::Stdio).await,
-            false => repl::run(handle, events, input, output, history).await,
+            false => repl::serve(handle, events, input, output, history, is_calm).await,
         }
     };
     let mut result = Ok(false);

@@ -1,8 +1,17 @@
 //! What the subcommands print. `println!` and `eprintln!` panic when a write fails, as on a full disk; these do not.
 
-use std::io::{self, Write};
+use std::{
+    fmt::Display,
+    io::{self, IsTerminal, Write},
+    sync::Arc,
+    thread,
+};
 
-use crate::model::{Invitation, unprintable};
+use crate::{
+    features, limits,
+    model::{Invitation, unprintable},
+    on_thread,
+};
 
 /// Prints a text to standard output. A reader that has closed its end, such as `head`, has read enough: that is no
 /// error.
@@ -38,4 +47,25 @@ pub fn print_error(message: &str) {
     line.push('\n');
     // There is no other place to report it; the exit code remains.
     let _ = io::stderr().write_all(line.as_bytes());
+}
+
+/// A command waits for as long as this lives.
+pub(crate) struct Waiting {
+    _alive: Option<Arc<()>>,
+}
+
+/// Says what a command waits for, if that takes long and standard error is a terminal.
+pub(crate) fn waiting(what: &dyn Display) -> Waiting {
+    let alive = (features::CONTROL.is_built && io::stderr().is_terminal()).then(|| Arc::new(()));
+    if let Some(alive) = alive.clone() {
+        let line = format!("waiting for {what}");
+        // Without a thread the command waits in silence.
+        let _ = on_thread::detach(Box::new(move || {
+            thread::sleep(limits::SILENT_WAIT);
+            if Arc::strong_count(&alive) > 1 {
+                print_error(&line);
+            }
+        }));
+    }
+    Waiting { _alive: alive }
 }

@@ -10,18 +10,16 @@ use super::{
 /// The column at which descriptions begin.
 const INDENT: usize = 26;
 
-/// The same in a list of subcommands.
-const COMMAND_INDENT: usize = 15;
-
 /// Columns of the help.
 const WIDTH: usize = 80;
 
 /// What the program's own help ends with.
 const EXAMPLES: &str = "
 Examples:
-  warren run --room demo                       (prints addresses)
-  warren run --room demo --bootstrap ADDRESS   (on another machine)
-  warren status                                (while a node runs)
+  warren run --nick ada   chat; /private family makes a room, and invites to it
+  warren run --room 'warren:family?p&...'
+                          join by that invitation, on another machine
+  warren ssh --help       more about a command
 ";
 
 /// `name`: the words that lead to the subcommand, as `warren ctl send`.
@@ -40,7 +38,7 @@ pub(super) fn text(name: &str, grammar: &Grammar) -> String {
     wrap(&mut text, "", grammar.about, 0);
     let mut heading = "Arguments";
     for operand in grammar.operands() {
-        row(&mut text, &mut heading, operand.field, operand.help, INDENT);
+        row(&mut text, &mut heading, operand.field, operand.help);
     }
     heading = "Options";
     for spec in grammar.specs.iter().chain(grammar.shared) {
@@ -50,13 +48,12 @@ pub(super) fn text(name: &str, grammar: &Grammar) -> String {
         if !spec.is_hidden && !spec.is_operand && spec.is_in(grammar.mode) {
             let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
             let value = spec.value.map(|name| format!(" <{name}>")).unwrap_or_default();
-            row(&mut text, &mut heading, &format!("{short}--{}{value}", spec.name()), spec.help, INDENT);
+            row(&mut text, &mut heading, &format!("{short}--{}{value}", spec.name()), spec.help);
         }
     }
     heading = "Commands";
     for command in &commands {
-        let sentence = command.about.split_inclusive(". ").next().unwrap_or_default().trim_end();
-        row(&mut text, &mut heading, command.name, sentence, COMMAND_INDENT);
+        row(&mut text, &mut heading, command.name, brief(command.about));
     }
     if grammar.name.is_empty() { text + EXAMPLES } else { text }
 }
@@ -68,11 +65,11 @@ pub(super) fn brief(about: &str) -> &str {
 }
 
 /// Appends a row of a list, below the heading if that is not there yet.
-fn row(text: &mut String, heading: &mut &str, term: &str, description: &str, indent: usize) {
+fn row(text: &mut String, heading: &mut &str, term: &str, description: &str) {
     if !heading.is_empty() {
         *text += &format!("\n{}:\n", std::mem::take(heading));
     }
-    wrap(text, &format!("  {term}"), description, indent);
+    wrap(text, &format!("  {term}"), description, INDENT);
 }
 
 /// Appends a term and its description, whose lines begin at column `indent`.

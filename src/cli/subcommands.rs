@@ -54,7 +54,7 @@ arguments! {
 }
 
 arguments! {
-    /// Query or control a running node through its control socket.
+    /// Query or control a running node. Its control socket takes the commands.
     struct Ctl = subcommand("ctl").with_help_word().needs(features::CONTROL);
 
     /// the node's socket (default: $WARREN_CONTROL, or the first existing file `control` in $RUNTIME_DIRECTORY,
@@ -70,7 +70,7 @@ arguments! {
     /// ask all nodes of the fleet, and name those that do not answer
     all: bool = switch();
 
-    /// how long to wait for an answer (default: 30; with --all 2.5)
+    /// how long to wait for an answer (default: 30 s; with --all 2.5 s)
     timeout: Option<String> = value("seconds");
 }
 
@@ -89,7 +89,7 @@ arguments! {
     /// send what is in this file as one message
     file: Option<String> = value("path");
 
-    /// how long to wait until a peer, or another client of the same node, is in the room (default: 30)
+    /// how long to wait until a peer, or another client of the same node, is in the room (default: 30 s)
     wait: Option<String> = value("seconds");
 
     /// report each line that cannot be sent, and go on with the next one
@@ -118,7 +118,7 @@ arguments! {
 }
 
 arguments! {
-    /// Print the messages of a room, one per line, until interrupted: the texts for people, or the data of some subjects, as
+    /// Print the messages of a room. It prints one per line until interrupted: the texts for people, or the data of some subjects, as
     /// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
     /// long as it takes.
     struct Subscribe = subcommand("sub").needs(features::CONTROL);
@@ -170,7 +170,7 @@ arguments! {
 }
 
 arguments! {
-    /// Print a line that lets others into a room of the node that runs on this machine: they paste it into `warren run --room`,
+    /// Print a line that lets others into a room. The node that runs on this machine makes it, and they paste it into `warren run --room`,
     /// a terminal or the web page.
     struct Invite = subcommand("invite").needs(features::CONTROL);
 
@@ -223,7 +223,7 @@ arguments! {
 }
 
 arguments! {
-    /// Print an HTML file with which a browser joins a room of the node that runs on this machine.
+    /// Print an HTML file with which a browser joins a room. It connects to the node that runs on this machine.
     struct Page = subcommand("page").needs(features::CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name
@@ -237,7 +237,7 @@ arguments! {
 }
 
 arguments! {
-    /// Forward a local port to a port of a peer, as 'warren forward 2222 PEER:22', until interrupted. That peer needs
+    /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted. That peer needs
     /// 'allow-forward 22 from' this node's peer ID. If no node runs on this machine, this command runs one.
     struct Forward = subcommand("forward").needs(features::CONTROL);
 
@@ -261,7 +261,7 @@ arguments! {
 }
 
 arguments! {
-    /// Log in to a peer with OpenSSH, which knows its host key by its peer ID. That peer needs 'allow-forward 22 from' this
+    /// Log in to a peer with OpenSSH. ssh knows its host key by its peer ID. That peer needs 'allow-forward 22 from' this
     /// node's peer ID. If no node runs on this machine, this command runs one.
     struct Ssh = subcommand("ssh").needs(features::CONTROL);
 
@@ -282,7 +282,7 @@ arguments! {
 }
 
 arguments! {
-    /// Answer requests of peers, as 'warren serve uptime --from PEER -- uptime', until interrupted. The command reads the request
+    /// Answer requests of peers: 'warren serve uptime --from PEER -- uptime' does so until interrupted. The command reads the request
     /// from standard input and prints the response; $WARREN_PEER is the peer that asks.
     struct Serve = subcommand("serve").needs(features::CONTROL);
 
@@ -292,7 +292,7 @@ arguments! {
     /// commands that run at once; further requests wait (default: 16)
     jobs: Option<String> = value("n");
 
-    /// time after which a command is killed (default: 30)
+    /// time after which a command is killed (default: 30 s)
     timeout: Option<String> = value("seconds");
 
     /// the node's socket (default: as for `warren ctl`)
@@ -306,11 +306,11 @@ arguments! {
 }
 
 arguments! {
-    /// Send a request to what a peer serves, and print the response. The request is standard input, unless that is a terminal.
+    /// Send a request to a peer, and print the response. The request is standard input, unless that is a terminal.
     /// If no node runs on this machine, this command runs one.
     struct Ask = subcommand("ask").needs(features::CONTROL);
 
-    /// how long to wait for the response (default: 60)
+    /// how long to wait for the response (default: 60 s)
     timeout: Option<String> = value("seconds");
 
     /// address of a peer to connect to; may be repeated

@@ -52,14 +52,14 @@ options! {
     /// circuits from one peer at once, and as many to one peer (default: 16)
     max_circuits_per_peer: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
-    /// longest duration of a circuit (default: 360)
+    /// longest duration of a circuit (default: 360 minutes)
     circuit_minutes: Option<String> = value("minutes").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
-    /// most data that a circuit carries, both directions together (default: 64)
+    /// most data that a circuit carries, both directions together (default: 64 MiB)
     circuit_mib: Option<String> = value("mib").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
     /// data that the circuits of one network (an IPv4 /24, an IPv6 /48) carry in an hour; after that they are slow, and
-    /// carry chat (default: 128)
+    /// carry chat (default: 128 MiB)
     network_mib: Option<String> = value("mib").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
     ["Rooms and messages"]

@@ -105,10 +105,17 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     let mut lines = vec![format!("{} ({peer})", status.text("nick"))];
     let mut row = |name: &str, value: String| lines.push(format!("{name:<12}{value}"));
     row("up", format!("{} d {:02}:{:02}:{:02}", up / 86_400, up / 3600 % 24, up / 60 % 60, up % 60));
-    for name in ["listening", "external"] {
-        status.texts(name).iter().for_each(|addr| row(name, text::with_peer(addr, &peer)));
+    let is_loopback = |addr: &&str| addr.starts_with("/ip4/127.") || addr.starts_with("/ip6/::1/");
+    for name in ["listening", "external", "browsers"] {
+        let mut addrs = status.texts(name);
+        // They would push the advice off the screen.
+        if features::EDITOR.is_built && view.is_terminal && !addrs.iter().all(is_loopback) {
+            addrs.retain(|addr| !is_loopback(addr));
+        }
+        for addr in addrs {
+            row(name, if name == "browsers" { addr.into() } else { text::with_peer(&addr, &peer) });
+        }
     }
-    status.texts("browsers").iter().for_each(|addr| row("browsers", (*addr).into()));
     if status.has("noWebTransport") {
         row("browsers", status.text("noWebTransport").into());
     }
@@ -142,6 +149,12 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
     row("advice", status.text("advice").into());
+    // Scripts expect it last.
+    if view.is_terminal
+        && let Some(advice) = lines.pop()
+    {
+        lines.insert(0, advice);
+    }
     lines
 }
 

@@ -13,7 +13,11 @@ mod parse;
 mod question;
 mod render;
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use async_channel::{Receiver, Sender};
 use smol::future;
@@ -62,6 +66,10 @@ struct Style<'a> {
     colour: bool,
     /// The output is probably a log that others read, so it has no texts of direct messages.
     is_log: bool,
+    /// Addresses and connections are not shown.
+    is_calm: bool,
+    /// The user has dialled an address, so the next connection is shown even then.
+    is_dialling: &'a AtomicBool,
 }
 
 impl Style<'_> {
@@ -75,6 +83,10 @@ impl Style<'_> {
     fn answer(self, asked: &Asked, answer: Answer) -> String {
         let text = asked.in_chat(answer, self.node, self.terminal);
         if text.is_empty() { text } else { format!("* {text}") }
+    }
+
+    fn is_calm(self) -> bool {
+        features::EDITOR.is_built && self.is_calm
     }
 
     fn line(self, text: &str) -> String {
@@ -92,16 +104,30 @@ pub async fn run(
     output: Output,
     history: Option<PathBuf>,
 ) -> io::Result<()> {
+    serve(handle, events, input, output, history, false).await
+}
+
+/// The same. `is_calm`: a terminal shows no addresses and connections.
+pub(crate) async fn serve(
+    handle: Handle,
+    events: EventReader,
+    input: Option<Lines>,
+    output: Output,
+    history: Option<PathBuf>,
+    is_calm: bool,
+) -> io::Result<()> {
     let terminal = output.is_terminal();
     let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let style = Style { node: &handle, terminal, colour, is_log: input.is_none() && !terminal };
+    let (is_log, is_calm) = (input.is_none() && !terminal, is_calm && terminal);
+    let style =
+        Style { node: &handle, terminal, colour, is_log, is_calm, is_dialling: &AtomicBool::new(false) };
     let (replies, shown) = async_channel::bounded(limits::COMMANDS);
     let Some(input) = input else { return write(style, events, shown, output).await };
     match Interactive::open(&input, output, style, history) {
         Ok(interactive) => {
             let (typed, lines) = async_channel::bounded(limits::COMMANDS);
             let edit = interactive.run(handle.clone(), input, typed, events, shown);
-            let notice = notice_solitude(handle.clone(), replies.clone());
+            let notice = notice_solitude(style, replies.clone());
             future::or(edit, future::or(read(style, Source::Editor(lines), replies), notice)).await
         }
         Err(output) => {
@@ -141,6 +167,10 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
                 parsed
             }
         };
+        if style.is_calm() && matches!(parsed, ParsedLine::Order(Order { command: Command::Connect(_), .. }))
+        {
+            style.is_dialling.store(true, Ordering::Relaxed);
+        }
         let before = current.clone();
         shown.push(Shown::Text(match parsed {
             ParsedLine::Nothing => continue,
@@ -182,11 +212,18 @@ fn is_kept(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
         )
 }
 
-/// Says why no peer is there, if that is so after a while.
-async fn notice_solitude(handle: Handle, replies: Sender<Shown>) -> io::Result<()> {
-    Delay::new(limits::SOLITUDE).await;
-    if let Some(advice) = advice(&handle).await {
-        // The terminal may have ended.
+/// Says that the node waits for members, and why none is there, if that is so after a while.
+async fn notice_solitude(style: Style<'_>, replies: Sender<Shown>) -> io::Result<()> {
+    let late = Delay::new(limits::SOLITUDE);
+    Delay::new(limits::SILENT_WAIT).await;
+    if style.is_calm() && advice(style.node).await.is_some() {
+        // The terminal may have ended, here and below.
+        let _ = replies
+            .send(Shown::Text("* waiting for others; /invite lets them in, /status says what works".into()))
+            .await;
+    }
+    late.await;
+    if let Some(advice) = advice(style.node).await {
         let _ = replies.send(Shown::Text(format!("* {advice}"))).await;
     }
     future::pending().await
@@ -214,6 +251,9 @@ fn answered(
         *current = Some(room.clone());
     }
     let text = style.answer(asked, answer);
+    if style.is_calm() && matches!(command, Command::Accept(_)) {
+        return text + "\n* waiting for a member; /status says what works";
+    }
     let Command::Leave(room) = command else { return text };
     if current.as_ref().is_none_or(|current| current == room) {
         *current = style.node.room(None).map(|(first, _)| first);

@@ -40,6 +40,12 @@ pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
     }
 }
 
+/// How far a transfer is: `[####......] 43 %`.
+pub(super) fn bar(offset: u64, size: u64) -> String {
+    let percent = (offset.saturating_mul(100) / size.max(1)).min(100) as usize;
+    format!("[{}] {percent} %", &"##########.........."[10 - percent / 10..][..10])
+}
+
 /// A nickname with the end of the peer ID. `is_taken`: another member used it first.
 pub(super) fn label(peer: &dyn Display, nick: &str, is_taken: bool) -> String {
     format!("{}{} ({})", if is_taken { "another " } else { "" }, name(nick), short(peer))
@@ -88,6 +94,14 @@ pub(super) fn name(nick: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bar_fills() {
+        assert_eq!(
+            [bar(0, 0), bar(43, 100), bar(7, 7)],
+            ["[..........] 0 %", "[####......] 43 %", "[##########] 100 %"]
+        );
+    }
 
     #[test]
     fn received_text_cannot_control_the_terminal() {

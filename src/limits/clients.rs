@@ -1,8 +1,11 @@
-//! Limits of `warren sub --cursor`.
+//! Limits of the commands that are clients of a node.
 
 use std::time::Duration;
 
 use super::{CURSOR_AUTHORS, CURSOR_WORD_CHARS};
+
+/// How long a terminal may be silent before it says what it waits for.
+pub(crate) const SILENT_WAIT: Duration = Duration::from_secs(2);
 
 /// Bytes at which a cursor file is rewritten. That waits for the disk, so it is done once in some 5,000 lines.
 pub(crate) const CURSOR_FILE_BYTES: usize = 256 * 1024;

@@ -6,6 +6,8 @@ mod access;
 mod autonat;
 #[cfg(feature = "default")]
 mod browsers;
+#[cfg(feature = "default")]
+mod calm;
 mod chat;
 #[cfg(feature = "default")]
 mod choosing;

@@ -9,8 +9,8 @@ use crate::{
     },
 };
 
-/// Columns of a command with its operands in the help, and of that with its description.
-const COLUMNS: (usize, usize) = (17, 54);
+/// Columns of a command with its operands in the help.
+const COLUMNS: usize = 17;
 
 /// Parses what follows the slash. `room`: the one that typed lines go to.
 pub(in crate::face) fn parse(line: &str, room: Option<&str>) -> Result<Order, BadLine> {
@@ -58,18 +58,11 @@ pub(in crate::face) fn names() -> Vec<String> {
     offered().map(name).collect()
 }
 
-/// The lines of `/help`. A terminal has two commands in each.
-pub(super) fn help(view: &View<'_>) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    let entries = offered().map(|row| (usage(row, false), row.brief));
-    for (at, (usage, brief)) in entries.chain([("//text".into(), "send text that begins with /")]).enumerate()
-    {
-        let entry = format!("{usage:<0$}{brief}", COLUMNS.0);
-        match lines.last_mut().filter(|_| view.is_terminal && at % 2 == 1) {
-            Some(left) => *left = format!("{left:<0$}{entry}", COLUMNS.1),
-            None => lines.push(entry),
-        }
-    }
+/// The lines of `/help`.
+pub(super) fn help(_: &View<'_>) -> Vec<String> {
+    let line = |usage: &str, brief: &str| format!("{usage:<0$} {brief}", COLUMNS - 1);
+    let mut lines: Vec<String> = offered().map(|row| line(&usage(row, false), row.brief)).collect();
+    lines.push(line("//text", "send text that begins with /"));
     lines
 }
 

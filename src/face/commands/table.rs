@@ -34,7 +34,7 @@ pub(super) const SEND: Row =
 /// A pasted invitation is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
     .takes(&[operand("room", "name of the room, or an invitation").fills("room")])
-    .everyday("join", "Join a room.")
+    .everyday("join", "Join a room, by its name or by an invitation.")
     .says("in {@room} now")
     .chat("join", "join a room and send to it")
     .tells(
@@ -61,7 +61,7 @@ pub(super) static TABLE: &[Row] = &[
         .shell("overview", "Show all that status, rooms, peers and nat show, in this order."),
     command("status", |_| Ok(Command::Status))
         .lists(display::status)
-        .everyday("status", "Show the node's peer ID, addresses, rooms and counters, what does not work, and what to do.")
+        .everyday("status", "Show what works, and what to do. It has the node's peer ID, addresses, rooms and counters.")
         .chat("status", "what works, and what to do"),
     command("whoami", |_| Ok(Command::WhoAmI))
         .lists(display::addresses)
@@ -178,7 +178,7 @@ pub(super) static TABLE: &[Row] = &[
         ])
         .everyday(
             "send-file",
-            "Send a file to one peer, and wait until it has arrived. The node goes on if this command is interrupted.",
+            "Send a file to one peer. This command waits until it has arrived; if it is interrupted, the node goes on.",
         )
         .chat("send", "offer a file to one peer")
         .needs(TRANSFERS),
@@ -257,7 +257,7 @@ pub(super) static TABLE: &[Row] = &[
             "Turn BitTorrent's DHT on or off, in which nodes find each other without a server. The node remembers that.",
         )
         .says("the mainline DHT is {state}")
-        .chat("mainline", "on, off: find other homes by BitTorrent's DHT")
+        .chat("mainline", "turn BitTorrent's DHT on or off")
         .needs(MAINLINE),
     command("reload", |_| Ok(Command::Reload))
         .shell("reload", "Read the configuration file again, as SIGHUP does.")

@@ -24,7 +24,7 @@ use crate::{
     face::json::{self, Object, Reading, Upgrade},
     limits,
     model::Room,
-    standard_streams::print_error,
+    standard_streams::{print_error, waiting},
 };
 
 /// A connection with a node.
@@ -118,6 +118,10 @@ impl ControlClient {
 
     /// Sends an upgrade and waits for its answer.
     pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<ReceivedLine, CtlError> {
+        let _waiting = waiting(&match upgrade {
+            Upgrade::Open(peer, _) | Upgrade::Forward(peer, ..) => format!("a connection to {peer}"),
+            _ => "the node".into(),
+        });
         self.exchange(&(upgrade.line() + "\n"), 0)
     }
 

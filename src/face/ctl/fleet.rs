@@ -20,6 +20,7 @@ use crate::{
     },
     features, limits,
     on_thread::on_thread,
+    standard_streams::waiting,
     timeout::timeout,
 };
 
@@ -92,6 +93,7 @@ impl Addressee {
             let answer = on_thread(move || one.connect()?.ask(&call));
             answers.push(answer.map_err(|e| CtlError::Failed(format!("the system refuses a thread ({e})")))?);
         }
+        let _waiting = waiting(&"the other nodes of the fleet");
         for (node, answer) in nodes.iter().zip(answers) {
             let rest = deadline.saturating_duration_since(Instant::now());
             let answer = warren_timer::block_on(timeout(rest, answer.recv())).and_then(Result::ok);

@@ -10,6 +10,7 @@ use super::{CtlError, RefusedCommand, client::ReceivedLine, orders::Job, print, 
 use crate::{
     face::json::{Object, Reading},
     model::PeerName,
+    standard_streams::waiting,
 };
 
 /// Sends a message, and prints its state; with `--wait` also the next one.
@@ -27,6 +28,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     };
     show(&sent)?;
     let Some(wait) = wait else { return Ok(()) };
+    let _waiting = waiting(&format_args!("{peer} to receive it, for up to {wait} s"));
     let deadline = Instant::now().checked_add(Duration::from_secs(wait as u64));
     while let Some(next) = client.next_event(io::stdout().as_fd(), deadline)? {
         let is_it = next.value.text("messageId") == sent.value.text("messageId");

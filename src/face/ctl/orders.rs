@@ -19,7 +19,7 @@ use crate::{
     },
     features,
     model::Room,
-    standard_streams::print_error,
+    standard_streams::{print_error, waiting},
 };
 
 /// A command line of `warren ctl`.
@@ -64,7 +64,9 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values) -> Result<(), CtlE
         Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
         _ => {}
     }
+    let wait = waiting(&"the node's answer");
     let answer = client.ask(&call);
+    drop(wait);
     if let Command::Join(_) = command {
         // A warning about the room comes behind the answer, and before the next one. Without it the room is joined, too.
         let _ = client.ask(&Object::command("whoami"));

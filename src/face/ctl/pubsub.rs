@@ -15,7 +15,7 @@ use crate::{
     face::json::{self, Object},
     limits,
     model::{Content, Data, Invitation, Room, Subject},
-    standard_streams::print_error,
+    standard_streams::{print_error, waiting},
 };
 
 /// The node that a command needs if none runs.
@@ -116,6 +116,7 @@ impl Publisher {
         if self.sent == 0 {
             return Ok(());
         }
+        let _waiting = waiting(&"the members to confirm that they have all");
         // The node takes the command only when the last line has left its queue.
         self.client.patience += limits::PUBLISH_PATIENCE;
         match self.client.ask(&Object::command("confirm").show("room", &self.room).number("lines", self.sent))
@@ -134,11 +135,15 @@ impl Publisher {
             None => Content::Text(String::from_utf8_lossy(&bytes).into_owned()),
         };
         let command = json::content(Object::command("send").show("room", &self.room), &content);
-        let give_up = Instant::now() + self.wait;
+        let (give_up, mut alone) = (Instant::now() + self.wait, None);
         loop {
             let answer = self.client.ask(&command);
             let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
             if is_alone && Instant::now() < give_up {
+                let (room, seconds) = (&self.room, self.wait.as_secs());
+                alone.get_or_insert_with(|| {
+                    waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
+                });
                 std::thread::sleep(limits::PUBLISH_RETRY);
                 continue;
             }

@@ -39,7 +39,7 @@ use crate::{
     face::json::Upgrade,
     limits,
     on_thread::on_thread,
-    standard_streams::{print_error, write},
+    standard_streams::{print_error, waiting, write},
 };
 
 /// Starts a command in a process group of its own, with one more `NAME=VALUE` in its environment, and with these files as standard
@@ -61,6 +61,7 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
     let mut client = node(args.control, args.bootstrap, start)?;
     client.patience = time;
     client.upgrade(&open)?;
+    let _waiting = waiting(&format_args!("the response of {}", args.peer));
     let channel = client.into_stream()?;
     let early = channel.buffer().to_vec();
     let socket = channel.get_ref().as_fd();

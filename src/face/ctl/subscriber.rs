@@ -29,7 +29,7 @@ use crate::{
     files, limits,
     model::{Pattern, Room},
     on_thread,
-    standard_streams::{print_error, write},
+    standard_streams::{Waiting, print_error, waiting, write},
 };
 
 /// Prints the messages of a room.
@@ -61,6 +61,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Resu
     let is_terminal = super::is_terminal();
     let mut subscriber = Subscriber {
         client,
+        waiting: Some(waiting(&format_args!("messages in '{room}'"))),
         room,
         pattern,
         file,
@@ -86,6 +87,8 @@ pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Resu
 
 struct Subscriber {
     client: ControlClient,
+    /// For the first message.
+    waiting: Option<Waiting>,
     room: Room,
     /// Data under these subjects; otherwise texts.
     pattern: Option<Pattern>,
@@ -222,6 +225,7 @@ impl Subscriber {
         if !self.is_raw {
             bytes.push(b'\n');
         }
+        self.waiting = None;
         let is_printed = self.write(&bytes)?;
         self.printed += usize::from(is_printed);
         Ok(is_printed)

@@ -12,6 +12,7 @@ use crate::{
     face::{
         display::{self, count, transfer_state},
         json::{Object, Reading},
+        text,
     },
     files, limits,
     model::PeerName,
@@ -52,6 +53,8 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
             word if word == "done" || job.has("no_wait") => {
                 return print(&if job.is_json { answer.line } else { display::transfer(transfer) });
             }
+            "running" => show_progress(&text::bar(count(transfer, "offset"), count(transfer, "size"))),
+            "offered" => show_progress("waiting for the peer to accept it"),
             _ => show_progress(&transfer_state(transfer)),
         }
         // Events would be no basis: a client that lags loses them.

@@ -19,9 +19,11 @@ use self::{
     keys::{KeyDecoder, Keystroke},
     terminal::Terminal,
 };
-use super::{Shown, Style, shown};
+use super::{Shown, Style, render, shown};
 use crate::{
-    api::current::{Command, Event, EventReader, Handle, Item, MailCommand, MailEvent},
+    api::current::{
+        Command, Event, EventReader, Handle, Item, MailCommand, MailEvent, Transfer, TransferState,
+    },
     face::{
         commands::chat,
         local_time,
@@ -46,6 +48,8 @@ pub(super) struct Interactive<'a> {
     typist: Option<PeerId>,
     /// The next line may answer a question.
     is_asking: bool,
+    /// The transfer whose bar is before the prompt, and that bar.
+    progress: Option<(u64, String)>,
 }
 
 /// What a word can be completed to.
@@ -94,6 +98,7 @@ impl<'a> Interactive<'a> {
             words,
             typist: None,
             is_asking: false,
+            progress: None,
         })
     }
 
@@ -156,18 +161,58 @@ impl<'a> Interactive<'a> {
                 }
                 Input::Shown(Shown::Keep(line)) => self.history.append(&line),
                 Input::Event(Item::Event(event)) if self.repeats_mark(&event) => {}
-                Input::Event(item) => {
-                    let mut time = String::new();
-                    if let Item::Event(event) = &item {
-                        self.learn(event);
-                        if matches!(**event, Event::Message(_) | Event::Said(_) | Event::Mail(_)) {
-                            time = local_time::stamp(SystemTime::now());
-                        }
+                Input::Event(Item::Event(event)) => {
+                    if let Some(text) = self.on_event(&event) {
+                        self.draw(&text).await?;
                     }
-                    self.show(&(time + &shown(&item, self.style))).await?;
                 }
+                Input::Event(item) => self.show(&shown(&item, self.style)).await?,
                 Input::End => return Ok(()),
             }
+        }
+    }
+
+    /// What to show of an event. An empty text: only the prompt has changed.
+    fn on_event(&mut self, event: &Event) -> Option<String> {
+        let text = match event {
+            Event::Transfer { transfer, .. } if features::TRANSFERS.is_built => {
+                self.on_transfer(transfer);
+                Some(
+                    render(event, self.style)
+                        .filter(|_| transfer.state != TransferState::Running)
+                        .unwrap_or_default(),
+                )
+            }
+            Event::Message(_) | Event::Said(_) | Event::Mail(_) => {
+                render(event, self.style).map(|text| local_time::stamp(SystemTime::now()) + &text)
+            }
+            // A member says its name a moment after it has come. One line for both is enough.
+            Event::MemberJoined { nick: None, .. } if self.style.is_calm => None,
+            Event::MemberRenamed { room, peer, nick }
+                if self.style.is_calm && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
+            {
+                render(
+                    &Event::MemberJoined { room: room.clone(), peer: *peer, nick: Some(nick.clone()) },
+                    self.style,
+                )
+            }
+            Event::MemberLeft { peer, nick: None, .. }
+                if self.style.is_calm && self.words.nick_of(peer).is_none() =>
+            {
+                None
+            }
+            _ => render(event, self.style),
+        };
+        self.learn(event);
+        text
+    }
+
+    /// The prompt has the bar of one running transfer, until that runs no more.
+    fn on_transfer(&mut self, transfer: &Transfer) {
+        let Transfer { number, offset, size, state, .. } = *transfer;
+        if self.progress.as_ref().is_none_or(|(shown, _)| *shown == number) {
+            let bar = || (number, format!("file {number} {} ", text::bar(offset, size)));
+            self.progress = (state == TransferState::Running).then(bar);
         }
     }
 
@@ -223,7 +268,8 @@ impl<'a> Interactive<'a> {
     }
 
     async fn draw(&self, text: &str) -> io::Result<()> {
-        self.output.write_all(self.terminal.draw(text, &self.prompt(), &self.editor).as_bytes()).await
+        let prompt = self.progress.as_ref().map(|(_, bar)| bar.clone()).unwrap_or_default() + &self.prompt();
+        self.output.write_all(self.terminal.draw(text, &prompt, &self.editor).as_bytes()).await
     }
 
     /// Remembers what words can be completed to.
@@ -251,6 +297,10 @@ impl Words {
         if self.rooms.len() < limits::ROOMS && !self.rooms.contains(room) {
             self.rooms.push(room.clone());
         }
+    }
+
+    fn nick_of(&self, peer: &PeerId) -> Option<&Nick> {
+        self.nicks.iter().find(|(other, _)| other == peer).map(|(_, nick)| nick)
     }
 
     fn learn_nick(&mut self, peer: &PeerId, nick: Option<&Nick>) {

@@ -1,5 +1,7 @@
 //! Events as text for the terminal.
 
+use std::sync::atomic::Ordering;
+
 use libp2p::PeerId;
 
 use super::Style;
@@ -17,6 +19,7 @@ use crate::{
 /// Formats an event; `None` if it is not shown.
 pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     Some(match event {
+        _ if style.is_calm() && is_detail(event, style) => return None,
         Event::Started(me) => {
             let rooms: Vec<_> = me.rooms.iter().map(|room| style.room(room)).collect();
             let rooms = if rooms.is_empty() { "no room".into() } else { rooms.join(", ") };
@@ -84,6 +87,20 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         // These are for programs.
         Event::Data(_) | Event::At(..) | Event::Stopped => return None,
     })
+}
+
+/// Whether an event is about the network, which `/status`, `/whoami` and `/peers` show when they are asked.
+fn is_detail(event: &Event, style: Style<'_>) -> bool {
+    match event {
+        Event::PeerConnected { inbound, .. } => *inbound || !style.is_dialling.swap(false, Ordering::Relaxed),
+        Event::Listening(_)
+        | Event::ListeningStopped(_)
+        | Event::PathChanged { .. }
+        | Event::PeerDisconnected { .. }
+        | Event::Nat(_)
+        | Event::Reachability { .. } => true,
+        _ => false,
+    }
 }
 
 /// A transfer in a new state, of which `line` tells.
@@ -155,7 +172,9 @@ mod tests {
             [(false, true, "lobby"), (true, true, "lobby (private)"), (true, false, "lobby (public)")]
         {
             bus.set_rooms(vec![(message.room.clone(), is_private)]);
-            let style = Style { node: &node, terminal, colour: false, is_log: false };
+            let is_dialling = &false.into();
+            let style =
+                Style { node: &node, terminal, colour: false, is_log: false, is_calm: false, is_dialling };
             let shown = render(&Event::Message(message.clone()), style).expect("shown");
             assert_eq!(shown, format!("[{room}] ada ({}): hi", short(&peer)));
         }

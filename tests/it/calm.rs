@@ -1,0 +1,72 @@
+//! What a terminal shows, and what it spares its user.
+
+use std::fs;
+
+use crate::{
+    net::{Dir, LOOPBACK, Node, finish, quiet, warren},
+    pty::Pty,
+};
+
+fn terminal(dir: &Dir, words: &[&str]) -> Pty {
+    let mut command = warren(dir);
+    command.args(quiet(words));
+    Pty::start(command)
+}
+
+fn chat(dir: &Dir, options: &[&str]) -> Pty {
+    terminal(dir, &[&["run", "--listen", LOOPBACK, "--no-discovery"], options].concat())
+}
+
+#[test]
+fn a_chat_shows_addresses_and_connections_only_when_asked() {
+    let (dir, bob) = (Dir::new(), Node::start("bob", &["--nick", "bob"]));
+    let mut ada = chat(&dir, &["--bootstrap", &bob.addr]);
+    let shown = ada.shows(" is in lobby");
+    assert!(shown.contains("* bob (") && !shown.contains("/ip4/") && !shown.contains("? ("), "{shown}");
+    let eve = Node::start("eve", &["--room", "attic"]);
+    ada.press(&format!("/connect {}\r", eve.addr));
+    ada.shows("connected to");
+    ada.press("/status\r");
+    ada.shows("* advice ");
+    let other = Dir::new();
+    let mut verbose = chat(&other, &["-v", "--bootstrap", &bob.addr]);
+    verbose.shows("* listening on /ip4/");
+    verbose.shows("* connected to ");
+}
+
+#[test]
+fn a_command_says_what_it_waits_for_at_a_terminal_only() {
+    let dir = Dir::new();
+    let control = dir.path("control");
+    let _ada = Node::start("ada", &["--control", &control]);
+    let mut publisher = terminal(&dir, &["pub", "--control", &control, "den", "hello"]);
+    let mut subscriber = terminal(&dir, &["sub", "--control", &control, "attic"]);
+    let piped = finish(&dir, &["pub", "--control", &control, "--wait", "3", "hall", "hello"]);
+    assert!(piped.stderr.lines().count() == 1 && !piped.stderr.contains("waiting"), "{piped:?}");
+    publisher.shows("waiting for a member of 'den'");
+    subscriber.shows("waiting for messages in 'attic'");
+    let status = finish(&dir, &["status", "--control", &control]).stdout;
+    assert!(status.lines().last().is_some_and(|line| line.starts_with("advice ")), "{status}");
+}
+
+#[test]
+fn a_file_has_a_bar_while_it_is_sent() {
+    let dir = Dir::new();
+    let peer = finish(&dir, &["id", "--short"]).stdout;
+    let bob = Node::start("bob", &["--nick", "bob", "--accept-files", &format!("from {}", peer.trim())]);
+    fs::write(dir.path("map"), vec![7; 300_000]).expect("writes");
+    let mut ada = chat(&dir, &["--bootstrap", &bob.addr]);
+    ada.shows(" is in lobby");
+    ada.press(&format!("/send bob {}\r", dir.path("map")));
+    ada.shows(" % lobby (public)> ");
+    ada.shows("bytes: done");
+    assert!(!ada.shows("lobby (public)> ").contains('%'), "the bar ends with the transfer");
+}
+
+#[test]
+fn the_help_begins_with_the_everyday_commands() {
+    let help = finish(&Dir::new(), &["--help"]).stdout;
+    let (_, commands) = help.split_once("\nCommands:\n").expect("a list");
+    let names: Vec<&str> = commands.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    assert_eq!(names[..3], ["run", "invite", "join"]);
+}
