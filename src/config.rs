@@ -162,10 +162,13 @@ impl NatConfig {
     }
 }
 
+/// The room of a node that is given none.
+pub(crate) const DEFAULT_ROOM: &str = "lobby";
+
 fn check(options: NodeOptions) -> Result<current::Config, ConfigError> {
     options.check_built()?;
     match options.mode {
-        cli::Mode::Run => check_node(options, &["lobby"], None),
+        cli::Mode::Run => check_node(options, &[DEFAULT_ROOM], None),
         cli::Mode::Relay => check_relay(options),
     }
 }

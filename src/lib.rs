@@ -166,6 +166,11 @@ pub mod mail;
 #[cfg(not(feature = "mail"))]
 #[path = "inert/mail.rs"]
 mod mail;
+#[cfg(feature = "mainline")]
+mod meeting;
+#[cfg(not(feature = "mainline"))]
+#[path = "inert/meeting.rs"]
+mod meeting;
 #[doc(hidden)]
 pub mod mesh;
 #[doc(hidden)]

@@ -17,6 +17,7 @@ mod history;
 mod mail;
 #[cfg(feature = "mainline")]
 mod mainline;
+mod meeting;
 mod mesh;
 mod mqtt;
 mod nat;
@@ -37,7 +38,7 @@ pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{clients::*, contacts::*, delivery::*, embed::*, pairing::*, store::*};
+pub(crate) use self::{clients::*, contacts::*, delivery::*, embed::*, meeting::*, pairing::*, store::*};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

@@ -18,6 +18,8 @@ mod diagnosis;
 mod errands;
 mod events;
 mod listening;
+#[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
+mod meeting;
 mod membership;
 #[cfg(feature = "pairing")]
 mod pairing;
@@ -77,6 +79,7 @@ use crate::{
     directory::{Directory, Paired, Seen},
     limits,
     mail::{self, Mail},
+    meeting::Meeting,
     metrics::Metrics,
     model::{Nick, Room},
     nat::{self, Traversal},
@@ -101,6 +104,7 @@ pub struct Node {
     paired: Paired,
     #[cfg(feature = "pairing")]
     pairing: crate::pairing::Pairing,
+    meeting: Meeting,
     mail: Mail,
     traversal: Traversal,
     transfers: Transfers,
@@ -206,6 +210,8 @@ enum Task {
     Tunnel(Caller, Box<Stream>),
     #[cfg(feature = "pairing")]
     Pairing(crate::pairing::Event),
+    #[cfg(feature = "mainline")]
+    Meeting(crate::meeting::Event),
     Snapshot(SnapshotRequest),
     Timer,
 }
@@ -269,6 +275,7 @@ impl Node {
             paired: Paired::open(kept),
             #[cfg(feature = "pairing")]
             pairing: crate::pairing::Pairing::new(local, &streams),
+            meeting: meeting::new(config, &key, side.as_ref()),
             mail,
             traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
             transfers: Transfers::new(
@@ -333,6 +340,8 @@ impl Node {
                 Some(Task::Tunnel(caller, stream)) => self.tunnels.on_stream(caller, stream, &self.rooms),
                 #[cfg(feature = "pairing")]
                 Some(Task::Pairing(event)) => self.on_pairing(event),
+                #[cfg(feature = "mainline")]
+                Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
                 Some(Task::Timer) => {}
                 None => return self.end(None).await,
@@ -371,6 +380,8 @@ impl Node {
             pin!(self.tunnels.next().map(|(caller, stream)| Task::Tunnel(caller, stream))),
             #[cfg(feature = "pairing")]
             pin!(self.pairing.next().map(Task::Pairing)),
+            #[cfg(feature = "mainline")]
+            pin!(self.meeting.next().map(Task::Meeting)),
             pin!(api.event_bus.hungry().map(|()| Task::Timer)),
             pin!(api.errands.next().map(Task::Errand)),
         ];
@@ -392,6 +403,8 @@ impl Node {
             self.traversal.next_timeout(),
             self.dht.next_timeout(),
             self.tunnels.next_timeout(),
+            #[cfg(feature = "mainline")]
+            self.meeting.next_timeout(),
             #[cfg(feature = "pairing")]
             self.paired.next_timeout(),
             #[cfg(feature = "pairing")]
@@ -416,6 +429,7 @@ impl Node {
         self.mail.poll(&mut self.connections, &mut self.seen, now);
         self.poll_connections(now);
         self.dht.poll(&self.rooms, &mut self.swarm, now);
+        self.poll_meeting(now);
         self.poll_traversal(now);
         self.tunnels.poll(&self.rooms, now);
         let addrs = match self.rooms.is_announcement_due(now) {

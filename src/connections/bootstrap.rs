@@ -187,6 +187,11 @@ impl BootstrapPeers {
         self.targets.iter().any(|target| target.peer.as_ref() == Some(peer))
     }
 
+    /// The bootstrap peers whose IDs are known.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = PeerId> {
+        self.targets.iter().filter_map(|target| target.peer)
+    }
+
     /// The last connection to `peer` is closed.
     pub fn disconnected(&mut self, peer: PeerId, now: Instant, jitter: f64) {
         let max_delay = self.max_delay();

@@ -1,5 +1,7 @@
 //! The connection manager: dials the candidates, closes connections, and records what it learns from each.
 
+#[cfg(feature = "mainline")]
+mod cards;
 mod dialer;
 mod leases;
 mod liveness;

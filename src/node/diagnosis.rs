@@ -38,7 +38,7 @@ impl Node {
             forwarding: self.forwarding(),
             own: own.map(|addr| self.with_peer_id(addr)),
         };
-        let advice = picture.advice();
+        let advice = self.meeting_advice().unwrap_or_else(|| picture.advice());
         let uplinks = self.traversal.uplinks().map(|uplinks| uplinks.infos()).unwrap_or_default();
         Diagnosis { named, uplinks, verdict, members, advice }
     }

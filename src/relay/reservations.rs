@@ -156,6 +156,11 @@ impl Reservations {
         self.known.get(peer).is_some_and(|relay| relay.named.is_some())
     }
 
+    /// The relays that the operator named.
+    pub(crate) fn named_peers(&self) -> impl Iterator<Item = PeerId> {
+        self.known.iter().filter(|(_, relay)| relay.named.is_some()).map(|(peer, _)| *peer)
+    }
+
     /// Whether there is a reservation at this relay, or a request for one.
     pub fn is_used(&self, peer: &PeerId) -> bool {
         self.known.get(peer).is_some_and(|relay| !matches!(relay.state, ReservationState::Idle(_)))

@@ -13,7 +13,7 @@ mod admission;
 mod boxes;
 mod epoch;
 mod frame;
-mod keys;
+pub(crate) mod keys;
 mod known;
 mod notice;
 pub(crate) mod sealed;

@@ -1,6 +1,9 @@
 //! What a node knows of one private room: it reads and writes there, changes the room as an owner, or keeps it unread. Pure,
 //! but for random keys.
 
+#[cfg(feature = "mainline")]
+pub(super) mod relations;
+
 use std::{sync::Arc, time::Duration};
 
 use libp2p::{PeerId, identity::Keypair};
@@ -481,9 +484,7 @@ impl Access {
     ) -> Result<Option<Vec<u8>>, Denied> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
         let owner = keys.owner.as_ref().ok_or(Denied::NotInvited)?;
-        // Later than all that it changes, whatever this clock says.
-        let (now, next) = (time, |time: Timestamp| Timestamp::from_bits(time.bits().saturating_add(1)));
-        let time = time.max(next(Timestamp::from_bits(self.revision.time)));
+        let (now, time) = (time, self.after_revision(time));
         let mut state = keys.merged();
         for newcomer in keys.newcomers.values() {
             state.set_member(Member { changed: time.bits(), ..newcomer.clone() });
@@ -503,6 +504,11 @@ impl Access {
         state.past = past.map(|epoch| epoch.secret().to_vec()).collect();
         let epoch = self.revision.epoch.checked_add(u32::from(needs_key)).ok_or(FrameError::Key)?;
         Ok(Some(Draft { room: &self.id, epoch, time, secret: &secret, owner, state }.issue()?))
+    }
+
+    /// Later than all that a change can change, whatever this clock says.
+    fn after_revision(&self, time: Timestamp) -> Timestamp {
+        time.max(next(Timestamp::from_bits(self.revision.time)))
     }
 
     /// A new invitation, for [`Change::Invite`].
@@ -571,6 +577,10 @@ fn apply(change: &Change, state: &mut State, own: &Identity, time: Timestamp) ->
         Change::Tidy => {}
     }
     Ok(())
+}
+
+fn next(time: Timestamp) -> Timestamp {
+    Timestamp::from_bits(time.bits().saturating_add(1))
 }
 
 /// Whether a secret belongs to a public key.

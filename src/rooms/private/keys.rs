@@ -14,7 +14,7 @@ use crate::model::invitation::secret::RoomId;
 const KEY_BYTES: usize = 32;
 
 /// What other keys follow from, or an Ed25519 or X25519 secret.
-pub(super) type KeyBytes = [u8; KEY_BYTES];
+pub(crate) type KeyBytes = [u8; KEY_BYTES];
 
 /// The length of a derived key.
 struct Length;
@@ -26,15 +26,15 @@ impl KeyType for Length {
 }
 
 /// Derives keys from a secret.
-pub(super) struct Derivation(Prk);
+pub(crate) struct Derivation(Prk);
 
 impl Derivation {
     /// `purpose`: keys for other purposes are others.
-    pub(super) fn new(purpose: &[u8], secret: &[u8]) -> Self {
+    pub(crate) fn new(purpose: &[u8], secret: &[u8]) -> Self {
         Derivation(Salt::new(HKDF_SHA256, purpose).extract(secret))
     }
 
-    pub(super) fn secret(&self, what: &[u8], of: &[u8]) -> Result<KeyBytes, FrameError> {
+    pub(crate) fn secret(&self, what: &[u8], of: &[u8]) -> Result<KeyBytes, FrameError> {
         let mut derived = [0; KEY_BYTES];
         let info = [what, of];
         self.0.expand(&info, Length).and_then(|okm| okm.fill(&mut derived)).map_err(|_| FrameError::Key)?;
@@ -42,7 +42,7 @@ impl Derivation {
     }
 
     /// A key that encrypts one message, so its nonce need not differ: see [`nonce`].
-    pub(super) fn cipher(&self, what: &[u8], of: &[u8]) -> Result<LessSafeKey, FrameError> {
+    pub(crate) fn cipher(&self, what: &[u8], of: &[u8]) -> Result<LessSafeKey, FrameError> {
         cipher(&self.secret(what, of)?)
     }
 
@@ -52,12 +52,12 @@ impl Derivation {
 }
 
 /// The Ed25519 key pair of a secret.
-pub(super) fn signer(secret: KeyBytes) -> Result<Keypair, FrameError> {
+pub(crate) fn signer(secret: KeyBytes) -> Result<Keypair, FrameError> {
     Keypair::ed25519_from_bytes(secret).map_err(|_| FrameError::Key)
 }
 
 /// The 32 bytes of an Ed25519 public key.
-pub(super) fn public(key: &Keypair) -> Result<[u8; 32], FrameError> {
+pub(crate) fn public(key: &Keypair) -> Result<[u8; 32], FrameError> {
     Ok(key.public().try_into_ed25519().map_err(|_| FrameError::Key)?.to_bytes())
 }
 
@@ -66,7 +66,7 @@ pub(super) fn cipher(key: &KeyBytes) -> Result<LessSafeKey, FrameError> {
 }
 
 /// The nonce of a key that is used once.
-pub(super) fn nonce() -> Nonce {
+pub(crate) fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }
 
@@ -86,7 +86,7 @@ pub(super) fn decrypt(key: &LessSafeKey, mut bytes: Vec<u8>) -> Result<Vec<u8>, 
 
 /// # Errors
 /// The system has no random numbers.
-pub(super) fn random<const BYTES: usize>() -> Result<[u8; BYTES], FrameError> {
+pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], FrameError> {
     let mut bytes = [0; BYTES];
     SystemRandom::new().fill(&mut bytes).map_err(|_| FrameError::Random)?;
     Ok(bytes)

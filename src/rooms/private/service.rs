@@ -14,6 +14,8 @@ mod exchange;
 #[cfg(test)]
 mod in_memory;
 mod questions;
+#[cfg(feature = "mainline")]
+mod relations;
 mod storing;
 
 use std::{
@@ -256,7 +258,11 @@ impl PrivateRooms {
         if !access.may_invite() {
             return Err(Refusal::TooManyInvitations);
         }
-        let secret = access.invitation(role, time).map_err(|e| Refusal::Private(e.to_string()))?;
+        #[cfg(feature = "mainline")]
+        let secret = access.lasting_invitation(&self.own, role, time);
+        #[cfg(not(feature = "mainline"))]
+        let secret = access.invitation(role, time);
+        let secret = secret.map_err(|e| Refusal::Private(e.to_string()))?;
         self.amend(name, &Change::Invite(secret.clone()), time)?;
         Ok(secret)
     }

@@ -31,6 +31,12 @@ impl Rooms {
         features::PRIVATE.is_built && std::mem::take(&mut self.privacy.has_changed)
     }
 
+    /// The private rooms.
+    #[cfg(feature = "mainline")]
+    pub(crate) fn private(&self) -> &crate::rooms::private::PrivateRooms {
+        &self.privacy.keys
+    }
+
     /// Visits the authors of the latest messages, with the nicknames that they had then.
     pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
         for room in self.joined.order() {

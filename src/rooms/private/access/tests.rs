@@ -260,3 +260,36 @@ fn many_ended_invitations_leave_no_trace_that_returns() {
     opened.update(&access.notice().clone(), &second).expect("valid");
     assert!(!opened.is_untidy(0) && access.may_invite());
 }
+
+#[cfg(feature = "mainline")]
+#[test]
+fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
+    use crate::model::relation::{Relation, With};
+
+    let secret = |access: &Access, own: &Identity, with: With| {
+        let mut all: Vec<Relation> = Vec::new();
+        access.relations(own, &mut all);
+        all.iter().find(|relation| relation.with == with).map(|relation| relation.secret)
+    };
+    let (owner, mut access) = found();
+    let invitation = access.lasting_invitation(&owner, Role::Member, TIME).expect("an owner");
+    let notice = change(&owner, &mut access, &Change::Invite(invitation.clone()));
+    let again = access.lasting_invitation(&owner, Role::Member, TIME).expect("an owner");
+    assert_ne!(again.seed, invitation.seed);
+    let guest = identity();
+    let mut opened = Access::open(&notice, &guest, Some(invitation.ticket())).expect("invited");
+    let restarted = Access::open(&notice, &owner, None).expect("a member");
+    let of_guests = secret(&restarted, &owner, With::Guests);
+    assert!(of_guests.is_some() && of_guests == secret(&opened, &guest, With::Host));
+
+    assert_eq!(say(&opened, &guest, &mut access), Ok(true));
+    opened.update(&change(&owner, &mut access, &Change::Tidy), &guest).expect("valid");
+    change(&owner, &mut access, &Change::Revoke { keepers: false });
+    assert_ne!(access.topic(), opened.topic());
+    let of_pair = secret(&access, &owner, With::Peer(guest.peer));
+    assert!(of_pair.is_some() && of_pair == secret(&opened, &guest, With::Peer(owner.peer)));
+    assert_eq!(secret(&access, &owner, With::Guests), None);
+
+    change(&owner, &mut access, &Change::Remove(guest.peer));
+    assert_eq!(secret(&access, &owner, With::Peer(guest.peer)), None);
+}

@@ -1,0 +1,20 @@
+//! Replaces the glue of the meeting in a build without the mainline DHT.
+
+use std::time::Instant;
+
+use libp2p::identity::Keypair;
+
+use super::Node;
+use crate::{config::current::Config, meeting::Meeting, transport::Side};
+
+pub(super) fn new(_: &Config, _: &Keypair, _: Option<&Side>) -> Meeting {
+    Meeting
+}
+
+impl Node {
+    pub(super) fn poll_meeting(&mut self, _: Instant) {}
+
+    pub(super) fn meeting_advice(&self) -> Option<String> {
+        None
+    }
+}

@@ -1,0 +1,172 @@
+//! Tells the meeting for whom this node looks and where it is, and reaches the peers that it finds.
+
+use std::{net::IpAddr, time::Instant};
+
+use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
+
+use super::Node;
+use crate::{
+    api::{HostState, current::Event},
+    config::{DEFAULT_ROOM, current::Config},
+    discovery::mainline::Mainline,
+    limits,
+    meeting::{Meeting, Obstacle, Place, Reach, Want, Wish, open_secret},
+    model::{
+        Room,
+        relation::{Relation, With},
+    },
+    nat::hole_punch::{Approach, udp::Nat},
+    net::{
+        address::{Endpoint, quic_multiaddr},
+        scope,
+    },
+    transport::Side,
+};
+
+/// It is on if the options say so.
+pub(super) fn new(config: &Config, key: &Keypair, side: Option<&Side>) -> Meeting {
+    let peers = config.kept.as_ref().map(|kept| kept.peers.as_path());
+    let mainline = side.map(|_| Mainline::new(side, &config.mainline.hosts, peers));
+    let mut meeting = Meeting::new(key, mainline, Instant::now());
+    meeting.set_on(config.mainline.is_on);
+    meeting
+}
+
+impl Node {
+    pub(super) fn poll_meeting(&mut self, now: Instant) {
+        if !self.meeting.is_due(now) {
+            return;
+        }
+        let (wishes, place) = (self.wishes(), self.place());
+        let requests = self.meeting.poll(&wishes, place, &|peer| self.connections.table.has(peer), now);
+        requests.check.into_iter().for_each(|peer| self.connections.check(peer));
+        requests.reach.into_iter().for_each(|reach| self.reach(reach, now));
+        if let Some(obstacle) = self.meeting.news(self.obstacle(now)) {
+            self.api.event_bus.emit(Event::Problem(obstacle.advice()));
+        }
+    }
+
+    /// What the user should know of the DHT.
+    pub(super) fn meeting_advice(&self) -> Option<String> {
+        let waits = "this node waits for other members in the mainline DHT; one whose network blocks UDP needs a relay";
+        let is_waiting = self.meeting.is_on() && !self.exposure.is_relay && self.connections.table.is_empty();
+        self.obstacle(Instant::now()).map(Obstacle::advice).or_else(|| is_waiting.then(|| waits.into()))
+    }
+
+    fn obstacle(&self, now: Instant) -> Option<Obstacle> {
+        let is_alone = !self.rooms.iter().any(|(_, members)| members.has_neighbour());
+        self.meeting.obstacle(self.has_udp(now), is_alone, now)
+    }
+
+    /// Whether UDP gets to the Internet and back, as far as STUN and the connections tell.
+    fn has_udp(&self, now: Instant) -> Option<bool> {
+        let is_far = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(scope::is_public);
+        let mut addrs = self.connections.table.addresses(|_| true);
+        let stun = &self.traversal.stun;
+        match addrs.any(|(_, addr)| is_far(addr) && scope::is_quic(addr)) || self.traversal.nat().is_some() {
+            true => Some(true),
+            false => {
+                stun.named_servers(now).into_iter().any(|host| host.state == HostState::Down).then_some(false)
+            }
+        }
+    }
+
+    fn wishes(&mut self) -> Vec<Wish> {
+        let Self { meeting, rooms, connections, .. } = self;
+        let mut wishes = Vec::new();
+        let mut add = |relation: Relation, is_open, want| {
+            let is_here = matches!(relation.with, With::Peer(peer) if connections.table.has(&peer));
+            let want = if is_here || relation.with == With::Guests { Want::No } else { want };
+            if wishes.iter().all(|wish: &Wish| wish.relation != relation) {
+                wishes.push(Wish { relation, is_open, want });
+            }
+        };
+        #[cfg(feature = "pairing")]
+        self.pairing.relations().for_each(|relation| add(relation, false, Want::Awaited));
+        for relation in self.paired.relations() {
+            let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits(&peer));
+            add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
+        }
+        for (room, relation) in meeting.of_rooms(rooms) {
+            let members = rooms.members(room).filter(|members| members.has_neighbour());
+            let want = match (relation.with, members) {
+                (With::Peer(peer), _) if connections.awaits(&peer) => Want::Awaited,
+                (With::Peer(peer), _) if members.is_none_or(|members| members.member(&peer).is_none()) => {
+                    Want::Missing
+                }
+                (With::Host, None) => Want::Awaited,
+                _ => Want::No,
+            };
+            add(*relation, false, want);
+        }
+        let relays = self.swarm.behaviour().relay_client.reservations().named_peers();
+        let local = rooms.local();
+        let is_empty = |room| rooms.members(room).is_some_and(|members| !members.has_neighbour());
+        let hosts = meeting.hosts().iter().filter(|(room, _)| is_empty(room)).map(|(_, peer)| *peer);
+        for peer in hosts
+            .chain(connections.bootstraps.peers())
+            .chain(relays)
+            .filter(|peer| *peer != local)
+            .take(limits::RELATIONS)
+        {
+            add(Relation { secret: open_secret(&peer), with: With::Peer(peer) }, true, Want::Awaited);
+        }
+        // An invitation to a public room outlasts a restart, but nothing records that one was made.
+        let is_public = |room: &Room| !rooms.is_private(room) && room.as_str() != DEFAULT_ROOM;
+        let has_invited = meeting.hosts().iter().any(|(_, peer)| *peer == local);
+        if self.exposure.is_relay || has_invited || rooms.order().iter().any(is_public) {
+            add(Relation { secret: open_secret(&local), with: With::Guests }, true, Want::No);
+        }
+        wishes
+    }
+
+    /// Where this node is, once the DHT has told it.
+    fn place(&mut self) -> Option<Place> {
+        let (seen, ipv6) = self.meeting.seen();
+        let ipv6 = ipv6.map(quic_multiaddr);
+        // Only STUN finds out that the random ports are those of a block.
+        let nat = match (seen, self.traversal.nat()) {
+            (Some(Nat::Random { ip }), Some(block @ Nat::Block { .. })) if block.ip() == ip => Some(block),
+            (None, _) if ipv6.is_none() => return None,
+            _ => seen,
+        };
+        let is_dialable =
+            self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable();
+        let mut addrs = self.advertised();
+        match nat.map(Nat::ip) {
+            // The ports that the router forwards stay when its address changes.
+            Some(ip) if is_dialable => {
+                let moved = |addr: &Multiaddr| addr.replace(0, |_| Some(Protocol::Ip4(ip)));
+                let is_ipv4 = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4());
+                let first =
+                    |is_quic| addrs.iter().filter(is_ipv4).find(|addr| scope::is_quic(addr) == is_quic);
+                let mut all: Vec<Multiaddr> =
+                    [true, false].into_iter().filter_map(first).filter_map(moved).collect();
+                addrs.retain(|addr| !all.contains(addr));
+                all.append(&mut addrs);
+                addrs = all;
+            }
+            // A packet that arrives there before the punch may spoil it.
+            Some(ip) => {
+                addrs.retain(|addr| !scope::is_quic(addr) || scope::ip_of(addr) != Some(IpAddr::V4(ip)))
+            }
+            None => {}
+        }
+        Some(Place { nat, ipv6, addrs, is_dialable })
+    }
+
+    /// Dials a peer where that needs no punch, and begins the punch. A card is hearsay, as an announcement is.
+    fn reach(&mut self, Reach { peer, place, stage, token, is_trusted }: Reach, now: Instant) {
+        let Place { nat: other, ipv6, addrs, .. } = place;
+        let own = self.meeting.nat();
+        let is_possible = [own, other].iter().any(|nat| matches!(nat, Some(Nat::EndpointIndependent { .. })));
+        let ipv4 = other.filter(|_| is_possible).map(|nat| quic_multiaddr((nat.ip(), 1).into()));
+        let mut punched = vec![ipv4, ipv6];
+        self.connections.on_card(peer, addrs, &mut punched, &mut self.swarm, now);
+        let ipv6 = punched[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
+        let other = other.filter(|_| punched[0].is_some());
+        log::debug!("the mainline DHT has {peer} behind {other:?} and at {ipv6:?}");
+        self.traversal
+            .approach(Approach { peer, own, other, ipv6, token, may_guess: is_trusted, stage }, now);
+    }
+}
