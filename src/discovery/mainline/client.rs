@@ -8,7 +8,7 @@ use super::{
     Event, Seen, Slot,
     contacts::{Contacts, Send},
     krpc::Answer,
-    node_id::Id,
+    node_id::{self, Id},
     search::{Search, Stage},
     votes::Votes,
 };
@@ -101,7 +101,7 @@ impl Client {
         // One answer of a host starts all lookups.
         let is_host = self.contacts.hosts.contains(&from);
         for (id, addr) in answer.nodes {
-            if self.contacts.is_usable(addr) {
+            if self.contacts.is_usable(addr) && node_id::marked(id) != id {
                 for search in
                     self.searches.iter_mut().filter(|search| is_host || search.target == query.target)
                 {

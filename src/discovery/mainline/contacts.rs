@@ -172,7 +172,7 @@ impl Contacts {
     ) -> Option<Transaction> {
         let (of_one, of_all) = self.take_tokens(to, now)?;
         let transaction = *node_id::hash(&self.secret, &self.counts.queries.to_be_bytes()).first_chunk()?;
-        let random = node_id::hash(&self.secret, &[]);
+        let random = node_id::marked(node_id::hash(&self.secret, &[]));
         let own = self.own[usize::from(to.is_ipv6())].map_or(random, |ip| node_id::bound_to(ip, random));
         let bytes = query.encode(&own, &target, transaction);
         if !send(&bytes, to) {

@@ -18,6 +18,16 @@ pub(super) fn distance(mut one: Id, other: &Id) -> Id {
     one
 }
 
+/// The ID with the mark of a warren node: four bytes that follow from those before them, which BEP 42 leaves free.
+///
+/// libtorrent names a client that has put a value to others, although it is read-only. So one home would send a query to
+/// the other, and a plain Linux gateway gives its port away to a packet that arrives before the punch.
+pub(super) fn marked(mut id: Id) -> Id {
+    let mark = hash(&id[3..15], b"warren");
+    id[15..19].copy_from_slice(&mark[..4]);
+    id
+}
+
 /// The ID with the first 21 bits that a node at this address has to have. Any ID fits a local address.
 pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
     if !scope::is_public(ip) {

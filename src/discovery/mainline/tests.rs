@@ -243,6 +243,18 @@ fn a_liar_cannot_aim_the_client_at_others() {
 }
 
 #[test]
+fn another_home_is_not_asked_although_nodes_name_it() {
+    let mut dht = Dht::new(70, 15, false);
+    dht.put(1, 1, 1);
+    let (.., query) = dht.homes[1].sent.last().expect("a query");
+    let id = Value(query).get("a").get("id").string().expect("an ID").try_into().expect("20 bytes");
+    let (home, other) = (dht.homes[0].addr, dht.homes[1].addr);
+    dht.lie = Box::new(move |node, query| Some(node.response(query, home, &dht::nodes(&[(id, other)]))));
+    dht.get(0, 1);
+    assert!(dht.homes[0].sent.iter().all(|(_, to, _)| *to == dht.nodes[0].addr));
+}
+
+#[test]
 fn nodes_with_chosen_ids_cannot_take_all_places() {
     let mut dht = Dht::new(200, 10, false);
     dht.get(0, 2);
