@@ -11,26 +11,6 @@ use crate::{
     net::scope,
 };
 
-/// Whether peers are met through the DHT.
-pub(super) struct Meeting {
-    pub(super) is_on: bool,
-}
-
-impl Meeting {
-    pub(super) fn is_on(&self) -> bool {
-        self.is_on
-    }
-
-    fn set_on(&mut self, is_on: bool) {
-        self.is_on = is_on;
-    }
-
-    /// This node has made or taken an invitation to a public room, which leads to a peer.
-    pub(super) fn on_invitation(&self, room: &Room, peer: PeerId) {
-        log::debug!("an invitation to '{room}' leads to {peer}");
-    }
-}
-
 impl Node {
     /// Whether the DHT is on. `None`: it is off, and the user may be asked.
     pub(super) fn mainline_choice(&self) -> Option<bool> {
