@@ -6,6 +6,7 @@
 
 mod card;
 mod obstacle;
+mod probe;
 mod schedule;
 
 use std::{
@@ -16,11 +17,14 @@ use std::{
 use libp2p::{PeerId, identity::Keypair};
 use smol::future;
 
-use self::schedule::{Action, Schedule, Time};
 pub(crate) use self::{
     card::{Place, open_secret},
     obstacle::Obstacle,
     schedule::{Reach, Want, Wish},
+};
+use self::{
+    probe::Probe,
+    schedule::{Action, Schedule, Time},
 };
 pub(crate) use crate::discovery::mainline::Event;
 use crate::{
@@ -44,6 +48,8 @@ pub(crate) struct Meeting {
     of_rooms: (u64, Vec<(Room, Relation)>),
     /// The peers that invitations to public rooms name, the latest first. That may be this node.
     hosts: Vec<(Room, PeerId)>,
+    /// While the DHT is silent.
+    probe: Option<Probe>,
     /// What the user was last told.
     told: Option<Obstacle>,
 }
@@ -67,6 +73,7 @@ impl Meeting {
             review: now,
             of_rooms,
             hosts: Vec::new(),
+            probe: None,
             told: None,
         }
     }
@@ -79,7 +86,7 @@ impl Meeting {
             }
             Some(mainline) => {
                 mainline.stop();
-                (self.schedule, self.due, self.told) = (None, None, None);
+                (self.schedule, self.due, self.probe, self.told) = (None, None, None, None);
             }
             None if is_on => log::warn!("the mainline DHT needs QUIC, so it stays off"),
             None => {}
@@ -172,6 +179,11 @@ impl Meeting {
         place.into_iter().for_each(|place| schedule.set_place(place, now));
         let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as u32;
         self.due = schedule.poll(Time { now, seconds }, &mut actions);
+        self.probe.take_if(|_| !mainline.is_silent(now));
+        if mainline.is_silent(now) {
+            let probe = self.probe.get_or_insert_with(|| Probe::begin(mainline.hosts(), now));
+            self.due = self.due.into_iter().chain(probe.poll(now)).min();
+        }
         self.review = now + limits::MEETING_REVIEW;
         for action in actions {
             match action {
@@ -189,12 +201,13 @@ impl Meeting {
         self.schedule.as_ref()?.place()?.nat
     }
 
-    /// Why this node does not meet a peer. `has_udp`: whether other UDP gets out, if that is known.
-    /// `is_alone`: no member is there, so the mere absence of a peer is worth a word.
-    pub(crate) fn obstacle(&self, has_udp: Option<bool>, is_alone: bool, now: Instant) -> Option<Obstacle> {
-        match self.mainline()?.is_silent(now) {
-            true => Some(Obstacle::silence(has_udp)),
-            false => {
+    /// Why this node does not meet a peer. `has_udp`: other UDP is known to get answers. `is_alone`: no member is there,
+    /// so the mere absence of a peer is worth a word.
+    pub(crate) fn obstacle(&self, has_udp: bool, is_alone: bool, now: Instant) -> Option<Obstacle> {
+        match &self.probe {
+            Some(probe) if probe.is_udp_blocked()? && !has_udp => Some(Obstacle::UdpBlocked),
+            Some(_) => Some(Obstacle::Silence),
+            None => {
                 self.schedule.as_ref()?.obstacle(now).filter(|obstacle| is_alone || !obstacle.is_absence())
             }
         }

@@ -131,6 +131,11 @@ impl Mainline {
         self.client.contacts.counts()
     }
 
+    /// The addresses of the hosts, as far as their names are resolved.
+    pub(crate) fn hosts(&self) -> &[SocketAddr] {
+        &self.client.contacts.hosts
+    }
+
     /// Whether nobody has answered since work began several seconds ago.
     pub(crate) fn is_silent(&self, now: Instant) -> bool {
         self.client.is_silent(now)

@@ -58,6 +58,12 @@ pub(crate) const CALL_PATIENCE: Duration = Duration::from_secs(40);
 /// After this, a user learns that the DHT has no card of the peer. Unit: time.
 pub(crate) const CARD_PATIENCE: Duration = Duration::from_secs(20);
 
+/// Hosts of a silent DHT that are tried by TCP. Unit: addresses.
+pub(crate) const PROBED_HOSTS: usize = 6;
+
+/// How long their answers may take. Unit: time.
+pub(crate) const PROBE_PATIENCE: Duration = Duration::from_secs(2);
+
 /// The relations are compared with rooms, contacts and connections at most this often. Unit: time.
 pub(crate) const MEETING_REVIEW: Duration = Duration::from_millis(250);
 

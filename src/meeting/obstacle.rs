@@ -4,9 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Obstacle {
     UdpBlocked,
-    /// Other UDP gets answers.
-    DhtSilent,
-    /// One of those two: nothing else was tried.
+    /// No node of the DHT answers, for another reason or an unknown one.
     Silence,
     RandomPorts,
     /// The peer rang, but no packet got through.
@@ -17,15 +15,6 @@ pub(crate) enum Obstacle {
 }
 
 impl Obstacle {
-    /// No node of the DHT answers. `has_udp`: whether other UDP gets out, if that is known.
-    pub(super) fn silence(has_udp: Option<bool>) -> Self {
-        match has_udp {
-            Some(true) => Obstacle::DhtSilent,
-            Some(false) => Obstacle::UdpBlocked,
-            None => Obstacle::Silence,
-        }
-    }
-
     /// Whether the peer may just be off.
     pub(super) fn is_absence(self) -> bool {
         self >= Obstacle::NoAnswer
@@ -34,10 +23,11 @@ impl Obstacle {
     /// One sentence for the user.
     pub(crate) fn advice(self) -> String {
         let what = match self {
-            Obstacle::UdpBlocked => "this network blocks UDP, so the mainline DHT cannot be reached",
-            Obstacle::DhtSilent => "the mainline DHT does not answer, although UDP works here",
+            Obstacle::UdpBlocked => {
+                "this network blocks UDP: the hosts of the mainline DHT answer by TCP only"
+            }
             Obstacle::Silence => {
-                "the mainline DHT does not answer: its hosts are down, or this network blocks UDP"
+                "the mainline DHT does not answer: its hosts are down, or this network cannot reach them"
             }
             Obstacle::RandomPorts => {
                 "the other node was found, but both NATs pick random ports, so the two cannot connect directly"

@@ -72,7 +72,11 @@ impl Node {
         let nats = self.traversal.stun.summaries();
         let seen = nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip()).find(|ip| ip.is_ipv4());
         Some(Forwarding {
-            external: found.external.or(seen).or(found.own.filter(|ip| scope::is_public(*ip))),
+            external: found
+                .external
+                .or(seen)
+                .or(self.seen_by_mainline())
+                .or(found.own.filter(|ip| scope::is_public(*ip))),
             tcp: port(|part| if let Protocol::Tcp(port) = part { Some(port) } else { None }),
             udp: port(|part| if let Protocol::Udp(port) = part { Some(port) } else { None }),
             peer: Some(*self.swarm.local_peer_id()),

@@ -6,7 +6,7 @@ use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
 
 use super::Node;
 use crate::{
-    api::{HostState, current::Event},
+    api::current::Event,
     config::{DEFAULT_ROOM, current::Config},
     discovery::mainline::Mainline,
     limits,
@@ -55,20 +55,20 @@ impl Node {
 
     fn obstacle(&self, now: Instant) -> Option<Obstacle> {
         let is_alone = !self.rooms.iter().any(|(_, members)| members.has_neighbour());
-        self.meeting.obstacle(self.has_udp(now), is_alone, now)
+        self.meeting.obstacle(self.has_udp(), is_alone, now)
     }
 
-    /// Whether UDP gets to the Internet and back, as far as STUN and the connections tell.
-    fn has_udp(&self, now: Instant) -> Option<bool> {
-        let is_far = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(scope::is_public);
-        let mut addrs = self.connections.table.addresses(|_| true);
-        let stun = &self.traversal.stun;
-        match addrs.any(|(_, addr)| is_far(addr) && scope::is_quic(addr)) || self.traversal.nat().is_some() {
-            true => Some(true),
-            false => {
-                stun.named_servers(now).into_iter().any(|host| host.state == HostState::Down).then_some(false)
-            }
-        }
+    /// Whether STUN or a connection shows that UDP gets to the Internet and back.
+    fn has_udp(&self) -> bool {
+        let is_far =
+            |addr: &Multiaddr| scope::is_quic(addr) && scope::next_hop(addr).is_some_and(scope::is_public);
+        self.traversal.nat().is_some()
+            || self.connections.table.addresses(|_| true).any(|(_, addr)| is_far(addr))
+    }
+
+    /// The external IPv4 address, as the DHT sees it.
+    pub(super) fn seen_by_mainline(&self) -> Option<IpAddr> {
+        self.meeting.nat().map(|nat| nat.ip().into())
     }
 
     fn wishes(&mut self) -> Vec<Wish> {

@@ -1,6 +1,6 @@
 //! Replaces the glue of the meeting in a build without the mainline DHT.
 
-use std::time::Instant;
+use std::{net::IpAddr, time::Instant};
 
 use libp2p::identity::Keypair;
 
@@ -13,6 +13,10 @@ pub(super) fn new(_: &Config, _: &Keypair, _: Option<&Side>) -> Meeting {
 
 impl Node {
     pub(super) fn poll_meeting(&mut self, _: Instant) {}
+
+    pub(super) fn seen_by_mainline(&self) -> Option<IpAddr> {
+        None
+    }
 
     pub(super) fn meeting_advice(&self) -> Option<String> {
         None
