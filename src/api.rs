@@ -2,6 +2,8 @@
 //! Faces depend on this module and on nothing else of the node.
 
 mod advice;
+#[cfg(feature = "pairing")]
+mod contacts;
 pub(crate) mod current;
 pub(crate) mod event_bus;
 pub(crate) mod feed;

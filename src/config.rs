@@ -24,6 +24,8 @@ mod state;
 mod transports;
 mod tunnels;
 
+#[cfg(feature = "pairing")]
+pub(crate) use self::names::users_contacts;
 pub use self::{
     addresses::{AddressError, dialable},
     error::ConfigError,

@@ -69,7 +69,8 @@ impl<'a> Directory<'a> {
         if peer == self.rooms.local() {
             return Err(Refusal::Itself(peer));
         }
-        if matches!(name, PeerName::Word(_)) && self.seen.address(peer, self.rooms.nick_of(&peer)) {
+        let is_nickname = matches!(name, PeerName::Word(_)) && self.rooms.contact_name(&peer).is_none();
+        if is_nickname && self.seen.address(peer, self.rooms.nick_of(&peer)) {
             self.seen.is_unsaved = true;
         }
         Ok(peer)

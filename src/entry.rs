@@ -44,7 +44,8 @@ const CTL: Grammar = Grammar {
 };
 
 /// What the help has first. The others follow in the order of their tables.
-const EVERYDAY: [&str; 8] = ["run", "invite", "join", "pair", "ssh", "send-file", "msg", "status"];
+const EVERYDAY: [&str; 10] =
+    ["run", "invite", "join", "pair", "allow", "ssh", "send-file", "files", "msg", "status"];
 
 static SUBCOMMANDS: [(Grammar, Run); 14] = [
     (node_grammar(Mode::Run), |given, process| node(Mode::Run, given, process)),

@@ -5,6 +5,8 @@ use async_channel::Receiver;
 use libp2p::{Multiaddr, PeerId};
 
 #[cfg(feature = "pairing")]
+pub(crate) use super::contacts::{ContactCommand, Holder};
+#[cfg(feature = "pairing")]
 pub(crate) use super::pairing::{PairOutcome, PairWish};
 pub(crate) use super::{event_bus::Item, requests::Request, *};
 use crate::{
@@ -56,6 +58,9 @@ pub(crate) enum Command {
     Mail(MailCommand),
     /// Send, accept or list files.
     File(FileCommand),
+    /// List or change contacts and rights.
+    #[cfg(feature = "pairing")]
+    Contact(ContactCommand),
     /// Use a service of a peer, or offer one.
     Tunnel(TunnelCommand),
     /// Return the peer that a name means, as it does for a direct message.
@@ -95,8 +100,22 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Whether it changes who is a contact or has a right. Operators never may do that.
+    #[cfg(feature = "pairing")]
+    pub(crate) fn grants(&self) -> bool {
+        match self {
+            Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
+            Command::Pair(_) => true,
+            _ => false,
+        }
+    }
+
     /// Whether the page and operators may give it. A command that is not listed is for the node's own machine alone.
     pub(crate) fn is_open(&self) -> bool {
+        #[cfg(feature = "pairing")]
+        if let Command::Contact(_) = self {
+            return !self.grants();
+        }
         matches!(
             self,
             Command::Send { .. }
@@ -196,6 +215,9 @@ pub(crate) enum Answer {
     Inbox(Vec<Direct>),
     /// To [`TunnelCommand::Fleet`].
     Fleet(Vec<(PeerId, Option<Nick>)>),
+    /// To [`Command::Contact`].
+    #[cfg(feature = "pairing")]
+    Holders(Vec<Holder>),
     /// To [`Command::Muted`].
     Muted(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Pair`]: the number of its outcome, the code if this node has made it, and how long it waits.

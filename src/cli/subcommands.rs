@@ -64,7 +64,7 @@ arguments! {
     /// print the node's JSON lines
     json: bool = switch();
 
-    /// peer ID or nickname of another node to ask, which names this one with --operator
+    /// contact, nickname or peer ID of another node to ask, whose operator this one is
     peer: Option<String> = value("peer");
 
     /// ask all nodes of the fleet, and name those that do not answer
@@ -237,8 +237,8 @@ arguments! {
 }
 
 arguments! {
-    /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted. That peer needs
-    /// 'allow-forward 22 from' this node's peer ID. If no node runs on this machine, this command runs one.
+    /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted. That peer has
+    /// to allow it, as by 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
     struct Forward = subcommand("forward").needs(features::CONTROL);
 
     /// forward standard input and output instead of a local port, as the ProxyCommand of ssh, scp, rsync or git
@@ -261,8 +261,8 @@ arguments! {
 }
 
 arguments! {
-    /// Log in to a peer with OpenSSH. ssh knows its host key by its peer ID. That peer needs 'allow-forward 22 from' this
-    /// node's peer ID. If no node runs on this machine, this command runs one.
+    /// Log in to a peer with OpenSSH. ssh knows its host key by its peer ID. That peer has to allow it, as by
+    /// 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
     struct Ssh = subcommand("ssh").needs(features::CONTROL);
 
     /// address of a peer to connect to; may be repeated
@@ -286,7 +286,7 @@ arguments! {
     /// from standard input and prints the response; $WARREN_PEER is the peer that asks.
     struct Serve = subcommand("serve").needs(features::CONTROL);
 
-    /// peer ID of a peer that may ask, or 'room NAME' for the members of a private room; may be repeated
+    /// contact or peer ID of a peer that may ask, or 'room NAME' for the members of a private room; may be repeated
     from: Vec<String> = value("peer");
 
     /// commands that run at once; further requests wait (default: 16)
@@ -325,7 +325,7 @@ arguments! {
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");
 
-    /// peer ID or nickname of the peer
+    /// contact, nickname or peer ID
     peer: String = operand();
 
     /// name of the service

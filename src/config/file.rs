@@ -38,7 +38,10 @@ pub(super) fn read(mode: Mode, file: &Path) -> Result<NodeOptions, ConfigError> 
         let verbose = from_file.verbose.saturating_add(options.verbose);
         from_file.merge(&options);
         from_file.verbose = verbose;
-        match check(*options) {
+        let options = *options;
+        #[cfg(feature = "pairing")]
+        let options = super::names::without(options);
+        match check(options) {
             // It needs other lines, and is checked with all of them.
             Ok(_) | Err(ConfigError::Mqtt(_)) => {}
             Err(e) => return Err(at(e.to_string())),

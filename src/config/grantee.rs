@@ -20,7 +20,7 @@ pub enum Grantee {
 /// A text that names no grantee.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "'{0}' is neither a peer ID, as 'warren id' prints it, nor 'room NAME' for the members of a private room"
+    "'{0}' is neither a contact, a peer ID as 'warren id' prints it, nor 'room NAME' for the members of a private room"
 )]
 pub struct GranteeError(String);
 

@@ -26,12 +26,19 @@ pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, Confi
     Ok(options)
 }
 
-impl Config {
-    /// The contacts of this node as they are on the disk, for a command that runs before it.
-    pub(crate) fn stored_contacts(&self) -> ContactList {
-        read(self.kept.as_ref())
-    }
+/// Leaves out the values with names, for a line of a file: another one may say where the contacts are.
+pub(super) fn without(mut options: NodeOptions) -> NodeOptions {
+    replace(&mut options, &ContactList::default());
+    options
+}
 
+/// The contacts of the node that a command would start for this user, as they are on the disk.
+pub(crate) fn users_contacts() -> ContactList {
+    let options = NodeOptions { config: super::state::user_file(), ..NodeOptions::default() };
+    read(Config::new(options).ok().and_then(|config| config.kept).as_ref())
+}
+
+impl Config {
     /// Gives the names in the options the meaning that they have in this list. Returns whether there are any.
     pub(crate) fn set_contacts(&mut self, list: &ContactList) -> bool {
         let mut options = NodeOptions::clone(&self.source.all);
@@ -82,8 +89,9 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
             };
             let (now, once) = (list.called(&name).map(|contact| contact.peer), list.once_called(&name));
             if now.or(once).is_none() && error.is_none() {
+                let place = if has_from { format!("'{value}': ") } else { String::new() };
                 let why = format!(
-                    "'{name}' is not a peer ID or the name of a contact; 'warren contacts' lists those"
+                    "{place}'{name}' is not a peer ID or the name of a contact; 'warren contacts' lists those"
                 );
                 error = Some(ConfigError::Grant { option, why });
             }

@@ -112,11 +112,6 @@ impl Paired {
         self.withdraw(&Grantee::Peer(peer), &[]);
     }
 
-    /// Gives a right to a peer, which need not be a contact.
-    pub(crate) fn grant(&mut self, peer: PeerId, right: Right) -> Result<(), Refusal> {
-        self.grant_all(&Grantee::Peer(peer), &[right])
-    }
-
     /// Gives all of these rights, or none.
     pub(crate) fn grant_all(&mut self, grantee: &Grantee, rights: &[Right]) -> Result<(), Refusal> {
         let all = &mut self.list.rights;
@@ -224,7 +219,10 @@ mod tests {
     #[test]
     fn a_name_is_bound_to_one_key() {
         let (mut paired, pi, eve) = (Paired::open(None), PeerId::random(), PeerId::random());
-        assert_eq!(paired.add(nick("pi"), pi, [1; 32]).and(paired.grant(pi, Right::Files)), Ok(()));
+        assert_eq!(
+            paired.add(nick("pi"), pi, [1; 32]).and(paired.grant_all(&Grantee::Peer(pi), &[Right::Files])),
+            Ok(())
+        );
         assert!(
             paired.add(nick("P1"), eve, [2; 32]).is_err() && paired.add(nick("a b"), eve, [2; 32]).is_err()
         );
@@ -245,7 +243,10 @@ mod tests {
     #[test]
     fn a_removed_contact_loses_its_rights_and_then_its_connections() {
         let (mut paired, pi, now) = (Paired::open(None), PeerId::random(), Instant::now());
-        assert_eq!(paired.add(nick("pi"), pi, [1; 32]).and(paired.grant(pi, Right::Operator)), Ok(()));
+        assert_eq!(
+            paired.add(nick("pi"), pi, [1; 32]).and(paired.grant_all(&Grantee::Peer(pi), &[Right::Operator])),
+            Ok(())
+        );
         paired.remove(pi, now);
         assert!(!paired.names(&Grantee::Peer(pi)) && paired.relations().next().is_none());
         let due = paired.next_timeout().expect("a time");

@@ -47,6 +47,14 @@ impl Seen {
         entry.is_changed
     }
 
+    /// The peer may not write without a common room any more, and its nickname is like any other.
+    #[cfg(feature = "pairing")]
+    pub(crate) fn unaddress(&mut self, peer: &PeerId) {
+        if let Some(entry) = self.all.iter_mut().find(|entry| entry.peer == *peer && entry.is_addressed) {
+            (entry.is_addressed, entry.is_changed, self.is_unsaved) = (false, true, true);
+        }
+    }
+
     /// Finds or adds a peer. Its nickname is `nick` from now on, if that is known.
     pub(crate) fn see(&mut self, peer: PeerId, nick: Option<Nick>) -> &mut SeenPeer {
         let mut entry = match self.all.iter().position(|entry| entry.peer == peer) {

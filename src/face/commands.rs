@@ -5,6 +5,8 @@
 
 pub(super) mod chat;
 #[cfg(feature = "pairing")]
+mod contacts;
+#[cfg(feature = "pairing")]
 pub(super) mod pairing;
 mod row;
 mod table;

@@ -3,6 +3,8 @@
 //! This is a separate process with one thread and one socket, so it uses blocking I/O.
 
 mod client;
+#[cfg_attr(not(feature = "pairing"), path = "ctl/inert/contacts.rs")]
+mod contacts;
 mod cursor_file;
 mod fleet;
 mod forward;
@@ -246,6 +248,12 @@ fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
         }
     }
     Err(error.unwrap_or(CtlError::Nowhere))
+}
+
+/// Whether [`connect`] has failed because no node runs. A socket that the user has named means one node, and no other.
+fn is_nobody_there(error: &CtlError, word: &Option<String>) -> bool {
+    let is_named = word.is_some() || env::var_os("WARREN_CONTROL").is_some_and(|path| !path.is_empty());
+    features::PAIRING.is_built && !is_named && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
 }
 
 /// The given path, or else all default paths that exist.

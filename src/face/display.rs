@@ -60,7 +60,7 @@ impl View<'_> {
     }
 
     /// A line for each object in a list of the answer.
-    fn each(&self, list: &str, line: &dyn Fn(&JsonValue) -> String) -> Vec<String> {
+    pub(super) fn each(&self, list: &str, line: &dyn Fn(&JsonValue) -> String) -> Vec<String> {
         self.answer.list(list).iter().map(line).collect()
     }
 }

@@ -4,6 +4,8 @@
 //! A command is one object on one line, `{"cmd":"send","text":"hi","id":1}`, or one of the bare words
 //! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
 
+#[cfg(feature = "pairing")]
+mod contacts;
 mod fields;
 mod mail;
 mod object;
@@ -171,6 +173,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Direct(message) => mail::direct(ok, message),
         Answer::Inbox(messages) => mail::inbox(ok, messages),
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
+        #[cfg(feature = "pairing")]
+        Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
         Answer::Invitation(invitation, is_local) => ok
             .show("room", &invitation.room)

@@ -323,7 +323,7 @@ impl Mail {
             return None;
         };
         let nick = if state.is_received() {
-            Some(directory.rooms.marked(&peer, nick))
+            directory.rooms.contact_name(&peer).or_else(|| Some(directory.rooms.marked(&peer, nick)))
         } else {
             directory.nick_of(&peer)
         };

@@ -59,14 +59,17 @@ impl Node {
             Command::Mail(command) => {
                 return self.mail.on_command(command, answer, &mut self.rooms, &mut self.seen);
             }
+            #[cfg(feature = "pairing")]
+            Command::Contact(command) => return self.on_contact_command(command, answer),
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Tunnel(command) => {
+                self.tunnels.set_seeking(self.meeting.is_on());
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
                 return self.tunnels.on_command(command, &answer, directory);
             }
             Command::WhoIs(name) => {
                 let directory = Directory::new(&self.rooms, &mut self.seen);
-                let nick = |peer| self.rooms.nick_of(&peer).or_else(|| directory.nick_of(&peer));
+                let nick = |peer| self.rooms.name_of(&peer).or_else(|| directory.nick_of(&peer));
                 directory.recipient(&name).map(|peer| Answer::Peer(peer, nick(peer)))
             }
             Command::Nick(nick) => {
@@ -75,7 +78,7 @@ impl Node {
                 Ok(Answer::Done)
             }
             Command::Peers => {
-                Ok(Answer::Peers(self.connections.table.infos(|peer| self.rooms.nick_of(peer))))
+                Ok(Answer::Peers(self.connections.table.infos(|peer| self.rooms.name_of(peer))))
             }
             Command::History { room, before, limit, wanted } => {
                 self.rooms.list_history(room, before, limit, &wanted)

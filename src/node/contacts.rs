@@ -1,10 +1,14 @@
-//! Contacts and stored rights: what they mean for the other subsystems.
+//! Contacts and stored rights: their commands, and what they mean for the other subsystems.
 
 use std::time::Instant;
 
-use super::Node;
+use async_channel::Sender;
+use libp2p::PeerId;
+
+use super::{Node, reply};
 use crate::{
-    config::{FileRule, Service},
+    api::current::{Answer, ContactCommand, Holder, Refusal},
+    config::{FileRule, Grantee, Service, contacts},
     connections::address_book::Source,
     directory::Right,
     limits,
@@ -61,4 +65,131 @@ impl Node {
             self.change_access();
         }
     }
+
+    /// A change is answered when it is stored.
+    pub(super) fn on_contact_command(
+        &mut self,
+        command: ContactCommand,
+        asker: Sender<Result<Answer, Refusal>>,
+    ) {
+        let is_change = !matches!(command, ContactCommand::List | ContactCommand::Rights(_));
+        match self.run_contact_command(command).map(Answer::Holders) {
+            Ok(answer) if is_change => self.paired.answer_when_stored(answer, asker),
+            result => reply(&asker, result),
+        }
+    }
+
+    fn run_contact_command(&mut self, command: ContactCommand) -> Result<Vec<Holder>, Refusal> {
+        let grantee = match command {
+            ContactCommand::List => return Ok(self.holders(false)),
+            ContactCommand::Rights(None) => return Ok(self.holders(true)),
+            ContactCommand::Rights(Some(word)) => self.grantee(&word)?,
+            ContactCommand::Rename(word, name) => {
+                let (peer, secret) = self.contact(&word)?;
+                self.paired.add(name, peer, secret)?;
+                Grantee::Peer(peer)
+            }
+            ContactCommand::Remove(word) => return Ok(self.remove_contact(self.contact(&word)?.0)),
+            ContactCommand::Allow(word, rights) => {
+                let grantee = self.grantee(&word)?;
+                match &grantee {
+                    Grantee::Peer(peer) if *peer == self.rooms.local() => return Err(Refusal::Itself(*peer)),
+                    Grantee::Room(room) if !self.rooms.is_private(room) => {
+                        return Err(Refusal::NotPrivate(room.clone()));
+                    }
+                    _ => self.paired.grant_all(&grantee, &rights)?,
+                }
+                grantee
+            }
+            ContactCommand::Disallow(word, rights) => {
+                let grantee = self.grantee(&word)?;
+                let has = |right: &Right| self.paired.list().rights.contains(&(grantee.clone(), *right));
+                if let Some(right) = rights.iter().find(|right| !has(right)) {
+                    return Err(Refusal::Contact(format!(
+                        "'{word}' was not allowed '{right}'; a right in the configuration ends when you take it out and reload"
+                    )));
+                }
+                let had_files = has(&Right::Files);
+                self.paired.withdraw(&grantee, &rights);
+                if had_files {
+                    self.change_rights();
+                    self.transfers.cancel(&grantee, false, &self.rooms);
+                }
+                grantee
+            }
+        };
+        Ok(vec![self.holder(grantee)])
+    }
+
+    /// Ends all that is open with a contact. Returns it if the configuration has its peer ID, and so still gives it a right.
+    fn remove_contact(&mut self, peer: PeerId) -> Vec<Holder> {
+        self.paired.remove(peer, Instant::now());
+        self.change_rights();
+        self.tunnels.forget(peer);
+        self.transfers.cancel(&Grantee::Peer(peer), true, &self.rooms);
+        self.seen.unaddress(&peer);
+        let holder = self.holder(Grantee::Peer(peer));
+        if holder.configured.is_empty() { Vec::new() } else { vec![holder] }
+    }
+
+    /// A nickname proves nothing, so it cannot have a right.
+    fn grantee(&self, word: &str) -> Result<Grantee, Refusal> {
+        let contact = || Some(Grantee::Peer(self.paired.list().called(&contacts::name(word).ok()?)?.peer));
+        word.parse().ok().or_else(contact).ok_or_else(|| no_contact(word))
+    }
+
+    /// With its secret.
+    fn contact(&self, word: &str) -> Result<(PeerId, [u8; 32]), Refusal> {
+        let Grantee::Peer(peer) = self.grantee(word)? else { return Err(no_contact(word)) };
+        self.paired.list().get(&peer).map(|contact| (peer, contact.secret)).ok_or_else(|| no_contact(word))
+    }
+
+    /// All that have rights, or else all contacts.
+    fn holders(&self, by_rights: bool) -> Vec<Holder> {
+        let (list, config, mut holders) = (self.paired.list(), &self.reloads.now, Vec::<Holder>::new());
+        let mut add = |grantee: &Grantee| {
+            if holders.iter().all(|holder| holder.grantee != *grantee) {
+                holders.push(self.holder(grantee.clone()));
+            }
+        };
+        if by_rights {
+            list.rights.iter().for_each(|(grantee, _)| add(grantee));
+            config.tunnels.grants.iter().for_each(|(_, grantee)| add(grantee));
+            config.file_rules.iter().for_each(|rule| add(&rule.from));
+        } else {
+            list.contacts.iter().for_each(|contact| add(&Grantee::Peer(contact.peer)));
+        }
+        holders
+    }
+
+    fn holder(&self, grantee: Grantee) -> Holder {
+        let (list, config) = (self.paired.list(), &self.reloads.now);
+        let (mut rights, mut configured) = (Vec::new(), Vec::new());
+        for (_, right) in list.rights.iter().filter(|(other, _)| *other == grantee) {
+            rights.push(right.to_string());
+        }
+        for (service, _) in config.tunnels.grants.iter().filter(|(_, other)| *other == grantee) {
+            match service {
+                Service::Port(port) => configured.push(Right::Port(*port).to_string()),
+                Service::Control => configured.push(Right::Operator.to_string()),
+                _ => {}
+            }
+        }
+        if let Some(rule) = config.file_rules.iter().find(|rule| rule.from == grantee) {
+            configured.push(if rule.is_automatic { "files" } else { "offers" }.into());
+        }
+        let (name, is_connected) = match &grantee {
+            Grantee::Peer(peer) => {
+                (list.get(peer).map(|contact| contact.name.clone()), self.connections.table.has(peer))
+            }
+            Grantee::Room(_) => (None, false),
+        };
+        Holder { grantee, name, is_connected, rights, configured }
+    }
+}
+
+fn no_contact(word: &str) -> Refusal {
+    Refusal::Contact(format!(
+        "no contact is called '{word}'; 'warren contacts' lists them, and 'warren pair' makes one"
+    ))
 }

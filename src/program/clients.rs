@@ -26,7 +26,9 @@ static OWN_NODE: Mutex<Option<(Handle, JoinHandle<()>)>> = Mutex::new(None);
 /// `warren ctl`, and its commands that work without that word.
 pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
     let name = given.path.last().copied().unwrap_or_default();
-    client(features::CONTROL, || ctl::run_command(&cli::Ctl::new(&given.shared), name, &given.own))
+    client(features::CONTROL, || {
+        ctl::run_command(&cli::Ctl::new(&given.shared), name, &given.own, users_node)
+    })
 }
 
 /// `warren invite`.
@@ -114,6 +116,17 @@ fn node_options(mainline: bool, nodes: &[String]) -> Result<cli::NodeOptions, Ct
 
 /// Runs a node for one client, whose end of the connection is returned. It ends with the program.
 fn own_node(wanted: OwnNode, options: &cli::NodeOptions) -> Result<UnixStream, String> {
+    start_node(wanted, options, false)
+}
+
+/// The same for a command without options for a node.
+fn users_node(is_offline: bool) -> Result<UnixStream, String> {
+    let wanted = OwnNode { bootstrap: Vec::new(), identity: None, is_user: true };
+    start_node(wanted, &cli::NodeOptions::default(), is_offline)
+}
+
+/// `is_offline`: it is only there to read and write its files.
+fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> Result<UnixStream, String> {
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
@@ -136,6 +149,11 @@ fn own_node(wanted: OwnNode, options: &cli::NodeOptions) -> Result<UnixStream, S
         false => Host::with_key(&mut config, identity::generate()),
     };
     config.mail.is_off = true;
+    if is_offline {
+        (config.listen, config.bootstrap, config.relays, config.stun_servers) = Default::default();
+        (config.mainline, config.remembers) = Default::default();
+        (config.mdns, config.portmap, config.dht, config.no_discovery) = (false, false, None, true);
+    }
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
     // So that an interrupted command says goodbye, too. ssh ends its ProxyCommand by SIGHUP.

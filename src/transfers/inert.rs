@@ -6,7 +6,7 @@ use async_channel::Sender;
 
 use crate::{
     api::current::{Answer, EventBus, FileCommand, Refusal},
-    config::FileRule,
+    config::{FileRule, Grantee},
     directory::Directory,
     features,
     protocols::Streams,
@@ -23,6 +23,8 @@ impl Transfers {
     }
 
     pub(crate) fn configure(&mut self, _: &[FileRule], _: &Rooms) {}
+
+    pub(crate) fn cancel(&mut self, _: &Grantee, _: bool, _: &Rooms) {}
 
     pub(crate) fn next(&mut self) -> std::future::Pending<Event> {
         std::future::pending()

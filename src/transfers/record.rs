@@ -10,6 +10,9 @@ use crate::{
     store::{self, StateFile},
 };
 
+/// The cause to which faces get the cure.
+pub(super) const NOT_ALLOWED: &str = "the peer takes no files from this node, or has muted it";
+
 #[derive(Clone)]
 pub(crate) struct Record {
     pub(super) transfer: Transfer,
@@ -133,10 +136,9 @@ impl Record {
             OfferStatus::Done => (State::Done, ""),
             OfferStatus::Cancelled => (State::Cancelled, "by the peer"),
             // What has arrived is not given up for a mistake in the receiver's configuration.
-            OfferStatus::NotAllowed => (
-                if self.has_begun { State::Waiting } else { State::Failed },
-                "the peer has muted this node, or needs --allow-files 'from YOU'; 'warren id --short' prints YOU",
-            ),
+            OfferStatus::NotAllowed => {
+                (if self.has_begun { State::Waiting } else { State::Failed }, NOT_ALLOWED)
+            }
             OfferStatus::TooLarge => (State::Failed, "the peer allows only smaller files"),
             OfferStatus::Busy => (State::Waiting, "the peer has too many transfers"),
             OfferStatus::Failed => (State::Failed, "the peer cannot store the file"),

@@ -10,7 +10,7 @@ use smol::future;
 
 use self::slot::{Lane, Slot, StreamProgress, Wait};
 use super::{
-    record::Record,
+    record::{NOT_ALLOWED, Record},
     wire::{self, Offer, OfferStatus},
     worker::{Job, Report, Worker},
 };
@@ -19,8 +19,9 @@ use crate::{
         self,
         current::{Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State},
     },
-    config::FileRule,
+    config::{FileRule, Grantee},
     directory::Directory,
+    features,
     flat::FlatMap,
     limits,
     on_thread::on_thread,
@@ -111,7 +112,23 @@ impl Transfers {
     /// Applies the rules, also to running transfers.
     pub(crate) fn configure(&mut self, rules: &[FileRule], rooms: &Rooms) {
         self.rules = rules.to_vec();
-        self.protocol.offer(!self.rules.is_empty());
+        self.protocol.offer(features::PAIRING.is_built || !self.rules.is_empty());
+        self.advance(rooms);
+    }
+
+    /// Ends the transfers from these peers that have begun without acceptance, and now would need it. `is_all`: also all
+    /// others from and to them.
+    #[cfg(feature = "pairing")]
+    pub(crate) fn cancel(&mut self, grantee: &Grantee, is_all: bool, rooms: &Rooms) {
+        for slot in &mut self.slots {
+            let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
+            let is_automatic =
+                rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
+            let has_lost_right = is_inbound && state != State::Offered && !is_automatic;
+            if (is_all || has_lost_right) && rooms.includes(grantee, &peer) {
+                slot.end(State::Cancelled, "");
+            }
+        }
         self.advance(rooms);
     }
 
@@ -173,7 +190,7 @@ impl Transfers {
         self.advance(rooms);
     }
 
-    /// Nothing is read from a peer that no rule names, and nothing is kept for it.
+    /// Nothing is read from a peer that may not offer, and nothing is kept for it.
     fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, rooms: &Rooms) {
         let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
         if rule(&self.rules, &peer, 0, rooms).is_none() {
@@ -209,10 +226,10 @@ impl Transfers {
         if rooms.is_silenced(&peer) {
             return Err(OfferStatus::NotAllowed);
         }
-        let rule = rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
-        let dir = rule.dir.as_ref().or(self.dirs.as_ref().map(|[_, files]| files));
+        let (dir, is_automatic) = rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
+        let dir = dir.or(self.dirs.as_ref().map(|[_, files]| files));
         let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
-        let (state, cause) = match (dir, rule.is_automatic) {
+        let (state, cause) = match (dir, is_automatic) {
             (None, _) => (State::Failed, NO_STATE),
             (_, true) => (State::Waiting, ""),
             (_, false) => (State::Offered, ""),
@@ -400,14 +417,34 @@ impl Transfers {
     }
 }
 
-/// The first rule that lets a peer send so many bytes.
-fn rule<'a>(rules: &'a [FileRule], peer: &PeerId, size: u64, rooms: &Rooms) -> Option<&'a FileRule> {
-    rules.iter().find(|rule| size <= rule.most_bytes && rooms.includes(&rule.from, peer))
+/// The directory of the first rule that lets a peer send so many bytes, and whether it needs no acceptance. A contact or a
+/// member of a private room may offer any file, unless a rule names it and so limits the size.
+fn rule<'a>(
+    rules: &'a [FileRule],
+    peer: &PeerId,
+    size: u64,
+    rooms: &Rooms,
+) -> Option<(Option<&'a String>, bool)> {
+    let mut is_named = false;
+    for rule in rules.iter().filter(|rule| rooms.includes(&rule.from, peer)) {
+        if size <= rule.most_bytes {
+            return Some((rule.dir.as_ref(), rule.is_automatic));
+        }
+        is_named = true;
+    }
+    let is_member = || rooms.order().iter().any(|room| rooms.includes(&Grantee::Room(room.clone()), peer));
+    let is_known = features::PAIRING.is_built && (rooms.contact_name(peer).is_some() || is_member());
+    (is_known && !is_named && size <= limits::FILE_BYTES).then_some((None, false))
 }
 
 fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
     let mut transfer = slot.record.transfer.clone();
-    transfer.nick = rooms.nick_of(&transfer.peer);
+    transfer.nick = rooms.name_of(&transfer.peer);
+    if transfer.cause == NOT_ALLOWED {
+        let local = rooms.local();
+        transfer.cause +=
+            &format!("; on that machine, type 'warren allow {local} files', or configure --allow-files");
+    }
     transfer
 }
 

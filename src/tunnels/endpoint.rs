@@ -58,11 +58,21 @@ impl Failure {
     }
 }
 
+/// This node as the one that opens a channel.
+#[derive(Clone, Copy)]
+pub(super) struct Initiator {
+    /// For the command that a refusal names.
+    pub(super) local: PeerId,
+    /// How long the channel may take to open.
+    pub(super) patience: Duration,
+}
+
 pub(super) struct TunnelEnd {
     socket: PolledSocket,
     service: Service,
     /// At the initiator: the face that opened the channel.
     reply: Option<Reply>,
+    initiator: Option<Initiator>,
     failure: Option<Arc<Failure>>,
     /// Until the channel is accepted.
     greeting: Option<String>,
@@ -81,11 +91,12 @@ impl TunnelEnd {
     pub(super) fn of_face(
         open: OpenChannel,
         failure: Option<Arc<Failure>>,
-        reply: Reply,
+        (reply, initiator): (Reply, Initiator),
         now: Instant,
     ) -> io::Result<Self> {
         Ok(TunnelEnd {
             reply: Some(reply),
+            initiator: Some(initiator),
             greeting: Some(open.greeting),
             ..Self::new(open.socket, open.service, failure, now)?
         })
@@ -122,6 +133,7 @@ impl TunnelEnd {
             socket: PolledSocket::new(socket)?,
             service,
             reply: None,
+            initiator: None,
             failure,
             greeting: None,
             is_broken: false,
@@ -135,7 +147,7 @@ impl TunnelEnd {
     /// When the channel ends unless something happens.
     pub(super) fn deadline(&self, channel: &Channel) -> Option<Instant> {
         let time = match (channel.is_accepted, self.service.is_udp()) {
-            (false, _) => limits::TUNNEL_OPEN,
+            (false, _) => self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience),
             (true, true) => limits::UDP_FLOW_IDLE,
             (true, false) => channel.is_lingering().then_some(limits::TUNNEL_PATIENCE)?,
         };
@@ -181,9 +193,11 @@ impl TunnelEnd {
         if let Some(Ok(mut failure)) = self.failure.as_ref().map(|failure| failure.0.lock()) {
             *failure = Some(reason).filter(|_| !self.is_shut_down);
         }
-        match (&self.reply, &self.greeting) {
+        match (&self.reply, &self.initiator, &self.greeting) {
             // The face may not wait any more.
-            (Some(reply), Some(_)) => drop(reply.try_send(Err(refusal(peer, &self.service, reason)))),
+            (Some(reply), Some(Initiator { local, .. }), Some(_)) => {
+                drop(reply.try_send(Err(refusal(local, peer, &self.service, reason))))
+            }
             _ if self.is_shut_down => {}
             // If this fails, the socket is closed in the ordinary way.
             _ => drop(self.socket.get_ref().set_linger(Some(Duration::ZERO))),
@@ -307,15 +321,23 @@ impl TunnelEnd {
 }
 
 /// Why a channel was not opened, and what to do.
-pub(super) fn refusal(peer: PeerId, service: &Service, reason: Reason) -> Refusal {
+pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: Reason) -> Refusal {
     let why = match (reason, service) {
-        (Reason::Denied, Service::Port(_)) => {
-            "not allowed; that node needs 'allow-forward PORT from PEER' with the peer ID of this one"
+        (Reason::Denied, Service::Named(name)) => &format!(
+            "not allowed or not served; that machine needs 'warren serve {name} --from {local} -- COMMAND'"
+        ),
+        (Reason::Denied, Service::Port(port)) => {
+            let port = port.to_string();
+            let port = port.strip_prefix("127.0.0.1:").unwrap_or(&port);
+            // A shell would take the brackets of an IPv6 address for a pattern.
+            let word = if port.starts_with('[') { &format!("\"{port}\"") } else { port };
+            &format!(
+                "not allowed; on that machine, type 'warren allow {local} {word}', or configure allow-forward"
+            )
         }
-        (Reason::Denied, Service::Named(_)) => {
-            "not allowed or not served; that node needs 'warren serve NAME --from PEER' with the peer ID of this one"
-        }
-        (Reason::Denied, _) => "not allowed; that node needs 'operator PEER' with the peer ID of this one",
+        (Reason::Denied, _) => &format!(
+            "not allowed; on that machine, type 'warren allow {local} operator', or configure operator"
+        ),
         (Reason::Refused, _) => "nothing listens there",
         (Reason::Busy, _) => "too many connections; try again later",
         (Reason::TimedOut, _) => "no answer; it is off, or shares neither a room nor a relay with this node",

@@ -48,5 +48,9 @@ impl Tunnels {
 
     pub(crate) fn poll(&mut self, _: &Rooms, _: Instant) {}
 
+    pub(crate) fn forget(&mut self, _: PeerId) {}
+
+    pub(crate) fn set_seeking(&mut self, _: bool) {}
+
     pub(crate) fn end(&mut self) {}
 }

@@ -13,7 +13,7 @@ use libp2p::{PeerId, Stream};
 
 use super::{
     driver::{Right, Tunnel, TunnelInput},
-    endpoint::{Calls, Failure, Reply, TunnelEnd, refusal},
+    endpoint::{Calls, Failure, Initiator, Reply, TunnelEnd, refusal},
     link::PROTOCOL,
     session::{REFUSAL, Reason},
 };
@@ -28,7 +28,7 @@ use crate::{
 };
 
 pub(crate) struct Tunnels {
-    local: PeerId,
+    initiator: Initiator,
     config: TunnelConfig,
     streams: Streams,
     protocol: Protocol<()>,
@@ -57,7 +57,7 @@ struct Served {
 impl Tunnels {
     pub(crate) fn new(config: &TunnelConfig, local: PeerId, streams: &Streams) -> Self {
         Tunnels {
-            local,
+            initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
             config: config.clone(),
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
@@ -93,7 +93,7 @@ impl Tunnels {
                 self.serve(service, from, Arc::new(calls), rooms)
             }
             TunnelCommand::Resolve(name) => {
-                directory.address(&name).map(|peer| Answer::Peer(peer, rooms.nick_of(&peer)))
+                directory.address(&name).map(|peer| Answer::Peer(peer, rooms.name_of(&peer)))
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms),
         };
@@ -142,6 +142,20 @@ impl Tunnels {
         }
     }
 
+    /// Ends the tunnels to and from a peer, and the rights that faces have given to it.
+    #[cfg(feature = "pairing")]
+    pub(crate) fn forget(&mut self, peer: PeerId) {
+        self.tunnels.retain(|tunnel| tunnel.peer != peer);
+        for served in &mut self.served {
+            served.from.retain(|grantee| *grantee != Grantee::Peer(peer));
+        }
+    }
+
+    /// Whether a missing peer is sought in the mainline DHT, for which a new channel has to wait longer.
+    pub(crate) fn set_seeking(&mut self, is_seeking: bool) {
+        self.initiator.patience = if is_seeking { limits::TUNNEL_SEEK } else { limits::TUNNEL_OPEN };
+    }
+
     /// Ends all tunnels.
     pub(crate) fn end(&mut self) {
         self.tunnels.clear();
@@ -151,12 +165,14 @@ impl Tunnels {
     pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
         let (peer, service) = (open.peer, open.service.clone());
         let is_begun = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES
-            && TunnelEnd::of_face(open, failure, reply.clone(), Instant::now()).is_ok_and(|endpoint| {
-                self.send(peer, true, TunnelInput::Open(service.clone(), Box::new(endpoint))).is_some()
-            });
+            && TunnelEnd::of_face(open, failure, (reply.clone(), self.initiator), Instant::now()).is_ok_and(
+                |endpoint| {
+                    self.send(peer, true, TunnelInput::Open(service.clone(), Box::new(endpoint))).is_some()
+                },
+            );
         if !is_begun {
             // The face may not wait any more.
-            let _ = reply.try_send(Err(refusal(peer, &service, Reason::Busy)));
+            let _ = reply.try_send(Err(refusal(&self.initiator.local, peer, &service, Reason::Busy)));
         }
     }
 
@@ -191,10 +207,10 @@ impl Tunnels {
     }
 
     fn fleet(&self, or_members: bool, rooms: &Rooms) -> Result<Answer, Refusal> {
-        let mut nodes = vec![(self.local, Some(rooms.nick().clone()))];
+        let mut nodes = vec![(self.initiator.local, Some(rooms.nick().clone()))];
         let mut add = |peer: &PeerId| {
             if nodes.iter().all(|(known, _)| known != peer) {
-                nodes.push((*peer, rooms.nick_of(peer)));
+                nodes.push((*peer, rooms.name_of(peer)));
             }
         };
         match &*self.config.fleet {

@@ -28,7 +28,11 @@ pub fn run(args: Ctl) -> Result<(), CtlError> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let grammar = commands::grammars(false).into_iter().find(|grammar| grammar.name == name);
     match grammar.unwrap_or(current::subcommand(name)).parse(&words) {
-        Ok(given) => ctl::run_command(&current::Ctl { control, json, peer, all, timeout }, name, &given.own),
+        Ok(given) => {
+            ctl::run_command(&current::Ctl { control, json, peer, all, timeout }, name, &given.own, |_| {
+                Err("none runs; start one with 'warren run'".into())
+            })
+        }
         Err(Exit::Usage(why) | Exit::Help(why)) => Err(CtlError::Usage(why)),
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     model::{Content, Role},
 };
 
-const PEER: Spec = operand("peer", "peer ID or nickname of the peer").fills("nick");
+const PEER: Spec = operand("peer", "contact, nickname or peer ID").fills("nick");
 const TEXT: Spec = operand("text", "the message").fills("text").times(Times::Many);
 const ROOM: Spec = operand("room", "name of the room").fills("room");
 const ANY_ROOM: Spec =
@@ -195,7 +195,7 @@ pub(super) static TABLE: &[Row] = &[
             option("cancel", "n", "decline the file with this number, or end its transfer").counts("transfer"),
         ])
         .lists(display::transfers)
-        .shell("files", "List the files that are offered, sent and received.")
+        .everyday("files", "List or accept files. The list has those that are offered, sent and received.")
         .says("{@lines}|no file was sent or offered lately")
         .chat("files", "list files with their numbers")
         .needs(TRANSFERS),
@@ -211,6 +211,14 @@ pub(super) static TABLE: &[Row] = &[
         .chat("cancel", "decline a file, or end its transfer")
         .tells("")
         .needs(TRANSFERS),
+    #[cfg(feature = "pairing")]
+    super::contacts::CONTACTS,
+    #[cfg(feature = "pairing")]
+    super::contacts::ALLOW,
+    #[cfg(feature = "pairing")]
+    super::contacts::ALLOW_IN_CHAT,
+    #[cfg(feature = "pairing")]
+    super::contacts::DISALLOW,
     command("mute", |f| Ok(Command::Mute(f.peer()?)))
         .takes(&[switch("undo", "show them again"), PEER.times(Times::Optional)])
         .shell(

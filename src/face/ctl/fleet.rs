@@ -1,11 +1,14 @@
 //! `warren ctl --peer` and `--all`: the same commands for other nodes, through the one on this machine.
 
-use std::time::{Duration, Instant};
+use std::{
+    os::unix::net::UnixStream,
+    time::{Duration, Instant},
+};
 
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
-    connect, print,
+    connect, contacts, is_nobody_there, print,
     requests::seconds,
 };
 use crate::{
@@ -24,6 +27,10 @@ use crate::{
     timeout::timeout,
 };
 
+/// Runs a node with the user's identity and contacts until the command ends, and returns the client's end of a control
+/// connection with it. With `true`, it stays off the network.
+pub(crate) type StartUsers = fn(bool) -> Result<UnixStream, String>;
+
 /// The nodes that a command is for.
 #[derive(Clone)]
 pub(super) struct Addressee {
@@ -31,10 +38,22 @@ pub(super) struct Addressee {
     peer: Option<String>,
     is_all: bool,
     time: Option<Duration>,
+    start: StartUsers,
+}
+
+/// What a command needs of the node on this machine.
+#[derive(Clone, Copy)]
+pub(super) enum Need<'a> {
+    /// That it runs, and stays.
+    Running,
+    /// Only what it has stored.
+    Files,
+    /// A connection to this peer. If that is a contact, any node of this user finds it.
+    Contact(&'a str),
 }
 
 impl Addressee {
-    pub(super) fn new(args: &Ctl) -> Result<Self, CtlError> {
+    pub(super) fn new(args: &Ctl, start: StartUsers) -> Result<Self, CtlError> {
         if args.all && args.peer.is_some() {
             return Err(CtlError::Usage("--peer and --all cannot be used together; give one of them".into()));
         }
@@ -42,7 +61,13 @@ impl Addressee {
             return Err(CtlError::Usage(format!("this warren was built without {}", features::FLEET.noun)));
         }
         let time = args.timeout.is_some().then(|| seconds(args.timeout.clone(), 0)).transpose()?;
-        Ok(Addressee { control: args.control.clone(), peer: args.peer.clone(), is_all: args.all, time })
+        Ok(Addressee {
+            control: args.control.clone(),
+            peer: args.peer.clone(),
+            is_all: args.all,
+            time,
+            start,
+        })
     }
 
     pub(super) fn is_all(&self) -> bool {
@@ -56,16 +81,34 @@ impl Addressee {
 
     /// Connects with the one node that is meant.
     pub(super) fn connect(&self) -> Result<ControlClient, CtlError> {
+        self.connect_for(Need::Running).map(|(client, _)| client)
+    }
+
+    /// The same, with a node of this process if none runs and such a one will do. Also returns whether it is that.
+    pub(super) fn connect_for(&self, need: Need<'_>) -> Result<(ControlClient, bool), CtlError> {
         if self.is_all() && self.peer.is_none() {
             return Err(CtlError::Usage("this command is for one node; use --peer instead of --all".into()));
         }
-        let mut client = connect(self.control.clone())?;
-        client.patience = self.time.unwrap_or(client.patience);
+        let need = self.peer.as_deref().map_or(need, Need::Contact);
+        let is_enough = || match need {
+            Need::Running => false,
+            Need::Files => true,
+            Need::Contact(name) => name.parse().ok().and_then(|name| contacts::stored(&name)).is_some(),
+        };
+        let (mut client, is_own) = match connect(self.control.clone()) {
+            Err(e) if is_nobody_there(&e, &self.control) && is_enough() => {
+                let stream = (self.start)(matches!(need, Need::Files)).map_err(CtlError::Start)?;
+                (ControlClient::new(stream), true)
+            }
+            client => (client?, false),
+        };
         if let Some(peer) = self.peer.as_ref().filter(|_| features::FLEET.is_built) {
+            client.patience = self.time.unwrap_or(limits::TUNNEL_ANSWER);
             client.upgrade(&Upgrade::Open(peer.parse()?, Service::Control))?;
             client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
         }
-        Ok(client)
+        client.patience = self.time.unwrap_or(limits::CONTROL_TIMEOUT);
+        Ok((client, is_own && self.peer.is_none()))
     }
 
     /// Asks all nodes of the fleet at once, prints their answers, and fails with the names of those that gave none.

@@ -16,7 +16,7 @@ use rustix::{
 use super::{
     CtlError, address,
     client::ControlClient,
-    connect, print,
+    connect, contacts, is_nobody_there, print,
     pubsub::{OwnNode, Start, open},
 };
 use crate::{
@@ -44,6 +44,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     let (peer, mut port): (PeerName, Port) = (peer.parse()?, port.parse().map_err(CtlError::Usage)?);
     let mut client = node(args.control, args.bootstrap, start)?;
     let Some(listen) = listen else {
+        client.patience = limits::TUNNEL_ANSWER;
         client.upgrade(&Upgrade::Open(peer, Service::Port(port)))?;
         return join_stdio(client);
     };
@@ -64,7 +65,14 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let (user, name) = destination.split_at(destination.rfind('@').map_or(0, |at| at + 1));
     let peer = match name.parse()? {
         PeerName::Id(peer) => peer.to_base58(),
-        name => connect(args.control.clone())?.upgrade(&Upgrade::Resolve(name))?.value.text("peerId").into(),
+        name => match connect(args.control.clone()) {
+            Err(e) if is_nobody_there(&e, &args.control) => {
+                let unknown =
+                    || print_error(&format!("no contact is called '{name}', and a nickname needs a node"));
+                contacts::stored(&name).ok_or(e).inspect_err(|_| unknown())?.to_base58()
+            }
+            client => client?.upgrade(&Upgrade::Resolve(name))?.value.text("peerId").into(),
+        },
     };
     let program = env::current_exe().map_or("warren".into(), |path| path.display().to_string());
     let mut proxy = format!("-oProxyCommand={} forward --stdio {peer}:%p", quote(&program));

@@ -6,9 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{CtlError, RefusedCommand, client::ReceivedLine, orders::Job, print, print_json, pubsub::number};
+use super::{
+    CtlError, RefusedCommand, client::ReceivedLine, fleet::Need, orders::Job, print, print_json,
+    pubsub::number,
+};
 use crate::{
     face::json::{Object, Reading},
+    limits,
     model::PeerName,
     standard_streams::waiting,
 };
@@ -21,7 +25,9 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let command = Object::command("direct").text("nick", &peer).text("text", &job.words("text").join(" "));
     let show =
         |received: &ReceivedLine| print(if json { &received.line } else { received.value.text("state") });
-    let mut client = job.node.connect()?;
+    let (mut client, is_own) = job.node.connect_for(Need::Contact(&peer))?;
+    // The node of this process ends with it.
+    let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK.as_secs() as usize));
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),
         answer => answer?,

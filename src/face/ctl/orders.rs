@@ -4,8 +4,12 @@
 use std::{io, os::fd::AsFd};
 
 use super::{
-    CtlError, RefusedCommand, client::ReceivedLine, fleet::Addressee, input::InputLines, is_terminal, mail,
-    mainline, print, print_json, transfers,
+    CtlError, RefusedCommand,
+    client::ReceivedLine,
+    contacts,
+    fleet::{Addressee, Need, StartUsers},
+    input::InputLines,
+    is_terminal, mail, mainline, print, print_json, transfers,
 };
 use crate::{
     api::current::Command,
@@ -31,10 +35,17 @@ pub(super) struct Job<'a> {
 }
 
 /// Runs the command of this name.
-pub(crate) fn run(options: &Ctl, name: &str, values: &Values) -> Result<(), CtlError> {
+pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers) -> Result<(), CtlError> {
     let row =
         commands::of_shell(name).ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
-    let job = Job { row, values, node: Addressee::new(options)?, is_json: options.json };
+    let values = match &values[..] {
+        // Its field in JSON is a peer ID.
+        [(at, peer)] if name == "disconnect" => {
+            &vec![(*at, contacts::spelled_out(options.control.clone(), peer))]
+        }
+        _ => values,
+    };
+    let job = Job { row, values, node: Addressee::new(options, start)?, is_json: options.json };
     row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
     let other = match (name, job.has("peer")) {
         ("overview", _) => return overview(&job),
@@ -45,6 +56,12 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values) -> Result<(), CtlE
         ("mute", false) if job.has("undo") => return Err(CtlError::NobodyToUnmute),
         ("mute", false) => "muted",
         ("mute", true) if job.has("undo") => "unmute",
+        ("allow", false) if job.has("undo") => {
+            return Err(CtlError::Usage(
+                "--undo needs a peer; 'warren allow' lists those with rights".into(),
+            ));
+        }
+        ("allow", true) if job.has("undo") => "disallow",
         _ => match (job.has("accept"), job.has("cancel")) {
             (true, true) => return Err(CtlError::AcceptAndCancel),
             (true, false) => "accept_file",
@@ -57,7 +74,8 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values) -> Result<(), CtlE
     if job.node.is_all() && name != "inbox" {
         return job.node.ask_all(&command, &call, &asked, job.is_json);
     }
-    let mut client = job.node.connect()?;
+    let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
+    let (mut client, is_own) = job.node.connect_for(need)?;
     match &command {
         Command::Join(room) => client.warn_of(room),
         // A node of 0.2 does not read an invitation that a mail program has wrapped.
@@ -67,6 +85,11 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values) -> Result<(), CtlE
     let wait = waiting(&"the node's answer");
     let answer = client.ask(&call);
     drop(wait);
+    if is_own && other == "allow" && job.has("right") && answer.is_ok() {
+        print_error(
+            "no node runs here now; the right is stored for the next one, as 'warren run --no-stdin &'",
+        );
+    }
     if let Command::Join(_) = command {
         // A warning about the room comes behind the answer, and before the next one. Without it the room is joined, too.
         let _ = client.ask(&Object::command("whoami"));

@@ -82,6 +82,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     }
     let mut from = Vec::new();
     for grantee in &args.from {
+        let grantee = super::contacts::spelled_out(args.control.clone(), grantee);
         from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
     }
     let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, limits::TUNNEL_CHANNELS)?;

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use super::{CtlError, orders::Job, print};
+use super::{CtlError, fleet::Need, orders::Job, print};
 use crate::{
     base64,
     face::{
@@ -32,7 +32,8 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
             .number("size", left),
         false => Object::command("send_file").text("path", &path),
     };
-    let mut client = job.node.connect()?;
+    let need = if job.has("no_wait") { Need::Running } else { Need::Contact(&peer) };
+    let mut client = job.node.connect_for(need)?.0;
     let mut answer = client.ask(&command.text("nick", &peer)).map_err(advise)?;
     let number = answer.value.list("files").first().map_or(0, |transfer| count(transfer, "transfer"));
     while left > 0 {

@@ -37,7 +37,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         // libp2p words even an orderly end as an error. The log has the cause.
         Event::PeerDisconnected { peer, .. } => format!("* disconnected from {}", short(peer)),
         Event::Transfer { transfer, is_progress: false } if features::TRANSFERS.is_built => {
-            self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?))
+            self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?), style.is_log)
         }
         Event::Transfer { .. } => return None,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
@@ -104,11 +104,13 @@ fn is_detail(event: &Event, style: Style<'_>) -> bool {
 }
 
 /// A transfer in a new state, of which `line` tells.
-fn transfer(transfer: &Transfer, line: &str) -> String {
+fn transfer(transfer: &Transfer, line: &str, is_log: bool) -> String {
     let number = transfer.number;
     match transfer.state {
         TransferState::Offered if transfer.is_inbound => {
-            format!("* {line}; /accept {number} or /cancel {number}")
+            let line = format!("* {line}; /accept {number} or /cancel {number}");
+            // Nobody can type there.
+            if is_log { format!("{line}\n* in a shell: warren files --accept {number}") } else { line }
         }
         TransferState::Failed => format!("! {line}"),
         _ => format!("* {line}"),
