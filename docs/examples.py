@@ -16,8 +16,8 @@ runs `warren relay` unless the page has commands for the server. The Pi runs ssh
 
 A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
 ends, and must still run when the page ends. A `conf` block is saved under the name in its first line. $ADA, $BOB and
-$PI are peer IDs, and $INVITATION is the latest invitation that a command printed. `cargo run --release --` starts the
-program of --warren instead of building one.
+$PI are peer IDs, $INVITATION is the latest invitation that a command printed, and $CODE the code of the latest
+`warren pair --allow`. `cargo run --release --` starts the program of --warren instead of building one.
 
 Needs root, ip, nft, curl, OpenSSH and mosquitto's tools. Without namespaces it prints "skipped: ...". Exit code 0 or 1.
 """
@@ -34,13 +34,15 @@ import termios
 import threading
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 MACHINES = {"ada's PC": "ada", "bob's PC": "bob", "the Pi": "pi", "the server": "server"}
 PATIENCE_SECONDS = 45
 NODE = re.compile(r"(warren|cargo run --release --) (run|relay)\b(?!.* --check)")
+PAIRING = re.compile(r"warren pair --allow\b")
+CODE = re.compile(r"\b\w{4}(-\w{4}){3}\b")
 CLIENT_THAT_STAYS = re.compile(r"warren (sub|serve|forward)\b|mosquitto_sub\b")
 
 # When the first process in these namespaces ends, the kernel ends all others and removes the network.
@@ -215,10 +217,20 @@ class Lab:
         if NODE.match(command.text):
             self.terminals.append(Terminal(self, command))
             self.terminals[-1].expect("start a node", lambda: self.call(command.machine, "warren ctl status")[0])
+        elif PAIRING.match(command.text):
+            self.pair(command)
         elif CLIENT_THAT_STAYS.match(command.text):
             self.terminals.append(Terminal(self, command))
         else:
             self.finish(command)
+
+    def pair(self, command: Command) -> None:
+        """Nobody types, so it does not ask whether it may use the DHT."""
+        terminal = Terminal(self, replace(command, text=f"{command.text} </dev/null"))
+        self.terminals.append(terminal)
+        terminal.expect("print a code", lambda: CODE.search(terminal.output) is not None)
+        if code := CODE.search(terminal.output):
+            self.variables["CODE"] = code[0]
 
     def finish(self, command: Command) -> None:
         output = ""

@@ -13,6 +13,8 @@ mod chat;
 mod choosing;
 #[cfg(feature = "control")]
 mod commands;
+#[cfg(feature = "default")]
+mod contacts;
 #[cfg(feature = "control")]
 mod control;
 #[cfg(feature = "control")]
