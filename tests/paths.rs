@@ -132,6 +132,26 @@ fn a_home_that_slept_has_a_direct_connection_again() -> Result {
 
 #[test]
 #[ignore = "needs root, iproute2 and nftables"]
+fn two_gateways_with_nothing_but_masquerade_are_punched() -> Result {
+    let network = Network::new()?;
+    let far = Home::new(&network.lab, Kind::Public, "far", 1)?;
+    let (_relay, addr) = network.start_relay(&far)?;
+    let addr = addr.replace("/tcp/4001", "/udp/4001/quic-v1");
+    let mut homes = Vec::new();
+    for (number, name) in [(2, "ada"), (3, "bob")] {
+        let home = Home::new(&network.lab, Kind::Masquerade, name, number)?;
+        let node = network.start(&home, name, fastrand::u64(1..), &["run", "-v", "--bootstrap", &addr])?;
+        // The tests of STUN must not have cost the port.
+        network.logs(name, "the NAT: IPv4: mapping unknown")?;
+        homes.push((home, node));
+    }
+    let is_direct = |event: &Event| event.is("peer_path") && event.str("path") == "direct";
+    homes[1].1.wait("a direct connection", PATIENCE, is_direct)?;
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn a_relay_with_hundreds_of_addresses_can_be_used() -> Result {
     let network = Network::new()?;
     let (far, near) = (

@@ -349,6 +349,10 @@ pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
 #[cfg(feature = "stun")]
 pub(crate) const OPENER_HOPS: u8 = 2;
 
+/// How long the other peer needs for [`PUNCH_PROBES`]. Unit: time.
+#[cfg(feature = "stun")]
+pub(crate) const PUNCH_PROBING: Duration = Duration::from_secs(1);
+
 /// Punched sockets that wait for their dial. Unit: sockets.
 pub const PUNCH_QUEUED_SOCKETS: usize = 4;
 

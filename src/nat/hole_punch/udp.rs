@@ -184,7 +184,8 @@ pub async fn execute(
             Part::Open { sockets, to } => {
                 let sockets = sockets.min(*spare).max(1);
                 *spare = spare.saturating_sub(sockets);
-                open(sockets, to, token, None).await
+                let early = (limits::OPENER_HOPS, limits::PUNCH_PROBING);
+                open(sockets, to, token, (plan.kind == PlanKind::Birthday).then_some(early)).await
             }
             Part::Search { ip, ports, is_dialer } => {
                 search::search(ip, &ports, is_dialer, token, spare).await
@@ -249,7 +250,7 @@ fn acknowledge(socket: &Async<UdpSocket>, to: SocketAddr, token: PunchToken) {
 }
 
 /// Symmetric: sends probes from many new sockets to one port, until one arrives from there. `early`: the peer may not
-/// have begun, so the first round is one of openers with this TTL, and rounds are this far apart.
+/// have sent its probes yet, so the first round is one of openers with this TTL, and rounds are this far apart.
 async fn open(
     count: usize,
     to: SocketAddr,

@@ -8,6 +8,10 @@
 //! 3. After that, requests go to the alternate addresses. The external addresses that these see reveal the NAT's
 //!    mapping. This must not happen earlier, since it makes the NAT admit packets from there.
 //!
+//! A gateway with nothing but `masquerade` gives the port away to a response of step 2. A request to its sender would get
+//! another port, and so would every new destination after it. So where a NAT preserves the port and has kept such a
+//! response out, step 3 can leave the alternate port to a [survey](super::survey), which has sockets of its own.
+//!
 //! No clock, no socket: input and output are datagrams and instants.
 
 mod transaction;
@@ -111,6 +115,8 @@ pub struct Client {
     /// Alternate addresses of servers, and the time of the latest request to each.
     contacted: Deque<(IpAddr, Instant), { limits::STUN_QUIET_ADDRESSES }>,
     counters: ClientCounters,
+    /// Whether to withhold the requests that may cost the external port.
+    pub(super) keeps_port: bool,
 }
 
 /// A check of one family.
@@ -123,6 +129,8 @@ struct Check {
     /// The server for behaviour discovery, and its alternate address.
     alternate: Option<(Target, SocketAddr)>,
     tests_mapping: bool,
+    /// A request to the alternate port may cost the external port.
+    withholds: bool,
 }
 
 impl Client {
@@ -135,6 +143,7 @@ impl Client {
             events: VecDeque::new(),
             contacted: Deque::new(),
             counters: ClientCounters::default(),
+            keeps_port: false,
         }
     }
 
@@ -224,6 +233,12 @@ impl Client {
         self.counters
     }
 
+    /// The address to which the latest check has sent no test of mapping.
+    pub(super) fn withheld(&self, family: Family) -> Option<SocketAddr> {
+        let check = &self.checks[family as usize];
+        check.alternate.filter(|_| check.withholds).map(|(_, other)| other)
+    }
+
     /// Returns the counter for a dropped response.
     fn handle_response(&mut self, from: SocketAddr, binding: &Binding, now: Instant) -> Option<&mut u32> {
         let Some(index) = self.transactions.iter().position(|transaction| transaction.id == binding.id)
@@ -251,7 +266,10 @@ impl Client {
                 .purpose
             {
                 Purpose::Filtering(_) if ignores_change => {}
-                Purpose::Filtering(change) => self.emit(Event::Tested(transaction.test(change, true, now))),
+                Purpose::Filtering(change) => {
+                    self.checks[family as usize].withholds = false;
+                    self.emit(Event::Tested(transaction.test(change, true, now)));
+                }
                 Purpose::Server | Purpose::Mapping => self.observe(&transaction, mapped, binding.other, now),
             },
             _ => self.fail(&transaction, ServerFailure::NoAddress),
@@ -288,6 +306,9 @@ impl Client {
             && let Some(other) = other.filter(|other| is_allowed(transaction.to, *other))
         {
             check.alternate = Some((transaction.target, other));
+            let local = transaction.target.local;
+            check.withholds =
+                self.keeps_port && mapped.is_ipv4() && mapped != local && mapped.port() == local.port();
             self.test_filtering(transaction.target, other, now);
         }
     }
@@ -321,8 +342,10 @@ impl Client {
         let alternates =
             [SocketAddr::new(other.ip(), server.port()), SocketAddr::new(server.ip(), other.port()), other];
         let mut contacted = vec![server];
+        let withholds = self.withheld(Family::of(server)).is_some();
         for to in alternates {
-            if !contacted.contains(&to) {
+            let is_withheld = withholds && (to == other || to.port() != server.port());
+            if !is_withheld && !contacted.contains(&to) {
                 contacted.push(to);
                 self.send_request(Purpose::Mapping, target, to, to, now);
             }

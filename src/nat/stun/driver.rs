@@ -343,6 +343,7 @@ impl StunDriver {
         let mut found: Vec<Target> = found.collect();
         self.unresponsive.sort_last(&mut found);
         self.depth = depth;
+        self.client.keeps_port = self.findings[Family::V4 as usize].may_be_independent();
         log::debug!("checking the NAT with {} STUN servers: {depth:?}", found.len());
         for family in Family::ALL {
             let has_server = found.iter().any(|target| Family::of(target.server) == family);
@@ -433,6 +434,7 @@ impl StunDriver {
     fn conclude(&mut self, family: Family, is_done: bool, now: Instant) {
         let is_requested = self.schedule.needs_fresh(now);
         let findings = &mut self.findings[family as usize];
+        findings.withheld = self.client.withheld(family);
         let conclusion = findings.conclude(is_done, is_requested, now);
         if conclusion.is_another_nat {
             // The new NAT does not admit packets from the addresses that were contacted.

@@ -2,9 +2,11 @@
 //!
 //! New sockets send a request to each of two servers, in rounds. The first round is small, and ends the survey unless
 //! it shows a block. The others go on until two sockets have the same external port, or until that is unlikely.
+//!
+//! It also stands in for the test of mapping that the [client](super::client) withholds.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     time::Instant,
 };
 
@@ -14,7 +16,7 @@ use warren_timer::Delay;
 use super::{
     block::Block,
     message::{self, TransactionId},
-    verdict::{Observation, Verdict},
+    verdict::{Mapping, Observation, Verdict},
 };
 use crate::{
     limits,
@@ -25,13 +27,19 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(super) struct Survey {
     pub(super) block: Option<Block>,
+    /// Each socket had one port for both servers.
+    pub(super) is_independent: bool,
     /// The latest mapping: a sequential NAT goes on from there.
     pub(super) last: Observation,
 }
 
-/// Two observations whose servers saw different ports, if the ports may be those of a block.
-pub(super) fn servers(verdict: &Verdict) -> Option<[Observation; 2]> {
+/// Two observations whose servers saw different ports, if the ports may be those of a block. While the mapping is unknown,
+/// a `withheld` address takes the place of the second server.
+pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option<[Observation; 2]> {
     let first = *verdict.observations.first().filter(|first| first.mapped.is_ipv4())?;
+    if let (Some(server), Mapping::Unknown(_)) = (withheld, verdict.mapping) {
+        return Some([first, Observation { server, number: u32::MAX, ..first }]);
+    }
     let second = *verdict.observations.iter().find(|seen| {
         seen.local == first.local && seen.mapped.ip() == first.mapped.ip() && seen.mapped != first.mapped
     })?;
@@ -59,8 +67,12 @@ pub(super) async fn run(servers: [Observation; 2]) -> Option<Survey> {
     }
     log::debug!("{} of {} requests of the survey had a response", samples.external.len(), samples.sent);
     let mut last = servers[1];
-    last.mapped.set_port(*samples.external.get(limits::SURVEY_FIRST_SOCKETS..)?.last()?);
-    Some(Survey { block: samples.block(), last })
+    let port = *samples.external.get(limits::SURVEY_FIRST_SOCKETS..)?.last()?;
+    let is_independent = samples.is_independent();
+    if !is_independent {
+        last.mapped.set_port(port);
+    }
+    Some(Survey { block: samples.block(), is_independent, last })
 }
 
 /// A new non-blocking socket, for which the NAT has no mapping. It uses the uplink that leads to `to`.
@@ -97,8 +109,14 @@ impl Samples {
         self.external.push(external);
     }
 
+    fn is_independent(&self) -> bool {
+        let has_both = |n: &usize| self.local[n - 1].0 == self.local[*n].0;
+        let mut seconds = (1..self.local.len()).filter(has_both).peekable();
+        seconds.peek().is_some() && seconds.all(|n| self.external[n - 1] == self.external[n])
+    }
+
     fn block(&self) -> Option<Block> {
-        let block = Block::around(&self.external)?;
+        let block = Block::around(&self.external).filter(|_| !self.is_independent())?;
         // Other hosts leave gaps between sequential ports, and a gateway may reorder requests.
         let is_sequential = block.size <= limits::STUN_SPREAD
             || self.external.iter().is_sorted()
@@ -185,6 +203,13 @@ mod tests {
         for samples in [survey(up), survey(down), survey(|_| random.u16(1024..))] {
             assert_eq!((samples.block(), samples.sent), (None, 2 * limits::SURVEY_FIRST_SOCKETS));
         }
+    }
+
+    #[test]
+    fn one_port_for_each_socket_is_no_block() {
+        let samples = survey(|n| [9000, 9200, 9100, 9050][n / 2]);
+        assert!(samples.is_independent() && samples.block().is_none());
+        assert!(!survey(|n| 9000 + n.min(6) as u16).is_independent());
     }
 
     #[test]

@@ -174,6 +174,21 @@ impl World {
     }
 }
 
+#[test]
+fn no_request_goes_where_a_preserved_port_may_have_been_given_away() {
+    let check = |filtering, ports| {
+        let mut world = World::new(Nat::new(DependsOn::Nothing, filtering, ports));
+        world.client.keeps_port = true;
+        assert_eq!(world.check(&HELPER[..1], Depth::Full).mapping, Mapping::EndpointIndependent);
+        let asked = HELPER.map(|server| world.sent.iter().any(|(_, to)| *to == addr(server)));
+        (asked, world.client.withheld(Family::V4))
+    };
+    let withheld = ([true, false, true, false], Some(addr(HELPER[3])));
+    assert_eq!(check(DependsOn::AddressAndPort, Ports::Preserved), withheld);
+    assert_eq!(check(DependsOn::AddressAndPort, Ports::Random), ([true; 4], None));
+    assert_eq!(check(DependsOn::Address, Ports::Preserved), ([true; 4], None));
+}
+
 /// A NAT, and the expected verdict.
 struct Case(&'static str, DependsOn, DependsOn, Ports, Mapping, Filtering);
 

@@ -33,6 +33,8 @@ pub(super) struct Findings {
     /// The current external address, and the one that was reported.
     external: Option<SocketAddr>,
     reported: Option<SocketAddr>,
+    /// Where the check has sent no test of mapping.
+    pub(super) withheld: Option<SocketAddr>,
     /// The latest survey of this NAT.
     survey: Option<Survey>,
     /// When the latest survey began, unless it has succeeded.
@@ -61,6 +63,7 @@ impl Findings {
             is_unreported: false,
             external: None,
             reported: None,
+            withheld: None,
             survey: None,
             attempted: None,
             surveying: None,
@@ -128,7 +131,8 @@ impl Findings {
             && self.attempted.is_none_or(|at| at + limits::SURVEY_RETRY < now)
             && self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now)
         {
-            self.surveying = survey::servers(verdict).map(|servers| survey::run(servers).boxed());
+            self.surveying =
+                survey::servers(verdict, self.withheld).map(|servers| survey::run(servers).boxed());
             self.attempted = self.surveying.is_some().then_some(now);
         }
         outdated.is_some_and(|survey| survey.block.is_some())
@@ -141,7 +145,10 @@ impl Findings {
         self.surveying = None;
         if let (Some(survey), Some(verdict)) = (found, &mut self.latest) {
             (self.survey, self.attempted, self.is_unreported) = (found, None, true);
-            if let Some(block) = survey.block {
+            if self.withheld.is_some() {
+                self.evidence.observe(survey.last);
+                self.conclude(false, true, Instant::now());
+            } else if let Some(block) = survey.block {
                 verdict.allocation = Allocation::Block(block);
                 log::info!("the NAT: {}", verdict.display(survey.last.at));
             } else {
@@ -149,6 +156,11 @@ impl Findings {
             }
         }
         Poll::Ready(())
+    }
+
+    /// Whether the NAT may have one port for all destinations, which is worth keeping.
+    pub(super) fn may_be_independent(&self) -> bool {
+        self.survey.is_none_or(|survey| survey.is_independent)
     }
 
     /// Reports the latest verdict again if it is still fresh.
