@@ -9,6 +9,8 @@ mod authors;
 mod blocks;
 mod browsers;
 mod clients;
+#[cfg(feature = "stun")]
+mod comebacks;
 mod contacts;
 mod delivery;
 mod discovery;
@@ -32,6 +34,8 @@ mod web;
 
 use std::time::Duration;
 
+#[cfg(feature = "stun")]
+pub(crate) use self::comebacks::*;
 #[cfg(feature = "mainline")]
 pub(crate) use self::{approach::*, mainline::*};
 pub use self::{

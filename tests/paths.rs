@@ -152,6 +152,29 @@ fn two_gateways_with_nothing_but_masquerade_are_punched() -> Result {
 
 #[test]
 #[ignore = "needs root, iproute2 and nftables"]
+fn a_lost_peer_is_sought_at_its_relay_while_other_dials_hang() -> Result {
+    let network = Network::new()?;
+    let far = Home::new(&network.lab, Kind::Public, "far", 1)?;
+    let (_relay, addr) = network.start_relay(&far)?;
+    let near = Home::new(&network.lab, Kind::SymmetricRandom, "ada", 2)?;
+    let other = Home::new(&network.lab, Kind::SymmetricRandom, "bob", 3)?;
+    // Ada takes this address for one of her own network, where nobody answers.
+    network.lab.ip(&other.host, &[&format!("addr add 192.168.1.7/24 dev {INTERFACE}")])?;
+    let args = ["run", "-vv", "--bootstrap", &addr];
+    let _ada = network.start(&near, "ada", fastrand::u64(1..), &args)?;
+    let bob = network.start(&other, "bob", fastrand::u64(1..), &args)?;
+    network.logs("ada", "directly at")?;
+    drop(bob);
+    network.logs("ada", "trying its relays again")?;
+    let log = fs::read_to_string(network.scratch.path("ada"))?;
+    let (before, _) = log.split_once("trying its relays again").ok_or("the line is gone")?;
+    let (_, since_punch) = before.split_once("directly at").ok_or("no punch came first")?;
+    assert!(!since_punch.contains("timed out"), "a dial had to end first:\n{log}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn a_relay_with_hundreds_of_addresses_can_be_used() -> Result {
     let network = Network::new()?;
     let (far, near) = (

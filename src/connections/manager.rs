@@ -2,6 +2,9 @@
 
 #[cfg(feature = "mainline")]
 mod cards;
+// The smallest builds have no room for it.
+#[cfg(feature = "stun")]
+mod comebacks;
 mod dialer;
 mod leases;
 mod liveness;
@@ -97,6 +100,8 @@ pub struct Connections {
     named_due: Option<Instant>,
     /// At most one for each connected relay.
     replacements: Vec<liveness::Replacement>,
+    #[cfg(feature = "stun")]
+    comebacks: comebacks::Comebacks,
     talk: Talk,
     same_key: SameKey,
     leases: Leases,
@@ -231,6 +236,8 @@ impl Connections {
             checked: None,
             named_due: None,
             replacements: Vec::new(),
+            #[cfg(feature = "stun")]
+            comebacks: comebacks::Comebacks::default(),
             talk: Talk::default(),
             same_key: SameKey::new(streams),
             leases: streams.leases.clone(),
@@ -268,6 +275,8 @@ impl Connections {
     pub fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
         let others = [self.table.next_due(), self.check_due, self.talk.due, self.lease_due];
+        #[cfg(feature = "stun")]
+        let others = others.into_iter().chain([self.comebacks.next_timeout()]);
         always.into_iter().chain(others).flatten().chain(self.due.filter(|_| !self.is_static)).min()
     }
 
@@ -278,6 +287,8 @@ impl Connections {
         if egress::IS_BUILT {
             self.poll_replacements(network, now);
         }
+        #[cfg(feature = "stun")]
+        self.poll_comebacks(network, now);
         self.check_all(now);
         self.check_mesh(messages.0, network, now);
         self.checks.poll();
@@ -427,6 +438,10 @@ impl Connections {
 
     /// The last connection to a peer is closed.
     pub fn on_disconnected(&mut self, peer: PeerId, now: Instant) {
+        #[cfg(feature = "stun")]
+        if self.book.addresses(peer).any(|(addr, _)| scope::is_circuit(addr)) {
+            self.comebacks.on_lost(peer, now);
+        }
         self.table.peers.remove(&peer);
         self.bootstraps.disconnected(peer, now, fastrand::f64());
         self.book.disconnected(peer, now, fastrand::f64());

@@ -83,7 +83,14 @@ impl Connections {
                 self.book.failed(peer, [], now, fastrand::f64());
                 continue;
             }
-            let opts = DialOpts::peer_id(peer).addresses(addrs.clone()).build();
+            let opts = DialOpts::peer_id(peer).addresses(addrs.clone());
+            // The dials of a hole punch outlive the relayed connection, and a new circuit must not wait for them.
+            #[cfg(feature = "stun")]
+            let opts = match addrs.iter().any(scope::is_circuit) {
+                true => opts.condition(PeerCondition::Disconnected),
+                false => opts,
+            };
+            let opts = opts.build();
             let id = opts.connection_id();
             match network.dial(opts) {
                 Ok(()) => {
@@ -147,6 +154,8 @@ impl Connections {
         now: Instant,
     ) -> Option<(Multiaddr, String)> {
         self.dialing.remove(&id);
+        #[cfg(feature = "stun")]
+        let peer = peer.filter(|_| !self.comebacks.has_dial(id));
         if let Some(peer) = peer {
             self.note_failure(peer, error, rooms, now);
         }
