@@ -366,7 +366,8 @@ impl Core {
         if connection.take_end_of_handshake() {
             self.half_open -= 1;
         }
-        if connection.is_drained {
+        // By the time that a drained connection is released, a new one may have its handle.
+        if connection.is_drained && self.handles.get(&connection.handle) == Some(&id) {
             self.handles.remove(&connection.handle);
         }
         let (before, after) = connection.next_deadline();

@@ -208,6 +208,20 @@ fn a_restarted_peer_sends_a_stateless_reset() {
 }
 
 #[test]
+fn releasing_a_reset_connection_leaves_its_successor_alone() {
+    let (mut pair, _, old) = Pair::connected(CLEAN, 1);
+    pair.pass(Duration::from_secs(1));
+    pair.client.restart();
+    let stream = pair.server.open(old);
+    assert!(pair.server.write(old, stream, &[0; 500]).is_ready());
+    pair.until("the reset", |pair| pair.server.lost(old).is_some());
+    pair.connect();
+    let new = pair.arrival();
+    pair.server.core.release(old);
+    pair.until("the handshake", |pair| pair.server.is_connected(new));
+}
+
+#[test]
 fn each_direction_of_a_stream_ends_by_itself() {
     let (mut pair, client, server) = Pair::connected(CLEAN, 1);
     let stream = pair.client.open(client);
