@@ -170,7 +170,7 @@ impl Node {
         let is_relayed = scope::is_circuit(&addr);
         let is_punched = was_relayed;
         #[cfg(feature = "mainline")]
-        let is_punched = self.ends_approach(peer, &addr) || is_punched;
+        let is_punched = self.forget_punched(peer, &addr, is_punched);
         // A peer that comes through a relay or a punched path could not dial this node.
         let is_unaided = is_inbound && !is_relayed && !is_punched && !is_requested;
         self.exposure.was_dialled |= is_inbound
@@ -207,13 +207,18 @@ impl Node {
         }
     }
 
-    /// Returns whether a connection took the path of an approach. The address book forgets such a path: a dial that the
-    /// peer does not expect can make its gateway give the port away.
+    /// Ends an approach, and returns whether the connection took a punched path. The address book forgets such a path if
+    /// the mainline DHT can find the peer again: a dial that it does not expect can make its gateway give the port away.
     #[cfg(feature = "mainline")]
-    fn ends_approach(&mut self, peer: PeerId, addr: &Multiaddr) -> bool {
+    fn forget_punched(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
         use crate::connections::address_book::Source;
-        let is_punched = self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics);
-        for source in [Source::Dialled, Source::Saved].into_iter().filter(|_| is_punched) {
+        let is_punched =
+            self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics) || was_relayed;
+        let is_mapped = scope::is_quic(addr)
+            && !scope::is_circuit(addr)
+            && scope::ip_of(addr).is_some_and(scope::is_public);
+        let forgets = is_punched && is_mapped && self.meeting.is_on();
+        for source in [Source::Dialled, Source::Saved].into_iter().filter(|_| forgets) {
             self.connections.book.forget_source(peer, Some(addr), source);
         }
         is_punched

@@ -447,6 +447,30 @@ mod tests {
         });
     }
 
+    #[test]
+    fn early_sockets_send_openers_before_probes() {
+        smol::block_on(async {
+            let peer = Async::<UdpSocket>::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
+            let to = peer.get_ref().local_addr().expect("bound");
+            let answer = async {
+                let (mut buffer, mut received) = ([0; 64], Vec::new());
+                loop {
+                    let (len, from) = peer.recv_from(&mut buffer).await.expect("a datagram");
+                    received.push(read_packet(&buffer[..len], [9; 16]));
+                    if received.len() == 3 {
+                        acknowledge(&peer, from, [9; 16]);
+                        return received;
+                    }
+                }
+            };
+            let early = Some((limits::OPENER_HOPS, Duration::ZERO));
+            let (path, received) = future::join(open(2, to, [9; 16], early), answer).await;
+            assert_eq!(received, [None, None, Some(PacketType::Probe)]);
+            let Ok(PunchedPath::Outbound(_, socket)) = path else { panic!("{path:?}") };
+            assert_eq!(socket.ttl().ok(), peer.get_ref().ttl().ok(), "QUIC goes all the way");
+        });
+    }
+
     proptest! {
         #[test]
         fn any_bytes_are_no_panic(bytes: Vec<u8>, token: [u8; 16]) {
