@@ -10,5 +10,8 @@ pub mod mdns;
 #[cfg(feature = "kad")]
 pub mod rendezvous;
 
+#[cfg(all(feature = "mainline", any(test, feature = "fuzzing")))]
+#[doc(hidden)]
+pub use self::mainline::fuzzing::answers as mainline_answers;
 #[doc(hidden)]
 pub use crate::net::{own_addresses, scope};

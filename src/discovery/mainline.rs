@@ -6,6 +6,8 @@
 mod bencode;
 mod client;
 mod contacts;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(super) mod fuzzing;
 mod item;
 mod krpc;
 mod node_id;

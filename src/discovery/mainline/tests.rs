@@ -1,6 +1,7 @@
 //! The client in a DHT with round trips of 100 ms, dead nodes, and nodes without BEP 44.
 
 mod dht;
+mod sockets;
 
 use std::{net::SocketAddr, time::Duration};
 

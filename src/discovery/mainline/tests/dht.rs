@@ -140,7 +140,7 @@ impl Dht {
 }
 
 impl Node {
-    fn answer(&mut self, query: Value<'_>, from: SocketAddr) -> Option<Vec<u8>> {
+    pub(super) fn answer(&mut self, query: Value<'_>, from: SocketAddr) -> Option<Vec<u8>> {
         assert_eq!(query.get("ro").number(), Some(1));
         let (method, arguments) = (query.get("q").string()?, query.get("a"));
         let target: Id = arguments.get("target").string()?.try_into().ok()?;
@@ -190,7 +190,11 @@ impl Node {
 pub(super) fn nodes(nodes: &[(Id, SocketAddr)]) -> Vec<u8> {
     let list: Vec<u8> = nodes.iter().flat_map(|(id, addr)| [id.to_vec(), compact(*addr)].concat()).collect();
     let mut out = Vec::new();
-    put_string(&mut out, if nodes[0].1.is_ipv6() { "6:nodes6" } else { "5:nodes" }, &list);
+    put_string(
+        &mut out,
+        if nodes.iter().any(|(_, addr)| addr.is_ipv6()) { "6:nodes6" } else { "5:nodes" },
+        &list,
+    );
     out
 }
 
