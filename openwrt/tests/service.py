@@ -75,6 +75,8 @@ RELAY = {
     "room": (["den"], ["room den"]),
     "deny": ([PEER, OTHER], [f"deny {PEER}", f"deny {OTHER}"]),
     "discovery": ("1", []),
+    "mainline": ("1", ["mainline"]),
+    "mainline_node": (["127.0.0.1:6881"], ["mainline-node 127.0.0.1:6881"]),
     "mdns": ("disabled", ["no-mdns"]),
     "portmap": ("0", ["no-portmap"]),
     "port": ("4002", ["port 4002"]),

@@ -55,6 +55,14 @@ const VERDICTS = {
 	unknown: _('Not known yet.')
 };
 
+function showMainline(status) {
+	if (status.mainline === 'silent')
+		return _('on, but no node answers');
+	if (status.mainline !== 'on')
+		return _('off');
+	return lines([ _('on, %d nodes answer').format(status.mainlineNodes) ].concat(status.mainlineExternal));
+}
+
 function showNode(status) {
 	return facts([
 		[ _('Peer ID'), status.peerId ],
@@ -62,6 +70,7 @@ function showNode(status) {
 		[ _('Uptime'), since(status.uptimeMs) ],
 		[ _('Listening addresses'), lines(status.listening) ],
 		[ _('External addresses'), lines(status.external) ],
+		[ _('Mainline DHT'), showMainline(status) ],
 		[ _('Messages'), _('%d sent, %d received, %d refused').format(status.sent, status.delivered,
 			status.forged + status.malformed + status.oversized) ]
 	]);
