@@ -8,6 +8,7 @@ pub(crate) mod current;
 pub(crate) mod event_bus;
 pub(crate) mod feed;
 mod mail;
+mod mainline;
 mod nat;
 #[cfg(feature = "pairing")]
 mod pairing;

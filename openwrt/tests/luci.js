@@ -60,6 +60,10 @@ async function status() {
 	assert.match(words(page.render(behind)), /Peers cannot dial this node.*endpoint-independent.*direct to everybody.*RELAY/);
 	assert.match(words(page.render(behind)), /P through a relay/);
 
+	assert.match(text, /Mainline DHT off/);
+	const dht = { ...behind.status, mainline: 'on', mainlineNodes: 31, mainlineExternal: [ '192.0.2.7:4001' ] };
+	assert.match(words(page.render({ ...behind, status: dht })), /on, 31 nodes answer 192\.0\.2\.7:4001/);
+
 	const gone = load('warren/status', { poll: { add() {} },
 		fs: { exec: async () => ({ code: 3, stdout: '', stderr: 'warren: no node answers' }) } });
 	assert.match(words(gone.render(await gone.load())), /no node answers/);

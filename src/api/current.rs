@@ -8,7 +8,7 @@ use libp2p::{Multiaddr, PeerId};
 pub(crate) use super::contacts::{ContactCommand, Holder};
 #[cfg(feature = "pairing")]
 pub(crate) use super::pairing::{PairOutcome, PairWish};
-pub(crate) use super::{event_bus::Item, requests::Request, *};
+pub(crate) use super::{event_bus::Item, mainline::MainlineStatus, requests::Request, *};
 use crate::{
     config::OptionChanges,
     features, limits,
@@ -191,10 +191,11 @@ pub(crate) enum Answer {
     WhoAmI(WhoAmI),
     /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
     Transfers(Vec<Transfer>),
-    /// To [`Command::Stats`], with the lines that the gaps of each room have reported.
-    Stats(Box<Stats>, Vec<(Room, u64)>),
-    /// To [`Command::Status`], with the bytes that all history may take, and how far back that of each room reaches.
-    Status(WhoAmI, Box<Stats>, Diagnosis, Option<usize>, Vec<(Room, Reach)>),
+    /// To [`Command::Stats`], with the lines that the gaps of each room have reported, and the mainline DHT if it is on.
+    Stats(Box<Stats>, Vec<(Room, u64)>, Option<Box<MainlineStatus>>),
+    /// To [`Command::Status`], with the bytes that all history may take, how far back that of each room reaches, and
+    /// the mainline DHT if it is on.
+    Status(WhoAmI, Box<Stats>, Diagnosis, Option<usize>, Vec<(Room, Reach)>, Option<Box<MainlineStatus>>),
     /// To [`Command::Nat`].
     Nat(NatInfo),
     /// To [`Command::Invite`], with whether it works in the local network only.

@@ -124,6 +124,9 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     }
     row("dialled", verdict(status).sentence().into());
     status.list("named").iter().for_each(|host| row(host.text("kind"), named_host(host)));
+    if features::MAINLINE.is_built && status.has("mainline") {
+        row("mainline", dht(status));
+    }
     row("rooms", or_none(status.texts("rooms").join(", ")));
     // A node of 0.2 does not say it.
     if status.has("privateRooms") {
@@ -156,6 +159,21 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
         lines.insert(0, advice);
     }
     lines
+}
+
+/// The mainline DHT: `on, 31 nodes answer; they see this node at 203.0.113.7:4001`.
+fn dht(status: &JsonValue) -> String {
+    match status.text("mainline") {
+        "on" => {}
+        "silent" => return "on, but no node answers".into(),
+        other => return other.into(),
+    }
+    let mut text = format!("on, {} nodes answer", status.number("mainlineNodes").unwrap_or_default());
+    let external = status.texts("mainlineExternal");
+    if !external.is_empty() {
+        text = text + "; they see this node at " + &external.join(", ");
+    }
+    if status.has("mainlineRandomPorts") { text + ", each at another port" } else { text }
 }
 
 /// How far back a room reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did not fit`.
@@ -325,7 +343,9 @@ mod tests {
 
     use super::*;
     use crate::{
-        api::current::{Answer, Diagnosis, Health, HostError, HostKind, NatInfo, Stats, WhoAmI},
+        api::current::{
+            Answer, Diagnosis, Health, HostError, HostKind, MainlineStatus, NatInfo, Stats, WhoAmI,
+        },
         config::OptionChanges,
         face::{
             commands::{self, Asked},
@@ -371,8 +391,12 @@ mod tests {
             members: 0,
             advice: "start it".into(),
         };
-        let text =
-            formatted("status", Answer::Status(me.clone(), Box::new(stats), diagnosis, None, Vec::new()));
+        let external = [Some(([192, 0, 2, 7], 4001).into()), None];
+        let dht = MainlineStatus { nodes: 31, external, ..MainlineStatus::default() };
+        let text = formatted(
+            "status",
+            Answer::Status(me.clone(), Box::new(stats), diagnosis, None, Vec::new(), Some(Box::new(dht))),
+        );
         let parts = [
             format!("ada ({})", me.peer),
             format!("listening   /ip4/127.0.0.1/tcp/4001/p2p/{}", me.peer),
@@ -385,6 +409,8 @@ mod tests {
             "not shown   2 forged".into(),
         ];
         parts.iter().for_each(|part| assert!(text.contains(part.as_str()), "{part} in {text}"));
+        let dht = "mainline    on, 31 nodes answer; they see this node at 192.0.2.7:4001\n";
+        assert_eq!(text.contains(dht), crate::features::MAINLINE.is_built, "{text}");
         assert_eq!(formatted("peers", Answer::Peers(vec![])), "nobody is connected");
         assert_eq!(formatted("rooms", Answer::Rooms(vec![])), "in no room");
         let mut info = NatInfo::default();

@@ -29,8 +29,8 @@ pub use self::{
 pub use crate::v0_2::json::{ParsedCommand, answer, command, event, parse};
 use crate::{
     api::current::{
-        Answer, Diagnosis, Event, Message, NamedHost, NatInfo, NatSummary, PeerInfo, Refusal, RoomInfo,
-        RouterReport, Stats, Support, UplinkInfo, WhoAmI,
+        Answer, Diagnosis, Event, MainlineStatus, Message, NamedHost, NatInfo, NatSummary, PeerInfo, Refusal,
+        RoomInfo, RouterReport, Stats, Support, UplinkInfo, WhoAmI,
     },
     base64, features,
     model::{Content, Invitation, Nick, Reach, Room},
@@ -161,8 +161,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
-        Answer::Stats(stats, _) => self::stats(ok, stats),
-        Answer::Status(me, stats, diagnosis, budget, reaches) => {
+        Answer::Stats(stats, ..) => self::stats(ok, stats),
+        Answer::Status(me, stats, diagnosis, budget, reaches, dht) => {
+            let ok = if features::MAINLINE.is_built { mainline(ok, dht.as_deref()) } else { ok };
             self::diagnosis(self::stats(who_am_i(ok, me), stats), diagnosis)
                 .maybe_number("keepBytes", budget.map(|bytes| bytes as f64))
                 .array("histories", reaches.iter().map(reach))
@@ -365,6 +366,18 @@ fn nat_info(object: Object, info: &NatInfo) -> Object {
         .array("nats", info.nats.iter().map(|summary| nat(Object::new(), summary).line()))
         .text("verdict", info.verdict.word())
         .array("relays", info.relays.iter().map(|relay| string(&relay.to_base58())))
+}
+
+fn mainline(object: Object, status: Option<&MainlineStatus>) -> Object {
+    let Some(status) = status else { return object.text("mainline", "off") };
+    object
+        .text("mainline", if status.is_silent { "silent" } else { "on" })
+        .number("mainlineNodes", status.nodes)
+        .array("mainlineExternal", status.external.iter().flatten().map(|addr| string(&addr.to_string())))
+        .flag_if("mainlineRandomPorts", status.has_random_ports)
+        .number("mainlineQueries", status.queries)
+        .number("mainlineAnswers", status.answers)
+        .number("mainlineBytes", status.bytes)
 }
 
 fn stats(object: Object, stats: &Stats) -> Object {

@@ -91,7 +91,9 @@ impl Node {
                 return self.transfers.on_command(command, answer, directory);
             }
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
-            Command::Stats => Ok(Answer::Stats(Box::new(self.stats()), self.api.metrics.losses())),
+            Command::Stats => {
+                Ok(Answer::Stats(Box::new(self.stats()), self.api.metrics.losses(), self.mainline_status()))
+            }
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.nat_info())),
             Command::Reload => return self.reload(answer),
@@ -118,6 +120,13 @@ impl Node {
     fn status(&mut self) -> Answer {
         self.connections.check_named(&self.swarm, Instant::now());
         let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
-        Answer::Status(self.who_am_i(), stats, self.diagnosis(), budget, self.rooms.reaches())
+        Answer::Status(
+            self.who_am_i(),
+            stats,
+            self.diagnosis(),
+            budget,
+            self.rooms.reaches(),
+            self.mainline_status(),
+        )
     }
 }

@@ -6,9 +6,9 @@ use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
 
 use super::Node;
 use crate::{
-    api::current::Event,
+    api::current::{Event, MainlineStatus},
     config::{DEFAULT_ROOM, current::Config},
-    discovery::mainline::Mainline,
+    discovery::mainline::{Counts, Mainline},
     limits,
     meeting::{Meeting, Obstacle, Place, Reach, Want, Wish, open_secret},
     model::{
@@ -44,6 +44,22 @@ impl Node {
         if let Some(obstacle) = self.meeting.news(self.obstacle(now)) {
             self.api.event_bus.emit(Event::Problem(obstacle.advice()));
         }
+    }
+
+    /// `None` while the DHT is off.
+    pub(super) fn mainline_status(&self) -> Option<Box<MainlineStatus>> {
+        let mainline = self.meeting.mainline()?;
+        let (Counts { nodes, queries, answers, bytes }, seen) =
+            (mainline.counts(), |is_ipv6| mainline.seen(is_ipv6));
+        Some(Box::new(MainlineStatus {
+            is_silent: mainline.is_silent(Instant::now()),
+            nodes,
+            external: [seen(false).map(|seen| seen.addr), seen(true).map(|seen| seen.addr)],
+            has_random_ports: seen(false).is_some_and(|seen| !seen.is_stable),
+            queries,
+            answers,
+            bytes,
+        }))
     }
 
     /// What the user should know of the DHT.

@@ -246,9 +246,9 @@ twins! {
 
 twins! {
     enum Answer, current::Answer {
-        Done, Sent { room, id }, Peers(a), Rooms(a), History(a, b), WhoAmI(a), Transfers(a), Stats(a; Vec::new()),
-        Status(a, b, c; None, Vec::new()), Nat(a), Invitation(a; false), Joined { room, is_private }, Removed(a, b),
-        Peer(a, b), Direct(a), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
+        Done, Sent { room, id }, Peers(a), Rooms(a), History(a, b), WhoAmI(a), Transfers(a), Stats(a; Vec::new(), None),
+        Status(a, b, c; None, Vec::new(), None), Nat(a), Invitation(a; false), Joined { room, is_private },
+        Removed(a, b), Peer(a, b), Direct(a), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
     _ => Answer: Answer::Done
 }

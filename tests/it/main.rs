@@ -32,6 +32,8 @@ mod lines;
 mod links;
 #[cfg(all(feature = "mail", feature = "autonat", feature = "control"))]
 mod mail;
+#[cfg(all(feature = "mainline", feature = "metrics"))]
+mod mainline;
 #[cfg(feature = "metrics")]
 mod metrics;
 #[cfg(all(feature = "mqtt", feature = "private"))]

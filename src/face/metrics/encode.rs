@@ -11,7 +11,7 @@ use prometheus_client::{
 
 use super::process::Usage;
 use crate::{
-    api::{HostState, NamedHost, RoomSnapshot, Snapshot},
+    api::{HostState, NamedHost, RoomSnapshot, Snapshot, current::MainlineStatus},
     features,
     model::Room,
 };
@@ -20,11 +20,12 @@ use crate::{
 pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
+    mainline: Option<Box<MainlineStatus>>,
     usage: Usage,
 ) -> std::result::Result<String, Error> {
     let mut text = String::with_capacity(16 * 1024);
     let mut warren = Registry::with_prefix("warren");
-    warren.register_collector(Box::new(MetricSource((*snapshot, lost))));
+    warren.register_collector(Box::new(MetricSource((*snapshot, lost, mainline))));
     text::encode_registry(&mut text, &warren)?;
     let mut process = Registry::with_prefix("process");
     process.register_collector(Box::new(MetricSource(usage)));
@@ -103,9 +104,9 @@ fn count(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
-impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>)> {
+impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<MainlineStatus>>)> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut encoder, (snapshot, lost)) = (Encoder(encoder), &self.0);
+        let (mut encoder, (snapshot, lost, dht)) = (Encoder(encoder), &self.0);
         build_info(&mut encoder)?;
         gossip(&mut encoder, snapshot)?;
         messages(&mut encoder, snapshot)?;
@@ -114,6 +115,9 @@ impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>)> {
         connections(&mut encoder, snapshot)?;
         nat(&mut encoder, snapshot)?;
         named(&mut encoder, &snapshot.named)?;
+        if features::MAINLINE.is_built {
+            mainline(&mut encoder, dht.as_deref())?;
+        }
         discovery(&mut encoder, snapshot)
     }
 }
@@ -303,6 +307,20 @@ fn stun(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {
             (["ignored"], stun.ignored.into()),
         ],
     )
+}
+
+fn mainline(encoder: &mut Encoder<'_>, status: Option<&MainlineStatus>) -> Result {
+    let Some(status) = status else { return Ok(()) };
+    encoder.gauge("mainline_up", "Whether the mainline DHT answers", (!status.is_silent).into())?;
+    encoder.gauge(
+        "mainline_nodes",
+        "Its known nodes that answered their latest query",
+        status.nodes.into(),
+    )?;
+    encoder.counter("mainline_queries", "Queries to it", status.queries)?;
+    encoder.counter("mainline_answers", "Valid answers from it", status.answers)?;
+    let (help, unit) = ("Size of those queries and answers", Some(&Unit::Bytes));
+    count(&mut encoder.0.encode_descriptor("mainline", help, unit, MetricType::Counter)?, status.bytes)
 }
 
 fn discovery(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {

@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Instant};
 use libp2p::identity::Keypair;
 
 use super::Node;
-use crate::{config::current::Config, meeting::Meeting, transport::Side};
+use crate::{api::current::MainlineStatus, config::current::Config, meeting::Meeting, transport::Side};
 
 pub(super) fn new(_: &Config, _: &Keypair, _: Option<&Side>) -> Meeting {
     Meeting
@@ -15,6 +15,10 @@ impl Node {
     pub(super) fn poll_meeting(&mut self, _: Instant) {}
 
     pub(super) fn seen_by_mainline(&self) -> Option<IpAddr> {
+        None
+    }
+
+    pub(super) fn mainline_status(&self) -> Option<Box<MainlineStatus>> {
         None
     }
 
