@@ -130,12 +130,16 @@ impl Meeting {
         self.due.is_some_and(|due| due <= now)
     }
 
-    /// The relations of all joined private rooms.
-    pub(crate) fn of_rooms(&mut self, rooms: &Rooms) -> &[(Room, Relation)] {
+    /// Brings [`Self::of_rooms`] up to date.
+    pub(crate) fn follow(&mut self, rooms: &Rooms) {
         let stamp = rooms.private().relations_stamp();
         if stamp != self.of_rooms.0 {
             self.of_rooms = (stamp, rooms.private().relations());
         }
+    }
+
+    /// The relations of all joined private rooms.
+    pub(crate) fn of_rooms(&self) -> &[(Room, Relation)] {
         &self.of_rooms.1
     }
 

@@ -60,7 +60,9 @@ def restart(trial: Trial) -> str:
 
 def waiting(trial: Trial, minutes: float) -> str:
     """A node waits in a room whose four other members are away. Its traffic is measured, and then one comes back."""
-    ada, *others = (trial.member(name) for name in ("ada", "bob", "cat", "dan", "eve"))
+    # With both IP families, it asks two DHTs.
+    ada = trial.member("ada", "ipv6-firewall")
+    others = [trial.member(name) for name in ("bob", "cat", "dan", "eve")]
     ada.start()
     invitation = ada.invite()
     for other in others:

@@ -44,10 +44,19 @@ pub(crate) const READ_SLOW: Duration = Duration::from_secs(30);
 
 /// The longest pause for a member that is missing, times their number. A member that returns calls by itself, so these
 /// reads matter only if a bell is jammed. Unit: time.
-pub(crate) const READ_MISSING: Duration = Duration::from_secs(5 * 60);
+pub(crate) const READ_MISSING: Duration = Duration::from_secs(20 * 60);
+
+/// The slots of yesterday and tomorrow are read once in so many reads, for a peer with a wrong clock. Unit: reads.
+pub(crate) const OTHER_DAYS: u32 = 8;
+
+/// The same at the pace of [`READ_SLOW`], where each costs a lookup. Unit: reads.
+pub(crate) const OTHER_DAYS_SLOW: u32 = 64;
 
 /// Between the first two calls of a peer, which another caller may have overwritten. The pause doubles. Unit: time.
 pub(crate) const CALL_FIRST: Duration = Duration::from_secs(12);
+
+/// The calls of a missing member that never rings end at this pause, until its card is put again. Unit: time.
+pub(crate) const CALL_LAST: Duration = Duration::from_secs(96);
 
 /// The longest pause between calls. Unit: time.
 pub(crate) const CALL_MOST: Duration = Duration::from_secs(20 * 60);

@@ -351,7 +351,8 @@ impl Entry {
             let writer = if let With::Peer(peer) = with { Some(peer) } else { None };
             // The other end's clock may show another day.
             let today = seconds / DAY;
-            let other_day = match self.reads % 8 {
+            let turns = if most == limits::READ_SLOW { limits::OTHER_DAYS_SLOW } else { limits::OTHER_DAYS };
+            let other_day = match self.reads % turns {
                 _ if self.other.as_ref().is_some_and(|other| other.card.is_fresh(seconds)) => None,
                 3 => Some(today.wrapping_sub(1)),
                 4 => Some(today + 1),
@@ -392,6 +393,6 @@ impl Entry {
                 own.bells[usize::from(wish.is_open)].called = Some(time.now);
             }
         }
-        other.due().filter(|_| wish.want != Want::No)
+        other.due(wish.want)
     }
 }

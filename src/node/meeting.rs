@@ -103,7 +103,8 @@ impl Node {
             let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits(&peer));
             add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
         }
-        for (room, relation) in meeting.of_rooms(rooms) {
+        meeting.follow(rooms);
+        for (room, relation) in meeting.of_rooms() {
             let members = rooms.members(room).filter(|members| members.has_neighbour());
             let want = match (relation.with, members) {
                 (With::Peer(peer), _) if connections.awaits(&peer) => Want::Awaited,
@@ -119,13 +120,18 @@ impl Node {
         let local = rooms.local();
         let is_empty = |room| rooms.members(room).is_some_and(|members| !members.has_neighbour());
         let hosts = meeting.hosts().iter().filter(|(room, _)| is_empty(room)).map(|(_, peer)| *peer);
+        let is_guest = |(_, relation): &(Room, Relation)| relation.with == With::Host;
+        let of_rooms = meeting.of_rooms();
         for peer in hosts
             .chain(connections.bootstraps.peers())
             .chain(relays)
             .filter(|peer| *peer != local)
             .take(limits::RELATIONS)
         {
-            add(Relation { secret: open_secret(&peer), with: With::Peer(peer) }, true, Want::Awaited);
+            // The addresses of a private invitation are bootstrap peers, too, but its relations find them.
+            let is_member = of_rooms.iter().any(|(_, relation)| relation.with == With::Peer(peer));
+            let want = if is_member || of_rooms.iter().any(is_guest) { Want::Missing } else { Want::Awaited };
+            add(Relation { secret: open_secret(&peer), with: With::Peer(peer) }, true, want);
         }
         // An invitation to a public room outlasts a restart, but nothing records that one was made.
         let is_public = |room: &Room| !rooms.is_private(room) && room.as_str() != DEFAULT_ROOM;

@@ -140,14 +140,17 @@ impl Node {
             }
         };
         self.remembered.on_joined(&room, self.rooms.order());
-        if let Some(inviter) = Invitation::take_mark(&mut addrs) {
-            self.on_mark(&room, inviter);
-        }
+        let inviter = Invitation::take_mark(&mut addrs);
+        inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
         let local = *self.swarm.local_peer_id();
         for addr in addrs.into_iter().filter(|addr| peer_of(addr) != Some(local)) {
             if let Err(refusal) = self.connect(addr) {
                 log::info!("an address of the invitation is left out: {refusal}");
             }
+        }
+        // These dials fail from any other network, and the meeting says what matters.
+        if features::MAINLINE.is_built && inviter.is_some() {
+            self.connections.table.asked.retain(|_, addr| peer_of(addr) != inviter);
         }
         Ok(room)
     }

@@ -67,6 +67,10 @@ impl Other {
                 Other { card, heard: now, is_pending, is_checked: false, has_rung: true, ..former }
             }
             Some(former) if former.is_pending => former,
+            // Its writer has put it again, and so is still there.
+            Some(former) if !former.has_rung && card.expires != former.card.expires => {
+                Other { card, heard: now, again: None, pause: Duration::ZERO, ..former }
+            }
             Some(former) => Other { card, heard: now, ..former },
             None => Other {
                 card,
@@ -99,8 +103,13 @@ impl Other {
         self.is_pending && !std::mem::replace(&mut self.is_checked, true)
     }
 
-    pub(super) fn due(&self) -> Option<Instant> {
-        self.again
+    /// Whether this node calls when that is due. A missing member that returns calls by itself.
+    fn is_called(&self, want: Want) -> bool {
+        want == Want::Awaited || want == Want::Missing && (self.has_rung || self.pause < limits::CALL_LAST)
+    }
+
+    pub(super) fn due(&self, want: Want) -> Option<Instant> {
+        self.again.filter(|_| self.is_called(want))
     }
 
     /// `number`: that of this node's card.
@@ -110,7 +119,7 @@ impl Other {
         let stage = match self.again {
             _ if is_rung && self.card.opened == number => Some(Stage::Go),
             _ if is_rung => Some(Stage::Open),
-            _ if wish.want == Want::No => return Step::default(),
+            _ if !self.is_called(wish.want) => return Step::default(),
             Some(again) if now < again => return Step::default(),
             // One card that nobody stands behind costs its network one dial.
             Some(_) => None,

@@ -208,10 +208,24 @@ fn a_node_that_waits_for_many_asks_little_and_is_found_within_half_a_minute() {
     (world.nodes[0].gets, world.nodes[0].puts) = (0, 0);
     world.run_by(u64::from(DAY), Duration::from_secs(5));
     let Node { gets, puts, .. } = world.nodes[0];
-    assert!(gets < 4_800 && puts < 12 * 28, "{gets} gets, {puts} puts");
+    assert!(gets < 4_450 && puts < 12 * 28, "{gets} gets, {puts} puts");
     world.start(12);
     world.run(25);
     assert!(world.have_met(0, 12));
+}
+
+#[test]
+fn the_cards_of_members_that_have_left_cause_no_traffic_after_ten_minutes() {
+    let mut world = World::members(5);
+    (0..5).for_each(|at| world.start(at));
+    world.run(5);
+    (0..5).for_each(|at| world.stop(at));
+    world.start(0);
+    world.run(limits::MEETING_QUICK.as_secs());
+    (world.nodes[0].gets, world.nodes[0].puts) = (0, 0);
+    world.run(30 * 60);
+    let Node { gets, puts, .. } = world.nodes[0];
+    assert!(gets <= 100 && puts == 0, "{gets} gets, {puts} puts");
 }
 
 #[test]
