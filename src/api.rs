@@ -196,6 +196,8 @@ pub struct Handle {
     event_bus: EventBus,
     /// Its client is an operator, which may do less than the page.
     is_operator: bool,
+    /// Its client is a page that may pair and grant rights.
+    may_grant: bool,
 }
 
 /// The node's side of all handles.
@@ -213,7 +215,7 @@ impl Handle {
         let (stop, stop_in) = async_channel::bounded(1);
         let (snapshots, snapshots_in) = snapshot_channel();
         let inbox = Inbox { requests: requests_in, stop: stop_in, snapshots: snapshots_in };
-        (Self { requests, stop, snapshots, event_bus, is_operator: false }, inbox)
+        (Self { requests, stop, snapshots, event_bus, is_operator: false, may_grant: false }, inbox)
     }
 
     /// Stops the node now. [`Command::Quit`] waits until earlier commands are done.

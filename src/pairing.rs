@@ -61,6 +61,8 @@ pub(crate) struct Partner {
     /// With which the two meet from now on.
     pub(crate) secret: [u8; 32],
     pub(crate) greeting: String,
+    /// It is a host that could not take this node as a contact.
+    pub(crate) has_refused: bool,
     stream: Stream,
 }
 
@@ -99,15 +101,14 @@ impl Pairing {
         self.open.iter().map(|open| open.relation)
     }
 
-    /// Why no pairing can be opened with this code.
-    pub(crate) fn obstacle(&self, code: &Code) -> Option<&'static str> {
-        let secret = meeting_secret(&End::new(code, String::new()));
-        match self.relations().any(|relation| relation.secret == secret) {
-            true => Some("this node has that code already; give it to the other machine"),
-            false => {
-                (self.open.len() >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
-            }
+    /// Why a client cannot open a pairing with this code, in place of the one that it has.
+    pub(crate) fn obstacle(&self, code: &Code, client: u32) -> Option<&'static str> {
+        let own = Relation { secret: meeting_secret(&End::new(code, String::new())), with: With::Guests };
+        if self.relations().any(|relation| relation == own) {
+            return Some("this node has made that code; give it to the other machine");
         }
+        let others = self.open.iter().filter(|open| open.client != client).count();
+        (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
     }
 
     /// `greeting`: what the other end is told when it has proved the code.
@@ -222,9 +223,10 @@ impl Pairing {
             if let Ok(Err(e)) = stored.recv().await {
                 outcome.message += &format!("\n{}", Refusal::NotStored(e.to_string()));
             }
-            if is_host && outcome.contact.is_some() {
+            if is_host {
+                let told = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
                 // It ends when the guest closes the stream, which is an error, too.
-                let _ = io_timeout(limits::PAIRING_EXCHANGE, wire::confirm(&mut partner.stream, true)).await;
+                let _ = io_timeout(limits::PAIRING_EXCHANGE, told).await;
             }
             Step::Confirmed(outcome)
         });
@@ -262,8 +264,6 @@ async fn meet(
     ends: Vec<Weak<End>>,
 ) -> io::Result<Step> {
     let Met { end, secret, greeting } = wire::exchange(&mut stream, is_host, peers, &ends).await?;
-    if !is_host {
-        wire::confirm(&mut stream, false).await?;
-    }
-    Ok(Step::Met(end, Box::new(Partner { peer: peers[1], secret, greeting, stream })))
+    let has_refused = !is_host && !wire::confirm(&mut stream, None).await?;
+    Ok(Step::Met(end, Box::new(Partner { peer: peers[1], secret, greeting, has_refused, stream })))
 }

@@ -221,7 +221,8 @@ fn run_node(mut config: Config, host: &Host, trim: Option<fn()>) -> Result<(), F
     let control = control
         .filter(|_| features::CONTROL.is_built)
         .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
-    let web = web.map(|web| when_open(executor, &handle, web, WebServer::run));
+    let page = || handle.clone().granting(config.source.has_web_grants());
+    let web = web.map(|web| when_open(executor, &page(), web, WebServer::run));
     let stop = handle_signals(signals, config.source.has_file(), handle.clone(), executor.clone());
     let ending = handle.clone();
     // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.

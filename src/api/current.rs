@@ -382,6 +382,11 @@ impl Handle {
         Handle { is_operator: true, ..self }
     }
 
+    /// The handle of a page that may pair and grant rights, if `may_grant` or if it could before.
+    pub(crate) fn granting(self, may_grant: bool) -> Self {
+        Handle { may_grant: self.may_grant || may_grant, ..self }
+    }
+
     /// Readers that subscribe from now on do without [`Event::History`], or not, until their client says otherwise.
     pub(crate) fn set_live_default(&self, is_live: bool) {
         self.event_bus.set_live_default(is_live);
@@ -428,6 +433,8 @@ impl Handle {
             let _ = answer.try_send(Err(Refusal::Mainline(why)));
             return Ok(receiver);
         }
+        #[cfg(feature = "pairing")]
+        let is_remote = is_remote && !(self.may_grant && command.grants());
         self.requests.send(command, answer, is_remote).await?;
         Ok(receiver)
     }
@@ -436,6 +443,21 @@ impl Handle {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(feature = "pairing")]
+    fn only_a_page_that_may_grant_pairs_as_the_user_does() {
+        let (handle, mut inbox) = Handle::new(EventBus::default());
+        let reading =
+            || Command::File(FileCommand::Send { peer: PeerName::Id(PeerId::random()), path: "/".into() });
+        assert!(!Command::Pair(None).is_open());
+        for (may_grant, command, is_remote) in
+            [(false, Command::Pair(None), true), (true, Command::Pair(None), false), (true, reading(), true)]
+        {
+            smol::block_on(handle.clone().granting(may_grant).enqueue_as(command, true)).expect("it runs");
+            assert_eq!(smol::block_on(inbox.requests.recv(false)).expect("a request").is_remote, is_remote);
+        }
+    }
 
     #[test]
     fn what_the_list_does_not_name_is_closed() {

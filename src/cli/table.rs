@@ -22,6 +22,9 @@ options! {
     /// none)
     web: Option<String> = value("addr").needs(features::WEB);
 
+    /// let that page pair and grant rights from other machines, too (default: only from loopback)
+    web_grants: bool = switch().needs(features::PAIRING);
+
     /// do not read standard input: run until a signal stops the node
     no_stdin: bool = switch();
 

@@ -60,6 +60,11 @@ impl ConfigSource {
         !self.all.room.is_empty() || self.all.room_file.is_some()
     }
 
+    /// Whether the page may pair and grant rights from anywhere.
+    pub(crate) fn has_web_grants(&self) -> bool {
+        self.all.web_grants
+    }
+
     pub(crate) fn forbids_memory(&self) -> bool {
         self.all.no_remember
     }

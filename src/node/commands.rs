@@ -47,7 +47,7 @@ impl Node {
             Command::Pair(wish) => return self.pair(wish, client, answer),
             Command::Disconnected => {
                 #[cfg(feature = "pairing")]
-                self.close_pairing(&|open| open.client == client);
+                self.withdraw_pairing(client);
                 self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
                 Ok(Answer::Done)
             }

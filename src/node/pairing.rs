@@ -16,18 +16,17 @@ use crate::{
 };
 
 impl Node {
-    /// Ends the pairing that the client has, and opens the one that it wishes.
+    /// Opens a pairing in place of the one that the client has, or only ends that.
     pub(super) fn pair(
         &mut self,
         wish: Option<Box<PairWish>>,
         client: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        let was_open = self.close_pairing(&|open| open.client == client).is_some();
         let has_room = wish.as_ref().is_some_and(|wish| wish.room.is_some());
         let result = match wish {
             Some(wish) => self.open_pairing(*wish, client),
-            None if was_open => Ok(Answer::Done),
+            None if self.withdraw_pairing(client) => Ok(Answer::Done),
             None => Err(Refusal::Contact("no pairing is open".into())),
         };
         match has_room && result.is_ok() {
@@ -36,7 +35,14 @@ impl Node {
         }
     }
 
-    pub(super) fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
+    /// Returns whether the client had one.
+    pub(super) fn withdraw_pairing(&mut self, client: u32) -> bool {
+        self.close_pairing(&|open| open.client == client)
+            .inspect(|_| log::info!("a pairing is withdrawn"))
+            .is_some()
+    }
+
+    fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
         let open = self.pairing.close(is_meant)?;
         self.dht.on_left(&open.meeting_point, &mut self.swarm);
         Some(open)
@@ -91,7 +97,7 @@ impl Node {
         let refusal = |why: &str| Refusal::Contact(why.into());
         let made = wish.code.is_none().then(pairing::new_code).flatten();
         let code = wish.code.clone().or(made.clone()).ok_or(refusal("the system has no random numbers"))?;
-        self.pairing.obstacle(&code).map_or(Ok(()), |why| Err(refusal(why)))?;
+        self.pairing.obstacle(&code, client).map_or(Ok(()), |why| Err(refusal(why)))?;
         if let Some(name) = &wish.name {
             // It may be the name of the same peer, which pairs again.
             self.paired.check_name(name, self.paired.list().called(name).map(|contact| &contact.peer))?;
@@ -108,6 +114,7 @@ impl Node {
             greeting += &format!("\n{}", self.invite(Some(room.clone()), Some(Role::Member), client)?);
         }
         let wait = wish.wait;
+        self.withdraw_pairing(client);
         let open = self.pairing.open(&code, wish, greeting, client);
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         Ok(Answer::Pairing { number: open.number, code: made, wait })
@@ -128,9 +135,12 @@ impl Node {
     fn take_partner(
         &mut self,
         wish: &PairWish,
-        Partner { peer, secret, greeting, .. }: &Partner,
+        Partner { peer, secret, greeting, has_refused, .. }: &Partner,
         outcome: &mut PairOutcome,
     ) -> Result<(), Refusal> {
+        if *has_refused {
+            return Err(Refusal::Contact("the other end has refused the contact, and says why".into()));
+        }
         let mut lines = greeting.split('\n');
         let [nick, theirs, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
         let nick: Nick = nick.parse().unwrap_or_else(|_| nick_of(peer));

@@ -6,7 +6,7 @@
 //!     proof                           ──▶
 //!                                     ◀──      proof, or its nonce again if it has no such code
 //!     greeting                        ◀─▶      greeting
-//!                                     ◀──      one byte: the host has the contact
+//!                                     ◀──      one byte: 1 if it has stored the contact
 //! ```
 //! Nonces and proofs have 32 bytes. A proof is an HMAC-SHA-256 under the code, of the sender's part, both peer IDs and both
 //! nonces. So it is worth nothing in another exchange, or between other peers. The lasting secret is made in the same way:
@@ -122,18 +122,20 @@ pub(super) async fn exchange(
     Ok(Met { end, secret, greeting: frame::read(stream, limits::PAIRING_GREETING_BYTES).await? })
 }
 
-/// The last step: the host says that it has the contact, and waits until the guest has read that and closes the stream.
+/// The last step. The host sends its `verdict`, whether it has the contact, and waits until the guest has read that and
+/// closes the stream. The guest has none, and returns the host's.
 ///
 /// # Errors
-/// Those of the stream. The guest gets one if the host has not taken it.
+/// Those of the stream.
 pub(super) async fn confirm(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    is_host: bool,
-) -> io::Result<()> {
-    if is_host {
-        send(stream, &[1]).await?;
+    verdict: Option<bool>,
+) -> io::Result<bool> {
+    if let Some(verdict) = verdict {
+        send(stream, &[verdict.into()]).await?;
     }
-    stream.read_exact(&mut [0]).await
+    let mut byte = [0];
+    stream.read_exact(&mut byte).await.map(|()| byte == [1])
 }
 
 async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {

@@ -173,6 +173,18 @@ impl Client {
 }
 
 #[test]
+#[cfg(feature = "pairing")]
+fn a_page_on_loopback_pairs_until_it_is_closed() {
+    let (node, page) = served("ada", &[]);
+    let mut client = Client::of_page(&page);
+    client.say(r#"{"slash":"/pair --allow 22","id":"pair"}"#);
+    let answer = client.until(|event| event.text("id") == "pair");
+    assert!(answer.has("code") && answer.text("shown").contains(answer.text("code")), "{answer:?}");
+    drop(client);
+    node.program.until_logged("a pairing is withdrawn");
+}
+
+#[test]
 fn the_page_is_served_with_a_strict_policy() {
     let (_node, Page { at, token }) = served("node", &[]);
     for (path, media_type, part) in [

@@ -109,6 +109,7 @@ async function lost(ws, wasUp) {
   socket = null;
   for (const done of asks.values()) done({ event: "error", message: "the connection to the node is lost" });
   asks.clear();
+  if (pairing) drawPairing("The pairing has ended with the connection to the node.");
   let why = "The node does not answer";
   if (!wasUp) {
     // Browsers do not report why a WebSocket was refused, but the response to a plain request shows it.
@@ -174,6 +175,8 @@ const handlers = {
   typing: (event) => setTyping(rooms.get(keyOf(event)), true),
   file: onFile,
   file_progress: drawFile,
+  paired: onPairing,
+  pairing_failed: onPairing,
   room_founded: soon,
   room_opened: soon,
   member_joined: (event) => here(event, "is here"),
@@ -803,6 +806,42 @@ $("file").onchange = async () => {
   }
 };
 
+// ---- pairing ----
+
+let pairing = 0; // the number of the one that this page has opened
+
+function drawPairing(text, number = 0) {
+  pairing = number;
+  $("paired").textContent = text;
+  $("unpair").hidden = !number;
+  offerMainline();
+}
+
+function onPairing(event) {
+  (event.pairing === pairing ? drawPairing : tell)(event.message);
+  soon();
+}
+
+$("pair").onsubmit = async (event) => {
+  event.preventDefault();
+  const [code, name, allow] = ["code", "called", "allow"].map((id) => $(id).value.trim() || undefined);
+  complain("code", await want("pair", { code, name, allow }, (answer) => {
+    $("code").value = "";
+    const text = code ? "Looking for the other end …" : `${answer.code}\nGive this code to the other end. It works once, for 10 minutes, while this page is open.`;
+    drawPairing(text, answer.pairing);
+  }));
+};
+$("unpair").onclick = async () => drawPairing((await want("pair", { cancel: true })) || "");
+
+// The same by /pair.
+function pair(words = "") {
+  return want(undefined, { slash: "/pair " + words }, (answer) => {
+    $("pairing").open = true;
+    view("side");
+    drawPairing(answer.shown, answer.pairing);
+  });
+}
+
 // ---- commands of the user; each returns the error, if there is one ----
 
 function join(text) {
@@ -848,12 +887,12 @@ const invite = (room, role) => want("invite", { room, role }, async (answer) => 
 
 // Offers BitTorrent's DHT beside an invitation that needs it, or after the user has joined by one that may.
 async function offerMainline() {
-  const { state, wanted } = await ask("mainline");
+  const { state, wanted, unasked } = await ask("mainline");
   if ($("invitation").hidden) localInvite = null;
-  const why = localInvite ? "Other homes can find this node in BitTorrent's DHT, without a server." : "From another network, the inviting node is found in BitTorrent's DHT.";
+  const why = localInvite ? "Other homes can find this node in BitTorrent's DHT, without a server." : "From another network, the other node is found in BitTorrent's DHT.";
   // Screen readers repeat an alert whenever it is written.
   if ($("why").textContent !== why) $("why").textContent = why;
-  $("mainline").hidden = state !== "off" || !(localInvite || wanted);
+  $("mainline").hidden = state !== "off" || !(localInvite || wanted || pairing && unasked);
 }
 const chooseMainline = (state) => want("mainline", { state }, () => {
   const again = state === "on" && localInvite;
@@ -879,6 +918,7 @@ const commands = {
   nick: [rename],
   me: [(text) => send(text, "action")],
   msg: [msg],
+  pair: [pair, pair],
   send: [, () => "a page sends files by the button under Members"],
   leave: [(room) => leave(room), () => (current ? leave(current) : "name the room to leave: /leave ROOM")],
   invite: [(room) => invite(room), () => invite(current || undefined)],
@@ -894,6 +934,11 @@ Object.assign(commands, { q: commands.quit, exit: commands.quit });
 const isPaste = watchPastes($("text"));
 
 function say(text) {
+  // Without the check character: a mistyped code shows nearly all of the right one.
+  const hasCode = /(^|\s)(?=\S*[g-z])([a-z\d]{4}-){3}[a-z\d]{4}(?![\w-])/i.test(text);
+  if (hasCode && !/^\/(pair|msg)\s/.test(text) && !rooms.get(current)?.peer) {
+    return "Not sent: this looks like a pairing code. /pair CODE pairs. If it is something else, put it in quotes";
+  }
   if (loneInvitation(text)) return join(text);
   if (isPaste(text)) {
     // As a text it would reach the room, which its author did not mean.
