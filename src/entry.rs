@@ -47,13 +47,15 @@ const CTL: Grammar = Grammar {
 const EVERYDAY: [&str; 10] =
     ["run", "invite", "join", "pair", "allow", "ssh", "send-file", "files", "msg", "status"];
 
-static SUBCOMMANDS: [(Grammar, Run); 14] = [
+static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (node_grammar(Mode::Run), |given, process| node(Mode::Run, given, process)),
     (node_grammar(Mode::Relay), |given, process| node(Mode::Relay, given, process)),
     (Publish::GRAMMAR, |given, _| clients::publish(Publish::new(&given.own))),
     (Subscribe::GRAMMAR, |given, _| clients::subscribe(Subscribe::new(&given.own))),
     (Invite::GRAMMAR, |given, _| clients::invite(Invite::new(&given.own))),
     (Page::GRAMMAR, |given, _| clients::page(Page::new(&given.own))),
+    #[cfg(feature = "pairing")]
+    (cli::Pair::GRAMMAR, |given, process| program::pairing::pair(cli::Pair::new(&given.own), process.trim)),
     (Ssh::GRAMMAR, |given, process| clients::ssh(Ssh::new(&given.own), process.ssh)),
     (Forward::GRAMMAR, |given, _| clients::forward(Forward::new(&given.own))),
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),

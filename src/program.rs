@@ -2,6 +2,8 @@
 
 pub(crate) mod clients;
 mod named;
+#[cfg(feature = "pairing")]
+pub(crate) mod pairing;
 
 use std::{
     io::{self, IsTerminal},
@@ -101,8 +103,14 @@ impl From<NoKey> for Fault {
 }
 
 /// `warren run` and `warren relay`. `trim` gives freed memory back to the system.
-pub(crate) fn check_and_run(mut args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
+pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
+    let config = configure(args)?;
+    if is_check { Ok(()) } else { node(config, trim, None) }
+}
+
+/// The configuration of a node that a user starts.
+fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let found = config::user_file().filter(|_| args.config.is_none() && args.mode == cli::Mode::Run);
     if found.is_some() {
         args.config.clone_from(&found);
@@ -115,7 +123,7 @@ pub(crate) fn check_and_run(mut args: NodeOptions, trim: Option<fn()>) -> Result
         logs::set(config.log);
         log::warn!("options are read from '{file}'");
     }
-    if is_check { Ok(()) } else { node(config, trim) }
+    Ok(config)
 }
 
 /// `warren id`.
@@ -168,7 +176,10 @@ pub(crate) fn show_completions(args: cli::current::Completions) -> Result<(), Fa
     print(args.script()?).map_err(Fault::Stdio)
 }
 
-fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Fault> {
+/// What a running node does before its terminal begins. If the result is `false`, it ends instead.
+type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
+
+fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
     let host = Host::open(&mut config, limits::KEY_LOCK)?;
@@ -178,11 +189,16 @@ fn node(mut config: Config, trim: Option<fn()>) -> Result<(), Fault> {
     if let Some(path) = &config.identity_out {
         identity::save(&host.key, path)?;
     }
-    run_node(config, &host, trim)
+    run_node(config, &host, trim, prelude)
 }
 
 /// Runs a node with its faces and servers until it ends.
-fn run_node(mut config: Config, host: &Host, trim: Option<fn()>) -> Result<(), Fault> {
+fn run_node(
+    mut config: Config,
+    host: &Host,
+    trim: Option<fn()>,
+    prelude: Option<Prelude>,
+) -> Result<(), Fault> {
     let executor = &host.executor;
     // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
     let hup = (config.source.has_file() || io::stdin().is_terminal()).then_some(Signal::Hup);
@@ -228,6 +244,12 @@ fn run_node(mut config: Config, host: &Host, trim: Option<fn()>) -> Result<(), F
     // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.
     let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
     let face = async {
+        if features::PAIRING.is_built
+            && let Some(prelude) = prelude
+            && !prelude(handle.clone()).await
+        {
+            return Ok(());
+        }
         match config.json {
             true => json_lines::run(&handle, events, input, output, Carrier::Stdio).await,
             false => repl::serve(handle, events, input, output, history, is_calm).await,

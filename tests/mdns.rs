@@ -180,6 +180,28 @@ fn nodes_meet_where_netlink_is_forbidden() -> Result {
     })
 }
 
+/// Nodes without a common room close their connection after a while, and do not dial each other again soon.
+#[test]
+#[cfg(feature = "pairing")]
+#[ignore = "needs root and iproute2"]
+fn nodes_pair_that_are_not_connected() -> Result {
+    on_a_switch(|network, [one, two]| {
+        network.connect(one, 1)?;
+        network.connect(two, 2)?;
+        let (mut ada, mut bob) = (network.start(one, "ada")?, network.start(two, "bob")?);
+        bob.connects(&ada.peer)?;
+        bob.process.line(r#"{"cmd":"leave","room":"x"}"#)?;
+        ada.process.line(r#"{"cmd":"pair"}"#)?;
+        let made = ada.process.wait("a code", PATIENCE, |event| event.str("cmd") == "pair")?;
+        bob.process.line(&format!(r#"{{"cmd":"disconnect","peerId":"{}"}}"#, ada.peer))?;
+        bob.process.wait_for("peer_disconnected")?;
+        bob.process.line(&format!(r#"{{"cmd":"pair","code":"{}"}}"#, made.str("code")))?;
+        assert_eq!(bob.process.wait_for("paired")?.str("peerId"), ada.peer);
+        assert_eq!(ada.process.wait_for("paired")?.str("peerId"), bob.peer);
+        Ok(())
+    })
+}
+
 /// Both are connected soon.
 fn meet(what: &str, from: Instant, ada: &mut Node, bob: &mut Node) -> Result {
     let times = [bob.connects(&ada.peer)?, ada.connects(&bob.peer)?];

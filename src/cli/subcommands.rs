@@ -195,10 +195,10 @@ arguments! {
 
 #[cfg(feature = "pairing")]
 arguments! {
-    /// Pair with another machine, so that each knows the other by a name from then on. Without a code, this prints one and
-    /// waits; the other machine gives it to its 'warren pair'. If no node runs on this machine, this command runs one, and
+    /// Pair with another machine by a short code. Each knows the other by a name from then on. Without a code, this prints one
+    /// and waits; the other machine gives it to its 'warren pair'. If no node runs on this machine, this command runs one, and
     /// stays on as the node if it grants anything.
-    struct Pair = subcommand("pair");
+    struct Pair = subcommand("pair").with_help_word();
 
     /// what to call the other machine (default: its nickname or host name)
     name: Option<String> = value("name");
@@ -214,6 +214,12 @@ arguments! {
 
     /// address of a peer to connect to, such as a relay that both use; may be repeated
     bootstrap: Vec<String> = value("multiaddr");
+
+    /// find the other machine through BitTorrent's mainline DHT, now and later, without being asked
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// if this command runs a node, enter that DHT by this node instead of the built-in ones; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
 
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");

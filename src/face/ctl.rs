@@ -13,11 +13,15 @@ mod mail;
 mod mainline;
 mod orders;
 mod page;
+#[cfg(feature = "pairing")]
+mod pairing;
 mod pubsub;
 mod requests;
 mod subscriber;
 mod transfers;
 
+#[cfg(feature = "pairing")]
+pub(crate) use self::pairing::{pair_own_node, pair_running_node};
 pub(crate) use self::{
     forward::{forward_port, ssh_arguments},
     orders::run as run_command,

@@ -10,6 +10,9 @@ pub(super) const TO_INVITE: &str = "Other homes can find this node in BitTorrent
 /// Why a user who joins is asked.
 pub(super) const TO_JOIN: &str = "From another network, the inviting node is found in BitTorrent's DHT.";
 
+/// Why a user who pairs is asked.
+pub(super) const TO_PAIR: &str = "From another network, the other end is found in BitTorrent's DHT.";
+
 /// What a yes reveals. The node's page has the same sentence.
 pub(super) const QUESTION: &str =
     "Strangers in that DHT see this machine's IP address, and which addresses look

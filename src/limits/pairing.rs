@@ -13,9 +13,6 @@ pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
 /// How long the end that was given a code looks for the other one: guessing the port of a NAT takes up to a minute.
 pub(crate) const PAIRING_SEARCH: Duration = Duration::from_secs(60);
 
-/// The time after which `warren pair` says what it waits for.
-pub(crate) const PAIRING_SILENCE: Duration = Duration::from_secs(2);
-
 /// How long an exchange with one peer may take, with the dial: four round trips.
 pub(crate) const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
 

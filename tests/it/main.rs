@@ -47,6 +47,8 @@ mod names;
 mod net;
 mod output;
 #[cfg(feature = "default")]
+mod pairing;
+#[cfg(feature = "default")]
 mod pasting;
 #[cfg(feature = "private")]
 mod private;

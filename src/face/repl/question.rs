@@ -9,7 +9,7 @@ use crate::{
     api::current::{Answer, Command, Handle},
     face::{
         commands::Order,
-        mainline::{QUESTION, TO_INVITE, TO_JOIN, answer},
+        mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
     },
     features,
 };
@@ -35,10 +35,17 @@ impl Question {
 
     /// What to say at the start, or after an order that has succeeded.
     pub(super) async fn raise(&mut self, after: Option<Order>, node: &Handle) -> Option<Shown> {
+        #[cfg_attr(not(feature = "pairing"), expect(unused_mut))]
+        let mut is_pairing = false;
         let is_invite = match after.as_ref().map(|order| &order.command) {
             _ if !(features::MAINLINE.is_built && features::EDITOR.is_built && self.has_user) => return None,
             Some(Command::Invite { .. }) => true,
             Some(Command::Accept(invitation)) if invitation.has_mark() => false,
+            #[cfg(feature = "pairing")]
+            Some(Command::Pair(Some(_))) => {
+                is_pairing = true;
+                false
+            }
             None => false,
             Some(_) => return None,
         };
@@ -47,7 +54,11 @@ impl Question {
         else {
             return None;
         };
-        let why = if is_invite { is_local.then_some(TO_INVITE) } else { is_wanted.then_some(TO_JOIN) }?;
+        let why = match (is_invite, is_pairing) {
+            (true, _) => is_local.then_some(TO_INVITE)?,
+            (_, true) => TO_PAIR,
+            _ => is_wanted.then_some(TO_JOIN)?,
+        };
         if choice.is_some() {
             // The node itself warns those that join.
             return is_invite.then(|| Shown::Text("* /mainline on, or --relay, lets other homes in".into()));
