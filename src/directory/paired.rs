@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use async_channel::Sender;
-use libp2p::PeerId;
+use libp2p::{Multiaddr, PeerId};
 
 use super::Right;
 use crate::{
@@ -13,12 +13,13 @@ use crate::{
         Grantee, Kept,
         contacts::{self, Contact, ContactList},
     },
-    connections::address_book::Book,
+    connections::address_book::{Book, Source},
     limits,
     model::{
         Nick,
         relation::{Relation, With},
     },
+    net::scope,
     store::StateFile,
 };
 
@@ -150,6 +151,22 @@ impl Paired {
         &self.file
     }
 
+    /// Gives the book the last known addresses in place of those that it has saved itself. Both together could fill a
+    /// peer's record, and no report would displace them.
+    pub(crate) fn fill(&self, book: &mut Book, now: Instant) {
+        for Contact { peer, addrs, .. } in
+            self.list.contacts.iter().filter(|contact| !contact.addrs.is_empty())
+        {
+            let is_other =
+                |addr: &Multiaddr| !addrs.iter().any(|own| own.as_ref().starts_with(addr.as_ref()));
+            book.learn(*peer, addrs.clone(), Source::Saved, now);
+            let all: Vec<Multiaddr> = book.addresses(*peer).map(|(addr, _)| addr.clone()).collect();
+            for addr in all.iter().filter(|addr| is_other(addr)) {
+                book.forget_source(*peer, Some(addr), Source::Saved);
+            }
+        }
+    }
+
     /// Keeps the best addresses that the book has of a peer, if that is a contact. The book forgets peers, and contacts
     /// have to be found next month.
     pub(crate) fn note_addresses(&mut self, peer: PeerId, book: &Book, now: Instant) {
@@ -158,6 +175,10 @@ impl Paired {
         };
         let mut addrs = book.dialable(peer);
         addrs.retain(|addr| !addr.to_string().contains(char::is_whitespace));
+        // The book has relays last, but they stay when the peer's ports change.
+        if let Some(at @ 1..) = addrs.iter().position(scope::is_circuit) {
+            addrs.swap(at, at.min(limits::CONTACT_ADDRESSES - 1));
+        }
         addrs.truncate(limits::CONTACT_ADDRESSES);
         if addrs.iter().any(|addr| !contact.addrs.contains(addr)) {
             contact.addrs = addrs;
@@ -251,6 +272,26 @@ mod tests {
         assert!(!paired.names(&Grantee::Peer(pi)) && paired.relations().next().is_none());
         let due = paired.next_timeout().expect("a time");
         assert_eq!([now, due, due].map(|time| paired.poll(time)), [None, Some(pi), None]);
+    }
+
+    #[test]
+    fn a_contact_keeps_its_relay_and_leaves_room_for_new_addresses() {
+        let (mut paired, pi, now) = (Paired::open(None), PeerId::random(), Instant::now());
+        let at = |ports: std::ops::Range<u16>| {
+            ports.map(|port| format!("/ip4/11.0.0.1/tcp/{port}").parse::<Multiaddr>().expect("an address"))
+        };
+        let circuit = format!("/ip4/11.0.0.2/tcp/1/p2p/{}/p2p-circuit", PeerId::random());
+        let mut book = Book::new(PeerId::random());
+        book.learn(pi, at(1..7).chain(circuit.parse()), Source::Identify, now);
+        assert_eq!(paired.add(nick("pi"), pi, [1; 32]), Ok(()));
+        paired.note_addresses(pi, &book, now);
+        let mut book = Book::new(PeerId::random());
+        book.learn(pi, at(11..15), Source::Saved, now);
+        paired.fill(&mut book, now);
+        book.learn(pi, at(21..22), Source::Mdns, now);
+        let addrs = book.dialable(pi);
+        assert_eq!(addrs.len(), limits::CONTACT_ADDRESSES + 1);
+        assert!(addrs.iter().any(scope::is_circuit), "{addrs:?}");
     }
 
     #[test]

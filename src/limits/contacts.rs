@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use super::{ADDRESS_BYTES, GRANTS};
+use super::{ADDRESS_BYTES, GRANTS, SAVED_ADDRESSES};
 
 /// Contacts of a node, and as many names that contacts once had. Unit: names.
 pub(crate) const CONTACTS: usize = 64;
 
-/// The last known addresses of one contact. Unit: addresses. QUIC and TCP, in its own network, outside, and at a relay.
-pub(crate) const CONTACT_ADDRESSES: usize = 6;
+/// The last known addresses of one contact. Unit: addresses. The address book has to have room for new ones beside them.
+pub(crate) const CONTACT_ADDRESSES: usize = SAVED_ADDRESSES;
 
 /// Bytes of the file with contacts and rights that are read.
-pub(crate) const CONTACTS_FILE_BYTES: u64 = 512 * 1024;
+pub(crate) const CONTACTS_FILE_BYTES: u64 = 256 * 1024;
 
 /// The least time between two writes of that file for new addresses alone. Unit: time. A contact must not wear out flash.
 pub(crate) const CONTACT_ADDRESSES_SAVE: Duration = Duration::from_secs(10 * 60);

@@ -9,7 +9,6 @@ use super::{Node, reply};
 use crate::{
     api::current::{Answer, ContactCommand, Holder, Refusal},
     config::{FileRule, Grantee, Service, contacts},
-    connections::address_book::Source,
     directory::Right,
     limits,
 };
@@ -17,9 +16,7 @@ use crate::{
 impl Node {
     /// The contacts of earlier runs may be where they were.
     pub(super) fn begin_contacts(&mut self) {
-        for contact in &self.paired.list().contacts {
-            self.connections.book.learn(contact.peer, contact.addrs.clone(), Source::Saved, Instant::now());
-        }
+        self.paired.fill(&mut self.connections.book, Instant::now());
         self.change_rights();
     }
 
