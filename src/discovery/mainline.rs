@@ -44,9 +44,8 @@ use crate::{
 pub(crate) enum Event {
     /// A verified value that is newer than those seen or put before. The lookup of a put finds such values, too.
     Value(Slot, Vec<u8>),
-    /// A get or put has ended. `nodes` have answered, or stored the value; 0 is a failure. Several gets of a slot that
-    /// overlap have one such event, and so have several puts.
-    Done { slot: Slot, is_put: bool, nodes: u8 },
+    /// The gets and puts of one slot have ended. `nodes` have answered, or stored the value; 0 is a failure.
+    Done { nodes: u8 },
     /// [`Mainline::seen`] has changed.
     Seen,
 }

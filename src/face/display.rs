@@ -410,7 +410,7 @@ mod tests {
         ];
         parts.iter().for_each(|part| assert!(text.contains(part.as_str()), "{part} in {text}"));
         let dht = "mainline    on, 31 nodes answer; they see this node at 192.0.2.7:4001\n";
-        assert_eq!(text.contains(dht), crate::features::MAINLINE.is_built, "{text}");
+        assert_eq!(text.contains(dht), features::MAINLINE.is_built, "{text}");
         assert_eq!(formatted("peers", Answer::Peers(vec![])), "nobody is connected");
         assert_eq!(formatted("rooms", Answer::Rooms(vec![])), "in no room");
         let mut info = NatInfo::default();

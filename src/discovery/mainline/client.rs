@@ -56,7 +56,7 @@ impl Client {
     pub(super) fn get(&mut self, slot: &Slot, now: Instant) {
         match self.search(slot, now) {
             Some(search) => search.get(now),
-            None => self.events.push_back(Event::Done { slot: slot.clone(), is_put: false, nodes: 0 }),
+            None => self.events.push_back(Event::Done { nodes: 0 }),
         }
     }
 
@@ -64,7 +64,7 @@ impl Client {
         let slot = Slot::of(signer, salt);
         match self.search(&slot, now) {
             Some(search) => search.put(signer, value),
-            None => self.events.push_back(Event::Done { slot, is_put: true, nodes: 0 }),
+            None => self.events.push_back(Event::Done { nodes: 0 }),
         }
     }
 

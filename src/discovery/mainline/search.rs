@@ -34,8 +34,6 @@ pub(super) struct Search {
     seq: Option<i64>,
     /// The greatest verified `seq` since the latest lookup began.
     found: Option<i64>,
-    /// Whether a get waits for its [`Event::Done`].
-    is_get: bool,
     put: Option<Box<Put>>,
     /// Lookups for this get or put.
     tries: u8,
@@ -108,7 +106,6 @@ impl Search {
             looked_up: None,
             seq: None,
             found: None,
-            is_get: false,
             put: None,
             tries: 0,
             wider: None,
@@ -120,7 +117,6 @@ impl Search {
     }
 
     pub(super) fn get(&mut self, now: Instant) {
-        self.is_get = true;
         if self.stage != Stage::Idle {
             return;
         }
@@ -350,13 +346,15 @@ impl Search {
         }
     }
 
-    pub(super) fn end(&mut self, nodes: u8, events: &mut VecDeque<Event>) {
-        for (is_put, was_asked) in [(false, self.is_get), (true, self.put.is_some())] {
-            if was_asked {
-                events.push_back(Event::Done { slot: self.slot.clone(), is_put, nodes });
-            }
+    fn end(&mut self, nodes: u8, events: &mut VecDeque<Event>) {
+        if self.put.is_some() {
+            log::debug!(
+                "{nodes} nodes of the mainline DHT have stored a value, after {} lookups",
+                self.tries
+            );
         }
-        (self.stage, self.is_get, self.put, self.tries) = (Stage::Idle, false, None, 0);
+        events.push_back(Event::Done { nodes });
+        (self.stage, self.put, self.tries) = (Stage::Idle, None, 0);
     }
 
     /// Begins a stage. It asks the closest holders of each IP family that `is_due` picks by their rank and number.

@@ -50,7 +50,7 @@ impl Dht {
         for event in self.homes[home].events.drain(..) {
             match event {
                 Event::Value(_, value) => values.push(value[0]),
-                Event::Done { nodes, .. } => count = Some(nodes),
+                Event::Done { nodes } => count = Some(nodes),
                 Event::Seen => {}
             }
         }
@@ -129,7 +129,7 @@ fn many_puts_at_once_keep_the_rate_of_each_node() {
         dht.homes[0].client.put(&signer(), &[salt], &value(salt), dht.now);
     }
     dht.run(15 * SECOND, |dht| dht.done(0) == 16);
-    let stored = dht.homes[0].events.iter().filter(|event| matches!(event, Event::Done { nodes: 6.., .. }));
+    let stored = dht.homes[0].events.iter().filter(|event| matches!(event, Event::Done { nodes: 6.. }));
     assert_eq!(stored.count(), 16);
     let sent = &dht.homes[0].sent;
     for (from, node, _) in sent {

@@ -78,7 +78,7 @@ impl Dht {
                 7 => Kind::Refusing,
                 _ => Kind::Full,
             };
-            let id = if n % 3 == 0 { id } else { node_id::bound_to(addr.ip(), id) };
+            let id = if n.is_multiple_of(3) { id } else { node_id::bound_to(addr.ip(), id) };
             Node { id, addr, kind, items: HashMap::new(), table: Vec::new() }
         };
         let mut nodes: Vec<Node> = (0..count).map(node).collect();

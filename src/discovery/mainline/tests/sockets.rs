@@ -35,7 +35,7 @@ fn a_value_goes_through_the_socket_of_quic_and_back() {
     let mut mainline = Mainline::new(built.side.as_ref(), &[host], None);
     let client = async {
         mainline.put(&signer(), &[1], value(9), Instant::now());
-        assert_eq!(mainline.next().await, Event::Done { slot: slot(1), is_put: true, nodes: 1 });
+        assert_eq!(mainline.next().await, Event::Done { nodes: 1 });
         mainline.stop();
         mainline.get(&slot(1), Instant::now());
         assert_eq!(mainline.next().await, Event::Value(slot(1), value(9)));
