@@ -16,7 +16,7 @@ pub fn answers(input: &[u8]) {
     if let Some(answer) = Answer::parse(input) {
         assert!(answer.nodes.len() <= 2 * limits::MAINLINE_CLOSEST);
     }
-    let signer = Keypair::ed25519_from_bytes([7; 32]).expect("32 bytes");
+    let Ok(signer) = Keypair::ed25519_from_bytes([7; 32]) else { unreachable!("any 32 bytes are a key") };
     let (mut client, mut now) = (Client::new([0; 20]), Instant::now());
     client.add_hosts(&[SocketAddr::from(([192, 0, 2, 1], 6881))]);
     let mut queries = Vec::new();
