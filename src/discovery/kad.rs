@@ -494,6 +494,12 @@ impl NetworkBehaviour for Behaviour {
                 }
             }
             FromSwarm::ConnectionClosed(ref closed) => drop(self.paces.remove(&closed.connection_id)),
+            // The peer has moved, and a dial at its old address has ended after one at its new address.
+            FromSwarm::DialFailure(DialFailure { peer_id: Some(peer), .. })
+                if self.connections.get(&peer).is_some() =>
+            {
+                return;
+            }
             FromSwarm::DialFailure(ref failure) => self.on_dial_failure(failure),
             _ => {}
         }

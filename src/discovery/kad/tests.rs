@@ -253,6 +253,27 @@ fn an_unreachable_peer_leaves_the_table() {
 }
 
 #[test]
+fn a_connected_peer_stays_in_the_table_when_dials_at_its_old_address_fail() {
+    in_time(async |executor| {
+        let server = start(executor, true, None).await;
+        let mut swarm = swarm(executor, false);
+        swarm.dial(server.addr.clone()).expect("dials");
+        let connection_id = loop {
+            if let SwarmEvent::ConnectionEstablished { connection_id, .. } = swarm.select_next_some().await {
+                break connection_id;
+            }
+        };
+        let kad = &mut swarm.behaviour_mut().kad;
+        kad.identified((server.peer, connection_id), &[PRIVATE], &[], Some(&server.addr));
+        for _ in 0..limits::DHT_FAILURES {
+            let (peer_id, error) = (Some(server.peer), &DialError::NoAddresses);
+            kad.on_swarm_event(FromSwarm::DialFailure(DialFailure { peer_id, error, connection_id }));
+        }
+        assert_eq!(kad.routes(), 1);
+    });
+}
+
+#[test]
 fn one_circuit_is_announced_for_each_relay_and_family() {
     let (me, relays) = (PeerId::random(), [PeerId::random(), PeerId::random()]);
     let mut kad = Behaviour::new(me, DhtNetwork::Private);
