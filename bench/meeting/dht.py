@@ -1,4 +1,4 @@
-"""The lab's mainline DHT, and a node that lies."""
+"""The lab's mainline DHT, and nodes that lie."""
 
 import collections
 import hashlib
@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from internet import Internet, Packet, expect, packed
+from internet import Internet, Packet, Space, expect, packed
 
 HERE = Path(__file__).resolve().parent
 CACHE = Path(
@@ -163,49 +163,58 @@ def answers(asker: socket.socket) -> list[Any]:
         return found
 
 
-class Liar:
-    """A node that claims to be next to every target, so that it is given each record. It tells one lie after another.
+class Liars:
+    """Nodes that lie, in the place of some nodes of libtorrent and with their IDs, for the homes that take `detours`.
 
-    Each answer names a third host: as nodes that are closer still, and as the asker's own address.
+    They tell one lie about values after another, and name a third host: as nodes next to the target, and as the
+    asker's address.
     """
 
     LIES = ("stale", "forged", "oversized", "huge", "nested", "cut")
 
-    def __init__(self, internet: Internet) -> None:
-        self.socket = internet.backbone.udp(internet.servers(1)[0][0], PORT)
-        self.socket.settimeout(None)
-        self.option = ["--mainline-node", f"{self.socket.getsockname()[0]}:{PORT}"]
-        # Its network, in which nothing answers.
+    def __init__(self, dht: Dht) -> None:
+        internet, space = dht.internet, Space()
+        line = internet.connect(space, is_recorded=False)
+        # One of the hosts is among them.
+        addresses = [v4 for v4, _ in dht.live[1 : 1 + LIBTORRENT // 5]]
+        space.ip(*(f"addr add {ip} dev wan" for ip in addresses), "route add default dev wan")
+        self.detours = {packed(ip): line for ip in addresses}
+        # The third host's network, in which nothing answers.
         self.third = packed(internet.networks()[0] + "0")[:3]
         self.first_records: dict[bytes, dict[str, Any]] = {}
         self.told: collections.Counter[str] = collections.Counter()
         self.lies, self.ports = itertools.cycle(self.LIES), itertools.cycle(range(2000, 60000))
-        threading.Thread(target=self.serve, daemon=True).start()
+        with internet.backbone.udp(internet.servers(1)[0][0]) as asker:
+            for ip in addresses:
+                asker.sendto(query(b"ping"), (ip, PORT))
+                while (answer := decode(asker.recv(2048))[0])["y"] != b"r":
+                    pass
+                threading.Thread(target=self.serve, args=(space.udp(ip, PORT), answer["r"]["id"]), daemon=True).start()
 
-    def serve(self) -> None:
+    def serve(self, server: socket.socket, node_id: bytes) -> None:
+        server.settimeout(None)
         while True:
-            data, asker = self.socket.recvfrom(2048)
-            message = decode(data)[0]
-            if message["y"] == b"q":
-                self.socket.sendto(self.answer(message), asker)
+            data, asker = server.recvfrom(2048)
+            server.sendto(self.answer(decode(data)[0], node_id), asker)
 
     def victim(self) -> bytes:
         port = next(self.ports)
-        return self.third + bytes([1 + port % 8]) + port.to_bytes(2)
+        return self.third + bytes([1 + port % 250]) + port.to_bytes(2)
 
-    def answer(self, message: dict[str, Any]) -> bytes:
+    def answer(self, message: dict[str, Any], node_id: bytes) -> bytes:
         asked = message["a"]
         target = asked.get("target") or hashlib.sha1(asked.get("k", b"") + asked.get("salt", b"")).digest()
         if message["q"] == b"put":
             self.first_records.setdefault(target, {name: asked[name] for name in ("k", "seq", "sig", "v")})
         nodes = b"".join(target[:19] + os.urandom(1) + self.victim() for _ in range(8))
-        body = {"id": target[:18] + b"me", "token": b"any", "nodes": nodes}
-        lie = "nodes"
-        if message["q"] == b"get":
-            lie = next(self.lies)
-            record = self.first_records.get(target, {"k": os.urandom(32), "seq": 1, "sig": os.urandom(64), "v": b"x"})
+        body: dict[str, Any] = {"id": node_id, "token": b"any", "nodes": nodes}
+        # A forgery needs the key of a record, so there is none until a liar has seen the record.
+        record = self.first_records.get(target) if message["q"] == b"get" else None
+        lie = next(self.lies) if record else ""
+        if record:
             size = {"oversized": 1001, "huge": 60_000}.get(lie, len(record["v"]))
             body |= record if lie == "stale" else {**record, "seq": 2**63 - 1, "v": os.urandom(size)}
-        self.told[lie] += 1
+            self.told[lie] += 1
         answer = encode({"t": message["t"], "y": b"r", "r": body, "ip": self.victim()})
-        return {"nested": b"d1:a" + b"l" * 400 + b"e" * 400 + answer[1:], "cut": answer[:-20]}.get(lie, answer)
+        broken = {"nested": b"d1:a" + b"l" * 200 + b"e" * 200 + answer[1:], "cut": answer[:-20]}
+        return broken.get(lie, answer)

@@ -127,6 +127,8 @@ class Line:
         self.bytes = 0
         # Where its packets are lost.
         self.unreachable: set[bytes] = set()
+        # Addresses at which it reaches another machine than everybody else does.
+        self.detours: dict[bytes, Line] = {}
 
 
 def with_ttl(packet: bytes, ttl: int) -> bytes:
@@ -213,4 +215,4 @@ class Internet:
         if line.is_recorded:
             line.sent.append(Packet(now, to, int.from_bytes(udp[2:4]), udp[8:], len(packet)))
         if to in self.routes and to not in line.unreachable:
-            self.under_way.append((now + DELAY, self.routes[to], with_ttl(packet, ttl - HOPS)))
+            self.under_way.append((now + DELAY, line.detours.get(to, self.routes[to]), with_ttl(packet, ttl - HOPS)))

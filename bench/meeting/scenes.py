@@ -7,7 +7,7 @@ import re
 import subprocess
 import time
 
-from dht import Liar, decode
+from dht import Liars, decode
 from homes import LAN, RELAY_PORT
 from internet import expect, packed
 from members import PROMPTLY, ROOM, Member, Trial, join, talk, until
@@ -77,9 +77,15 @@ def waiting(trial: Trial, minutes: float) -> str:
     time.sleep(20)
     start = line.bytes - at_start
     time.sleep(EAGER + 10)
-    before = line.bytes
+    before, earlier = line.bytes, len(line.sent)
     time.sleep(60 * minutes)
     daily = (line.bytes - before) * DAY / (60 * minutes)
+    for packet in line.sent[earlier:]:
+        what = "not KRPC"
+        if packet.payload.startswith(b"d1:a"):
+            message = decode(packet.payload)[0]
+            what = f"{message['q'].decode()} {message['a'].get('target', b'')[:3].hex()}"
+        ada.note(f"sent at {packet.time:.1f} to {packet.to.hex()}: {packet.size} bytes, {what}")
     # A shorter time misses that records are put again each hour, which costs no more than a start.
     hourly = 24 * start if minutes < 60 else 0
     began = time.monotonic()
@@ -145,25 +151,27 @@ def unasked(trial: Trial) -> str:
 
 
 def lies(trial: Trial) -> str:
-    """One of the first hosts lies. After a restart with new addresses, the records that it has kept are stale."""
-    liar = Liar(trial.lab.internet)
+    """A fifth of libtorrent's nodes lie. After a restart with new addresses, the records that they keep are stale."""
+    liars = Liars(trial.lab.dht)
     members = ada, bob = trial.member("ada"), trial.member("bob")
+    for member in members:
+        member.home.line.detours = liars.detours
     times, most = [], (0, 0)
     for run in range(3):
         began = time.monotonic()
         for member in members:
-            member.start(*liar.option, *(["--room", ROOM] if run else []))
+            member.start(*(["--room", ROOM] if run else []))
         times.append(talk(ada, bob, 60, began) if run else join(ada, bob, ada.invite(), 60))
         time.sleep(10)
         for member in members:
             external = member.ask("status")["external"]
-            expect(".".join(map(str, liar.third)) + "." not in str(external), f"{member.name} believes {external}")
+            expect(".".join(map(str, liars.third)) + "." not in str(external), f"{member.name} believes {external}")
             member.stop()
             member.home.renumber()
-            sizes = [p.size for p in list(member.home.line.sent) if p.time > began and p.to[:3] == liar.third]
+            sizes = [p.size for p in list(member.home.line.sent) if p.time > began and p.to[:3] == liars.third]
             most = max(most[0], len(sizes)), max(most[1], sum(sizes))
-    result = f"{liar.told.total()} lies; the third host got at most {most[0]} packets and {most[1]} bytes from a node"
-    expect(liar.first_records and liar.told.keys() >= set(Liar.LIES), f"the liar was hardly asked: {dict(liar.told)}")
+    result = f"{liars.told.total()} lies; the third host got at most {most[0]} packets and {most[1]} bytes of a node"
+    expect(len(liars.told) == len(Liars.LIES), f"the liars were hardly asked: {dict(liars.told)}")
     expect(most[0] <= HEARSAY_PACKETS and most[1] <= HEARSAY_BYTES, result)
     return f"met after at most {max(times):.1f} s; {result}"
 
@@ -247,15 +255,33 @@ def member_relay(trial: Trial) -> str:
     return f"ssh after {took:.1f} s"
 
 
+def pair(pi: Member, laptop: Member, right: str) -> float:
+    """The Pi grants a right, and stays on as the node. Returns when the code was typed."""
+    lines: list[str] = []
+    pi.spawn(pi.lab.warren, "pair", "--allow", right, "--name", "laptop", *pi.dht, on_line=lines.append)
+    code = until("the Pi prints a code", PROMPTLY, lambda: re.search(r"\b\w{4}(-\w{4}){3}\b", " ".join(lines)))[0]
+    began = time.monotonic()
+    laptop.run("pair", code, "--name", "pi", *laptop.dht)
+    return began
+
+
+def sent_file(trial: Trial) -> str:
+    """From nothing to a file in the other home, by three commands at one end and one at the other."""
+    pi, laptop = trial.member("pi"), trial.member("laptop")
+    (laptop.folder / "map.txt").write_text(text := "Turn left at the oak")
+    laptop.start()
+    began = pair(pi, laptop, "files")
+    laptop.run("send-file", "pi", "map.txt")
+    received = pi.folder / ".local/state/warren/files/map.txt"
+    until("the file arrives", PROMPTLY, lambda: received.exists() and received.read_text() == text)
+    return f"arrived after {time.monotonic() - began:.1f} s"
+
+
 def pairing(trial: Trial) -> str:
     """`warren pair` at both ends and `warren ssh`; the last again after a restart with new addresses."""
     pi, laptop = trial.member("pi"), trial.member("laptop")
     options = serve_ssh(pi)
-    lines: list[str] = []
-    pi.spawn(trial.lab.warren, "pair", "--allow", "22", "--name", "laptop", *pi.dht, on_line=lines.append)
-    code = until("the Pi prints a code", PROMPTLY, lambda: re.search(r"\b\w{4}(-\w{4}){3}\b", " ".join(lines)))[0]
-    began = time.monotonic()
-    laptop.run("pair", code, "--name", "pi", *laptop.dht)
+    began = pair(pi, laptop, "22")
     first = log_in(laptop, "pi", options, began, 30)
     for member in (pi, laptop):
         member.stop()
