@@ -57,7 +57,8 @@ fn host(value: &str) -> Result<ServerName, ConfigError> {
     }
 }
 
-#[cfg(all(test, feature = "mainline"))]
+#[cfg(feature = "mainline")]
+#[cfg(test)]
 mod tests {
     use super::*;
 
