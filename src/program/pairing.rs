@@ -63,7 +63,12 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
             stays
         })
     };
-    node(config, trim, Some(Box::new(prelude)))?;
+    node(config, trim, Some(Box::new(prelude))).map_err(|failure| match failure {
+        Fault::InUse(path) => fault(CtlError::Failed(format!(
+            "another warren uses '{path}'; name its socket with --control, or type /pair there"
+        ))),
+        failure => failure,
+    })?;
     match result.take() {
         None | Some(Err(CtlError::Gone)) => {
             Err(CtlError::Failed("interrupted, so the pairing has ended".into()))

@@ -57,11 +57,11 @@ fn contacts(node: &mut Node) -> Vec<String> {
 fn two_homes_pair_through_a_relay_and_the_one_that_grants_stays_on() {
     let (relay, server) = (relay(), TcpListener::bind("127.0.0.1:0").expect("binds"));
     let port = server.local_addr().expect("bound").port().to_string();
-    let [pi, laptop] = [(); 2].map(|()| home(&format!("bootstrap {}", relay.addr)));
+    let (pi, laptop) = (home(&format!("bootstrap {}", relay.addr)), home(""));
     let mut host = Program::start("pi", &pi, &["pair", "--allow", &port, "--name", "laptop"]);
     let code = host.next_line().expect("a code");
     let typed = code.to_lowercase().replace('0', "o").replace('1', "l");
-    let guest = finish(&laptop, &["pair", &typed, "--name", "pi"]);
+    let guest = finish(&laptop, &["pair", &typed, "--name", "pi", "--bootstrap", &relay.addr]);
     assert_eq!(guest.code, Some(0), "{guest:?}");
     assert!(guest.stdout.contains(&format!("what pi has granted you: port {port}")), "{guest:?}");
     host.line_with("stays on as the node");
@@ -129,6 +129,14 @@ fn a_command_refuses_a_mistyped_code_and_says_what_it_waits_for() {
     waiting.signal(Signal::INT);
     assert_eq!(waiting.ends_within(PATIENCE), Some(1));
     waiting.until_logged("interrupted");
+}
+
+#[test]
+fn a_node_without_a_control_socket_is_not_passed_over() {
+    let dir = Arc::new(home("control off"));
+    let _node = Node::start_in(dir.clone(), "ada", &["run"]);
+    let ended = finish(&dir, &["pair"]);
+    assert!(ended.code == Some(1) && ended.stderr.contains("type /pair there"), "{ended:?}");
 }
 
 #[test]

@@ -75,12 +75,15 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     }
     let has_chat = outcome.has("room") && super::is_terminal();
     let stays = is_own && (has_chat || !args.allow.is_empty() || args.room.is_some());
-    // The terminal of the node that stays shows the outcome.
-    match stays {
-        true => print("this command stays on as the node until Ctrl-C; next time, 'warren run' starts it")?,
-        false => message.split('\n').try_for_each(|line| print(&one_line(line)))?,
+    if !stays {
+        return message.split('\n').try_for_each(|line| print(&one_line(line))).map(|()| false);
     }
-    Ok(stays)
+    // The terminal of the node shows the outcome.
+    let mut note = String::from("this command stays on as the node until Ctrl-C; next time: warren run");
+    for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
+        values.iter().for_each(|value| note += &format!(" --{option} {value}"));
+    }
+    print(&note).map(|()| true)
 }
 
 /// Returns whether the DHT is on. The answer to the question is remembered, and so is `--mainline`, since later commands

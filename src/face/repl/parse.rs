@@ -22,8 +22,7 @@ const NO_WHOLE_INVITATION: &str = "this has a part of an invitation, and was not
     alone, from 'warren:' to its end, and press Enter; to pass it on, use /msg";
 
 #[cfg(feature = "pairing")]
-const HAS_CODE: &str =
-    "this looks like a pairing code, and was not sent. /pair CODE pairs, and /msg passes a code on";
+const HAS_CODE: &str = "not sent: this looks like a pairing code. /pair CODE pairs; /msg passes it on";
 
 /// What to do with lines that arrived together, if they have an invitation or a part of one. The text around it is dropped.
 /// `is_typed`: they come from a terminal.
