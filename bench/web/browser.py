@@ -201,11 +201,13 @@ class Terminal:
 class Node:
     """A running node, and where its page is."""
 
-    def __init__(self, warren, directory, name, *options, web="127.0.0.1:0"):
+    def __init__(self, warren, directory, name, *options, web="127.0.0.1:0", discovers=False):
         os.makedirs(directory, exist_ok=True)
         self.log = os.path.join(directory, f"{name}-{time.monotonic_ns()}.log")
-        words = [warren, "run", "--json", "-v", "--no-mdns", "--no-portmap", "--no-discovery", "--state-dir",
+        words = [warren, "run", "--json", "-v", "--no-mdns", "--no-portmap", "--state-dir",
                  os.path.join(directory, name), "--nick", name, "--web", web, "--control", "off"]
+        if not discovers:
+            words.append("--no-discovery")
         if "--listen" not in options:
             words += ["--listen", "/ip4/127.0.0.1/tcp/0"]
         with open(self.log, "wb") as log:
