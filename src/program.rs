@@ -44,7 +44,7 @@ use crate::{
     nat_report,
     node::{Node, StartFault},
     on_thread,
-    standard_streams::{print, waiting},
+    standard_streams::{print, print_error, waiting},
     state_dir::NoKey,
     task,
     timeout::timeout,
@@ -119,9 +119,10 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let is_chat = features::EDITOR.is_built && config.stdin && !config.json;
     config.is_interactive = is_chat && io::stdin().is_terminal() && io::stdout().is_terminal();
     if let Some(file) = found {
-        // Without -v the log has only warnings, and nobody may have this file in mind.
+        let note = format!("options are read from '{file}'");
         logs::set(config.log);
-        log::warn!("options are read from '{file}'");
+        // Without -v the log has only warnings, and nobody may have this file in mind.
+        if config.is_interactive { print_error(&note) } else { log::warn!("{note}") }
     }
     Ok(config)
 }

@@ -103,13 +103,19 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     let up = count("uptimeMs") as u64 / 1000;
     let peer = status.text("peerId");
     let mut lines = vec![format!("{} ({peer})", status.text("nick"))];
-    let mut row = |name: &str, value: String| lines.push(format!("{name:<12}{value}"));
+    let is_brief = features::EDITOR.is_built && view.is_terminal;
+    let mut row = |name: &str, value: String| {
+        // Rows that say nothing new, and addresses on loopback, would push the advice off the screen.
+        let is_idle = name == "not shown" && value == "none" || value == "0 reservations, 0 circuits";
+        if !(is_brief && (is_idle || name == "rooms" && status.has("privateRooms"))) {
+            lines.push(format!("{name:<12}{value}"));
+        }
+    };
     row("up", format!("{} d {:02}:{:02}:{:02}", up / 86_400, up / 3600 % 24, up / 60 % 60, up % 60));
     let is_loopback = |addr: &&str| addr.starts_with("/ip4/127.") || addr.starts_with("/ip6/::1/");
     for name in ["listening", "external", "browsers"] {
         let mut addrs = status.texts(name);
-        // They would push the advice off the screen.
-        if features::EDITOR.is_built && view.is_terminal && !addrs.iter().all(is_loopback) {
+        if is_brief && !addrs.iter().all(is_loopback) {
             addrs.retain(|addr| !is_loopback(addr));
         }
         for addr in addrs {
@@ -153,9 +159,7 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
     row("advice", status.text("advice").into());
     // Scripts expect it last.
-    if view.is_terminal
-        && let Some(advice) = lines.pop()
-    {
+    if is_brief && let Some(advice) = lines.pop() {
         lines.insert(0, advice);
     }
     lines

@@ -155,7 +155,7 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
                 return future::pending().await;
             }
         }
-        let parsed = match question.repeated.take() {
+        let parsed = match question.repeated.take_if(|_| features::MAINLINE.is_built) {
             Some(order) => ParsedLine::Order(order),
             None => {
                 let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };

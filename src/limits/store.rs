@@ -14,8 +14,8 @@ pub(crate) const DAMAGED_COPIES: u32 = 32;
 /// Bytes of the file with the names of rooms that are read: 900 of the longest names.
 pub(crate) const ROOM_NAMES_FILE_BYTES: u64 = 64 * 1024;
 
-/// Bytes of the file with the nickname and the rooms that are read: several times what the longest names take.
-pub(crate) const REMEMBERED_FILE_BYTES: u64 = 16 * 1024;
+/// Bytes of the file with the nickname and the rooms that are read: twice what the longest names take.
+pub(crate) const REMEMBERED_FILE_BYTES: u64 = 32 * 1024;
 
 /// Bytes of stack for a thread that does blocking work. A stack counts in full against a limit on data, which is 24 MiB for
 /// OpenWrt's service: eight transfers with the usual 2 MiB would take two thirds of that.

@@ -25,6 +25,7 @@ impl Node {
 
     /// A yes of an earlier run holds, unless the options rule the DHT out.
     pub(super) fn restore_mainline(&mut self) {
+        self.remembered.inviters().iter().for_each(|(room, peer)| self.meeting.on_invitation(room, *peer));
         if self.may_use_mainline() && self.remembered.mainline == Some(true) {
             log::info!("the mainline DHT is on, as was chosen earlier; 'warren ctl mainline off' ends that");
             self.meeting.set_on(true);
@@ -57,16 +58,17 @@ impl Node {
         }
         if !self.rooms.is_private(room) {
             self.meeting.on_invitation(room, inviter);
+            self.remembered.set_inviter(room, inviter);
         }
         if self.meeting.is_on() {
             return;
         }
         self.remembered.is_mainline_wanted = true;
         if !self.remembered.is_interactive || self.mainline_choice().is_some() {
-            self.rooms.report(
-                "from another network, the inviting node is found in BitTorrent's DHT, which is off here; \
-                 --mainline or /mainline on turns it on",
-            );
+            self.rooms.report(format!(
+                "from another network, the invitation to '{room}' needs BitTorrent's DHT, which is off here; \
+                 --mainline or /mainline on turns it on"
+            ));
         }
     }
 

@@ -38,7 +38,8 @@ impl Node {
             | Command::Mute(_)
             | Command::Unmute(_) => return self.change_stored(command, client, answer),
             Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
-            Command::Visit(room) => {
+            Command::Visit(room, inviter) => {
+                inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
                 self.api.event_bus.visit(client, &room);
                 self.in_rooms(|rooms, cx| rooms.visit_room(room, client, cx)).map(|()| Answer::Done)
             }

@@ -6,12 +6,15 @@
 //! mainline on
 //! nick Ada L.
 //! room family
-//! room lobby
+//! room den
+//! inviter den 16Uiu2HAm...
 //! ```
+
+use libp2p::PeerId;
 
 use crate::{
     config::current::Config,
-    features, limits,
+    features, files, limits,
     model::{Nick, Room},
     store::StateFile,
 };
@@ -28,6 +31,8 @@ pub(super) struct Remembered {
     nick: Option<Nick>,
     /// Until the user leaves them, also if a start names other rooms.
     rooms: Vec<Room>,
+    /// For some public ones of them, the peer whose invitation had a mark. Nothing else leads there through the DHT.
+    inviters: Vec<(Room, PeerId)>,
     /// Otherwise nickname and rooms are not used, and stay as they are.
     is_on: bool,
     /// A person types into this node's terminal.
@@ -43,6 +48,7 @@ impl Remembered {
             return this;
         }
         let path = config.kept.as_ref().map(|kept| kept.named("remembered"));
+        path.iter().for_each(|path| files::remove_leftovers(path));
         let (file, bytes) = StateFile::open(path.as_deref(), limits::REMEMBERED_FILE_BYTES);
         this.text = bytes.as_ref().map_or(HEADER.into(), |bytes| String::from_utf8_lossy(bytes).into());
         if !this.read() {
@@ -56,10 +62,17 @@ impl Remembered {
         let mut is_whole = self.text.starts_with(HEADER);
         for line in self.text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
             let understood = match line.split_once(' ').unwrap_or_default() {
-                ("mainline", word @ ("on" | "off")) => Some(self.mainline = Some(word == "on")),
+                ("mainline", word @ ("on" | "off")) => {
+                    self.mainline = Some(word == "on");
+                    Some(())
+                }
                 ("nick", word) => word.parse().ok().map(|nick| self.nick = Some(nick)),
                 ("room", word) if self.rooms.len() < limits::ROOMS => {
                     word.parse().ok().map(|room| self.rooms.push(room))
+                }
+                ("inviter", words) if words.len() <= limits::ROOM_NAME_BYTES + 1 + limits::PEER_ID_CHARS => {
+                    let (room, peer) = words.split_once(' ').unwrap_or_default();
+                    room.parse().ok().zip(peer.parse().ok()).map(|pair| self.inviters.push(pair))
                 }
                 _ => None,
             };
@@ -78,6 +91,18 @@ impl Remembered {
 
     pub(super) fn rooms(&self) -> Vec<Room> {
         if self.is_on() { self.rooms.clone() } else { Vec::new() }
+    }
+
+    pub(super) fn inviters(&self) -> Vec<(Room, PeerId)> {
+        if self.is_on() && features::MAINLINE.is_built { self.inviters.clone() } else { Vec::new() }
+    }
+
+    pub(super) fn set_inviter(&mut self, room: &Room, peer: PeerId) {
+        if self.is_on() && self.rooms.contains(room) {
+            self.inviters.retain(|(other, _)| other != room);
+            self.inviters.push((room.clone(), peer));
+            self.save();
+        }
     }
 
     pub(super) fn set_mainline(&mut self, is_on: bool) {
@@ -117,6 +142,8 @@ impl Remembered {
         self.mainline.iter().for_each(|is_on| line("mainline ", if *is_on { "on" } else { "off" }));
         self.nick.iter().for_each(|nick| line("nick ", nick.as_str()));
         self.rooms.iter().for_each(|room| line("room ", room.as_str()));
+        self.inviters.retain(|(room, _)| self.rooms.contains(room));
+        self.inviters.iter().for_each(|(room, peer)| line("inviter ", &format!("{room} {peer}")));
         if text != self.text {
             self.file.write(text.clone().into_bytes());
             self.text = text;
@@ -157,6 +184,20 @@ mod tests {
             let (after, is_whole) = read(&before.text);
             assert_eq!((after.rooms(), is_whole), (rooms(&wanted), true));
         }
+    }
+
+    #[test]
+    #[cfg(feature = "mainline")]
+    fn the_latest_inviter_is_kept_for_as_long_as_its_room() {
+        let (joined, peer) = (rooms(&["den", "attic"]), PeerId::random());
+        let mut before = Remembered { is_on: true, ..Remembered::default() };
+        for room in &joined {
+            before.on_joined(room, &joined);
+            before.set_inviter(room, PeerId::random());
+        }
+        before.set_inviter(&joined[0], peer);
+        before.on_left(&joined[1]);
+        assert_eq!(read(&before.text).0.inviters(), [(joined[0].clone(), peer)]);
     }
 
     #[test]

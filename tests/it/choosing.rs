@@ -53,7 +53,12 @@ fn a_program_that_joins_by_a_marked_invitation_is_told_the_option() {
     let mut by_command = node(&[]);
     by_command.done("join", &[("room", &line)]);
     assert!(by_command.event("error").text("message").contains("--mainline"));
-    for bob in [&mut by_option, &mut by_command] {
+    let dir = Dir::new();
+    let control = dir.path("control");
+    let mut by_visit = node(&["--control", &control]);
+    let visitor = finish(&dir, &["pub", "--control", &control, &line, "hello"]);
+    assert!(visitor.code == Some(0) && visitor.stderr.contains("--mainline"), "{visitor:?}");
+    for bob in [&mut by_visit, &mut by_option, &mut by_command] {
         let state = bob.done("mainline", &[]);
         assert!(state.text("state") == "off" && state.has("unasked") && state.has("wanted"));
         assert!(

@@ -97,7 +97,11 @@ pub(super) static TABLE: &[Row] = &[
         .says("left {room}")
         .chat("leave", "leave a room")
         .tells("you left {room}"),
-    command("visit", |f| Ok(Command::Visit(f.parsed("room")?))),
+    command("visit", |f| {
+        // To a program of 0.2, a field of that name is its own.
+        let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
+        Ok(Command::Visit(f.parsed("room")?, inviter))
+    }),
     SEND,
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))
         .takes(&[TEXT])

@@ -100,9 +100,10 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         // A program that wants JSON gets no question.
         && !mainline::offer(&mut client, TO_JOIN, if job.is_json { "" } else { "unasked" })?
     {
-        print_error(&format!(
-            "{TO_JOIN} That is off here: --mainline or 'warren ctl mainline on' turns it on"
-        ));
+        print_error(
+            "from another network, the invitation needs BitTorrent's DHT, which is off here; \
+             --mainline or 'warren ctl mainline on' turns it on",
+        );
     }
     Ok(())
 }

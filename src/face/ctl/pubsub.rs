@@ -36,7 +36,8 @@ pub(super) type Start<'a> = &'a dyn Fn(OwnNode) -> Result<UnixStream, String>;
 /// # Errors
 /// The first line that could not be sent; with `--keep-going`, that there were some. Or that sent lines did not arrive.
 pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
-    let Target { room, path, words, addrs } = target(args.room, args.words)?;
+    let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
+    let visit = visit(&room, &mut addrs);
     let subject = path.map(|path| path.parse()).transpose()?;
     if args.retain && subject.is_none() {
         return Err(CtlError::NoSubject("retain"));
@@ -46,7 +47,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(limits::PUBLISH_WAIT);
     let (mut client, is_own) = open(args.control, own, start)?;
     client.warn_of(&room);
-    client.ask(&Object::command("visit").show("room", &room))?;
+    client.ask(&visit)?;
     let is_retained = args.retain;
     let mut publisher = Publisher { client, room, subject, is_retained, wait, is_json: args.json, sent: 0 };
     let result = match file {
@@ -179,8 +180,7 @@ pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target
     let mut words = words.into_iter();
     let word = words.next().ok_or(CtlError::NoRoom)?;
     if Invitation::is_meant(&word) {
-        let Invitation { room, mut addrs, secret } = word.parse()?;
-        Invitation::take_mark(&mut addrs);
+        let Invitation { room, addrs, secret } = word.parse()?;
         if secret.is_some() {
             return Err(CtlError::Private(room));
         }
@@ -191,6 +191,11 @@ pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target
         None => (word.as_str(), None),
     };
     Ok(Target { room: room.parse()?, path, words: words.collect(), addrs: Vec::new() })
+}
+
+/// The command that enters a room. It takes the mark from the addresses of an invitation.
+pub(super) fn visit(room: &Room, addrs: &mut Vec<Multiaddr>) -> Object {
+    Object::command("visit").show("room", room).maybe("inviter", Invitation::take_mark(addrs).as_ref())
 }
 
 /// What is in a file, if it fits into a message. `is_data`: it need not be text.

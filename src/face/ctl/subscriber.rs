@@ -37,7 +37,8 @@ use crate::{
 /// # Errors
 /// Fewer messages than asked for came in time, the cursor file cannot be used, or the node has ended.
 pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Result<(), CtlError> {
-    let Target { room, path, words, addrs } = pubsub::target(args.room, args.words)?;
+    let Target { room, path, words, mut addrs } = pubsub::target(args.room, args.words)?;
+    let visit = pubsub::visit(&room, &mut addrs);
     if let Some(word) = words.first() {
         return Err(CtlError::Word(word.clone()));
     }
@@ -73,7 +74,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Resu
         is_raw: args.raw,
         printed: 0,
     };
-    let result = subscriber.run(start, has_last);
+    let result = subscriber.run(visit, start, has_last);
     match (is_own, result) {
         // A signal ended the node, and it said goodbye.
         (true, Err(CtlError::Gone)) => Ok(()),
@@ -107,11 +108,11 @@ struct Subscriber {
 
 impl Subscriber {
     /// `has_last`: it begins with the retained values, however old.
-    fn run(&mut self, start: Start, has_last: bool) -> Result<(), CtlError> {
+    fn run(&mut self, visit: Object, start: Start, has_last: bool) -> Result<(), CtlError> {
         let is_plain = matches!(start, Start::Now) && self.file.is_none();
         self.client.warn_of(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
-        let mut commands = vec![in_room("visit")];
+        let mut commands = vec![visit];
         if let (true, Some(pattern)) = (has_last, &self.pattern) {
             let history = in_room("history").number("limit", limits::HISTORY_SHOWN_MOST);
             commands.push(history.show("subject", pattern).flag("retained", true));

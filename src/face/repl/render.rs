@@ -37,7 +37,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         // libp2p words even an orderly end as an error. The log has the cause.
         Event::PeerDisconnected { peer, .. } => format!("* disconnected from {}", short(peer)),
         Event::Transfer { transfer, is_progress: false } if features::TRANSFERS.is_built => {
-            self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?), style.is_log)
+            self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?), style)
         }
         Event::Transfer { .. } => return None,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
@@ -104,13 +104,16 @@ fn is_detail(event: &Event, style: Style<'_>) -> bool {
 }
 
 /// A transfer in a new state, of which `line` tells.
-fn transfer(transfer: &Transfer, line: &str, is_log: bool) -> String {
+fn transfer(transfer: &Transfer, line: &str, style: Style<'_>) -> String {
     let number = transfer.number;
     match transfer.state {
         TransferState::Offered if transfer.is_inbound => {
             let line = format!("* {line}; /accept {number} or /cancel {number}");
             // Nobody can type there.
-            if is_log { format!("{line}\n* in a shell: warren files --accept {number}") } else { line }
+            if style.is_log { format!("{line}\n* in a shell: warren files --accept {number}") } else { line }
+        }
+        TransferState::Waiting if style.is_calm() && transfer.cause.is_empty() => {
+            format!("* {line} for the peer")
         }
         TransferState::Failed => format!("! {line}"),
         _ => format!("* {line}"),

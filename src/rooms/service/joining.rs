@@ -116,8 +116,8 @@ impl Rooms {
     }
 
     /// Warns the faces, and the log if no person reads them.
-    pub(crate) fn report(&mut self, problem: &str) {
-        self.outlet.report(problem.into());
+    pub(crate) fn report(&mut self, problem: String) {
+        self.outlet.report(problem);
     }
 
     /// The user has joined a room, and not only visits it.
