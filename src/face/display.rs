@@ -106,7 +106,9 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     let is_brief = features::EDITOR.is_built && view.is_terminal;
     let mut row = |name: &str, value: String| {
         // Rows that say nothing new, and addresses on loopback, would push the advice off the screen.
-        let is_idle = name == "not shown" && value == "none" || value == "0 reservations, 0 circuits";
+        let is_idle = name == "not shown" && value == "none"
+            || value.ends_with(": 0 messages")
+            || matches!(&*value, "0 reservations, 0 circuits" | "0 succeeded, 0 failed");
         if !(is_brief && (is_idle || name == "rooms" && status.has("privateRooms"))) {
             lines.push(format!("{name:<12}{value}"));
         }
