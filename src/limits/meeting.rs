@@ -64,6 +64,10 @@ pub(crate) const CALL_MOST: Duration = Duration::from_secs(20 * 60);
 /// How long a call may take: the callee's poll, its answer and the punch. Unit: time.
 pub(crate) const CALL_PATIENCE: Duration = Duration::from_secs(40);
 
+/// The least pause after a ring. If the punch fails, only silence lets a gateway forget a port that it gave away, which
+/// takes 30 s from the last dial. Unit: time.
+pub(crate) const CALL_REST: Duration = Duration::from_secs(60);
+
 /// After this, a user learns that the DHT has no card of the peer. Unit: time.
 pub(crate) const CARD_PATIENCE: Duration = Duration::from_secs(20);
 

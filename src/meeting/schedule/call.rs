@@ -131,8 +131,7 @@ impl Other {
         if !is_rung || is_first {
             self.pause = CALLS.after(self.pause);
         }
-        // The peer's punch needs its time.
-        self.again = Some(now + self.pause.max(if is_rung { limits::CALL_PATIENCE } else { Duration::ZERO }));
+        self.again = Some(now + self.pause.max(if is_rung { limits::CALL_REST } else { Duration::ZERO }));
         let purpose = match (stage, self.card.purpose) {
             (Some(Stage::Go), Purpose::Call) => Some(Purpose::Answer),
             (Some(Stage::Go), _) => None,
