@@ -6,7 +6,8 @@
 //! POSITION        one line for each event since
 //! ```
 //!
-//! Positions are appended without waiting for the disk: after a power cut the latest lines come again.
+//! Positions are appended without waiting for the disk: after a power cut the latest lines come again. A torn last line is
+//! ignored, and any other kind of file is refused.
 
 use std::{
     fs::{self, File},
