@@ -114,8 +114,9 @@ impl Meeting {
         let Some(schedule) = &mut self.schedule else { return };
         match event {
             Event::Value(slot, value) => schedule.on_value(&slot.key, &value, now),
-            Event::Done { nodes, .. } => return schedule.on_done(nodes > 0, now),
-            Event::Seen => {}
+            // A failure may be the beginning of a silence.
+            Event::Done { nodes: 1.. } => return,
+            Event::Done { .. } | Event::Seen => {}
         }
         self.review = now;
     }
@@ -179,6 +180,7 @@ impl Meeting {
         let (Some(schedule), Some(mainline)) = (&mut self.schedule, &mut self.mainline) else {
             return requests;
         };
+        schedule.set_silent(mainline.is_silent(now), now);
         schedule.review(wishes, is_connected, now);
         place.into_iter().for_each(|place| schedule.set_place(place, now));
         let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as u32;

@@ -85,7 +85,7 @@ pub(super) struct Schedule {
     needs_bells: bool,
     /// Until when a call is likely.
     quick: Instant,
-    /// The latest request got no answer.
+    /// The DHT does not answer.
     is_silent: bool,
 }
 
@@ -176,9 +176,9 @@ impl Schedule {
         self.own.place = Some(place);
     }
 
-    /// A request has ended. After a silence, whatever was asked meanwhile has to be asked again.
-    pub(super) fn on_done(&mut self, is_answered: bool, now: Instant) {
-        if std::mem::replace(&mut self.is_silent, !is_answered) && is_answered {
+    /// After a silence, whatever was asked meanwhile has to be asked again.
+    pub(super) fn set_silent(&mut self, is_silent: bool, now: Instant) {
+        if std::mem::replace(&mut self.is_silent, is_silent) && !is_silent {
             self.is_outdated = true;
             self.entries.iter_mut().for_each(|entry| entry.begin(now));
         }

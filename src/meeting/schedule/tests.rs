@@ -352,10 +352,10 @@ fn cards_are_put_again_after_a_silence() {
     let mut world = World::invited(1);
     world.start(0);
     world.run(1);
-    world.nodes[0].schedule.on_done(false, world.now);
+    world.nodes[0].schedule.set_silent(true, world.now);
     world.run_by(2 * 60 * 60, Duration::from_secs(10));
     assert_eq!(world.nodes[0].puts, 1);
-    world.nodes[0].schedule.on_done(true, world.now);
+    world.nodes[0].schedule.set_silent(false, world.now);
     world.run(1);
     assert_eq!(world.nodes[0].puts, 2);
 }
