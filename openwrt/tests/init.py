@@ -25,6 +25,8 @@ LEFT_OUT = {
     "control": "found in the environment", "state-dir": "always /etc/warren", "log-format": "always plain",
     "no-stdin": "always", "room-file": "the file itself is as secret",
     "live": "its output is not read, and a client of the control socket asks for that itself",
+    "remember": "nickname and rooms are in UCI, and flash is spared", "no-remember": "a service does not remember",
+    "web-grants": "a router's page is open to the whole home; `warren pair` and `warren allow` work there",
 }
 
 
