@@ -19,10 +19,12 @@ mod history;
 mod mail;
 #[cfg(feature = "mainline")]
 mod mainline;
+#[cfg(feature = "mainline")]
 mod meeting;
 mod mesh;
 mod mqtt;
 mod nat;
+#[cfg(feature = "pairing")]
 mod pairing;
 mod private;
 mod relay;
@@ -36,13 +38,15 @@ use std::time::Duration;
 
 #[cfg(feature = "stun")]
 pub(crate) use self::comebacks::*;
+#[cfg(feature = "pairing")]
+pub(crate) use self::pairing::*;
 #[cfg(feature = "mainline")]
-pub(crate) use self::{approach::*, mainline::*};
+pub(crate) use self::{approach::*, mainline::*, meeting::*};
 pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{clients::*, contacts::*, delivery::*, embed::*, meeting::*, pairing::*, store::*};
+pub(crate) use self::{clients::*, contacts::*, delivery::*, embed::*, store::*};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

@@ -5,7 +5,7 @@ use std::{fmt, net::IpAddr};
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{HostKind, HostState, NamedHost, Reachability, RouterReport, Support};
-use crate::{metrics::DialOutcome, model::Room, net::scope};
+use crate::{features, metrics::DialOutcome, model::Room, net::scope};
 
 /// What the advice depends on.
 #[derive(Clone, Debug)]
@@ -69,9 +69,10 @@ impl Picture<'_> {
                 ),
                 None => {
                     let own = own.as_ref().map(|own| format!("; this one is at {own}")).unwrap_or_default();
+                    let dht = if features::MAINLINE.is_built { ", use --mainline" } else { "" };
                     format!(
                         "no bootstrap peer was named, and none is on the local network: name one with \
-                         --bootstrap ADDRESS, or type an invitation{own}"
+                         --bootstrap ADDRESS{dht}, or type an invitation{own}"
                     )
                 }
             },
