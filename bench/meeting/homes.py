@@ -81,8 +81,8 @@ class Home:
         if self.has_ipv6:
             new.append(f"{v6}:2")
             flush = "addr flush to 2001:db8::/32 dev"
-            self.gateway.ip(f"{flush} lan", f"addr add {v6}:1/64 dev lan", "route replace ::/0 dev wan")
-            self.host.ip(f"{flush} eth0", f"addr add {v6}:2/64 dev eth0", f"route replace ::/0 via {v6}:1")
+            self.gateway.ip(f"{flush} lan", f"addr add {v6}:1/64 dev lan nodad", "route replace ::/0 dev wan")
+            self.host.ip(f"{flush} eth0", f"addr add {v6}:2/64 dev eth0 nodad", f"route replace ::/0 via {v6}:1")
         self.addresses += new
         self.internet.routes.update({packed(ip): self.line for ip in new})
 
@@ -116,7 +116,8 @@ class Home:
                     inside.sendto(text, asked.getsockname())
                 inside.sendto(b"arrives", second.getsockname())
                 text, mapped = asked.recvfrom(16)
-            except OSError:
+            except OSError as error:
+                expect(not is_v6 and not KINDS[self.kind][1], f"nothing gets out of the lab's {self.kind}: {error}")
                 return None
             expect(text == b"arrives", "a packet with a low TTL crossed the lab's Internet")
             has_one_port = second.recvfrom(16)[1] == mapped
