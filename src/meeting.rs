@@ -19,10 +19,11 @@ use smol::future;
 
 pub(crate) use self::{
     card::{Place, open_secret},
-    obstacle::Obstacle,
+    obstacle::Trouble,
     schedule::{Reach, Want, Wish},
 };
 use self::{
+    obstacle::Obstacle,
     probe::Probe,
     schedule::{Action, Schedule, Time},
 };
@@ -48,6 +49,8 @@ pub(crate) struct Meeting {
     of_rooms: (u64, Vec<(Room, Relation)>),
     /// The peers that invitations to public rooms name, the latest first. That may be this node.
     hosts: Vec<(Room, PeerId)>,
+    /// An invitation has asked for the DHT.
+    is_needed: bool,
     /// While the DHT is silent.
     probe: Option<Probe>,
     /// What the user was last told.
@@ -73,6 +76,7 @@ impl Meeting {
             review: now,
             of_rooms,
             hosts: Vec::new(),
+            is_needed: false,
             probe: None,
             told: None,
         }
@@ -95,6 +99,15 @@ impl Meeting {
 
     pub(crate) fn is_on(&self) -> bool {
         self.schedule.is_some()
+    }
+
+    /// The user joins by an invitation that asks for the DHT.
+    pub(crate) fn on_needed(&mut self) {
+        self.is_needed = true;
+    }
+
+    pub(crate) fn is_needed(&self) -> bool {
+        self.is_needed
     }
 
     /// `None`: it is off.
@@ -207,21 +220,19 @@ impl Meeting {
         self.schedule.as_ref()?.place()?.nat
     }
 
-    /// Why this node does not meet a peer. `has_udp`: other UDP is known to get answers. `is_alone`: no member is there,
-    /// so the mere absence of a peer is worth a word.
-    pub(crate) fn obstacle(&self, has_udp: bool, is_alone: bool, now: Instant) -> Option<Obstacle> {
+    /// Why this node does not meet a peer. `has_udp`: other UDP is known to get answers. `is_alone`: no member is there.
+    pub(crate) fn trouble(&self, has_udp: bool, is_alone: bool, now: Instant) -> Option<Trouble> {
         match &self.probe {
-            Some(probe) if probe.is_udp_blocked()? && !has_udp => Some(Obstacle::UdpBlocked),
-            Some(_) => Some(Obstacle::Silence),
-            None => {
-                self.schedule.as_ref()?.obstacle(now).filter(|obstacle| is_alone || !obstacle.is_absence())
-            }
+            Some(probe) if probe.is_udp_blocked()? && !has_udp => Some((Obstacle::UdpBlocked, None)),
+            Some(_) => Some((Obstacle::Silence, None)),
+            None => self.schedule.as_ref()?.obstacle(is_alone, now),
         }
     }
 
-    /// The present obstacle, unless the user knows it.
-    pub(crate) fn news(&mut self, obstacle: Option<Obstacle>) -> Option<Obstacle> {
+    /// The present trouble, unless the user knows it.
+    pub(crate) fn news(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
+        let obstacle = trouble.map(|(obstacle, _)| obstacle);
         let told = std::mem::replace(&mut self.told, obstacle);
-        obstacle.filter(|_| told != obstacle)
+        trouble.filter(|_| told != obstacle)
     }
 }

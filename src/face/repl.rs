@@ -148,7 +148,7 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
             if let Some(order) = done.take() {
                 shown.extend(question.raise(order, handle).await);
             }
-            shown.extend(question.news());
+            question.news(&mut shown);
         }
         for reply in shown.drain(..) {
             if replies.send(reply).await.is_err() {

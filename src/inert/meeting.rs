@@ -13,5 +13,7 @@ impl Meeting {
         false
     }
 
+    pub(crate) fn on_needed(&mut self) {}
+
     pub(crate) fn on_invitation(&mut self, _: &Room, _: PeerId) {}
 }

@@ -1,5 +1,10 @@
 //! Why two nodes do not meet, and what helps. Pure.
 
+use libp2p::PeerId;
+
+/// With the peer that it concerns, if that is known.
+pub(crate) type Trouble = (Obstacle, Option<PeerId>);
+
 /// The most certain first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Obstacle {
@@ -15,34 +20,26 @@ pub(crate) enum Obstacle {
 }
 
 impl Obstacle {
-    /// Whether the peer may just be off.
-    pub(super) fn is_absence(self) -> bool {
-        self >= Obstacle::NoAnswer
-    }
-
-    /// One sentence for the user.
-    pub(crate) fn advice(self) -> String {
-        let what = match self {
+    /// One sentence for the user. `other`: what to call the other end.
+    pub(crate) fn advice(self, other: &str) -> String {
+        let (subject, what) = match self {
             Obstacle::UdpBlocked => {
-                "this network blocks UDP: the hosts of the mainline DHT answer by TCP only"
+                ("this network", "blocks UDP: the hosts of the mainline DHT answer by TCP only")
             }
             Obstacle::Silence => {
-                "the mainline DHT does not answer: its hosts are down, or this network cannot reach them"
+                ("the mainline DHT", "does not answer: its hosts are down, or this network cannot reach them")
             }
             Obstacle::RandomPorts => {
-                "the other node was found, but both NATs pick random ports, so the two cannot connect directly"
+                (other, "was found, but both NATs pick random ports, so no direct connection is possible")
             }
-            Obstacle::NoPath => "the other node was found, but no packet gets through the two NATs",
-            Obstacle::NoAnswer => {
-                "the other node was in the mainline DHT, but does not answer: it is off, or its network now blocks UDP"
-            }
-            Obstacle::NoCard => {
-                "the other node is not in the mainline DHT: it is off, lacks --mainline, or its network blocks UDP"
-            }
+            Obstacle::NoPath => (other, "was found, but no packet gets through the two NATs"),
+            Obstacle::NoAnswer => (other, "was in the mainline DHT, but does not answer: it is probably off"),
+            Obstacle::NoCard => (other, "is not in the mainline DHT: it is off, or lacks --mainline"),
         };
-        let condition = if self.is_absence() { "if UDP is blocked, " } else { "" };
-        format!(
-            "{what}; {condition}a relay helps: run `warren relay` where both can dial it, and name it with --bootstrap"
-        )
+        let cure = match self {
+            Obstacle::NoAnswer | Obstacle::NoCard => "if its network blocks UDP, use a relay",
+            _ => "a relay helps: run `warren relay` where both can dial it, and name it with --bootstrap",
+        };
+        format!("{subject} {what}; {cure}")
     }
 }

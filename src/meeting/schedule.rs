@@ -10,7 +10,7 @@ use libp2p::{PeerId, identity::Keypair};
 
 use self::call::{Other, Step};
 use super::{
-    Obstacle,
+    Obstacle, Trouble,
     card::{self, Bell, Card, Place, Purpose, SlotKey},
 };
 use crate::{
@@ -194,7 +194,7 @@ impl Schedule {
                 Purpose::Listing => bell.is_none(),
                 Purpose::Call | Purpose::Answer => bell == Some(entry.wish.is_open.into()),
             };
-            let is_another = matches!(with, With::Peer(peer) if peer != card.peer);
+            let is_another = with.peer().is_some_and(|peer| peer != card.peer);
             if is_in_place && !is_another && card.peer != self.own.peer {
                 entry.other = Some(Other::after(entry.other.take(), card, now));
             }
@@ -260,19 +260,22 @@ impl Schedule {
         change.into_iter().chain(self.refresh).min()
     }
 
-    /// What keeps this node from a peer, the most certain first.
-    pub(super) fn obstacle(&self, now: Instant) -> Option<Obstacle> {
-        let of = |entry: &Entry| match &entry.other {
-            Some(_) if entry.is_connected => None,
-            Some(other) => other.obstacle(self.own.place.as_ref()?, entry.wish.want == Want::Awaited, now),
-            None if entry.wish.want == Want::Awaited && now >= entry.since + limits::CARD_PATIENCE => {
-                Some(Obstacle::NoCard)
+    /// What keeps this node from a peer, the most certain first, and that peer if it is known. `is_alone`: no member is
+    /// there. Otherwise a peer that is just off, or that this node does not want, is not worth a word.
+    pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
+        let of = |entry: &Entry| {
+            let Wish { relation, is_open, want } = entry.wish;
+            let is_awaited = is_alone && want == Want::Awaited;
+            match &entry.other {
+                _ if entry.is_connected || want == Want::No && (is_open || !is_alone) => None,
+                Some(other) => {
+                    Some((other.obstacle(self.own.place.as_ref()?, is_awaited, now)?, Some(other.card.peer)))
+                }
+                None => (is_awaited && now >= entry.since + limits::CARD_PATIENCE)
+                    .then_some((Obstacle::NoCard, relation.with.peer())),
             }
-            None => None,
         };
-        // What strangers say is no reason for advice.
-        let is_own = |entry: &&Entry| !entry.wish.is_open || entry.wish.want != Want::No;
-        self.entries.iter().filter(is_own).filter_map(of).min()
+        self.entries.iter().filter_map(of).min_by_key(|(obstacle, _)| *obstacle)
     }
 }
 
@@ -348,7 +351,7 @@ impl Entry {
             self.pause = Backoff { first: limits::READ_FIRST, most }.after(self.pause);
             (self.read, self.reads) = (now + self.pause, self.reads.wrapping_add(1));
             let Relation { secret, with } = self.wish.relation;
-            let writer = if let With::Peer(peer) = with { Some(peer) } else { None };
+            let writer = with.peer();
             // The other end's clock may show another day.
             let today = seconds / DAY;
             let turns = if most == limits::READ_SLOW { limits::OTHER_DAYS_SLOW } else { limits::OTHER_DAYS };

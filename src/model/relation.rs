@@ -18,3 +18,10 @@ pub(crate) enum With {
     Host,
     Peer(PeerId),
 }
+
+impl With {
+    #[cfg(feature = "mainline")]
+    pub(crate) fn peer(self) -> Option<PeerId> {
+        if let With::Peer(peer) = self { Some(peer) } else { None }
+    }
+}

@@ -63,6 +63,7 @@ impl Node {
         if self.meeting.is_on() {
             return;
         }
+        self.meeting.on_needed();
         self.remembered.is_mainline_wanted = true;
         if !self.remembered.is_interactive || self.mainline_choice().is_some() {
             self.rooms.report(format!(

@@ -10,7 +10,7 @@ use crate::{
     config::{DEFAULT_ROOM, current::Config},
     discovery::mainline::{Counts, Mainline},
     limits,
-    meeting::{Meeting, Obstacle, Place, Reach, Want, Wish, open_secret},
+    meeting::{Meeting, Place, Reach, Trouble, Want, Wish, open_secret},
     model::{
         Room,
         relation::{Relation, With},
@@ -41,8 +41,8 @@ impl Node {
         let requests = self.meeting.poll(&wishes, place, &|peer| self.connections.table.has(peer), now);
         requests.check.into_iter().for_each(|peer| self.connections.check(peer));
         requests.reach.into_iter().for_each(|reach| self.reach(reach, now));
-        if let Some(obstacle) = self.meeting.news(self.obstacle(now)) {
-            self.api.event_bus.emit(Event::Problem(obstacle.advice()));
+        if let Some(trouble) = self.meeting.news(self.trouble(now)) {
+            self.api.event_bus.emit(Event::Problem(self.advice_on(trouble)));
         }
     }
 
@@ -64,14 +64,31 @@ impl Node {
 
     /// What the user should know of the DHT.
     pub(super) fn meeting_advice(&self) -> Option<String> {
-        let waits = "this node waits for other members in the mainline DHT; one whose network blocks UDP needs a relay";
-        let is_waiting = self.meeting.is_on() && !self.exposure.is_relay && self.connections.table.is_empty();
-        self.obstacle(Instant::now()).map(Obstacle::advice).or_else(|| is_waiting.then(|| waits.into()))
+        let is_alone = !self.exposure.is_relay && self.connections.table.is_empty();
+        let advice = match self.trouble(Instant::now()) {
+            Some(trouble) => return Some(self.advice_on(trouble)),
+            None if self.meeting.is_on() => {
+                "this node waits for other members in the mainline DHT; one that cannot get through is told why, \
+                and may need a relay"
+            }
+            None if self.meeting.is_needed() => {
+                "from another network, the invitation needs BitTorrent's DHT, which is off here: --mainline or \
+                /mainline on turns it on"
+            }
+            None => return None,
+        };
+        is_alone.then(|| advice.into())
     }
 
-    fn obstacle(&self, now: Instant) -> Option<Obstacle> {
+    fn advice_on(&self, (obstacle, peer): Trouble) -> String {
+        let name =
+            peer.map(|peer| self.rooms.name_of(&peer).map_or(peer.to_base58(), |name| name.to_string()));
+        obstacle.advice(name.as_deref().unwrap_or("the other node"))
+    }
+
+    fn trouble(&self, now: Instant) -> Option<Trouble> {
         let is_alone = !self.rooms.iter().any(|(_, members)| members.has_neighbour());
-        self.meeting.obstacle(self.has_udp(), is_alone, now)
+        self.meeting.trouble(self.has_udp(), is_alone, now)
     }
 
     /// Whether STUN or a connection shows that UDP gets to the Internet and back.

@@ -76,7 +76,7 @@ fn a_terminal_is_asked_once_and_a_no_is_remembered() {
     assert!(bob.shows(QUESTION).contains("see this machine's IP address"));
     // Another line withdraws the question, so that a later "yes" is for the room.
     bob.press("/nick bob\ryes\r/mainline\r");
-    bob.shows("the mainline DHT is off");
+    assert!(bob.shows("the mainline DHT is off").contains("the question about the DHT is dropped"));
     bob.press(&format!("{line}\r"));
     bob.shows("[yes/no] family (private)> ");
     bob.press("No\r");

@@ -22,6 +22,8 @@ pub(super) struct Question {
     is_open: bool,
     /// The prompt says so.
     is_shown: bool,
+    /// A line that was no answer has closed it, and the user does not know yet.
+    is_withdrawn: bool,
     /// The order that has raised it, if that is to be repeated after a yes.
     invite: Option<Order>,
     /// That order, once the answer is yes.
@@ -67,10 +69,16 @@ impl Question {
         Some(Shown::Text(format!("* {why}\n  {QUESTION}")))
     }
 
-    /// What the prompt does not show yet.
-    pub(super) fn news(&mut self) -> Option<Shown> {
-        (std::mem::replace(&mut self.is_shown, self.is_open) != self.is_open)
-            .then_some(Shown::Asking(self.is_open))
+    /// Adds what the terminal does not show yet.
+    pub(super) fn news(&mut self, shown: &mut Vec<Shown>) {
+        if std::mem::take(&mut self.is_withdrawn) && !self.is_open {
+            shown.push(Shown::Text(
+                "* the question about the DHT is dropped; /mainline on turns it on".into(),
+            ));
+        }
+        if std::mem::replace(&mut self.is_shown, self.is_open) != self.is_open {
+            shown.push(Shown::Asking(self.is_open));
+        }
     }
 
     /// What a typed line means, now that it may be an answer.
@@ -79,6 +87,7 @@ impl Question {
             return parsed;
         }
         self.is_open = false;
+        self.is_withdrawn = answer(line).is_none() && !line.starts_with("/mainline");
         let Some(is_on) = answer(line) else { return parsed };
         self.repeated = self.invite.take().filter(|_| is_on);
         parse(if is_on { "/mainline on" } else { "/mainline off" }, None, true)

@@ -64,7 +64,9 @@ impl Other {
         };
         match former.filter(is_same) {
             Some(former) if is_pending => {
-                Other { card, heard: now, is_pending, is_checked: false, has_rung: true, ..former }
+                // The time before its first ring says nothing of the NATs.
+                let tried = former.tried.filter(|_| former.has_rung);
+                Other { card, heard: now, is_pending, is_checked: false, has_rung: true, tried, ..former }
             }
             Some(former) if former.is_pending => former,
             // Its writer has put it again, and so is still there.

@@ -173,7 +173,7 @@ impl World {
     }
 
     fn obstacle(&self, at: usize) -> Option<Obstacle> {
-        self.nodes[at].schedule.obstacle(self.now)
+        self.nodes[at].schedule.obstacle(true, self.now).map(|(obstacle, _)| obstacle)
     }
 }
 
@@ -343,7 +343,14 @@ fn both_ends_learn_why_they_do_not_meet() {
         world.start(0);
         world.run(seconds + limits::READ_QUICK.as_secs());
         assert_eq!([world.obstacle(0), world.obstacle(1)], [Some(obstacle); 2]);
-        assert!(obstacle.advice().contains("relay"));
+        assert!(obstacle.advice("bob").contains("relay"));
+        let (host, guest) = (&world.nodes[0], &world.nodes[1]);
+        assert_eq!(guest.schedule.obstacle(false, world.now), Some((obstacle, Some(host.peer))));
+        assert_eq!(
+            host.schedule.obstacle(false, world.now),
+            None,
+            "the guest may have got in by another member"
+        );
     }
 }
 
