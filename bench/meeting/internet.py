@@ -162,7 +162,7 @@ class Internet:
     def servers(self, count: int) -> list[tuple[str, str]]:
         """New addresses of the backbone, one of each family for each server."""
         servers = [(f"{v4}1", f"{v6}:1") for v4, v6 in (self.networks() for _ in range(count))]
-        self.backbone.ip(*(f"addr add {ip} dev wan" for server in servers for ip in server))
+        self.backbone.ip(*(f"addr add {ip} dev wan {'nodad' * (':' in ip)}" for server in servers for ip in server))
         self.routes.update({packed(ip): self.trunk for server in servers for ip in server})
         return servers
 
