@@ -144,10 +144,12 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
     // An order that has succeeded. The inner `None` is the start of the node.
     let mut done = Some(None);
     loop {
-        if features::MAINLINE.is_built {
-            if let Some(order) = done.take() {
-                shown.extend(question.raise(order, handle).await);
-            }
+        // An `if` would leave the future in a build without the feature.
+        #[cfg(feature = "mainline")]
+        if let Some(order) = done.take() {
+            shown.extend(question.raise(order, handle).await);
+        }
+        if features::MAINLINE.is_built && done.is_none() {
             question.news(&mut shown);
         }
         for reply in shown.drain(..) {

@@ -204,7 +204,7 @@ impl Node {
         self.connections.on_card(peer, addrs, &mut punched, &mut self.swarm, now);
         let ipv6 = punched[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
         let other = other.filter(|_| punched[0].is_some());
-        log::debug!("the mainline DHT has {peer} behind {other:?} and at {ipv6:?}");
+        log::debug!("the mainline DHT has a card of {peer}");
         self.traversal
             .approach(Approach { peer, own, other, ipv6, token, may_guess: is_trusted, stage }, now);
     }

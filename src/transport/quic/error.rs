@@ -58,7 +58,7 @@ impl fmt::Display for Error {
                 write!(f, "cannot punch a hole for QUIC {addr}: no listener of its IP family")
             }
             Error::Punch { addr, after } => {
-                let after = after.as_secs_f32();
+                let after = after.as_secs_f64();
                 write!(f, "no QUIC connection from {addr}: it did not dial within {after} s")
             }
             Error::PunchUnderWay { addr } => write!(f, "a hole for QUIC {addr} is being punched already"),

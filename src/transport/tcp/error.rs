@@ -25,7 +25,7 @@ impl fmt::Display for Error {
             Error::Watch(source) => write!(f, "cannot watch network interfaces: {source}"),
             Error::Dial { addr, source } => write!(f, "cannot connect to TCP {addr}: {source}"),
             Error::DialTimeout { addr, after } => {
-                write!(f, "cannot connect to TCP {addr}: no answer within {} s", after.as_secs_f32())
+                write!(f, "cannot connect to TCP {addr}: no answer within {} s", after.as_secs_f64())
             }
             Error::DialSelf { addr } => {
                 write!(f, "cannot connect to TCP {addr}: no listener there, the socket connected to itself")
