@@ -310,6 +310,11 @@ impl Node {
     pub async fn run(mut self) {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.begin(&mut self.rooms);
+        // The short-lived node of a command may have taken them, and told nobody.
+        #[cfg(feature = "pairing")]
+        if self.remembered.is_interactive {
+            self.transfers.repeat_offers(&self.rooms);
+        }
         let mut handled = 0;
         loop {
             self.poll();

@@ -81,7 +81,7 @@ pub enum CtlError {
     PeerName(#[from] PeerNameError),
     #[error("--undo needs the peer that is to be heard again; 'warren ctl mute' lists the muted ones")]
     NobodyToUnmute,
-    #[error("no node listens at '{}' ({why}); start one with --control, or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)", .path.display())]
+    #[error("no node listens at '{}' ({why}); start one with 'warren run', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)", .path.display())]
     NoNode { path: PathBuf, why: io::Error },
     #[error(
         "no control socket is in the usual places; start a node, as by 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)"

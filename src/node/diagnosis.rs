@@ -7,7 +7,7 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 
 use super::Node;
 use crate::{
-    api::{Diagnosis, Forwarding, NamedHost, Picture, Reachability},
+    api::{Diagnosis, Forwarding, HostState, NamedHost, Picture, Reachability},
     net::scope,
     rooms::members::Members,
 };
@@ -38,9 +38,20 @@ impl Node {
             forwarding: self.forwarding(),
             own: own.map(|addr| self.with_peer_id(addr)),
         };
-        let advice = self.meeting_advice().unwrap_or_else(|| picture.advice());
+        let advice = match self.meeting_advice() {
+            Some(advice) => advice,
+            None if self.has_only_contacts() && named.iter().all(|host| host.state != HostState::Down) => {
+                "nothing to do: this node is in no room, and waits for its contacts".into()
+            }
+            None => picture.advice(),
+        };
         let uplinks = self.traversal.uplinks().map(|uplinks| uplinks.infos()).unwrap_or_default();
         Diagnosis { named, uplinks, verdict, members, advice }
+    }
+
+    /// Whether this node is there for its contacts alone, as after `warren pair`.
+    pub(super) fn has_only_contacts(&self) -> bool {
+        !self.exposure.is_relay && self.paired.relations().next().is_some() && self.rooms.order().is_empty()
     }
 
     /// A relay that no peer can dial says so, once for each reason.

@@ -64,7 +64,8 @@ impl Node {
 
     /// What the user should know of the DHT.
     pub(super) fn meeting_advice(&self) -> Option<String> {
-        let is_alone = !self.exposure.is_relay && self.connections.table.is_empty();
+        let is_alone =
+            !self.exposure.is_relay && !self.has_only_contacts() && self.connections.table.is_empty();
         let advice = match self.trouble(Instant::now()) {
             Some(trouble) => return Some(self.advice_on(trouble)),
             None if self.meeting.is_on() => {

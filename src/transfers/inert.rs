@@ -24,6 +24,8 @@ impl Transfers {
 
     pub(crate) fn configure(&mut self, _: &[FileRule], _: &Rooms) {}
 
+    pub(crate) fn repeat_offers(&mut self, _: &Rooms) {}
+
     pub(crate) fn cancel(&mut self, _: &Grantee, _: bool, _: &Rooms) {}
 
     pub(crate) fn next(&mut self) -> std::future::Pending<Event> {

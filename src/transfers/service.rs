@@ -116,6 +116,14 @@ impl Transfers {
         self.advance(rooms);
     }
 
+    /// Reports the offers of earlier runs that wait to be accepted.
+    #[cfg(feature = "pairing")]
+    pub(crate) fn repeat_offers(&mut self, rooms: &Rooms) {
+        let is_waiting = |slot: &&mut Slot| slot.record.transfer.is_inbound && slot.state() == State::Offered;
+        self.slots.iter_mut().filter(is_waiting).for_each(|slot| slot.shown = None);
+        self.advance(rooms);
+    }
+
     /// Ends the transfers from these peers that have begun without acceptance, and now would need it. `is_all`: also all
     /// others from and to them.
     #[cfg(feature = "pairing")]

@@ -340,7 +340,10 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
         ),
         (Reason::Refused, _) => "nothing listens there",
         (Reason::Busy, _) => "too many connections; try again later",
-        (Reason::TimedOut, _) => "no answer; it is off, or shares neither a room nor a relay with this node",
+        (Reason::TimedOut, _) => {
+            "no answer; it is off, has removed this contact, or is out of reach: that takes a common room or relay, \
+            or for contacts --mainline at both ends"
+        }
         (Reason::Unsupported, _) => "its warren is too old, or was built without this",
         (Reason::Lost, _) => "the connection was lost",
     };

@@ -10,8 +10,9 @@ use std::{
     thread,
 };
 
-use crate::net::{
-    Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, until, warren,
+use crate::{
+    net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, until, warren},
+    pty::Pty,
 };
 
 const STATE: &str = "state/warren";
@@ -250,6 +251,26 @@ fn contacts_and_members_offer_files_and_strangers_do_not() {
         node.done("files", &[]).list("files").iter().any(|file| file.text("peerId") == bob.peer).then_some(())
     });
     assert_eq!(fs::read_dir(files).expect("a directory").count(), 1);
+}
+
+#[test]
+fn a_terminal_names_the_offers_that_wait_from_an_earlier_run() {
+    let (laptop, pi, mut node) = contacts("");
+    let mut own = laptop.start("thinkpad", "");
+    own.done("send_file", &[("nick", "pi"), ("path", &laptop.dir.file("map.txt", "oak", 0o600))]);
+    reaches(&mut node, 1, "offered");
+    stop(own);
+    stop(node);
+    let mut command = warren(&pi.dir);
+    command.arg("run");
+    assert!(Pty::start(command).shows("/accept 1").contains("map.txt"));
+}
+
+#[test]
+fn a_node_in_no_room_that_has_a_contact_is_not_told_to_join_one() {
+    let (_laptop, _pi, mut node) = contacts("");
+    node.done("leave", &[("room", "raspberry")]);
+    assert!(node.done("status", &[]).text("advice").ends_with("waits for its contacts"));
 }
 
 #[test]
