@@ -89,7 +89,7 @@ impl Node {
 /// Whether an address of this node lets strangers in. What STUN has seen is behind a NAT, and a home router lets nobody
 /// in over IPv6 either, so these count only if that `is_proven`.
 fn is_open(addr: &Multiaddr, is_proven: bool, is_listener: bool) -> bool {
-    scope::ip_of(addr).is_none_or(|ip| {
+    scope::next_hop(addr).is_none_or(|ip| {
         let is_likely = ip.is_ipv4() && (is_listener || !scope::is_quic(addr));
         scope::is_public(ip) && (is_proven || is_likely || scope::is_circuit(addr))
     })
