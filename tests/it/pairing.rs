@@ -110,7 +110,8 @@ fn a_code_that_has_expired_or_was_withdrawn_pairs_nobody() {
     is_in_vain(&mut eve, expired.stdout.lines().next().expect("a code"));
     let mut interrupted = Program::start("pair", &dir, &["pair", "--control", &control]);
     let code = interrupted.next_line().expect("a code");
-    interrupted.signal(Signal::INT);
+    // A shell starts what runs in the background with SIGINT ignored, and that is inherited.
+    interrupted.signal(Signal::TERM);
     pi.program.until_logged("a pairing is withdrawn");
     is_in_vain(&mut eve, &code);
     assert!(contacts(&mut pi).is_empty());
