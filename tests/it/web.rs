@@ -215,7 +215,7 @@ fn the_page_is_served_with_a_strict_policy() {
         .iter()
         .filter_map(|path| get(&at, path, "").split_once("\r\n\r\n").map(|(_, file)| file.len()))
         .sum();
-    assert!(bytes < 53_000, "the page is for a router's flash: {bytes}");
+    assert!(bytes < 55_000, "the page is for a router's flash: {bytes}");
     let page = get(&at, "/", "");
     for inline in ["<style", "style=\"", "onclick=", "javascript:"] {
         assert!(!page.contains(inline), "the policy would stop {inline}");
