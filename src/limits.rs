@@ -24,7 +24,7 @@ mod meeting;
 mod mesh;
 mod mqtt;
 mod nat;
-#[cfg(feature = "pairing")]
+#[cfg(any(feature = "kad", feature = "pairing"))]
 mod pairing;
 mod private;
 mod relay;
@@ -38,7 +38,7 @@ use std::time::Duration;
 
 #[cfg(feature = "stun")]
 pub(crate) use self::comebacks::*;
-#[cfg(feature = "pairing")]
+#[cfg(any(feature = "kad", feature = "pairing"))]
 pub(crate) use self::pairing::*;
 #[cfg(feature = "mainline")]
 pub(crate) use self::{approach::*, mainline::*, meeting::*};
