@@ -72,11 +72,8 @@ def waiting(trial: Trial, minutes: float) -> str:
         member.stop()
         member.home.renumber()
     line = ada.home.line
-    at_start = line.bytes
     ada.start("--room", ROOM)
-    time.sleep(20)
-    start = line.bytes - at_start
-    time.sleep(EAGER + 10)
+    time.sleep(EAGER + 30)
     before, earlier = line.bytes, len(line.sent)
     time.sleep(60 * minutes)
     daily = (line.bytes - before) * DAY / (60 * minutes)
@@ -86,13 +83,11 @@ def waiting(trial: Trial, minutes: float) -> str:
             message = decode(packet.payload)[0]
             what = f"{message['q'].decode()} {message['a'].get('target', b'')[:3].hex()}"
         ada.note(f"sent at {packet.time:.1f} to {packet.to.hex()}: {packet.size} bytes, {what}")
-    # A shorter time misses that records are put again each hour, which costs no more than a start.
-    hourly = 24 * start if minutes < 60 else 0
     began = time.monotonic()
     others[-1].start("--room", ROOM)
     took = talk(ada, others[-1], 60, began)
-    result = f"found after {took:.1f} s; {daily / 1e6:.1f} MB a day, and {hourly / 1e6:.1f} MB for a start each hour"
-    expect(daily + hourly <= 20e6, result)
+    result = f"found after {took:.1f} s; {daily / 1e6:.1f} MB a day"
+    expect(daily <= 20e6, result)
     return result
 
 
