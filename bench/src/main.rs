@@ -17,7 +17,7 @@ use self::checks::{
     absences, faults, gossip_siege, interop, mail, metrics, mqtt, nat, older, power_cuts, private,
     relay_siege, rooms, siege, tunnels,
 };
-use self::measure::{compare, footprint, gossip, history, link, memory, relay_load, transport};
+use self::measure::{compare, footprint, gossip, history, lines, link, memory, relay_load, transport};
 
 /// Measures warren beside its peers.
 #[derive(FromArgs)]
@@ -39,6 +39,7 @@ enum Command {
     Footprint(footprint::Args),
     History(history::Args),
     Interop(interop::Args),
+    Lines(lines::Args),
     Link(link::Args),
     Memory(memory::Args),
     Metrics(metrics::Args),
@@ -71,6 +72,7 @@ fn main() -> ExitCode {
         Command::Footprint(args) => footprint::run(args),
         Command::History(args) => history::run(args),
         Command::Interop(args) => interop::run(args),
+        Command::Lines(args) => lines::run(args),
         Command::Link(args) => link::run(args),
         Command::Memory(args) => memory::run(args),
         Command::Metrics(args) => metrics::run(args),

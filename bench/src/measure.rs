@@ -4,6 +4,7 @@ pub(crate) mod compare;
 pub(crate) mod footprint;
 pub(crate) mod gossip;
 pub(crate) mod history;
+pub(crate) mod lines;
 pub(crate) mod link;
 pub(crate) mod memory;
 pub(crate) mod relay_load;

@@ -9,6 +9,7 @@ pub mod home;
 pub mod http;
 pub mod impairment;
 pub mod kind;
+pub mod line;
 pub mod memory_limit;
 pub mod miniupnpd;
 pub mod mqtt;
