@@ -2,6 +2,8 @@
 //!
 //! [`streams`] negotiates them, so they need no connection handler of their own. Peers share what a protocol serves at once
 //! ([`slots`]), and cannot take from what this node begins itself.
+//!
+//! A protocol that moves much data calls [`mark_bulk`] for its stream, at both ends, once the peer's right is known.
 
 pub(crate) mod frame;
 mod lease;
@@ -31,6 +33,7 @@ use self::{
     slots::{SlotId, Slots},
     streams::{Control, StreamTarget},
 };
+pub(crate) use crate::unread::bulk::mark_bulk;
 use crate::{limits, task};
 
 /// Opens streams, and runs the tasks that handle them.

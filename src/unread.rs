@@ -4,6 +4,8 @@
 //! that this node does not read. When the sum is above the budget, the connection with most, in the network with most, ends its
 //! stream with most. No peer is exempt, neighbours and peers behind relays neither: what is counted is what they hold.
 
+pub(crate) mod bulk;
+
 use std::{
     net::IpAddr,
     sync::{
@@ -43,6 +45,12 @@ impl Share {
 
     pub(crate) fn get(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// The greatest window for bulk data: half of what the other connections have left of the budget.
+    pub(crate) fn bulk_room(&self) -> usize {
+        let others = self.budget.sum.load(Ordering::Relaxed).saturating_sub(self.get());
+        self.budget.most.load(Ordering::Relaxed).saturating_sub(others) / 2
     }
 
     pub(crate) fn set(&self, bytes: usize) {

@@ -88,6 +88,16 @@ pub const UNREAD_BYTES_OF_CIRCUIT: usize = 2 * YAMUX_WINDOW as usize;
 /// The same for the connections with which AutoNAT tests the addresses of others. Each carries one message.
 pub const UNREAD_BYTES_BESIDE: usize = 1024 * 1024;
 
+/// The greatest window of a connection's bulk streams. Unit: bytes. 200 Mbit/s at 100 ms.
+pub(crate) const BULK_WINDOW: usize = UNREAD_BYTES / 2;
+
+/// Added to the time in which the demand for such a window is measured. Unit: time. On a LAN, a task waits longer for its
+/// turn than a packet for its acknowledgement.
+pub(crate) const BULK_PERIOD: Duration = Duration::from_millis(5);
+
+/// The least that a bulk stream of QUIC takes when its writer is woken. Unit: bytes. 13 ms at 10 Mbit/s.
+pub(crate) const BULK_WRITE_BYTES: u64 = 16 * 1024;
+
 /// Streams that a peer may open at once on one connection. Unit: streams.
 ///
 /// A relay opens one for each circuit, and a DHT or a room that starts opens some tens. A peer that goes beyond this has a
@@ -233,12 +243,15 @@ const _: () = assert!(QUIC_CERTIFICATE_BYTES <= u16::MAX as usize);
 /// Streams that a peer may have open on one QUIC connection. Unit: streams. As with yamux.
 pub const QUIC_STREAMS: u32 = YAMUX_STREAMS as u32;
 
-/// Bytes of one stream that may be in flight or wait to be read. Unit: bytes.
+/// Bytes that any peer may have in flight or waiting to be read, on one stream that is alone. Unit: bytes.
 ///
 /// As [`YAMUX_WINDOW`]: fifteen of the largest messages, and 5 MB/s at 50 ms.
 pub const QUIC_STREAM_WINDOW: u32 = YAMUX_WINDOW;
 
-/// Bytes of all streams of one connection, likewise. Unit: bytes.
+/// The most of one stream, where the window of the connection has grown. Unit: bytes. It leaves some for the others.
+pub(crate) const QUIC_BULK_STREAM_WINDOW: u32 = BULK_WINDOW as u32 - QUIC_STREAM_WINDOW;
+
+/// Bytes of all streams of one connection, unless it has bulk streams. Unit: bytes.
 ///
 /// What a hostile peer can make one connection hold. [`UNREAD_BYTES`] limits all of them together.
 pub const QUIC_WINDOW: u32 = 512 * 1024;

@@ -76,7 +76,8 @@ impl Worker {
                 return self.report(None, true);
             }
             Job::Prepare(bytes) => self.prepare(&bytes).map_err(Fault::Disk),
-            Job::Carry(stream) => {
+            Job::Carry(mut stream) => {
+                crate::protocols::mark_bulk(&mut stream);
                 let stream = Blocking { stream, stop: self.stop.clone() };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {

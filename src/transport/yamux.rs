@@ -2,8 +2,10 @@
 //!
 //! - A received byte takes two at most. Unread data counts against a budget for all connections
 //!   (`unread.rs`).
-//! - The window of a stream is always the protocol's 256 KiB, or less while that budget is scarce.
-//! - The streams take turns to send, frame by frame. What answers a peer is bounded while it does not read.
+//! - The window of a stream is the protocol's 256 KiB, or less while that budget is scarce. That of a bulk stream grows
+//!   to what is read in a few round trips.
+//! - The streams take turns to send, frame by frame, and bulk streams go last. What answers a peer is bounded while it
+//!   does not read.
 //! - A peer that opens streams too fast, or violates the protocol, loses its connection.
 //!
 //! From the inside out: a `frame` is a header, the `core` has all the logic as values, without clock, socket or task;
@@ -55,7 +57,7 @@ use self::{
 pub use self::{error::Error, stream::Stream};
 use crate::{
     limits,
-    unread::{Budget, Holder, Share},
+    unread::{Budget, Holder, Share, bulk},
 };
 
 /// Bytes that are encrypted together: a full frame, or several small ones.
@@ -123,6 +125,9 @@ impl Shared {
     fn with<R>(&self, act: impl FnOnce(&mut Core) -> R) -> R {
         let mut core = self.core.lock().unwrap_or_else(PoisonError::into_inner);
         core.is_crowded = self.unread.budget().is_crowded();
+        if bulk::IS_BUILT {
+            core.bulk_room = self.unread.bulk_room();
+        }
         let result = act(&mut core);
         self.unread.set(core.unread());
         result
@@ -216,7 +221,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
         if self.unflushed > 0 {
-            ready!(Pin::new(&mut self.io).poll_flush(cx))?;
+            // A circuit is bulk from the first bulk stream in it.
+            let has_bulk = bulk::IS_BUILT && self.shared.with(|core| core.has_had_bulk());
+            ready!(bulk::marking(has_bulk, || Pin::new(&mut self.io).poll_flush(cx)))?;
             self.unflushed = 0;
         }
         Poll::Ready(Ok(()))

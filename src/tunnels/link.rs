@@ -14,7 +14,10 @@ use super::{
     endpoint::TunnelEnd,
     session::{Log, Reason, Session, TunnelHello},
 };
-use crate::{limits, protocols::Lease};
+use crate::{
+    limits,
+    protocols::{Lease, mark_bulk},
+};
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/tunnel/1.0.0");
 
@@ -39,7 +42,8 @@ impl From<io::Error> for LinkError {
 }
 
 impl Link {
-    pub(super) fn new(stream: Stream, hello: TunnelHello) -> Self {
+    pub(super) fn new(mut stream: Stream, hello: TunnelHello) -> Self {
+        mark_bulk(&mut stream);
         Link { stream, ours: (hello, 0), theirs: (TunnelHello::default(), 0) }
     }
 

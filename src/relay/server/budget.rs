@@ -120,6 +120,10 @@ pub struct Meter {
 }
 
 impl Meter {
+    pub(super) fn is_of_stranger(&self) -> bool {
+        matches!(self.account, Some((_, Standing::Stranger)))
+    }
+
     /// Waits until the circuit may carry more, and returns how many bytes, up to `most`.
     pub(super) fn poll(&mut self, most: usize, cx: &mut Context<'_>) -> Poll<usize> {
         loop {

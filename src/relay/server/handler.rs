@@ -133,7 +133,11 @@ impl Handler {
         self.tasks.push(with_timeout(task, TaskResult::OfferAnswered(circuit, None)).boxed());
     }
 
-    fn forward(&mut self, circuit: CircuitId, mut source: Stream, target: Stream, meter: Meter) {
+    fn forward(&mut self, circuit: CircuitId, mut source: Stream, mut target: Stream, meter: Meter) {
+        if !meter.is_of_stranger() {
+            crate::protocols::mark_bulk(&mut source);
+            crate::protocols::mark_bulk(&mut target);
+        }
         let limits = self.limits;
         let task = async move {
             let connected = message::connected(&limits);

@@ -82,7 +82,7 @@ fn transport_config(keep_alive: Duration) -> TransportConfig {
         // libp2p uses neither unidirectional streams nor datagrams.
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
-        .stream_receive_window(limits::QUIC_STREAM_WINDOW.into())
+        .stream_receive_window(limits::QUIC_BULK_STREAM_WINDOW.into())
         .receive_window(limits::QUIC_WINDOW.into())
         .send_window(limits::QUIC_SEND_WINDOW)
         .crypto_buffer_size(limits::QUIC_CRYPTO_BUFFER)

@@ -8,6 +8,7 @@ use futures::io::{AsyncRead, AsyncWrite};
 use quinn_proto::StreamId;
 
 use super::{Error, core::ConnectionState, endpoint::ConnectionRef, session::STREAM_HEADER};
+use crate::unread::bulk;
 
 /// A stream of a QUIC connection.
 ///
@@ -93,8 +94,11 @@ impl AsyncWrite for Stream {
         self.write_raw(cx, buf)
     }
 
-    /// Nothing to do: the connection has all written data already, and sends it as flow control permits.
+    /// Nothing to wait for: the connection has all written data already, and sends it as flow control permits.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if bulk::is_marking() {
+            self.connection.with(|state| state.mark_bulk(self.id));
+        }
         Poll::Ready(Ok(()))
     }
 

@@ -7,7 +7,7 @@ use std::{
     collections::VecDeque,
     io,
     task::{Context, Poll, Waker},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use self::stream::{Receiving, Sending, StreamState};
@@ -23,6 +23,7 @@ use crate::{
         STREAM_PACE,
         waiting::{wait, wake},
     },
+    unread::bulk,
 };
 
 pub(super) struct Core {
@@ -36,22 +37,38 @@ pub(super) struct Core {
     refused: Vec<u32>,
     pace: Option<Bucket>,
     input: ReadState,
-    /// The stream of the last frame. They take turns.
-    turn: u32,
+    /// The stream of the last frame, of the others and of the bulk streams. They take turns.
+    turns: [u32; 2],
     /// The value of a ping that is to be answered. Of several, the last.
     pong: Option<u32>,
+    /// A ping of this node is to be sent.
+    has_ping: bool,
     /// The connection has ended, or is about to: what was received can still be read.
     is_over: bool,
     /// The peer is to learn that, after everything else.
     farewell: bool,
     /// Whether the budget of unread bytes is scarce.
     pub(super) is_crowded: bool,
+    /// What the budget allows for the windows of all bulk streams. Unit: bytes.
+    pub(super) bulk_room: usize,
+    /// When bytes were last received.
+    received: Option<Instant>,
+    round_trip: RoundTrip,
     /// The task that sends and receives. The first caller with work for it wakes it.
     driver: Option<Waker>,
     /// Waits for a stream that the peer opens.
     acceptor: Option<Waker>,
     /// Waits until there is room for one more stream.
     opener: Option<Waker>,
+}
+
+/// Measured by one ping, when the first stream becomes bulk and before it fills any queue.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RoundTrip {
+    Unneeded,
+    Wanted,
+    Asked(Instant),
+    Known(Duration),
 }
 
 /// What is being received.
@@ -78,11 +95,15 @@ impl Core {
             refused: Vec::new(),
             pace: None,
             input: EMPTY,
-            turn: 0,
+            turns: [0; 2],
             pong: None,
+            has_ping: false,
             is_over: false,
             farewell: false,
             is_crowded: false,
+            bulk_room: 0,
+            received: None,
+            round_trip: RoundTrip::Unneeded,
             driver: None,
             acceptor: None,
             opener: None,
@@ -99,6 +120,10 @@ impl Core {
     /// # Errors
     /// If the peer ends the connection, or violates the protocol. [`Self::end`] has to follow.
     pub(super) fn receive(&mut self, now: Instant, mut bytes: &[u8]) -> Result<usize, Error> {
+        self.received = Some(now);
+        if bulk::IS_BUILT && self.round_trip == RoundTrip::Wanted {
+            (self.round_trip, self.has_ping) = (RoundTrip::Asked(now), true);
+        }
         let mut frames = 0;
         while !bytes.is_empty() {
             match &mut self.input {
@@ -142,8 +167,12 @@ impl Core {
                 self.pong = Some(header.length);
                 Ok(())
             }
-            // This node sends no pings of its own.
-            Kind::Ping => Ok(()),
+            Kind::Ping => {
+                if let (true, RoundTrip::Asked(asked)) = (bulk::IS_BUILT, self.round_trip) {
+                    self.round_trip = RoundTrip::Known(now.saturating_duration_since(asked));
+                }
+                Ok(())
+            }
             Kind::GoAway if header.length == NORMAL => Err(Error::Closed),
             Kind::GoAway => Err(Error::GoAway(header.length)),
         }
@@ -243,17 +272,24 @@ impl Core {
         if let Some(value) = self.pong.take() {
             return Some(Header::of_connection(Kind::Ping, ACK, value).encode().into());
         }
+        if bulk::IS_BUILT && std::mem::take(&mut self.has_ping) {
+            return Some(Header::of_connection(Kind::Ping, SYN, 0).encode().into());
+        }
         if let Some(stream) = self.refused.pop() {
             return Some(Header { kind: Kind::Data, flags: RST, stream, length: 0 }.encode().into());
         }
         let waiting = self.streams.iter().filter(|(_, stream)| stream.has_frame(self.is_crowded));
-        // The next one after the last, around the circle of numbers.
-        let id = waiting.map(|(id, _)| *id).min_by_key(|id| id.wrapping_sub(self.turn).wrapping_sub(1));
-        let Some((id, stream)) = id.and_then(|id| Some((id, self.streams.get_mut(&id)?))) else {
+        // The next one after the last of its kind, around the circle of numbers.
+        let next = waiting.map(|(id, stream)| (*id, bulk::IS_BUILT && stream.demand.is_some())).min_by_key(
+            |&(id, is_bulk)| (is_bulk, id.wrapping_sub(self.turns[usize::from(is_bulk)]).wrapping_sub(1)),
+        );
+        let Some(((id, is_bulk), stream)) =
+            next.and_then(|next| Some((next, self.streams.get_mut(&next.0)?)))
+        else {
             let is_last = std::mem::take(&mut self.farewell);
             return is_last.then(|| Header::of_connection(Kind::GoAway, 0, NORMAL).encode().into());
         };
-        self.turn = id;
+        self.turns[usize::from(is_bulk)] = id;
         let frame = stream.next_frame(id, self.is_crowded);
         // Its writer has room again.
         wake(&mut stream.writer);
@@ -276,7 +312,7 @@ impl Core {
         for stream in self.streams.values_mut() {
             stream.end_sending();
         }
-        (self.pong, self.farewell) = (None, false);
+        (self.pong, self.has_ping, self.farewell) = (None, false, false);
         self.refused.clear();
         self.finish();
     }
@@ -315,13 +351,34 @@ impl Core {
         Poll::Ready(Ok(id))
     }
 
+    pub(super) fn mark_bulk(&mut self, id: u32) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.demand.get_or_insert_default();
+        }
+        if !self.has_had_bulk() {
+            self.round_trip = RoundTrip::Wanted;
+        }
+    }
+
+    pub(super) fn has_had_bulk(&self) -> bool {
+        self.round_trip != RoundTrip::Unneeded
+    }
+
     /// 0 bytes are the end of the stream, unless `buf` is empty.
     pub(super) fn poll_read(&mut self, id: u32, cx: &Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        let others = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
+        let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.beyond_usual()).sum());
         let Some(stream) = self.streams.get_mut(&id).filter(|_| !buf.is_empty()) else {
             return Poll::Ready(Ok(0));
         };
         let count = stream.read(buf);
         if count > 0 {
+            if let (true, Some(demand), RoundTrip::Known(round_trip), Some(now)) =
+                (bulk::IS_BUILT, &mut stream.demand, self.round_trip, self.received)
+            {
+                demand.on_read(count, round_trip, now);
+                stream.grown = demand.window().min(room) as u32;
+            }
             if stream.due(self.is_crowded) > 0 {
                 wake(&mut self.driver);
             }

@@ -8,6 +8,7 @@ use std::{
 use futures::io::{AsyncRead, AsyncWrite};
 
 use super::Shared;
+use crate::unread::bulk;
 
 /// A stream of a yamux connection.
 ///
@@ -35,8 +36,11 @@ impl AsyncWrite for Stream {
         self.connection.with(|core| core.poll_write(self.id, cx, buf))
     }
 
-    /// Nothing to do: the connection has all written data already, and sends it as soon as it can.
+    /// Nothing to wait for: the connection has all written data already, and sends it as soon as it can.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if bulk::is_marking() {
+            self.connection.with(|core| core.mark_bulk(self.id));
+        }
         Poll::Ready(Ok(()))
     }
 

@@ -1,6 +1,7 @@
 //! One connection, and the tasks that wait for it.
 
 mod http3;
+mod windows;
 
 use std::{
     io,
@@ -15,6 +16,7 @@ use quinn_proto::{
 };
 use rustls::pki_types::CertificateDer;
 
+use self::windows::Bulk;
 use super::unread::Unread;
 use crate::{
     features,
@@ -58,6 +60,7 @@ pub(in crate::transport::quic) struct ConnectionState {
     datagram: usize,
     received: Instant,
     unread: Unread,
+    bulk: Bulk,
     /// What the budget knows of it. `None` until the handshake is complete.
     share: Option<Share>,
     /// Streams that this node reset for want of room, until they are dropped.
@@ -110,6 +113,7 @@ impl ConnectionState {
             datagram: 0,
             received: now,
             unread: Unread::default(),
+            bulk: Bulk::default(),
             share: None,
             discarded: FlatSet::default(),
             pace: None,
@@ -200,13 +204,14 @@ impl ConnectionState {
 
     /// From now on, unread data counts.
     pub(in crate::transport::quic) fn set_share(&mut self, share: Share) {
-        share.set(self.unread.sum());
+        share.set(self.unread());
         self.share = Some(share);
     }
 
     /// An upper bound of the data that this node has not read. Unit: bytes.
     pub(in crate::transport::quic) fn unread(&self) -> usize {
-        self.unread.sum()
+        // With a large window, the errors of several streams would add up to the whole budget.
+        self.unread.sum().min(limits::BULK_WINDOW)
     }
 
     /// Discards the unread data of the stream with most, and resets it. `false`: there is none.
@@ -231,7 +236,7 @@ impl ConnectionState {
 
     fn count_unread(&self) {
         if let Some(share) = &self.share {
-            share.set(self.unread.sum());
+            share.set(self.unread());
         }
     }
 
@@ -272,6 +277,7 @@ impl ConnectionState {
             false => self.unread.read(stream, count),
         }
         self.count_unread();
+        self.on_read(stream, count);
         match (end, &self.lost) {
             (Some(ReadError::Reset(_)), _) if count == 0 => {
                 Poll::Ready(Err(reset("the peer reset the stream")))
@@ -295,7 +301,10 @@ impl ConnectionState {
         if let Some(error) = &self.lost {
             return Poll::Ready(Err(error.clone().into()));
         }
-        match self.quic.send_stream(stream).write(bytes) {
+        self.set_writer(Some(stream));
+        let written = self.quic.send_stream(stream).write(bytes);
+        self.set_writer(None);
+        match written {
             Ok(count) => {
                 self.is_dirty = true;
                 Poll::Ready(Ok(count))
@@ -324,6 +333,7 @@ impl ConnectionState {
         self.waiters.readers.remove(&stream);
         self.waiters.writers.remove(&stream);
         self.discarded.remove(&stream);
+        self.forget_bulk(stream);
         self.clear_unread(stream);
         // An error means that this direction has ended already.
         if reading && self.quic.recv_stream(stream).stop(NO_ERROR).is_ok() {
@@ -403,6 +413,7 @@ impl ConnectionState {
 
     /// Handles the events of quinn-proto.
     pub(super) fn poll_events(&mut self) {
+        self.follow_congestion();
         while let Some(event) = self.quic.poll() {
             self.on_event(event);
         }
@@ -475,7 +486,7 @@ impl ConnectionState {
             Event::Stream(StreamEvent::Opened { .. }) => wake(&mut self.waiters.inbound),
             Event::Stream(StreamEvent::Available { .. }) => wake(&mut self.waiters.outbound),
             Event::Stream(StreamEvent::Readable { id }) => {
-                self.unread.receive(id, self.datagram);
+                self.unread.receive(id, self.datagram, self.window());
                 self.count_unread();
                 wake(&mut self.waiters.readers.remove(&id));
             }

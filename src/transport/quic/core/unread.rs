@@ -2,16 +2,16 @@
 
 use quinn_proto::StreamId;
 
-use crate::{flat::FlatMap, limits};
+use crate::flat::FlatMap;
 
 #[derive(Default)]
 pub(super) struct Unread(FlatMap<StreamId, usize>);
 
 impl Unread {
     /// A datagram with data for a stream. All of it counts, since quinn-proto keeps all of it, even for one byte.
-    pub(super) fn receive(&mut self, stream: StreamId, datagram: usize) {
+    pub(super) fn receive(&mut self, stream: StreamId, datagram: usize, window: usize) {
         let bytes = self.0.get_or_insert(stream, 0);
-        *bytes = (*bytes + datagram).min(limits::QUIC_STREAM_WINDOW as usize);
+        *bytes = (*bytes + datagram).min(window);
     }
 
     pub(super) fn read(&mut self, stream: StreamId, count: usize) {

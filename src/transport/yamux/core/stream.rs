@@ -6,7 +6,7 @@ use super::{
     super::frame::{ACK, FIN, HEADER_BYTES, Header, Kind, RST, SYN},
     pieces::Pieces,
 };
-use crate::limits;
+use crate::{limits, unread::bulk::Demand};
 
 /// Bytes of the largest data frame.
 const FRAME_BYTES: usize = HEADER_BYTES + limits::YAMUX_FRAME_BYTES;
@@ -16,6 +16,10 @@ pub(super) struct StreamState {
     unread: Pieces,
     /// Bytes that the peer may still send.
     promised: u32,
+    /// Only a bulk stream has one.
+    pub(super) demand: Option<Demand>,
+    /// The window that follows from it. Unit: bytes.
+    pub(super) grown: u32,
     pub(super) receiving: Receiving,
     /// Written and not sent yet: data frames, each with room for its header.
     unsent: VecDeque<Vec<u8>>,
@@ -52,6 +56,8 @@ impl StreamState {
         StreamState {
             unread: Pieces::default(),
             promised: limits::YAMUX_WINDOW,
+            demand: None,
+            grown: 0,
             receiving: Receiving::Open,
             unsent: VecDeque::new(),
             credit: limits::YAMUX_WINDOW,
@@ -70,6 +76,11 @@ impl StreamState {
     /// Memory of the data that this node or the peer has not read. Unit: bytes.
     pub(super) fn unread(&self) -> usize {
         self.unread.memory() + self.unsent.iter().map(Vec::capacity).sum::<usize>()
+    }
+
+    /// What the peer can make it hold beyond the usual window. Unit: bytes.
+    pub(super) fn beyond_usual(&self) -> usize {
+        (self.promised as usize + self.unread.len()).saturating_sub(limits::YAMUX_WINDOW as usize)
     }
 
     /// A data frame begins. `Err`: the peer may only send so many bytes.
@@ -153,14 +164,14 @@ impl StreamState {
         self.is_dropped && self.sending == Sending::Ended && self.unsent.is_empty()
     }
 
-    /// What the peer should be promised. Not before it is half of the window: each promise costs a frame.
+    /// What the peer should be promised. Not before it is half of the usual window: each promise costs a frame.
     pub(super) fn due(&self, is_crowded: bool) -> u32 {
         if self.receiving != Receiving::Open || self.is_dropped {
             return 0;
         }
         let window = if is_crowded { limits::YAMUX_WINDOW_CROWDED } else { limits::YAMUX_WINDOW };
         let held = self.promised.saturating_add(self.unread.len() as u32);
-        let due = window.saturating_sub(held);
+        let due = window.max(self.grown).saturating_sub(held);
         if due < window / 2 { 0 } else { due }
     }
 
