@@ -9,6 +9,7 @@
 
 mod broker;
 mod connection;
+pub(super) mod losses;
 mod outbox;
 mod packet;
 mod publication;

@@ -112,6 +112,13 @@ impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<Mainline
         messages(&mut encoder, snapshot)?;
         let lost = lost.iter().map(|(room, lines)| ([room.as_str()], *lines));
         encoder.counters("lost_messages", "Messages that did not arrive", ["room"], lost)?;
+        #[cfg(feature = "mqtt")]
+        encoder.counters(
+            "mqtt_lost_messages",
+            "Messages that the MQTT server has lost",
+            ["reason"],
+            crate::face::mqtt::losses::totals(),
+        )?;
         connections(&mut encoder, snapshot)?;
         nat(&mut encoder, snapshot)?;
         named(&mut encoder, &snapshot.named)?;

@@ -9,6 +9,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use super::{
     Uptime,
     connection::Connection,
+    losses::{Loss, Losses},
     outbox::Outbox,
     packet::{self, CONNECT, PUBLISH, Properties, Reason, SUBSCRIBE},
     publication::Publication,
@@ -24,6 +25,7 @@ pub(super) struct Broker {
     users: Users,
     retained: Retained,
     pub(super) outbox: Outbox,
+    pub(super) losses: Losses,
     pub(super) room: RoomState,
     /// Publishers wait for a subscriber, at most until then.
     pub(super) congested: Option<Uptime>,
@@ -68,6 +70,7 @@ impl Broker {
             users: Users::new(users),
             retained: Retained::new(retained_bytes),
             outbox: Outbox::new(series),
+            losses: Losses::default(),
             room: RoomState::Unknown,
             congested: None,
             impatient: Uptime(0),
@@ -83,10 +86,9 @@ impl Broker {
     pub(super) fn begin(&mut self, now: Uptime, wall_ms: u64) {
         (self.now, self.wall_ms, self.work) = (now, wall_ms, 0);
         self.users.poll(now);
+        self.losses.report(now);
         for slot in 0..self.sessions.len() {
-            if self.quiet <= now {
-                self.report_dropped(slot);
-            }
+            self.report_dropped(slot);
             while self.sessions[slot].due().is_some_and(|due| due <= now) {
                 if !self.publish_will(slot) {
                     self.end_session(slot);
@@ -97,11 +99,10 @@ impl Broker {
 
     /// The server is about to sleep. Returns when [`Self::begin`] has something to do.
     pub(super) fn rest(&mut self) -> Option<Uptime> {
-        let mut due = self.users.pardon;
+        let mut due = Uptime::first(self.users.pardon, self.losses.report(self.now));
         for session in &mut self.sessions {
             session.queue.shrink();
             due = Uptime::first(due, session.due());
-            due = Uptime::first(due, (session.queue.dropped > 0).then_some(self.quiet));
         }
         due
     }
@@ -290,7 +291,7 @@ impl Broker {
                 continue;
             }
             self.delete_retained(&message.topic);
-            self.report(format_args!("'{}' is sent, but not retained; raise --keep-bytes", message.topic));
+            self.losses.add(Loss::NotRetained, 1, &message.topic);
             message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
         }
         self.store(&message);
@@ -353,8 +354,7 @@ impl Broker {
     fn report_dropped(&mut self, slot: usize) {
         let dropped = std::mem::take(&mut self.sessions[slot].queue.dropped);
         if dropped > 0 {
-            let name = self.sessions[slot].name.clone();
-            self.report(format_args!("client {name:?} is away or too slow: {dropped} messages were dropped"));
+            self.losses.add(Loss::QueueFull, dropped, &self.sessions[slot].name);
         }
     }
 }

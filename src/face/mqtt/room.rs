@@ -8,6 +8,7 @@ use std::{
 use super::{
     Uptime,
     broker::{Broker, RoomState},
+    losses::Loss,
 };
 use crate::{
     api::current::{Answer, Event, EventReader, Handle, Item, Refusal},
@@ -55,7 +56,7 @@ impl RoomLink {
             let event = match std::task::ready!(pin!(self.events.recv()).poll(cx)) {
                 Some(Item::Event(event)) => event,
                 Some(Item::Missed(count)) => {
-                    broker.report(format_args!("clients are too slow: {count} envelopes were dropped"));
+                    broker.losses.add(Loss::Gap, count, self.client.room.as_str());
                     self.step = self.step.min(NextCommand::LoadRetained);
                     continue;
                 }
@@ -65,8 +66,7 @@ impl RoomLink {
                 Event::Data(message) => (std::slice::from_ref(message), false),
                 Event::History(messages) => (&messages[..], true),
                 Event::Gap { room, count, .. } if *room == self.client.room => {
-                    broker
-                        .report(format_args!("{count} messages of a member are missing; raise --keep-bytes"));
+                    broker.losses.add(Loss::Gap, *count as usize, room.as_str());
                     continue;
                 }
                 Event::RoomFounded(room) | Event::RoomOpened(room) if *room == self.client.room => {

@@ -6,6 +6,7 @@ use super::Broker;
 use crate::{
     face::mqtt::{
         connection::{Connection, Receipt},
+        losses::Loss,
         packet::{
             self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader, Reason,
             SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
@@ -91,7 +92,7 @@ impl Broker {
             if length <= limits::MQTT_PACKET_BYTES {
                 self.publish(message, slot, &mut from.retained_bytes);
             } else {
-                self.report(format_args!("'{subject}' is dropped: its packet is larger than 16 kB"));
+                self.losses.add(Loss::TooLarge, 1, subject);
                 if message.is_retained {
                     self.delete_retained(subject);
                 }
