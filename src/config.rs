@@ -24,6 +24,8 @@ mod state;
 mod transports;
 mod tunnels;
 
+#[cfg(feature = "mqtt")]
+pub(crate) use self::mqtt::AclLine;
 #[cfg(feature = "pairing")]
 pub(crate) use self::names::users_contacts;
 pub use self::{
@@ -40,7 +42,7 @@ pub use self::{
     state::Kept,
     tunnels::{Port, Service, TunnelConfig},
 };
-pub(crate) use self::{keep::time, mainline::MainlineConfig, state::user_file};
+pub(crate) use self::{keep::time, mainline::MainlineConfig, mqtt::MqttFiles, state::user_file};
 
 use std::path::{Path, PathBuf};
 
@@ -186,7 +188,7 @@ fn check_node(
     let mainline = MainlineConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
     let tunnels = TunnelConfig::new(&options)?;
-    let mqtt = mqtt::check(&options)?;
+    let (mqtt, mqtt_files) = mqtt::check(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     let listen = listen(&options, relay_port.unwrap_or(0), udp_port, transports)?;
     let listed = options.room_file.as_deref().map(room_file).transpose()?.unwrap_or_default();
@@ -248,6 +250,7 @@ fn check_node(
         metrics,
         web,
         mqtt,
+        mqtt_files,
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format)? },
         source: ConfigSource::default(),
     })

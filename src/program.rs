@@ -202,7 +202,7 @@ fn run_node(
 ) -> Result<(), Fault> {
     let executor = &host.executor;
     // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
-    let hup = (config.source.has_file() || io::stdin().is_terminal()).then_some(Signal::Hup);
+    let hup = (config.source.is_reloadable() || io::stdin().is_terminal()).then_some(Signal::Hup);
     let signals = Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup)).map_err(Fault::Signals)?;
     let control = open_control(&config.control)?;
     let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
@@ -218,8 +218,11 @@ fn run_node(
         && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
     {
         let bytes = config.keep.retained_bytes();
-        when_open(executor, &handle, server, move |server, _, handle| server.serve(mqtt, bytes, handle))
-            .detach();
+        let (files, origins) = (config.mqtt_files.clone(), config.web_origins.clone());
+        when_open(executor, &handle, server, move |server, _, handle| {
+            server.guarded(files, origins).serve(mqtt, bytes, handle)
+        })
+        .detach();
     }
     if let Some(metrics) = metrics {
         when_open(executor, &handle, metrics, MetricsServer::run).detach();
@@ -240,7 +243,7 @@ fn run_node(
         .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
     let page = || handle.clone().granting(config.source.has_web_grants());
     let web = web.map(|web| when_open(executor, &page(), web, WebServer::run));
-    let stop = handle_signals(signals, config.source.has_file(), handle.clone(), executor.clone());
+    let stop = handle_signals(signals, config.source.is_reloadable(), handle.clone(), executor.clone());
     let ending = handle.clone();
     // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.
     let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
@@ -360,8 +363,8 @@ async fn run_to_end(
     }
 }
 
-/// The first signal stops the node in an orderly way, the second one at once. SIGHUP reloads the configuration file, if
-/// there is one.
+/// The first signal stops the node in an orderly way, the second one at once. SIGHUP reloads the files of the
+/// configuration, if there are any.
 async fn handle_signals(
     mut signals: Signals,
     has_file: bool,

@@ -44,10 +44,10 @@ pub(crate) mod readiness;
 pub mod tcp;
 mod waiting;
 #[cfg(feature = "websocket")]
-mod websocket;
+pub(crate) mod websocket;
 #[cfg(not(feature = "websocket"))]
 #[path = "transport/inert/websocket.rs"]
-mod websocket;
+pub(crate) mod websocket;
 #[cfg(feature = "quic")]
 mod with_quic;
 #[cfg(not(feature = "quic"))]
@@ -89,9 +89,9 @@ pub type Authenticated = Boxed<(PeerId, StreamMuxerBox)>;
 
 /// A byte stream without security. Boxed, so that Noise and yamux are in the program once and not once for TCP and once
 /// for circuits: 40 kB.
-type Unsecured = Box<dyn ByteStream>;
+pub(crate) type Unsecured = Box<dyn ByteStream>;
 
-trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
 

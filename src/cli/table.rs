@@ -151,14 +151,17 @@ options! {
 
     ["MQTT"]
 
-    /// IP address and port at which to serve MQTT, as 127.0.0.1:1883 (default: none)
+    /// IP address and port at which to serve MQTT, also over WebSocket, as 127.0.0.1:1883 (default: none)
     mqtt: Option<String> = value("addr").only(Mode::Run).needs(features::MQTT);
 
     /// private room whose subjects are the topics of MQTT
     mqtt_room: Option<String> = value("name").only(Mode::Run).needs(features::MQTT);
 
     /// file with the users of MQTT, from mosquitto_passwd; needed beyond loopback
-    mqtt_users: Option<String> = value("file").only(Mode::Run).needs(features::MQTT);
+    mqtt_users: Option<String> = value("file").only(Mode::Run).reloads().needs(features::MQTT);
+
+    /// file with the topics that each user may read and write, as mosquitto's acl_file (default: all)
+    mqtt_acl: Option<String> = value("file").only(Mode::Run).reloads().needs(features::MQTT);
 
     /// allow a public room for MQTT
     mqtt_public: bool = switch().only(Mode::Run).needs(features::MQTT);

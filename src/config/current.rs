@@ -114,6 +114,8 @@ pub(crate) struct Config {
     pub(crate) web_origins: Vec<String>,
     /// The MQTT server, if there is one.
     pub(crate) mqtt: Option<MqttConfig>,
+    /// Who may use it.
+    pub(crate) mqtt_files: MqttFiles,
 }
 
 impl Config {

@@ -1,9 +1,16 @@
-//! Options of the MQTT server, and its password file.
+//! Options of the MQTT server.
 
-use std::{net::SocketAddr, num::NonZeroU32, path::Path};
+#[cfg(feature = "mqtt")]
+mod access;
+#[cfg(not(feature = "mqtt"))]
+#[path = "mqtt/inert.rs"]
+mod access;
 
+use std::{net::SocketAddr, num::NonZeroU32};
+
+pub(crate) use self::access::*;
 use super::{ConfigError, service};
-use crate::{base64, cli, features, files, limits, model::Room};
+use crate::{cli, features, model::Room};
 
 /// The MQTT server.
 #[derive(Clone, Debug)]
@@ -17,14 +24,22 @@ pub struct MqttConfig {
     pub users: Vec<MqttUser>,
 }
 
-/// A line of the password file, as `mosquitto_passwd` writes it: `name:$7$iterations$salt$hash`, the last two in base64.
+/// A line of the password file, as `mosquitto_passwd` writes it: `name:$7$iterations$salt$hash`, the last two in base64,
+/// or the older `name:$6$salt$hash`.
 #[derive(Clone)]
 pub struct MqttUser {
     pub name: String,
+    /// `NonZeroU32::MAX` for `$6$`, whose hash is the SHA-512 of password and salt.
     pub iterations: NonZeroU32,
     pub salt: Vec<u8>,
     /// PBKDF2 with HMAC-SHA-512: 64 bytes.
     pub hash: Vec<u8>,
+}
+
+#[cfg(feature = "mqtt")]
+impl MqttUser {
+    /// The iterations that stand for `$6$`.
+    pub(crate) const SALTED_SHA512: NonZeroU32 = NonZeroU32::MAX;
 }
 
 impl std::fmt::Debug for MqttUser {
@@ -33,48 +48,25 @@ impl std::fmt::Debug for MqttUser {
     }
 }
 
-pub(super) fn check(options: &cli::current::NodeOptions) -> Result<Option<MqttConfig>, ConfigError> {
+pub(super) fn check(
+    options: &cli::current::NodeOptions,
+) -> Result<(Option<MqttConfig>, MqttFiles), ConfigError> {
     let cli::current::NodeOptions { mqtt, mqtt_room, mqtt_users, mqtt_public, .. } = options;
     if !features::MQTT.is_built {
-        return Ok(None);
+        return Ok(Default::default());
     }
     // The other options are valid without this one: OpenWrt's service checks one line after the other.
-    let Some(addr) = service::address("mqtt", mqtt.clone(), 1883)? else { return Ok(None) };
+    let Some(addr) = service::address("mqtt", mqtt.clone(), 1883)? else { return Ok(Default::default()) };
     let room = mqtt_room
         .as_ref()
         .ok_or_else(|| ConfigError::Mqtt("--mqtt needs a room; give --mqtt-room, too".into()))?;
     if options.plain {
         return Err(ConfigError::Conflict("mqtt", "plain"));
     }
-    let users = match mqtt_users {
-        Some(path) => users(path).map_err(|why| format!("--mqtt-users '{path}' cannot be used: {why}")),
-        None if addr.ip().is_loopback() => Ok(Vec::new()),
-        None => Err(format!("--mqtt '{addr}' is not a loopback address; give --mqtt-users, too")),
-    };
-    let users = users.map_err(ConfigError::Mqtt)?;
-    Ok(Some(MqttConfig { addr, room: room.parse()?, is_public: *mqtt_public, users }))
-}
-
-fn users(path: &str) -> Result<Vec<MqttUser>, String> {
-    let bytes = files::read_any(Path::new(path), limits::MQTT_USERS_BYTES).map_err(|e| e.to_string())?;
-    let mut users = Vec::new();
-    for (at, line) in String::from_utf8_lossy(&bytes).lines().enumerate() {
-        if !line.is_empty() && !line.starts_with('#') {
-            // The line is not quoted: it may be a password.
-            users.push(user(line).ok_or_else(|| {
-                let (line, most) = (at + 1, limits::MQTT_ITERATIONS);
-                format!("line {line} is not name:$7$... with at most {most} iterations; use mosquitto_passwd")
-            })?);
-        }
+    if mqtt_users.is_none() && !addr.ip().is_loopback() {
+        let why = format!("--mqtt '{addr}' is not a loopback address; give --mqtt-users, too");
+        return Err(ConfigError::Mqtt(why));
     }
-    if users.is_empty() { Err("it has no user; use mosquitto_passwd".into()) } else { Ok(users) }
-}
-
-fn user(line: &str) -> Option<MqttUser> {
-    let (name, rest) = line.split_once(':')?;
-    let (iterations, rest) = rest.strip_prefix("$7$")?.split_once('$')?;
-    let (salt, hash) = rest.split_once('$')?;
-    let iterations = NonZeroU32::new(iterations.parse().ok().filter(|n| *n <= limits::MQTT_ITERATIONS)?)?;
-    let hash = base64::decode(hash).filter(|hash| hash.len() == 64)?;
-    Some(MqttUser { name: name.into(), iterations, salt: base64::decode(salt)?, hash })
+    let (files, users) = MqttFiles::read(options).map_err(ConfigError::Mqtt)?;
+    Ok((Some(MqttConfig { addr, room: room.parse()?, is_public: *mqtt_public, users }), files))
 }

@@ -3,7 +3,10 @@
 use std::{fs, path::Path};
 
 use super::current::{Config, ConfigError};
-use crate::cli::current::{Needs, NodeOptions};
+use crate::{
+    cli::current::{Needs, NodeOptions},
+    features,
+};
 
 /// The options that a [`Config`](super::Config) was made of.
 #[derive(Clone, Debug, Default)]
@@ -43,13 +46,24 @@ impl ConfigSource {
         self.file().is_some()
     }
 
-    /// Reads the file from the disk again. The options of the command line still take precedence.
+    /// Whether a reload has something to read: that file, or those of the MQTT server.
+    pub(crate) fn is_reloadable(&self) -> bool {
+        let NodeOptions { mqtt, mqtt_users, mqtt_acl, .. } = &*self.given;
+        self.has_file()
+            || features::MQTT.is_built && mqtt.is_some() && (mqtt_users.is_some() || mqtt_acl.is_some())
+    }
+
+    /// Reads the files from the disk again. The options of the command line still take precedence.
     ///
     /// # Errors
     /// Those of a start; and there is no file, or it is not a regular one, which may never end.
     pub(crate) fn read_again(&self) -> Result<Config, ConfigError> {
-        let file = Path::new(self.file().ok_or(ConfigError::NoFile)?);
-        if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
+        if !self.is_reloadable() {
+            return Err(ConfigError::NoFile);
+        }
+        if let Some(file) = self.file().map(Path::new)
+            && fs::metadata(file).is_ok_and(|found| !found.is_file())
+        {
             return Err(ConfigError::Unrepeatable(file.into()));
         }
         Config::new(NodeOptions::clone(&self.given))

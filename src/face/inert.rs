@@ -22,6 +22,11 @@ impl NoServer {
         Self::bind(addr)
     }
 
+    #[cfg(not(feature = "mqtt"))]
+    pub(crate) fn guarded(self, _: crate::config::MqttFiles, _: Vec<String>) -> Self {
+        self
+    }
+
     pub async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
 
     pub async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}

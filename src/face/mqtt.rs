@@ -1,4 +1,4 @@
-//! `--mqtt`: a server for MQTT 3.1.1 and 5 whose topics are the subjects of one room. `docs/mqtt.md` says what
+//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects of one room. `docs/mqtt.md` says what
 //! clients can rely on.
 //!
 //! ```text
@@ -9,11 +9,13 @@
 
 mod broker;
 mod connection;
+mod link;
 pub(super) mod losses;
 mod outbox;
 mod packet;
 mod publication;
 mod retained;
+mod rights;
 mod room;
 mod session;
 mod subscriptions;
@@ -22,7 +24,7 @@ mod tests;
 mod users;
 
 use std::{
-    io::{self, Read as _},
+    io,
     net::{SocketAddr, TcpListener},
     pin::Pin,
     sync::Arc,
@@ -32,11 +34,20 @@ use std::{
 
 use warren_timer::Delay;
 
-use self::{broker::Broker, connection::Connection, packet::Reason, room::RoomLink};
-use crate::{api::Handle, config::MqttConfig, limits, transport::readiness::PolledSocket};
+use self::{broker::Broker, connection::Connection, link::Link, packet::Reason, room::RoomLink};
+use crate::{
+    api::Handle,
+    config::{MqttConfig, MqttFiles},
+    limits,
+    transport::readiness::PolledSocket,
+};
 
 /// A socket at which clients can connect.
-pub struct MqttServer(PolledSocket);
+pub struct MqttServer {
+    listener: PolledSocket,
+    files: MqttFiles,
+    origins: Vec<String>,
+}
 
 /// Milliseconds since the server started.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +56,9 @@ struct Uptime(u64);
 /// The running server. It ends with the node.
 struct Server {
     listener: PolledSocket,
+    files: MqttFiles,
+    /// Sites whose pages may connect although there are no passwords.
+    origins: Vec<String>,
     /// After a failure it accepts nothing until then.
     pause: Option<Uptime>,
     /// Those that are paused are in the order in which their packets began to wait.
@@ -58,7 +72,7 @@ struct Server {
 }
 
 struct Client {
-    socket: PolledSocket,
+    link: Link,
     connection: Connection,
 }
 
@@ -66,13 +80,21 @@ impl MqttServer {
     /// # Errors
     /// The system's.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
-        PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into())).map(MqttServer)
+        let listener = PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into()))?;
+        Ok(MqttServer { listener, files: MqttFiles::default(), origins: Vec::new() })
+    }
+
+    /// Adds the files that say who may do what, and the sites of `--allow-origin`.
+    pub(crate) fn guarded(self, files: MqttFiles, origins: Vec<String>) -> Self {
+        MqttServer { files, origins, ..self }
     }
 
     /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
         Server {
-            listener: self.0,
+            listener: self.listener,
+            files: self.files,
+            origins: self.origins,
             pause: None,
             clients: Vec::new(),
             broker: Broker::new(config.users, retained_bytes, fastrand::u32(..)),
@@ -92,6 +114,7 @@ impl Future for Server {
         let server = self.get_mut();
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         server.broker.begin(Uptime(0).after(server.started.elapsed()), wall.as_millis() as u64);
+        server.follow_files(cx);
         server.accept(cx);
         // Neither the room nor the clients can use up the other's turn.
         if server.room.poll_events(&mut server.broker, cx).is_ready() {
@@ -109,6 +132,17 @@ impl Future for Server {
 }
 
 impl Server {
+    /// Applies the files, at the start and after a reload. Whoever could not connect now is disconnected.
+    fn follow_files(&mut self, cx: &mut Context<'_>) {
+        let Some(access) = self.files.take(cx) else { return };
+        let before = self.broker.set_access(access.users, access.acl);
+        for at in (0..self.clients.len()).rev() {
+            if self.broker.is_revoked(&self.clients[at].connection, &before) {
+                self.close(at, Reason::Revoked, cx);
+            }
+        }
+    }
+
     fn accept(&mut self, cx: &mut Context<'_>) {
         let now = self.broker.now;
         self.pause.take_if(|until| *until <= now);
@@ -117,11 +151,8 @@ impl Server {
         }
         let accepted = self.listener.poll_read(cx, &mut |listener| {
             let (socket, from) = listener.accept()?;
-            socket.set_tcp_nodelay(true)?;
-            // For clients without a keep alive of their own.
-            socket.set_keepalive(true)?;
             let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
-            self.clients.push(Client { socket: PolledSocket::new(Arc::new(socket))?, connection });
+            self.clients.push(Client { link: Link::new(socket)?, connection });
             Ok(0)
         });
         let Poll::Ready(accepted) = accepted else { return };
@@ -148,7 +179,7 @@ impl Server {
                 let client = &mut self.clients[at];
                 let before = client.connection.input.len();
                 if client.connection.is_paused == was_paused {
-                    if let Err(reason) = client.read(&mut self.broker, &mut self.buffer, cx) {
+                    if let Err(reason) = client.read(&mut self.broker, &mut self.buffer, &self.origins, cx) {
                         self.close(at, reason, cx);
                         continue;
                     }
@@ -205,18 +236,30 @@ impl Server {
     fn close(&mut self, at: usize, reason: Reason, cx: &mut Context<'_>) {
         let mut client = self.clients.remove(at);
         self.broker.close(&mut client.connection, reason);
-        client.write(cx);
-        // Unread bytes make the system reset the connection, and the client may then miss the reason.
-        let _ = client.socket.get_ref().read(&mut self.buffer);
+        while client.write(cx) {}
+        client.link.close(cx, &mut self.buffer);
     }
 }
 
 impl Client {
     /// Reads once, unless a packet waits already: so the end of the stream is seen after all packets.
-    fn read(&mut self, broker: &mut Broker, buffer: &mut [u8], cx: &mut Context<'_>) -> Result<(), Reason> {
+    fn read(
+        &mut self,
+        broker: &mut Broker,
+        buffer: &mut [u8],
+        origins: &[String],
+        cx: &mut Context<'_>,
+    ) -> Result<(), Reason> {
+        // Any page that a browser shows can reach a loopback address. Without passwords, only its origin keeps it out.
+        let origins = (!broker.has_passwords()).then_some(origins);
         if broker.wants_input(&self.connection)
-            && let Poll::Ready(read) = self.socket.poll_read(cx, &mut |mut socket| socket.read(buffer))
+            && let Poll::Ready(read) = self.link.poll_read(cx, buffer, origins)
         {
+            if let (Err(e), Some(from)) = (&read, self.connection.from)
+                && e.kind() == io::ErrorKind::InvalidData
+            {
+                broker.report(format_args!("a client at {from} is disconnected: {e}"));
+            }
             let Ok(count @ 1..) = read else { return Err(Reason::Closed) };
             self.connection.input.extend_from_slice(&buffer[..count]);
             broker.work += 1;
@@ -226,16 +269,7 @@ impl Client {
 
     /// Returns whether the output has become shorter.
     fn write(&mut self, cx: &mut Context<'_>) -> bool {
-        let output = &mut self.connection.output;
-        if output.is_empty() {
-            return false;
-        }
-        let Poll::Ready(written) = self.socket.poll_write(cx, &mut |socket| socket.send(output)) else {
-            return false;
-        };
-        // After an error a read fails, too, but first brings what the client has sent.
-        output.drain(..written.unwrap_or(output.len()));
-        true
+        self.link.write(cx, &mut self.connection.output)
     }
 }
 

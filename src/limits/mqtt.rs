@@ -87,8 +87,8 @@ pub const MQTT_RETRY: Duration = Duration::from_secs(1);
 /// Addresses that pause after a wrong password. While there are as many, all do that never gave a right one.
 pub const MQTT_SUSPECTS: usize = 16;
 
-/// Bytes of the password file: 500 users.
-pub const MQTT_USERS_BYTES: u64 = 64 * 1024;
+/// Bytes of the password file, and of the server's other files: 20,000 users with the long salts of mosquitto 2.1.
+pub const MQTT_USERS_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Iterations of PBKDF2 for a password. The node does nothing else meanwhile; `mosquitto_passwd` 2.0 uses 101.
 pub const MQTT_ITERATIONS: u32 = 20_000;

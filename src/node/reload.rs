@@ -92,9 +92,9 @@ impl Node {
         }
     }
 
-    fn apply(&mut self, new: Config) -> Result<OptionChanges, Refusal> {
+    fn apply(&mut self, mut new: Config) -> Result<OptionChanges, Refusal> {
         let old = &self.reloads.now;
-        let changes = new.source.changes(&old.source, &self.reloads.start);
+        let mut changes = new.source.changes(&old.source, &self.reloads.start);
         let leave: Vec<Room> = old.rooms.iter().filter(|room| !new.rooms.contains(room)).cloned().collect();
         let join: Vec<Room> = new.rooms.iter().filter(|room| !old.rooms.contains(room)).cloned().collect();
         let stay =
@@ -114,6 +114,14 @@ impl Node {
         self.change_rooms(&leave, join, &new);
         self.change_peers(&new, now);
         self.swarm.behaviour_mut().set_relay_limits(&new);
+        if features::MQTT.is_built {
+            let files = &mut self.reloads.now.mqtt_files;
+            // Files that suit another address may leave the present one without passwords.
+            if !changes.restart.iter().any(|option| option == "mqtt") {
+                files.follow(&new.mqtt_files, &mut changes.live);
+            }
+            std::mem::swap(files, &mut new.mqtt_files);
+        }
         self.reloads.now = new;
         self.change_access();
         self.change_rights();

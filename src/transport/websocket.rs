@@ -88,7 +88,7 @@ async fn open(mut stream: tcp::Stream) -> io::Result<Unsecured> {
     stream.write_all(request.as_bytes()).await?;
     let (io, head) = read_head(stream).await?;
     handshake::check_response(&head, &key).map_err(io::Error::other)?;
-    Ok(Box::new(Framed::new(io, true)))
+    Ok(Box::new(Framed::new(Box::new(io), true, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
 async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes) -> io::Result<Unsecured> {
@@ -97,7 +97,7 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
         return Ok(Box::new(stream));
     }
     let (mut io, head) = read_head(stream).await?;
-    let answer = handshake::answer(&head, &handshakes.web_origins());
+    let answer = handshake::answer(&head, Some(&handshakes.web_origins()), &handshake::LIBP2P);
     let response =
         answer.as_ref().map_or_else(handshake::UpgradeRefusal::response, handshake::Accepted::response);
     io.get_mut().write_all(response.as_bytes()).await?;
@@ -107,7 +107,27 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
         sockopt::set_tcp_keepidle(socket, limits::BROWSER_KEEP_IDLE)?;
         sockopt::set_tcp_user_timeout(socket, limits::BROWSER_UNACKED.as_millis() as u32)?;
     }
-    Ok(Box::new(Framed::new(io, false)))
+    Ok(Box::new(Framed::new(Box::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
+}
+
+/// Answers the request of an MQTT client, and returns the stream in its frames. `origins`: as for [`handshake::answer`].
+#[cfg(feature = "mqtt")]
+pub(crate) fn for_mqtt(
+    mut io: Unsecured,
+    head: &[u8],
+    origins: Option<&[String]>,
+    cx: &mut Context<'_>,
+) -> io::Result<Unsecured> {
+    use futures::AsyncWrite as _;
+    let answer = handshake::answer(head, origins, &handshake::MQTT);
+    let response =
+        answer.as_ref().map_or_else(handshake::UpgradeRefusal::response, handshake::Accepted::response);
+    // A new connection takes these few bytes at once, and after an error the next read fails.
+    let _ = Pin::new(&mut io).poll_write(cx, response.as_bytes());
+    let _ = Pin::new(&mut io).poll_flush(cx);
+    answer.map_err(|refusal| io::Error::new(io::ErrorKind::InvalidData, refusal.why))?;
+    // The server bounds the packets.
+    Ok(Box::new(Framed::new(io, false, u32::MAX)))
 }
 
 /// Reads up to the empty line, or [`limits::WEBSOCKET_HEAD_BYTES`]. What follows stays in the reader.

@@ -121,6 +121,9 @@ impl ConfigSource {
     /// # Errors
     /// Those of a start; and there is no file, or it is not a regular one, which may never end.
     pub fn reread(&self) -> Result<Config, ConfigError> {
+        if !self.has_file() {
+            return Err(ConfigError::NoFile);
+        }
         self.read_again().map(Config::from)
     }
 }
@@ -132,7 +135,7 @@ twins! {
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
         live: false, mainline: Default::default(), relays_for_members: true,
-        inviters: Vec::new(), remembers: false, is_interactive: false,
+        inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
     }
 }
 

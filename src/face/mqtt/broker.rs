@@ -171,6 +171,9 @@ impl Broker {
         let Some(slot) = self.slot(to) else { return };
         for receipt in std::mem::take(&mut to.receipts) {
             match self.outbox.is_stored(receipt.envelope) {
+                true if receipt.code != 0 => {
+                    packet::write(&mut to.output, receipt.kind, &[&receipt.id.to_be_bytes(), &[receipt.code]])
+                }
                 true => to.reply(receipt.kind, receipt.id),
                 false => to.receipts.push(receipt),
             }
@@ -336,6 +339,9 @@ impl Broker {
     /// Returns whether the session had one.
     fn publish_will(&mut self, slot: usize) -> bool {
         let Some(will) = self.sessions[slot].will.take() else { return false };
+        if !self.may_publish(slot, &will.topic) {
+            return true;
+        }
         // Its expiry counts from now on.
         self.publish(
             Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now),

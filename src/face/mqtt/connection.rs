@@ -13,6 +13,12 @@ pub(super) struct Connection {
     /// The slot of its session, from its CONNECT on.
     pub(super) session: Option<usize>,
     pub(super) is_v5: bool,
+    /// It speaks MQTT 3.1.
+    pub(super) is_v31: bool,
+    /// It is a bridge of mosquitto, which says so in its protocol level.
+    pub(super) is_bridge: bool,
+    /// The right password that it gave, to check it again if a reload changes the hash.
+    pub(super) password: Vec<u8>,
     /// Received, and not handled yet.
     pub(super) input: Vec<u8>,
     /// Bytes that were cut out of the first packet of `input`, because it is too large.
@@ -44,6 +50,8 @@ pub(super) struct Receipt {
     pub(super) envelope: u32,
     pub(super) kind: u8,
     pub(super) id: u16,
+    /// The reason code of MQTT 5. 0: success.
+    pub(super) code: u8,
 }
 
 impl Connection {

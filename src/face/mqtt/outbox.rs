@@ -44,6 +44,8 @@ impl Outbox {
         if let Some(batch) = self.batches.last_mut() {
             value.write(&mut batch.records);
             batch.is_awaited |= value.qos > 0;
+            // At a response topic that is longer than a subject, 0.2 skips the rest of the envelope.
+            batch.is_open &= value.properties.len() <= limits::SUBJECT_BYTES;
         }
     }
 

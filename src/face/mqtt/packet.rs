@@ -1,4 +1,4 @@
-//! The fields of MQTT packets, 3.1.1 and 5, read in place. Framing, lengths and the rules for strings are those of
+//! The fields of MQTT packets, 3.1 to 5, read in place. Framing, lengths and the rules for strings are those of
 //! `mqttbytes-core-next`. Numbers of sections are those of MQTT 5. Pure.
 
 use mqttbytes_core::primitives::{self, Error};
@@ -67,6 +67,7 @@ pub(super) enum Reason {
     Version = 0x84,
     ClientId = 0x85,
     Password = 0x86,
+    Revoked = 0x87,
     Unavailable = 0x88,
     Method = 0x8c,
     Silent = 0x8d,
@@ -85,9 +86,10 @@ impl Reason {
             Reason::Malformed | Reason::Protocol | Reason::Alias => {
                 "is disconnected: it violates the protocol"
             }
-            Reason::Version => "is refused: use MQTT 3.1.1 or 5",
+            Reason::Version => "is refused: use MQTT 3.1, 3.1.1 or 5",
             Reason::ClientId => "is refused: its identifier is empty or too long",
             Reason::Password | Reason::Method => "is refused: wrong user or password",
+            Reason::Revoked => "is disconnected: its user or password is gone",
             Reason::Unavailable => "is refused: the room is not open",
             Reason::Silent => "is disconnected: it was silent for too long",
             Reason::TakenOver => "is disconnected: another connection has its identifier",
@@ -202,7 +204,7 @@ impl<'a> Reader<'a> {
             MESSAGE_EXPIRY | SESSION_EXPIRY | WILL_DELAY | MAXIMUM_PACKET => self.number(4),
             SUBSCRIPTION_ID => self.variable().map(|id| id as u32),
             CONTENT_TYPE | REASON_STRING => self.printable().map(|_| 0),
-            RESPONSE_TOPIC => is_topic(self.text()?).then_some(0).ok_or(Reason::Protocol),
+            RESPONSE_TOPIC => is_name(self.text()?).then_some(0).ok_or(Reason::Protocol),
             CORRELATION_DATA => self.bytes().map(|_| 0),
             USER_PROPERTY => self.printable().and(self.printable()).map(|_| 0),
             TOPIC_ALIAS => Err(Reason::Alias),
@@ -249,7 +251,12 @@ impl<'a> Properties<'a> {
 
 /// Whether a topic is a valid subject, too, and every client accepts it.
 pub(super) fn is_topic(topic: &str) -> bool {
-    (1..=limits::SUBJECT_BYTES).contains(&topic.len()) && !has_wildcard(topic) && is_printable(topic)
+    topic.len() <= limits::SUBJECT_BYTES && is_name(topic)
+}
+
+/// Whether a topic is valid in MQTT, at any length.
+fn is_name(topic: &str) -> bool {
+    !topic.is_empty() && !has_wildcard(topic) && is_printable(topic)
 }
 
 pub(super) fn has_wildcard(filter: &str) -> bool {

@@ -7,6 +7,7 @@ use super::{
     connection::Connection,
     packet::{self, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL},
     publication::Publication,
+    rights::Rights,
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription, Subscriptions},
 };
 use crate::limits;
@@ -16,8 +17,8 @@ use crate::limits;
 pub(super) struct Session {
     /// The client identifier. Empty: the slot is free.
     pub(super) name: String,
-    /// The index of its user. One user cannot take over the session of another one.
-    pub(super) user: usize,
+    /// The name of its user, or empty. One user cannot take over the session of another one.
+    pub(super) user: String,
     /// The number of its latest connection.
     pub(super) connection: u32,
     /// That connection had to wait, and has not caught up: a takeover would discard its packets.
@@ -38,6 +39,8 @@ pub(super) struct Session {
 /// Messages for a client, in order.
 #[derive(Default)]
 pub(super) struct Queue {
+    /// Those of the client. What it may not read is neither queued nor, after a reload, sent.
+    pub(super) rights: Rights,
     waiting: VecDeque<Delivery>,
     /// Sent over this connection, and not acknowledged.
     in_flight: VecDeque<Delivery>,
@@ -102,6 +105,9 @@ impl Session {
 
 impl Queue {
     pub(super) fn push(&mut self, message: &Arc<Publication>, terms: Terms) {
+        if !self.rights.may_read(&message.topic) {
+            return;
+        }
         let delivery = Delivery { message: message.clone(), terms, id: 0, is_released: false };
         self.bytes += delivery.size();
         self.waiting.push_back(delivery);
@@ -151,7 +157,10 @@ impl Queue {
             if !is_repeated && next.terms.qos > 0 {
                 (next.id, self.latest_id) = (id, id);
             }
-            let is_sent = (is_repeated || !next.message.is_expired(now)) && next.write(is_repeated, to, now);
+            let is_allowed = next.is_released || self.rights.may_read(&next.message.topic);
+            let is_sent = is_allowed
+                && (is_repeated || !next.message.is_expired(now))
+                && next.write(is_repeated, to, now);
             match is_sent && next.terms.qos > 0 {
                 true => self.in_flight.push_back(next),
                 false => self.bytes -= next.size(),

@@ -26,12 +26,15 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscription {
-    /// A wildcard at the beginning does not match a `$` (4.7.2).
     pub(super) fn matches(&self, topic: &str) -> bool {
-        let is_hidden =
-            matches!((topic.as_bytes(), self.filter.as_str().as_bytes()), ([b'$', ..], [b'+' | b'#', ..]));
-        !is_hidden && self.filter.matches(topic)
+        matches(&self.filter, topic)
     }
+}
+
+/// A wildcard at the beginning does not match a `$` (4.7.2).
+pub(super) fn matches(filter: &Pattern, topic: &str) -> bool {
+    let is_hidden = matches!((topic.as_bytes(), filter.as_str().as_bytes()), ([b'$', ..], [b'+' | b'#', ..]));
+    !is_hidden && filter.matches(topic)
 }
 
 impl Subscriptions {

@@ -2,15 +2,20 @@
 
 use std::net::IpAddr;
 
-use ring::pbkdf2;
+use ring::{digest, pbkdf2};
 
-use super::Uptime;
-use crate::{config::MqttUser, limits};
+use super::{Uptime, rights::Rights};
+use crate::{
+    config::{AclLine, MqttUser},
+    limits,
+};
 
 #[derive(Default)]
 pub(super) struct Users {
     /// Empty: all clients may.
-    known: Vec<MqttUser>,
+    pub(super) known: Vec<MqttUser>,
+    /// `None`: they may use all topics.
+    pub(super) acl: Option<Vec<AclLine>>,
     /// Addresses that gave a wrong password, and may not try again before `pardon`.
     suspects: Vec<Option<IpAddr>>,
     /// Addresses that gave a right password, the latest last. They do not pause for the guesses of others.
@@ -35,20 +40,30 @@ impl Users {
             && !self.suspects.contains(&from)
     }
 
-    /// The index of the user, if the password is right.
-    pub(super) fn check(
+    pub(super) fn rights(&self, user: &str, client: &str) -> Rights {
+        Rights::new(self.acl.as_deref(), user, client)
+    }
+
+    /// Whether a password that was right for the users `before` a reload still is.
+    pub(super) fn still_admits(&self, name: &str, password: &[u8], before: &[MqttUser]) -> bool {
+        self.known.is_empty()
+            || find(&self.known, name).is_some_and(|user| {
+                find(before, name).is_some_and(|old| old.hash == user.hash) || verify(user, password)
+            })
+    }
+
+    /// The user of the client's session, if the password is right. Names mean nothing without either file.
+    pub(super) fn check<'a>(
         &mut self,
-        name: &str,
+        name: &'a str,
         password: &[u8],
         from: Option<IpAddr>,
         now: Uptime,
-    ) -> Option<usize> {
-        let at = self.known.iter().position(|user| user.name == name);
+    ) -> Option<&'a str> {
+        let Some(first) = self.known.first() else { return Some(if self.acl.is_some() { name } else { "" }) };
+        let known = find(&self.known, name);
         // An unknown name takes as long as a known one.
-        let Some(MqttUser { iterations, salt, hash, .. }) = self.known.get(at.unwrap_or(0)) else {
-            return Some(0);
-        };
-        let user = pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA512, *iterations, salt, password, hash).ok().and(at);
+        let user = (verify(known.unwrap_or(first), password) && known.is_some()).then_some(name);
         if user.is_none() {
             self.suspects.push(from);
             self.pardon.get_or_insert(now.after(limits::MQTT_RETRY));
@@ -60,4 +75,16 @@ impl Users {
         }
         user
     }
+}
+
+fn find<'a>(users: &'a [MqttUser], name: &str) -> Option<&'a MqttUser> {
+    users.iter().find(|user| user.name == name)
+}
+
+fn verify(MqttUser { iterations, salt, hash, .. }: &MqttUser, password: &[u8]) -> bool {
+    if *iterations != MqttUser::SALTED_SHA512 {
+        return pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA512, *iterations, salt, password, hash).is_ok();
+    }
+    // The time that this takes tells of the hash at most, which is of no use without the salt.
+    digest::digest(&digest::SHA512, &[password, salt].concat()).as_ref() == hash
 }

@@ -7,3 +7,13 @@ use super::{Unsecured, handshakes::Handshakes, tcp};
 pub(super) fn add(tcp: tcp::Transport, _: &Handshakes) -> Boxed<Unsecured> {
     tcp.map(|stream, _| Box::new(stream) as Unsecured).boxed()
 }
+
+#[cfg(feature = "mqtt")]
+pub(crate) fn for_mqtt(
+    _: Unsecured,
+    _: &[u8],
+    _: Option<&[String]>,
+    _: &mut std::task::Context<'_>,
+) -> std::io::Result<Unsecured> {
+    Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "this warren was built without WebSocket"))
+}

@@ -26,7 +26,7 @@ pub struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new(io: Async<TcpStream>) -> Self {
+    pub(crate) fn new(io: Async<TcpStream>) -> Self {
         // The state of the socket is unknown, so the first read or write calls the kernel.
         Stream { io: Arc::new(io), empty: None, full: None }
     }

@@ -8,7 +8,7 @@ use std::{
 
 use futures::{AsyncRead, AsyncWrite};
 
-use crate::limits;
+use crate::{limits, transport::Unsecured};
 
 const CONTINUATION: u8 = 0;
 const TEXT: u8 = 1;
@@ -29,12 +29,14 @@ type End = (u16, &'static str);
 
 const NORMAL: End = (1000, "");
 const MALFORMED: End = (1002, "a WebSocket frame is malformed");
-const NOT_BINARY: End = (1003, "a WebSocket frame has text; libp2p needs binary ones");
+const NOT_BINARY: End = (1003, "a WebSocket frame has text; only binary ones are accepted");
 const TOO_LONG: End = (1009, "a WebSocket frame is too long");
 
 /// An open WebSocket. One task has to read and write it: a read may send a pong.
-pub(super) struct Framed<T> {
-    io: T,
+pub(super) struct Framed {
+    io: Unsecured,
+    /// Bytes of a received frame, at most.
+    most_bytes: u32,
     /// A client masks its frames, a server does not.
     is_client: bool,
     /// The header that is being received, with the payload if that is of a control frame.
@@ -52,10 +54,11 @@ pub(super) struct Framed<T> {
     is_close_received: bool,
 }
 
-impl<T: AsyncRead + AsyncWrite + Unpin> Framed<T> {
-    pub(super) fn new(io: T, is_client: bool) -> Self {
+impl Framed {
+    pub(super) fn new(io: Unsecured, is_client: bool, most_bytes: u32) -> Self {
         Framed {
             io,
+            most_bytes,
             is_client,
             header: [0; _],
             filled: 0,
@@ -105,7 +108,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Framed<T> {
             PING | PONG => {}
             _ => {
                 let length = if short <= SHORT { short as u64 } else { big_endian(&header[2..mask_at]) };
-                if length > limits::WEBSOCKET_FRAME_BYTES.into() {
+                if length > self.most_bytes.into() {
                     return Err(TOO_LONG);
                 }
                 (self.remaining, self.is_fragmented) = (length as usize, !is_final);
@@ -152,7 +155,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Framed<T> {
     }
 }
 
-impl<T: AsyncRead + AsyncWrite + Unpin> AsyncRead for Framed<T> {
+impl AsyncRead for Framed {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         for _ in 0..limits::WEBSOCKET_READS {
@@ -181,7 +184,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncRead for Framed<T> {
     }
 }
 
-impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Framed<T> {
+impl AsyncWrite for Framed {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(cx))?;
         if self.is_close_sent {

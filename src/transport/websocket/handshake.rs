@@ -9,8 +9,25 @@ use crate::{base64, limits, net::scope};
 
 const UPGRADE: &str = "Upgrade: websocket\r\nConnection: Upgrade\r\n";
 
+/// What a port speaks in its WebSockets.
+pub(super) struct Service {
+    /// The names that it has in `Sec-WebSocket-Protocol`.
+    protocols: &'static [&'static str],
+    /// For whoever opens the port as a page.
+    hint: &'static str,
+}
+
+pub(super) const LIBP2P: Service = Service {
+    protocols: &[],
+    hint: "this port is for libp2p over WebSocket; the page is at the port of --web",
+};
+
+#[cfg(feature = "mqtt")]
+pub(super) const MQTT: Service =
+    Service { protocols: &["mqtt", "mqttv3.1"], hint: "this port is for MQTT, also over WebSocket" };
+
 pub(super) struct Accepted {
-    /// The value of `Sec-WebSocket-Accept`.
+    /// The value of `Sec-WebSocket-Accept`, and the line with the subprotocol if there is one.
     proof: String,
     /// The request has an `Origin`.
     pub(super) is_browser: bool,
@@ -53,8 +70,12 @@ pub(super) fn check_response(head: &[u8], key: &str) -> Result<(), String> {
     is_accepted.then_some(()).ok_or_else(|| format!("it opens no WebSocket, and answers {:?}", brief(status)))
 }
 
-/// `allowed`: the origins that the operator named.
-pub(super) fn answer(head: &[u8], allowed: &[String]) -> Result<Accepted, UpgradeRefusal> {
+/// `allowed`: the origins that the operator named. `None`: all may connect.
+pub(super) fn answer(
+    head: &[u8],
+    allowed: Option<&[String]>,
+    service: &Service,
+) -> Result<Accepted, UpgradeRefusal> {
     let refuse = |status, why: &str| Err(UpgradeRefusal { status, why: why.into() });
     let mut fields = [EMPTY_HEADER; limits::WEBSOCKET_FIELDS];
     let mut request = httparse::Request::new(&mut fields);
@@ -71,13 +92,19 @@ pub(super) fn answer(head: &[u8], allowed: &[String]) -> Result<Accepted, Upgrad
         || text("sec-websocket-version") != "13"
         || key.len() != 24
     {
-        return refuse(426, "this port is for libp2p over WebSocket; the page is at the port of --web");
+        return refuse(426, service.hint);
     }
+    let mut proof = proof(key);
+    let mut offered = text("sec-websocket-protocol").split(',').map(str::trim);
+    if let Some(protocol) = offered.find(|name| service.protocols.contains(name)) {
+        proof = proof + "\r\nSec-WebSocket-Protocol: " + protocol;
+    }
+    let is_named = |origin| allowed.is_none_or(|allowed| allowed.iter().any(|named| named == origin));
     match field(request.headers, "origin") {
-        Some(origin) if !is_near(origin, text("host")) && !allowed.iter().any(|named| named == origin) => {
+        Some(origin) if !is_near(origin, text("host")) && !is_named(origin) => {
             refuse(403, &format!("pages from {:?} may not connect; see --allow-origin", brief(origin)))
         }
-        origin => Ok(Accepted { proof: proof(key), is_browser: origin.is_some() }),
+        origin => Ok(Accepted { proof, is_browser: origin.is_some() }),
     }
 }
 

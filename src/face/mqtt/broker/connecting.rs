@@ -2,6 +2,7 @@
 
 use super::{Broker, RoomState};
 use crate::{
+    config::{AclLine, MqttUser},
     face::mqtt::{
         connection::Connection,
         packet::{self, CONNACK, DISCONNECT, Properties, Reader, Reason, write_property},
@@ -20,6 +21,9 @@ const WILL_RETAIN: u8 = 0x20;
 const PASSWORD: u8 = 0x40;
 const USER: u8 = 0x80;
 
+/// In the protocol level: mosquitto's `try_private`.
+const BRIDGE: u8 = 0x80;
+
 #[derive(Default)]
 struct Connect<'a> {
     flags: u8,
@@ -34,7 +38,7 @@ struct Connect<'a> {
 
 impl<'a> Connect<'a> {
     /// Reads what follows the version.
-    fn read(mut body: Reader<'a>, is_v5: bool) -> Result<Self, Reason> {
+    fn read(mut body: Reader<'a>, &Connection { is_v5, is_v31, .. }: &Connection) -> Result<Self, Reason> {
         let (flags, keep_alive) = (body.byte()?, body.short()?);
         let properties = body.properties(is_v5, packet::OF_CONNECT)?;
         let mut connect = Connect { flags, keep_alive, properties, name: body.text()?, ..Connect::default() };
@@ -43,17 +47,18 @@ impl<'a> Connect<'a> {
                 (body.properties(is_v5, packet::OF_WILL)?, (flags & WILL_QOS) >> 3);
             connect.will = Value { properties, qos, subject: body.text()?, bytes: body.bytes()? };
         }
-        if flags & USER != 0 {
+        // MQTT 3.1 may end before the fields that its flags announce.
+        if flags & USER != 0 && !(is_v31 && body.0.is_empty()) {
             connect.user = body.text()?;
         }
-        if flags & PASSWORD != 0 {
+        if flags & PASSWORD != 0 && !(is_v31 && body.0.is_empty()) {
             connect.password = body.bytes()?;
         }
         let forbidden = if flags & WILL == 0 { RESERVED | WILL_QOS | WILL_RETAIN } else { RESERVED };
-        if flags & forbidden != 0 || !body.0.is_empty() {
+        if flags & forbidden != 0 && !is_v31 || !body.0.is_empty() {
             return Err(Reason::Malformed);
         }
-        let needs_name = !is_v5 && flags & CLEAN == 0;
+        let needs_name = is_v31 || !is_v5 && flags & CLEAN == 0;
         if connect.name.len() > limits::MQTT_NAME_BYTES || connect.name.is_empty() && needs_name {
             return Err(Reason::ClientId);
         }
@@ -62,6 +67,30 @@ impl<'a> Connect<'a> {
 }
 
 impl Broker {
+    /// Takes what the files say. Returns the users that there were.
+    pub(in crate::face::mqtt) fn set_access(
+        &mut self,
+        users: Vec<MqttUser>,
+        acl: Option<Vec<AclLine>>,
+    ) -> Vec<MqttUser> {
+        self.users.acl = acl;
+        for session in &mut self.sessions {
+            session.queue.rights = self.users.rights(&session.user, &session.name);
+        }
+        std::mem::replace(&mut self.users.known, users)
+    }
+
+    /// Whether a connection has lost its user or password. `before`: the result of [`Self::set_access`].
+    pub(in crate::face::mqtt) fn is_revoked(&self, connection: &Connection, before: &[MqttUser]) -> bool {
+        self.slot(connection).is_some_and(|slot| {
+            !self.users.still_admits(&self.sessions[slot].user, &connection.password, before)
+        })
+    }
+
+    pub(in crate::face::mqtt) fn has_passwords(&self) -> bool {
+        !self.users.known.is_empty()
+    }
+
     /// Ends a connection. Its output says why, where the protocol can.
     pub(in crate::face::mqtt) fn close(&mut self, connection: &mut Connection, reason: Reason) {
         let out = &mut connection.output;
@@ -89,13 +118,16 @@ impl Broker {
 
     /// Pauses the connection if the packet has to wait.
     pub(super) fn on_connect(&mut self, mut body: Reader<'_>, from: &mut Connection) -> Result<(), Reason> {
-        from.is_v5 = match (body.text()?, body.byte()?) {
-            ("MQTT", version @ (4 | 5)) => version == 5,
+        let (protocol, level) = (body.text()?, body.byte()?);
+        from.is_bridge = level & BRIDGE != 0;
+        (from.is_v31, from.is_v5) = match (protocol, level & !BRIDGE) {
+            ("MQIsdp", 3) => (true, false),
+            ("MQTT", version @ (4 | 5)) => (false, version == 5),
             ("MQTT" | "MQIsdp", _) => return Err(Reason::Version),
             _ => return Err(Reason::Protocol),
         };
         let Connect { flags, keep_alive, properties, name, will, user, password } =
-            Connect::read(body, from.is_v5)?;
+            Connect::read(body, from)?;
         if self.room != RoomState::Open {
             return Err(Reason::Unavailable);
         }
@@ -116,14 +148,19 @@ impl Broker {
         let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(usual);
 
         let session = &mut self.sessions[slot];
-        acknowledge(from, !session.name.is_empty(), expiry, assigned.as_deref());
-        (session.name, session.user) = (name.into(), user);
+        // MQTT 3.1 has no flag for a session that is present.
+        acknowledge(from, !session.name.is_empty() && !from.is_v31, expiry, assigned.as_deref());
+        (session.name, session.user) = (name.into(), user.into());
+        session.queue.rights = self.users.rights(user, name);
         (session.connection, session.offline) = (self.connections, None);
         (session.will, session.will_delay) = (will, will_delay);
         session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
 
         let most = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
         (from.session, from.number) = (Some(slot), self.connections);
+        if self.has_passwords() {
+            from.password = password.into();
+        }
         from.most_in_flight = most(packet::RECEIVE_MAXIMUM).min(limits::MQTT_IN_FLIGHT);
         from.most_bytes = most(packet::MAXIMUM_PACKET);
         from.is_slow = self.now < self.impatient;
@@ -156,7 +193,7 @@ impl Broker {
     }
 
     /// The slot with the client's session, or a free one.
-    fn find_slot(&mut self, name: &str, user: usize, is_clean: bool) -> Result<usize, Reason> {
+    fn find_slot(&mut self, name: &str, user: &str, is_clean: bool) -> Result<usize, Reason> {
         if let Some(slot) = self.sessions.iter().position(|other| other.name == name && other.user == user) {
             self.detach(slot);
             if is_clean {

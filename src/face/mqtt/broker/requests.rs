@@ -13,7 +13,7 @@ use crate::{
         },
         publication::Publication,
         session::Terms,
-        subscriptions::{QOS, RETAIN_AS_PUBLISHED, Subscription},
+        subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription},
     },
     limits,
     rooms::series::{BATCH, Value},
@@ -22,8 +22,12 @@ use crate::{
 // Reason codes that do not end a connection (2.4).
 const NO_SUBSCRIPTION: u8 = 0x11;
 const FAILURE: u8 = 0x80;
+const NOT_AUTHORIZED: u8 = 0x87;
 const INVALID_FILTER: u8 = 0x8f;
 const NOT_SHARED: u8 = 0x9e;
+
+/// A flag in the first byte of a packet.
+const DUPLICATE: u8 = 0x08;
 
 impl Broker {
     pub(super) fn on_packet(
@@ -33,6 +37,8 @@ impl Broker {
         slot: usize,
         from: &mut Connection,
     ) -> Result<(), Reason> {
+        // MQTT 3.1 marks each packet that it repeats, not only a PUBLISH.
+        let first = if from.is_v31 { first & !DUPLICATE } else { first };
         let session = &mut self.sessions[slot];
         match first {
             PUBACK | PUBREC | PUBCOMP => {
@@ -59,11 +65,28 @@ impl Broker {
 
     /// Validates a message or a will of a client.
     pub(super) fn check(&self, value: &Value<'_>, is_retained: bool) -> Result<Arc<Publication>, Reason> {
+        // For mosquitto an expiry of 0 is none.
+        let mut properties = Vec::new();
+        let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
+        Properties(value.properties)
+            .write_without(if has_no_expiry { packet::MESSAGE_EXPIRY } else { 0 }, &mut properties);
+        let value = &Value { properties: &properties, ..*value };
         match value.qos {
             3.. => Err(Reason::Malformed),
             _ if !packet::is_topic(value.subject) || value.subject == BATCH => Err(Reason::Topic),
             _ => Ok(Publication::new(value, is_retained, Duration::ZERO, self.now)),
         }
+    }
+
+    /// Whether the ACL lets a client publish to a topic. A refusal is logged.
+    pub(super) fn may_publish(&mut self, slot: usize, topic: &str) -> bool {
+        let session = &self.sessions[slot];
+        let is_allowed = session.queue.rights.may_write(topic);
+        if !is_allowed {
+            let name = session.name.clone();
+            self.report(format_args!("client {name:?} may not publish to '{topic}'; see --mqtt-acl"));
+        }
+        is_allowed
     }
 
     /// `length`: that of the packet.
@@ -79,6 +102,18 @@ impl Broker {
         let id = if qos > 0 { body.id()? } else { 0 };
         let Properties(properties) = body.properties(from.is_v5, packet::OF_PUBLISH)?;
         let message = self.check(&Value { subject, qos, properties, bytes: body.0 }, first & 1 != 0)?;
+        let kind = if qos == 1 { PUBACK } else { PUBREC };
+        if !self.may_publish(slot, subject) {
+            // Before MQTT 5 a receipt cannot refuse.
+            let code = if from.is_v5 { NOT_AUTHORIZED } else { 0 };
+            from.receipts.extend((qos > 0).then(|| Receipt {
+                envelope: self.outbox.latest(),
+                kind,
+                id,
+                code,
+            }));
+            return Ok(());
+        }
         let unreleased = &mut self.sessions[slot].unreleased;
         if qos < 2 || !unreleased.contains(&id) {
             if qos == 2 {
@@ -99,8 +134,7 @@ impl Broker {
             }
         }
         if qos > 0 {
-            let kind = if qos == 1 { PUBACK } else { PUBREC };
-            from.receipts.push(Receipt { envelope: self.outbox.latest(), kind, id });
+            from.receipts.push(Receipt { envelope: self.outbox.latest(), kind, id, code: 0 });
         }
         Ok(())
     }
@@ -125,14 +159,18 @@ impl Broker {
         loop {
             let filter = body.text()?;
             if subscribes {
-                let options = body.byte()?;
+                let mut options = body.byte()?;
                 if options & QOS == 3 || options >= if from.is_v5 { 0x30 } else { 3 } {
                     return Err(Reason::Malformed);
+                }
+                if from.is_bridge {
+                    options |= NO_LOCAL | RETAIN_AS_PUBLISHED;
                 }
                 wildcards += usize::from(packet::has_wildcard(filter));
                 let code = match filter.parse() {
                     _ if wildcards > limits::MQTT_WILDCARDS => return Err(Reason::Quota),
                     _ if filter.starts_with("$share/") => NOT_SHARED,
+                    _ if !self.sessions[slot].queue.rights.may_subscribe(filter) => FAILURE,
                     Ok(filter) => self.subscribe(Subscription { filter, options, id }, slot)?,
                     Err(_) => INVALID_FILTER,
                 };

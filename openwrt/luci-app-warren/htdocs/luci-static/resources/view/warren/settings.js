@@ -103,6 +103,8 @@ const SERVICE = [
 		{ depends: { mode: 'run' } } ],
 	[ form.Value, 'mqtt_users', _('MQTT users'), _('A file from mosquitto_passwd, in /etc/warren. Needed beyond loopback.'),
 		{ depends: { mode: 'run' } } ],
+	[ form.Value, 'mqtt_acl', _('MQTT rights'), _('An ACL file of mosquitto, in /etc/warren.'),
+		{ depends: { mode: 'run' } } ],
 	[ form.Flag, 'mqtt_public', _('Public MQTT room'), _('Whoever knows its name reads and publishes.'),
 		{ depends: { mode: 'run' } } ],
 	[ form.Value, 'keep', _('History'), _('For members that were away: a time, as 72h or 3d, or off.'),
