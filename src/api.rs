@@ -2,6 +2,7 @@
 //! Faces depend on this module and on nothing else of the node.
 
 mod advice;
+mod body;
 #[cfg(feature = "pairing")]
 mod contacts;
 pub(crate) mod current;
@@ -198,6 +199,8 @@ pub struct Handle {
     is_operator: bool,
     /// Its client is a page that may pair and grant rights.
     may_grant: bool,
+    /// Bytes of the largest body that the node holds.
+    largest_body: usize,
 }
 
 /// The node's side of all handles.
@@ -215,7 +218,18 @@ impl Handle {
         let (stop, stop_in) = async_channel::bounded(1);
         let (snapshots, snapshots_in) = snapshot_channel();
         let inbox = Inbox { requests: requests_in, stop: stop_in, snapshots: snapshots_in };
-        (Self { requests, stop, snapshots, event_bus, is_operator: false, may_grant: false }, inbox)
+        (
+            Self {
+                requests,
+                stop,
+                snapshots,
+                event_bus,
+                is_operator: false,
+                may_grant: false,
+                largest_body: 0,
+            },
+            inbox,
+        )
     }
 
     /// Stops the node now. [`Command::Quit`] waits until earlier commands are done.

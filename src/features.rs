@@ -55,11 +55,15 @@ features! {
 /// Whether browsers can connect to this build.
 pub const HAS_BROWSERS: bool = WEBSOCKET.is_built || WEBTRANSPORT.is_built;
 
+/// Whether this build has large values. They are a part of what members keep for each other.
+pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
+
 /// Whether a part of this build needs tunnels.
 pub const HAS_TUNNELS: bool = FORWARD.is_built || REQUESTS.is_built || FLEET.is_built;
 
 /// Whether a part of this build needs connections to single peers.
-pub const HAS_LEASES: bool = HAS_TUNNELS || MAIL.is_built || PAIRING.is_built || TRANSFERS.is_built;
+pub const HAS_LEASES: bool =
+    HAS_TUNNELS || HAS_LARGE || MAIL.is_built || PAIRING.is_built || TRANSFERS.is_built;
 
 #[cfg(test)]
 mod tests {

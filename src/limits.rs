@@ -7,6 +7,7 @@
 mod approach;
 mod authors;
 mod blocks;
+mod bodies;
 mod browsers;
 mod clients;
 #[cfg(feature = "stun")]
@@ -46,7 +47,7 @@ pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{clients::*, contacts::*, delivery::*, embed::*, store::*};
+pub(crate) use self::{bodies::*, clients::*, contacts::*, delivery::*, embed::*, store::*};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

@@ -6,6 +6,7 @@ mod content;
 pub(crate) mod cursor;
 pub(crate) mod invitation;
 mod keep;
+pub(crate) mod large;
 mod message;
 pub(crate) mod names;
 pub(crate) mod post;

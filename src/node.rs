@@ -4,6 +4,7 @@
 //! commands and events to them, carries out what they want of the swarm, and decides nothing about their subjects.
 
 mod behaviour;
+mod bodies;
 mod browsers;
 mod choice;
 mod commands;
@@ -70,6 +71,7 @@ use crate::{
             Answer, Command, Event, EventBus, Handle, Inbox, Refusal, Request, SnapshotRequest, Stats, WhoAmI,
         },
     },
+    bodies::Bodies,
     config::current::Config,
     connections::{
         Connections,
@@ -100,6 +102,7 @@ pub struct Node {
     browsers: Browsers,
     connections: Connections,
     rooms: Rooms,
+    bodies: Bodies,
     seen: Seen,
     paired: Paired,
     #[cfg(feature = "pairing")]
@@ -270,6 +273,7 @@ impl Node {
                 event_bus.clone(),
                 now,
             ),
+            bodies: Bodies::new(config.keep.bytes),
             seen,
             paired: Paired::open(kept),
             #[cfg(feature = "pairing")]
@@ -292,6 +296,7 @@ impl Node {
             timer: Timer::new(now),
         };
         node.begin(config)?;
+        let handle = handle.with_largest_body(node.bodies.largest());
         Ok((node, handle))
     }
 

@@ -23,7 +23,10 @@ mod settings;
 mod weak_key;
 
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
-pub(crate) use self::{service::Stored, settings::Settings};
+pub(crate) use self::{
+    service::{Claim, Reference, Stored},
+    settings::Settings,
+};
 #[doc(hidden)]
 pub use crate::model::{
     Content, Data, Invitation, InvitationError, Keep, MuteError, NameError, Nick, Pattern, PeerName,

@@ -8,12 +8,18 @@ use libp2p::{Multiaddr, PeerId};
 pub(crate) use super::contacts::{ContactCommand, Holder};
 #[cfg(feature = "pairing")]
 pub(crate) use super::pairing::{PairOutcome, PairWish};
-pub(crate) use super::{event_bus::Item, mainline::MainlineStatus, requests::Request, *};
+pub(crate) use super::{
+    body::{Body, BodyCommand, Pieces},
+    event_bus::Item,
+    mainline::MainlineStatus,
+    requests::Request,
+    *,
+};
 use crate::{
     config::OptionChanges,
     features, limits,
     model::{
-        Content, Invitation, MuteError, Nick, PeerName, PeerNameError, Reach, Role, Room,
+        Content, Data, Invitation, MuteError, Nick, PeerName, PeerNameError, Reach, Role, Room,
         cursor::{Cursor, Position},
     },
 };
@@ -21,8 +27,12 @@ use crate::{
 /// A command that a face sends to the node.
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
-    /// Send a message to a room, or to the first room joined.
+    /// Send a message to a room, or to the first room joined. Data that does not fit an envelope becomes a large value.
     Send { room: Option<Room>, content: Content },
+    /// Send data of any size as a large value, with a media type and a file name, which may be empty.
+    SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
+    /// What a [`Handle`] makes of large values.
+    Body(BodyCommand),
     /// Join a room.
     Join(Room),
     /// Join the room of an invitation, and dial the members that it names.
@@ -119,6 +129,8 @@ impl Command {
         matches!(
             self,
             Command::Send { .. }
+                | Command::SendLarge { .. }
+                | Command::Body(_)
                 | Command::Join(_)
                 | Command::Accept(_)
                 | Command::Invite { .. }
@@ -179,6 +191,8 @@ pub(crate) enum Answer {
     /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
     /// of the gossip data.
     Sent { room: Room, id: MessageId },
+    /// To [`Command::Body`].
+    Body(Body),
     /// To [`Command::Peers`].
     Peers(Vec<PeerInfo>),
     /// To [`Command::Rooms`].
@@ -241,6 +255,11 @@ pub(crate) enum Refusal {
     TooManyRooms,
     #[error("{0} bytes are too many; at most {most} fit in a message", most = limits::TEXT_BYTES)]
     TooLong(usize),
+    /// `most`: the limit of all large values, or what this node's budget allows or has left.
+    #[error("a value of {size} bytes is too large; at most {most} fit{}", budget_advice(*most))]
+    TooLarge { size: usize, most: usize },
+    #[error("no member that this node reaches has the value of {0} bytes")]
+    NoBody(usize),
     #[error("a message cannot be empty")]
     EmptyText,
     #[error("a plain room takes text only: no actions, and no subjects")]
@@ -317,6 +336,10 @@ pub(crate) enum Refusal {
 impl Refusal {
     /// The end of the one [`Refusal::Mail`] that passes.
     pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
+}
+
+fn budget_advice(most: usize) -> &'static str {
+    if most < limits::LARGE_BYTES { " in this node; raise its --keep-bytes" } else { "" }
 }
 
 /// An event of the node.
@@ -433,6 +456,17 @@ impl Handle {
             let _ = answer.try_send(Err(Refusal::Mainline(why)));
             return Ok(receiver);
         }
+        let command = match features::HAS_LARGE && command.is_large() {
+            false => command,
+            true => match self.stow(command).await {
+                Ok(command) => command,
+                Err(refusal) => {
+                    // The channel is new, so it has room.
+                    let _ = answer.try_send(Err(refusal));
+                    return Ok(receiver);
+                }
+            },
+        };
         #[cfg(feature = "pairing")]
         let is_remote = is_remote && !(self.may_grant && command.grants());
         self.requests.send(command, answer, is_remote).await?;

@@ -85,7 +85,7 @@ impl Requests {
         loop {
             let request = self.requests.recv().await.ok()?;
             let is_behind = |client: u32| self.waiting.iter().any(|other| other.client == client);
-            let must_wait = request.client == self.sender || matches!(request.command, Command::Send { .. });
+            let must_wait = request.client == self.sender || request.command.is_message();
             if !(is_blocked && must_wait || is_behind(request.client)) {
                 return Some(self.note(request));
             }
@@ -94,7 +94,7 @@ impl Requests {
     }
 
     fn note(&mut self, request: Request) -> Request {
-        if matches!(request.command, Command::Send { .. }) {
+        if request.command.is_message() {
             self.sender = request.client;
         }
         request

@@ -146,7 +146,7 @@ impl From<Refusal> for Error {
             Refusal::Ended => return Error::new(ErrorKind::Stopped, "the node has ended"),
             Refusal::NoPeers(_) => ErrorKind::NoMembers,
             Refusal::NotInRoom(_) | Refusal::NoRoom => ErrorKind::NotInRoom,
-            Refusal::TooLong(_) => ErrorKind::TooLarge,
+            Refusal::TooLong(_) | Refusal::TooLarge { .. } => ErrorKind::TooLarge,
             Refusal::TooManyRooms | Refusal::TooManyInvitations => ErrorKind::Limit,
             Refusal::EmptyText
             | Refusal::Dial { .. }
@@ -159,7 +159,7 @@ impl From<Refusal> for Error {
             Refusal::NotAdmitted(_) | Refusal::NotOwner(_) | Refusal::Expired(_) | Refusal::IsOwner(_) => {
                 ErrorKind::Denied
             }
-            Refusal::Undelivered(_) => ErrorKind::Undelivered,
+            Refusal::Undelivered(_) | Refusal::NoBody(_) => ErrorKind::Undelivered,
             Refusal::NotStored(_) => ErrorKind::Storage,
             Refusal::NotBuilt(_) => ErrorKind::Unsupported,
             _ => ErrorKind::Other,

@@ -149,7 +149,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
     };
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
-        Answer::Done => ok,
+        Answer::Done | Answer::Body(_) => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::Peers(peers) => ok.array("peers", peers.iter().map(peer_info)),
         Answer::Rooms(rooms) => ok.array("rooms", rooms.iter().map(room_info)),
@@ -446,7 +446,8 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::NoPeers(_) => "no_peers",
         Refusal::NotInRoom(_) | Refusal::NoRoom => "not_in_room",
         Refusal::TooManyRooms => "too_many_rooms",
-        Refusal::TooLong(_) => "too_long",
+        Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
+        Refusal::NoBody(_) => "no_body",
         Refusal::EmptyText => "empty",
         Refusal::TextOnly => "no_actions",
         Refusal::Dial { .. } => "dial",

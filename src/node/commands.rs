@@ -30,6 +30,10 @@ impl Node {
             Command::Send { room, content } => {
                 return self.in_rooms(|rooms, cx| rooms.send_message(room, content, (client, answer), cx));
             }
+            Command::Body(command) if features::HAS_LARGE => {
+                return self.on_body_command(command, client, answer);
+            }
+            Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
             Command::Join(room) => self.join_named(room),
             Command::Accept(_)
             | Command::Invite { .. }

@@ -21,6 +21,7 @@
 //!   bool    retain  = 11; // members keep the last one of its subject
 //!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
 //!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`; 0.1 and 0.2 have none
+//!   bytes   large   = 14; // for kind 5, in place of the bytes: see `large.rs`
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
 //! }
 //! ```
@@ -33,6 +34,8 @@
 //! A message of an unknown kind is forwarded but not shown; one of another version is neither.
 //! Signatures are those of libp2p keys: ed25519 as in RFC 8032; secp256k1 as ECDSA over SHA-256 in DER, with the lower
 //! of the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is valid for any content.
+
+mod large;
 
 use libp2p::{
     Multiaddr, PeerId,
@@ -204,6 +207,9 @@ struct Content {
     card: Vec<u8>,
     #[prost(bytes = "vec", tag = "13")]
     place: Vec<u8>,
+    #[cfg(feature = "history")]
+    #[prost(bytes = "vec", tag = "14")]
+    large: Vec<u8>,
     #[prost(bytes = "vec", tag = "15")]
     series: Vec<u8>,
 }
@@ -258,7 +264,10 @@ pub(crate) fn seal_at(
         card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
         place: if place.run == 0 { Vec::new() } else { place.encode() },
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
+        #[cfg(feature = "history")]
+        large: Vec::new(),
     }
+    .pack_large()
     .encode_to_vec();
     let signature = key.sign(&signed_bytes(&content))?;
     Ok(Sealed { content, signature }.encode_to_vec())
@@ -364,6 +373,7 @@ impl Unverified {
     pub fn trust(self) -> Envelope {
         let (author, time) = (self.author(), self.time());
         let Unverified { room, nick, content, .. } = self;
+        let content = content.unpack_large();
         let body = match content.kind {
             1 => Body::Said(Said::Text(content.text)),
             2 => Body::Said(Said::Action(content.text)),

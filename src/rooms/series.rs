@@ -5,7 +5,7 @@
 //! Data::series = id u32, number u32, qos u8, properties      (big-endian; the last two are those of a single value)
 //! record       = qos u8, three lengths u16, subject, properties, bytes
 //! ```
-//! A single value is ordinary data under its subject, and a retained one is always single. Several values are records in the bytes
+//! A single value is ordinary data under its subject, and a retained or large one is always single. Several values are records in the bytes
 //! of the subject [`BATCH`]. A node that knows no series forwards, remembers and shows both as any data.
 
 use crate::model::Data;
@@ -100,7 +100,7 @@ impl Data {
 
     /// Whether its bytes are records.
     pub fn is_batch(&self) -> bool {
-        !self.series.is_empty() && !self.is_retained && self.subject.as_str() == BATCH
+        !self.series.is_empty() && !self.is_retained && self.subject.as_str() == BATCH && !self.is_large()
     }
 
     /// Data that is not of a series is one value with QoS 1.

@@ -8,6 +8,7 @@ mod delivering;
 mod joined;
 mod joining;
 mod lagging;
+mod large;
 mod moderation;
 mod muting;
 mod outlet;
@@ -32,7 +33,10 @@ use std::{
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
-pub(crate) use self::confidential::Stored;
+pub(crate) use self::{
+    confidential::Stored,
+    large::{Claim, Reference},
+};
 use self::{
     joined::JoinedRooms, lagging::Confirmation, moderation::Moderation, outlet::Outlet, privacy::Privacy,
     publisher::Publisher, remembering::Memory,
@@ -68,6 +72,8 @@ pub struct Rooms {
     /// Messages of plain rooms that were shown.
     plain_seen: Seen,
     confirmations: Vec<Confirmation>,
+    /// Large values that have had their turns, for the bodies.
+    references: Vec<Reference>,
     outlet: Outlet,
 }
 
@@ -129,6 +135,7 @@ impl Rooms {
             replay: Replay::default(),
             plain_seen: Seen::default(),
             confirmations: Vec::new(),
+            references: Vec::new(),
             outlet: Outlet::new(event_bus, settings.logs_problems),
         }
     }

@@ -13,7 +13,10 @@ const LAYERS: [(&str, &str); 9] = [
     ("faces", "face nat_report"),
     ("library", "embed"),
     ("node", "node state_dir"),
-    ("subsystems", "connections directory discovery mail meeting mesh nat pairing rooms transfers tunnels"),
+    (
+        "subsystems",
+        "bodies connections directory discovery mail meeting mesh nat pairing rooms transfers tunnels",
+    ),
     ("interface", "api cli config"),
     ("transport", "protocols relay resolved transport unread"),
     ("services", "files identity logs metrics named_hosts on_thread shares standard_streams store"),

@@ -119,6 +119,7 @@ impl Rooms {
     pub(super) fn deliver(&mut self, room: &Room, mut turn: Turn, cx: &mut Context<'_>) {
         let post = &mut turn.post;
         let number = self.memory.on_turn(room, post);
+        self.note_large(room, post);
         self.present(room, post);
         if turn.gap > 0 || post.message.is_some() && !post.is_earlier() {
             self.show_backlog(room);

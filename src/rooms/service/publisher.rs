@@ -177,7 +177,9 @@ impl Publisher {
         }
         let text = match content.data() {
             // A series that lacks a message would stall, and only a private room has one by default.
-            Some(data) if data.series.is_empty() => std::str::from_utf8(&data.bytes).unwrap_or_default(),
+            Some(data) if data.series.is_empty() && !data.is_large() => {
+                std::str::from_utf8(&data.bytes).unwrap_or_default()
+            }
             _ => content.text().0,
         };
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))?;
