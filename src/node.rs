@@ -320,19 +320,20 @@ impl Node {
         if self.remembered.is_interactive {
             self.transfers.repeat_offers(&self.rooms);
         }
-        let mut handled = 0;
+        let (mut handled, mut quit, mut was_held) = (0, None, false);
         loop {
             self.poll();
             let task = self.next().await;
             self.rooms.set_clocks(SystemTime::now(), Instant::now());
             match task {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
-                Some(Task::Request(request)) => {
-                    if matches!(request.command, Command::Quit) {
-                        return self.end(Some(request)).await;
+                Some(Task::Request(request)) if matches!(request.command, Command::Quit) => {
+                    quit = Some(request);
+                    if self.may_end(&mut was_held) {
+                        break;
                     }
-                    self.on_request(request);
                 }
+                Some(Task::Request(request)) => self.on_request(request),
                 Some(Task::Errand(errand)) => errand(&mut self),
                 Some(Task::Connection(event)) => {
                     self.connections.on_event(event, &mut self.swarm, Instant::now());
@@ -351,8 +352,8 @@ impl Node {
                 #[cfg(feature = "mainline")]
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
-                Some(Task::Timer) => {}
-                None => return self.end(None).await,
+                None if self.may_end(&mut was_held) => break,
+                Some(Task::Timer) | None => {}
             }
             // The connections are tasks beside this one, and must run even while this one is never idle.
             handled += 1;
@@ -360,6 +361,7 @@ impl Node {
                 future::yield_now().await;
             }
         }
+        self.end(quit, was_held).await;
     }
 
     /// Waits for the next thing to handle. `None`: end, because that was asked for or no handle is left.

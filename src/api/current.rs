@@ -10,7 +10,7 @@ pub(crate) use super::contacts::{ContactCommand, Holder};
 pub(crate) use super::pairing::{PairOutcome, PairWish};
 pub(crate) use super::{
     body::{Body, BodyCommand, Pieces},
-    event_bus::Item,
+    event_bus::{Item, WholeEnvelope},
     mainline::MainlineStatus,
     requests::Request,
     *,
@@ -382,6 +382,10 @@ pub(crate) enum Event {
     /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
     /// late for its turn has none.
     At(Box<Event>, Option<Position>),
+    /// For the MQTT server: a message of the room that it follows.
+    Envelope(Box<WholeEnvelope>),
+    /// For the MQTT server: a member of its room is a broker of this name, or is none.
+    Broker(PeerId, Option<Nick>),
     /// An event about messages to one peer.
     Mail(Box<MailEvent>),
     /// A transfer is in a new state. `is_progress`: only its offset is new.

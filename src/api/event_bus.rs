@@ -3,6 +3,8 @@
 //! Each reader has its own queue, limited by count and by bytes. Messages of rooms that do not fit are read from the history
 //! later: see [`Feed`]. Other events are dropped and counted, and the reader receives their number where they would have been.
 
+mod broker;
+
 use std::{
     collections::VecDeque,
     future::poll_fn,
@@ -10,6 +12,8 @@ use std::{
     task::{Poll, Waker},
 };
 
+use self::broker::Hold;
+pub(crate) use self::broker::WholeEnvelope;
 use super::{
     current::{Event, MailEvent},
     feed::{Delivery, Feed, event_of},
@@ -74,6 +78,9 @@ pub(crate) struct Queue {
     is_live: bool,
     /// It wants each message from before, and not only the latest ones.
     has_all: bool,
+    /// It belongs to the MQTT server.
+    is_broker: bool,
+    hold: Hold,
     /// It wants only these events, and no messages of rooms that it does not follow.
     filter: Option<fn(&Event) -> bool>,
     events: VecDeque<Arc<Event>>,
@@ -109,7 +116,12 @@ impl EventBus {
             // A reader can ask for these later, so they are no loss. They must not push out what it cannot.
             let is_spare = matches!(*event, Event::History(_))
                 && (queue.is_live || queue.has_all || queue.bytes + size(&event) > queue.limit / 2);
-            if !is_followed && !is_spare && (queue.has_own || Some(queue.client) != client) {
+            let is_meant = match *event {
+                Event::History(_) => !is_followed || queue.is_broker(),
+                Event::Broker(..) => queue.is_broker(),
+                _ => !is_followed,
+            };
+            if is_meant && !is_spare && (queue.has_own || Some(queue.client) != client) {
                 queue.push(&event);
             }
         });
@@ -135,7 +147,9 @@ impl EventBus {
     pub(crate) fn follow(&self, client: u32, feed: Feed, extra: usize) {
         let mut feed = Some(feed);
         self.each(&mut |Reader { queue, feeds, .. }| {
-            if let Some(feed) = feed.take_if(|_| queue.client == client) {
+            if let Some(mut feed) = feed.take_if(|_| queue.client == client) {
+                // It skips its own lines from before a restart, so nothing can overtake them.
+                feed.is_paused &= !queue.is_broker();
                 feeds.retain(|other| other.room != feed.room);
                 feeds.push(feed);
                 queue.limit = queue.limit.max(limits::CONTROL_EVENT_BYTES + extra);
@@ -299,12 +313,6 @@ impl EventReader {
         lock(&self.0).queue.is_listening = true;
     }
 
-    /// This reader shows the messages of one room to its users, also its client's own, and those from before.
-    pub(crate) fn attend(&self, room: Room) {
-        let queue = &mut lock(&self.0).queue;
-        (queue.is_listening, queue.has_own, queue.is_live, queue.room) = (true, true, false, Some(room));
-    }
-
     /// This reader receives messages from before, whatever the default is.
     pub(crate) fn want_history(&self) {
         lock(&self.0).queue.is_live = false;
@@ -352,6 +360,7 @@ impl Queue {
     pub(super) fn wants(&self, post: &Post) -> bool {
         post.message.is_some()
             && self.filter.is_none()
+            && !self.is_broker()
             && match post.origin {
                 Origin::Gossip | Origin::Recovered => true,
                 Origin::Earlier => self.has_all && !self.is_live,
@@ -397,7 +406,7 @@ impl Queue {
         self.wake();
     }
 
-    fn push(&mut self, event: &Arc<Event>) {
+    pub(super) fn push(&mut self, event: &Arc<Event>) {
         if self.filter.is_some_and(|wants| !wants(event)) {
             return;
         }
@@ -446,6 +455,7 @@ fn size(event: &Event) -> usize {
         #[cfg(feature = "pairing")]
         Event::Pairing(outcome) => size_of_val(&**outcome) + outcome.message.len(),
         Event::At(event, _) => size(event),
+        Event::Envelope(envelope) => size_of::<WholeEnvelope>() + envelope.message.content.size(),
         _ => 0,
     };
     size_of::<Event>() + text

@@ -4,10 +4,10 @@
 //! new, reads on in the history at its own pace, and loses only what that has lost. A client that **follows** a room has a
 //! cursor from the start, gets each line with its position, and is told the gaps between them.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{
-    current::{Event, Message, MessageId},
+    current::{Event, Message, MessageId, WholeEnvelope},
     event_bus::Queue,
 };
 use crate::model::{
@@ -47,6 +47,8 @@ pub(crate) struct Delivery<'a> {
     /// Counts the turns of this node.
     pub(crate) number: u32,
     pub(crate) now: Timestamp,
+    /// The same by the clock of the post's author.
+    pub(crate) author_now: Timestamp,
     pub(crate) event: Option<Arc<Event>>,
 }
 
@@ -161,6 +163,13 @@ impl Feed {
         let was_told = read.is_some_and(|read| read.next.shares_run(post.place));
         let is_last = follower.has_last && message.content.data().is_some_and(|data| data.is_retained);
         let start = &follower.start;
+        if queue.is_broker() {
+            let end = end_of(post, post.lines);
+            if *is_late && !(start.has(&end) && (post.is_earlier() || start.position(end.author).is_some())) {
+                delivery.push_whole(None, queue);
+            }
+            return;
+        }
         each_line(post, &mut |line, end| {
             let is_before = start.has(&end) && (post.is_earlier() || start.position(end.author).is_some());
             if if is_before { is_last } else { *is_late && !was_told } {
@@ -172,7 +181,10 @@ impl Feed {
     /// `is_new`: none of its lines is read, whatever their time is.
     fn give(&mut self, delivery: &mut Delivery<'_>, is_new: bool, queue: &mut Queue) {
         let (post, now) = (&delivery.turn.post, delivery.now);
-        if self.is_follower() {
+        if queue.is_broker() {
+            self.give_gap(post, now, queue);
+            delivery.push_whole(Some(end_of(post, post.lines)), queue);
+        } else if self.is_follower() {
             self.give_gap(post, now, queue);
             each_line(post, &mut |line, end| {
                 let is_partly_read =
@@ -227,6 +239,16 @@ impl Feed {
 
     fn is_since(&self, turn: u32) -> bool {
         turn.wrapping_sub(self.first_turn).cast_signed() >= 0
+    }
+}
+
+impl Delivery<'_> {
+    fn push_whole(&self, position: Option<Position>, queue: &mut Queue) {
+        let post = &self.turn.post;
+        let Some(message) = post.message.as_deref().cloned() else { return };
+        let age = Duration::from_millis(self.author_now.ms().saturating_sub(post.time.ms()));
+        let envelope = WholeEnvelope { message, position, age, is_earlier: post.is_earlier() };
+        queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use smol::future::Boxed;
 
 use crate::{
-    api::current::{Answer, Command, Earlier, EventReader, Handle, Refusal},
+    api::current::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
     limits,
     model::{Content, Pattern, Room},
 };
@@ -37,6 +37,15 @@ impl RoomClient {
     pub(crate) fn retained(&self, pattern: Pattern) -> Reply {
         let (room, wanted) = (Some(self.room.clone()), Earlier::Last(pattern));
         self.ask(Command::History { room, before: None, limit: limits::RETAINED_SUBJECTS, wanted })
+    }
+
+    /// The reader of [`Self::envelopes`] gets the room's messages from here on.
+    pub(crate) fn follow(&self, start: Start) -> Reply {
+        self.ask(Command::Follow { room: Some(self.room.clone()), start, has_last: false })
+    }
+
+    pub(crate) fn stop_node(&self) {
+        self.node.stop();
     }
 
     /// The node's events, with whole envelopes, the client's own ones, and those from before. While the reader exists,

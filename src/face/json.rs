@@ -119,7 +119,7 @@ pub(crate) fn event_line(event: &Event) -> String {
             .line()
         }
         Event::Mail(event) if features::MAIL.is_built => mail::event(event),
-        Event::Mail(_) => String::new(),
+        Event::Mail(_) | Event::Envelope(_) | Event::Broker(..) => String::new(),
         #[cfg(feature = "pairing")]
         Event::Pairing(outcome) => {
             let contact = outcome.contact.as_ref();

@@ -9,6 +9,7 @@
 
 mod broker;
 mod connection;
+mod ending;
 mod link;
 pub(super) mod losses;
 mod outbox;
@@ -34,7 +35,13 @@ use std::{
 
 use warren_timer::Delay;
 
-use self::{broker::Broker, connection::Connection, link::Link, packet::Reason, room::RoomLink};
+use self::{
+    broker::{Broker, Count},
+    connection::Connection,
+    link::Link,
+    packet::Reason,
+    room::RoomLink,
+};
 use crate::{
     api::Handle,
     config::{MqttConfig, MqttFiles},
@@ -124,6 +131,9 @@ impl Future for Server {
         server.read(cx);
         server.room.poll_requests(&mut server.broker, cx);
         server.write(cx);
+        if server.poll_end(cx).is_ready() {
+            return Poll::Ready(());
+        }
         if server.broker.work > 0 || server.sleep(cx).is_ready() {
             cx.waker().wake_by_ref();
         }
@@ -208,9 +218,13 @@ impl Server {
         for client in &mut self.clients {
             loop {
                 self.broker.send(&mut client.connection);
+                let before = client.connection.output.len();
                 if !client.write(cx) {
                     break;
                 }
+                self.broker
+                    .counts
+                    .add(Count::BytesOut, before.saturating_sub(client.connection.output.len()));
                 self.broker.work += 1;
             }
             congested = congested.or(client.connection.congested);

@@ -15,6 +15,30 @@ pub const MQTT_SESSIONS: usize = MQTT_CONNECTIONS + 112;
 /// Seconds for which a session outlasts its connection, at most: a week. MQTT 3.1.1 has no end of its own.
 pub const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 
+/// How long a server that stops waits for its clients' acknowledgements, and for the room to take the next envelope.
+pub(crate) const MQTT_STOP: Duration = Duration::from_secs(1);
+
+/// How long the node then waits until its peers have the last messages. OpenWrt kills a service 5 s after it has stopped it.
+pub(crate) const MQTT_DELIVERY: Duration = Duration::from_millis(2500);
+
+/// The age at which a message of another home with QoS 0 that is not retained is dropped: long enough to replace a connection.
+pub(crate) const MQTT_STALE: Duration = Duration::from_secs(15);
+
+/// The greatest age of a message at the moment when gossip brings it, so that a slow line makes none stale.
+pub(crate) const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(10);
+
+/// An author's clock may have fallen behind by one in so many seconds since its last message.
+pub(crate) const AUTHOR_CLOCK_DECAY: u32 = 16;
+
+/// How often the figures under `$SYS` are published while a client has subscribed to them: mosquitto's `sys_interval`.
+pub(crate) const MQTT_FIGURES: Duration = Duration::from_secs(10);
+
+/// Other brokers of the room whose state is under `$SYS`.
+pub(crate) const MQTT_HOMES: usize = 64;
+
+/// Values under `$SYS` beyond which the state of a further bridge is dropped. Each has at most 400 bytes.
+pub(crate) const MQTT_SYSTEM_VALUES: usize = 256;
+
 /// How long a new connection may take to send its CONNECT.
 pub const MQTT_CONNECT: Duration = Duration::from_secs(10);
 

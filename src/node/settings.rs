@@ -50,6 +50,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         author_rate: config.author_rate,
         logs_problems: config.json || !config.stdin,
         never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| &mqtt.room),
+        mqtt_room: config.mqtt.as_ref().map(|mqtt| &mqtt.room),
         publish: &config.publish,
     }
 }

@@ -1,6 +1,6 @@
 //! The end of a node: state is saved, messages arrive, and peers receive a goodbye.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use libp2p::PeerId;
@@ -14,9 +14,17 @@ use crate::{
 };
 
 impl Node {
+    /// Whether the node can end now. Otherwise the MQTT server has its last turns, and then stops it again.
+    pub(super) fn may_end(&self, was_held: &mut bool) -> bool {
+        let is_held = features::MQTT.is_built && self.api.event_bus.announce_end();
+        *was_held |= is_held;
+        !is_held
+    }
+
     /// Says goodbye, closes all connections, and informs the faces. Takes [`limits::GOODBYE`], or as long as the router
-    /// takes to release its mappings; a client that asked for the end first waits until its messages have arrived.
-    pub(super) async fn end(mut self, quit: Option<Request>) {
+    /// takes to release its mappings; a client that asked for the end first waits until its messages have arrived, and so does a node that
+    /// `was_held` by its MQTT server, for a shorter time.
+    pub(super) async fn end(mut self, quit: Option<Request>, was_held: bool) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
         self.mail.end(&mut self.seen).await;
@@ -25,8 +33,8 @@ impl Node {
         if features::MAINLINE.is_built || features::HISTORY.is_built {
             self.remembered.file.flush().await;
         }
-        if quit.is_some() && self.rooms.has_just_sent() {
-            self.deliver().await;
+        if (quit.is_some() || was_held) && self.rooms.has_just_sent() {
+            self.deliver(if quit.is_some() { limits::DELIVERY } else { limits::MQTT_DELIVERY }).await;
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
@@ -59,8 +67,8 @@ impl Node {
 
     /// Waits until peers have received the messages of this node: what the system still holds when a process ends may be
     /// lost. Pings come behind them on the same connections; the first ones may overtake some.
-    async fn deliver(&mut self) {
-        let end = Instant::now() + limits::DELIVERY;
+    async fn deliver(&mut self, most: Duration) {
+        let end = Instant::now() + most;
         let mut pings = 0;
         while Instant::now() < end {
             if !self.swarm.behaviour().mesh.has_unsent() && self.connections.is_checked() {

@@ -18,7 +18,7 @@
 //!   repeated bytes addrs = 8;  // for kind 3: multiaddrs at which the author may be reached
 //!   string  subject = 9;  // for kind 5, as the next two
 //!   bytes   bytes   = 10;
-//!   bool    retain  = 11; // members keep the last one of its subject
+//!   bool    retain  = 11; // members keep the last one of its subject; for kind 3: the author is an MQTT broker of the room
 //!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
 //!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`; 0.1 and 0.2 have none
 //!   bytes   large   = 14; // for kind 5, in place of the bytes: see `large.rs`
@@ -226,16 +226,18 @@ pub fn seal(
     time: Timestamp,
     body: &Body,
 ) -> Result<Vec<u8>, SigningError> {
-    seal_at(key, room, nick, (time, Place::default()), body)
+    seal_at(key, room, nick, (time, Place::default()), body, false)
 }
 
-/// The same with the place of its first line, or of the author's next line if it has none.
+/// The same with the place of its first line, or of the author's next line if it has none. `is_broker`: an announcement says that
+/// the author is an MQTT broker of the room.
 pub(crate) fn seal_at(
     key: &Keypair,
     room: &Room,
     nick: &Nick,
     (time, place): (Timestamp, Place),
     body: &Body,
+    is_broker: bool,
 ) -> Result<Vec<u8>, SigningError> {
     let (kind, addrs) = match body {
         Body::Said(Said::Text(_)) => (1, &[][..]),
@@ -260,7 +262,7 @@ pub(crate) fn seal_at(
         addrs: addrs.iter().take(limits::PRESENCE_ADDRESSES).map(Multiaddr::to_vec).collect(),
         subject: data.map_or("", |data| data.subject.as_str()).into(),
         bytes: data.map_or_else(Vec::new, |data| data.bytes.clone()),
-        retain: data.is_some_and(|data| data.is_retained),
+        retain: data.is_some_and(|data| data.is_retained) || is_broker && kind == 3,
         card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
         place: if place.run == 0 { Vec::new() } else { place.encode() },
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
@@ -356,6 +358,11 @@ impl Unverified {
     /// Whether members keep it for as long as it is the last one of its subject.
     pub fn is_retained(&self) -> bool {
         self.content.kind == 5 && self.content.retain
+    }
+
+    /// Whether it announces an MQTT broker of its room.
+    pub(crate) fn is_broker(&self) -> bool {
+        self.content.kind == 3 && self.content.retain
     }
 
     /// Checks the signature.

@@ -9,6 +9,7 @@
 //!   [`limits::ORDER_PATIENCE`]. That is a gap, unless they were said before this node listened. Such numbers are waited for
 //!   only if a reader that resumes would miss them.
 
+mod author_clock;
 mod round;
 mod sequence;
 #[cfg(test)]
@@ -24,12 +25,13 @@ use self::{
     sequence::{Held, Sequence, Setting},
 };
 use crate::{
+    features,
     flat::FlatMap,
     limits,
     model::{
         Timestamp,
         cursor::{Author, Cursor, Place, author_of},
-        post::{Post, Turn},
+        post::{Origin, Post, Turn},
     },
 };
 
@@ -102,6 +104,9 @@ impl Order {
             self.round.as_ref().filter(|_| !sequence::is_live(&post)).map_or(now, |round| round.began);
         let (is_own, setting) = (post.is_own(), self.setting());
         let Some(sequence) = self.sequences.get_mut(&key) else { return };
+        if features::MQTT.is_built && post.origin == Origin::Gossip {
+            sequence.clock.on_live(post.time, now);
+        }
         self.bytes -= sequence.bytes;
         let late = sequence.hold(post, arrived, now);
         self.ready.extend(late.filter(|_| is_new));
@@ -231,6 +236,11 @@ impl Order {
 
     pub(crate) fn progress(&self, author: &PeerId) -> Progress {
         self.sequences.get(&author_of(author)).map_or_else(Progress::default, |sequence| sequence.progress())
+    }
+
+    /// What the clock of a post's author shows now, if gossip has brought anything of it.
+    pub(crate) fn author_time(&self, post: &Post, now: Instant) -> Option<Timestamp> {
+        self.sequences.get(&sequence::key_of(post))?.clock.read(now)
     }
 
     fn question(&self, neighbours: &Neighbours, now: Instant) -> Option<Question> {

@@ -29,6 +29,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) logs_problems: bool,
     /// No public room of this name is ever joined.
     pub(crate) never_public: Option<&'a Room>,
+    /// The room whose MQTT broker this node is.
+    pub(crate) mqtt_room: Option<&'a Room>,
     /// Texts to send to the first room as soon as another member is there.
     pub(crate) publish: &'a [String],
 }
@@ -50,6 +52,7 @@ impl Settings<'_> {
             author_rate: None,
             logs_problems: false,
             never_public: None,
+            mqtt_room: None,
             publish: &[],
         }
     }

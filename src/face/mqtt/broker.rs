@@ -3,9 +3,14 @@
 
 mod connecting;
 mod requests;
+mod system;
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use libp2p::PeerId;
+
+use self::system::System;
+pub(super) use self::system::{Count, Counts};
 use super::{
     Uptime,
     connection::Connection,
@@ -15,9 +20,15 @@ use super::{
     publication::Publication,
     retained::{Retained, Version},
     session::Session,
+    subscriptions::SYSTEM,
     users::Users,
 };
-use crate::{api::Message, config::MqttUser, limits, rooms::series::Value};
+use crate::{
+    api::current::{Message, WholeEnvelope},
+    config::MqttUser,
+    limits,
+    rooms::series::Value,
+};
 
 pub(super) struct Broker {
     /// Slots, to which connections refer.
@@ -37,9 +48,15 @@ pub(super) struct Broker {
     connections: u32,
     /// The time of this turn, and the same in milliseconds since 1970.
     pub(super) now: Uptime,
-    wall_ms: u64,
+    pub(super) wall_ms: u64,
     /// No warning is logged before.
     quiet: Uptime,
+    system: System,
+    pub(super) counts: Counts,
+    /// The peer ID of this node.
+    pub(super) local: Option<PeerId>,
+    /// It takes no more messages, and ends then at the latest, unless the room takes the envelope of this number before.
+    pub(super) stop: Option<(Uptime, u32)>,
 }
 
 /// What happens to a CONNECT.
@@ -60,6 +77,10 @@ enum Provenance {
     /// The later ones of its author will follow.
     InOrder,
     Unordered,
+    /// With the latest ones from before. Restored sessions do not get it.
+    Earlier,
+    /// Restored sessions alone get it: it was said while the node was down.
+    Missed,
 }
 
 impl Broker {
@@ -79,6 +100,10 @@ impl Broker {
             now: Uptime(0),
             wall_ms: 0,
             quiet: Uptime(0),
+            system: System::default(),
+            counts: Counts::default(),
+            local: None,
+            stop: None,
         }
     }
 
@@ -95,14 +120,34 @@ impl Broker {
                 }
             }
         }
+        if self.system.due <= now && self.sessions.iter().any(Session::reads_figures) {
+            self.update_figures();
+        }
+    }
+
+    /// The node is to end: all wills are published.
+    pub(super) fn begin_stop(&mut self, stop: (Uptime, u32)) {
+        self.stop = Some(stop);
+        self.work += 1;
+        for slot in 0..self.sessions.len() {
+            self.publish_will(slot);
+        }
+    }
+
+    /// Whether the room has all envelopes, and connected clients have acknowledged all messages.
+    pub(super) fn is_drained(&self) -> bool {
+        self.outbox.due().is_none()
+            && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
     }
 
     /// The server is about to sleep. Returns when [`Self::begin`] has something to do.
     pub(super) fn rest(&mut self) -> Option<Uptime> {
         let mut due = Uptime::first(self.users.pardon, self.losses.report(self.now));
+        due = Uptime::first(due, self.stop.map(|(until, _)| until));
         for session in &mut self.sessions {
             session.queue.shrink();
             due = Uptime::first(due, session.due());
+            due = Uptime::first(due, session.reads_figures().then_some(self.system.due));
         }
         due
     }
@@ -136,6 +181,9 @@ impl Broker {
                 break;
             };
             from.is_paused = from.is_deaf() || self.must_wait(first, from);
+            if !from.is_paused {
+                self.counts.on_packet(first, length);
+            }
             match from.session {
                 _ if from.is_paused => {}
                 Some(slot) if first & 0xf0 == PUBLISH => self.on_publish(first, body, length, slot, from)?,
@@ -179,7 +227,7 @@ impl Broker {
             }
         }
         let queue = &mut self.sessions[slot].queue;
-        queue.send(to, self.now);
+        queue.send(to, self.now, &mut self.counts);
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
         to.is_slow &= is_long || self.now < self.impatient;
         if queue.bytes == 0 {
@@ -195,26 +243,49 @@ impl Broker {
 
     /// Whether it takes more messages of the room in this turn.
     pub(super) fn is_ready(&self) -> bool {
-        self.congested.is_none() && self.work < limits::MQTT_TURN_BYTES
+        self.stop.is_none() && self.congested.is_none() && self.work < limits::MQTT_TURN_BYTES
     }
 
     /// Handles a message of the room. Of history, clients get the retained values only: an old command is not carried out again.
     pub(super) fn on_message(&mut self, message: &Message, is_history: bool) {
+        self.on_aged(message, is_history, self.age_of(message));
+    }
+
+    /// Handles a message of the room that has its turn.
+    pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
+        let WholeEnvelope { message, position, age, is_earlier } = envelope;
+        let Some(data) = message.content.data() else { return };
+        // What the clients of this node sent before the restart is in the queues already.
+        let is_queued = message.author == self.local && data.position().is_some();
+        self.work += 1;
+        if !is_earlier {
+            self.on_aged(message, false, *age);
+        } else if !is_queued && (position.is_some() || data.is_retained) {
+            self.accept(message, Provenance::Missed, *age);
+        }
+    }
+
+    /// By the clock of this node.
+    fn age_of(&self, message: &Message) -> Duration {
+        Duration::from_millis(self.wall_ms.saturating_sub(message.time_ms))
+    }
+
+    fn on_aged(&mut self, message: &Message, is_history: bool, age: Duration) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.retained.on_stored(data.subject.as_str(), own.number, version(message));
         } else if !is_history && data.position().is_some() {
-            self.accept(message, Provenance::InOrder);
+            self.accept(message, Provenance::InOrder, age);
         } else if !is_history || data.is_retained {
-            self.accept(message, Provenance::Unordered);
+            self.accept(message, if is_history { Provenance::Earlier } else { Provenance::Unordered }, age);
         }
     }
 
     /// These are all retained values of the room.
     pub(super) fn on_retained(&mut self, messages: &[Message]) {
         self.retained.forget(&|number| self.outbox.is_stored(number));
-        messages.iter().for_each(|message| self.accept(message, Provenance::Loaded));
+        messages.iter().for_each(|message| self.accept(message, Provenance::Loaded, self.age_of(message)));
     }
 
     /// Logs a warning, or an info if there was a warning a moment ago.
@@ -241,6 +312,7 @@ impl Broker {
     fn must_wait(&self, first: u8, from: &Connection) -> bool {
         let is_tired = self.work >= limits::MQTT_TURN_BYTES;
         match first {
+            _ if self.stop.is_some() => matches!(first & 0xf0, CONNECT | PUBLISH),
             // It may bring a will, which cannot wait later.
             CONNECT if self.room == RoomState::Open => {
                 self.outbox.is_full() || !self.users.may_try(from.from)
@@ -262,13 +334,22 @@ impl Broker {
     }
 
     /// Takes the values of an envelope.
-    fn accept(&mut self, envelope: &Message, arrival: Provenance) {
+    fn accept(&mut self, envelope: &Message, arrival: Provenance, age: Duration) {
         let Some(data) = envelope.content.data() else { return };
-        let age = Duration::from_millis(self.wall_ms.saturating_sub(envelope.time_ms));
+        if let (Some(author), Some(nick), Some(_)) = (envelope.author, &envelope.nick, data.position()) {
+            self.on_home(author, nick, false);
+        }
         for value in data.values() {
             let has_properties = Properties::new(value.properties, packet::OF_PUBLISH).is_ok();
             if !has_properties || value.qos > 2 || !packet::is_topic(value.subject) {
                 return self.report(format_args!("a message of a member is not valid in MQTT"));
+            }
+            if value.qos == 0 && !data.is_retained && age >= limits::MQTT_STALE {
+                self.losses.add(Loss::Stale, usize::from(arrival != Provenance::Missed), value.subject);
+                continue;
+            }
+            if value.subject.starts_with(SYSTEM) {
+                continue;
             }
             let message = Publication::new(&value, data.is_retained, age, self.now);
             let version = version(envelope);
@@ -276,18 +357,29 @@ impl Broker {
             if arrival == Provenance::Loaded {
                 continue;
             }
-            self.distribute(&message, None);
+            let is_for = &|session: &Session| match arrival {
+                Provenance::Earlier => !session.is_restored,
+                Provenance::Missed => session.is_restored,
+                _ => true,
+            };
+            self.distribute_to(is_for, &message, None);
             // Subscribers must end on the value that is retained.
             if let Some(later) = later
-                && !(arrival == Provenance::InOrder && later.version.has_author_of(version))
+                && !(matches!(arrival, Provenance::InOrder | Provenance::Missed)
+                    && later.version.has_author_of(version))
             {
-                self.distribute(&later.message, None);
+                self.distribute_to(is_for, &later.message, None);
             }
         }
     }
 
     /// Sends a client's message to the subscribers here and to the room. `added`: see [`Retained::admits`].
     fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) {
+        self.counts.add(Count::MessagesIn, 1);
+        self.counts.add(Count::PayloadIn, message.payload.len());
+        if message.topic.starts_with(SYSTEM) {
+            return self.publish_system(&message);
+        }
         while message.is_retained && !self.retained.admits(&message, added) {
             if let Some(expired) = self.retained.expired(self.now) {
                 self.delete_retained(&expired.topic);
@@ -318,7 +410,16 @@ impl Broker {
     }
 
     fn distribute(&mut self, message: &Arc<Publication>, publisher: Option<usize>) {
-        for (slot, session) in self.sessions.iter_mut().enumerate() {
+        self.distribute_to(&|_| true, message, publisher);
+    }
+
+    fn distribute_to(
+        &mut self,
+        is_for: &dyn Fn(&Session) -> bool,
+        message: &Arc<Publication>,
+        publisher: Option<usize>,
+    ) {
+        for (slot, session) in self.sessions.iter_mut().enumerate().filter(|(_, session)| is_for(session)) {
             let before = session.queue.bytes;
             session.offer(message, publisher == Some(slot));
             self.work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;
@@ -360,6 +461,7 @@ impl Broker {
     fn report_dropped(&mut self, slot: usize) {
         let dropped = std::mem::take(&mut self.sessions[slot].queue.dropped);
         if dropped > 0 {
+            self.counts.add(Count::Dropped, dropped);
             self.losses.add(Loss::QueueFull, dropped, &self.sessions[slot].name);
         }
     }

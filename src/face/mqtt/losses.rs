@@ -16,6 +16,7 @@ pub(super) enum Loss {
     #[allow(dead_code)]
     NoBody,
     Gap,
+    Stale,
 }
 
 /// The label of each kind in the metrics, and what its warning says.
@@ -26,6 +27,7 @@ const KINDS: &[(&str, &str)] = &[
     ("too_large", "dropped as too large for this node, or for a client's Maximum Packet Size"),
     ("no_body", "dropped, because no member has sent the large payload"),
     ("gap", "missed, because no history has them; raise --keep-bytes"),
+    ("stale", "dropped, because they have QoS 0 and come late from another home"),
 ];
 
 /// Since the start of the process, for the metrics. They wrap around, which Prometheus takes for a restart.

@@ -69,6 +69,7 @@ pub(super) enum Reason {
     Password = 0x86,
     Revoked = 0x87,
     Unavailable = 0x88,
+    Stopping = 0x8b,
     Method = 0x8c,
     Silent = 0x8d,
     TakenOver = 0x8e,
@@ -82,7 +83,7 @@ pub(super) enum Reason {
 impl Reason {
     pub(super) fn text(self) -> &'static str {
         match self {
-            Reason::Closed => "has disconnected",
+            Reason::Closed | Reason::Stopping => "has disconnected",
             Reason::Malformed | Reason::Protocol | Reason::Alias => {
                 "is disconnected: it violates the protocol"
             }
@@ -105,7 +106,7 @@ impl Reason {
         match self {
             Reason::Version => Some(1),
             Reason::ClientId => Some(2),
-            Reason::Unavailable | Reason::Quota => Some(3),
+            Reason::Unavailable | Reason::Stopping | Reason::Quota => Some(3),
             Reason::Password => Some(4),
             _ => None,
         }

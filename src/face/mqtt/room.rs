@@ -11,16 +11,21 @@ use super::{
     losses::Loss,
 };
 use crate::{
-    api::current::{Answer, Event, EventReader, Handle, Item, Refusal},
+    api::current::{Answer, Event, EventReader, Handle, Item, Refusal, Start},
     embed::{Reply, RoomClient},
     limits,
-    model::{Content, Room},
+    model::{
+        Content, Room, Timestamp,
+        cursor::{Cursor, Position},
+    },
 };
 
 pub(super) struct RoomLink {
-    client: RoomClient,
+    pub(super) client: RoomClient,
     /// The broker's own envelopes come back with their time.
-    events: EventReader,
+    pub(super) events: EventReader,
+    /// How far the broker has read the room. `None`: it begins with the next message.
+    pub(super) cursor: Option<Cursor>,
     step: NextCommand,
     request: Option<Reply>,
     /// When to repeat what the node has refused, if an envelope waits.
@@ -33,6 +38,7 @@ pub(super) struct RoomLink {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum NextCommand {
     Join,
+    Follow,
     LoadRetained,
     Send,
 }
@@ -43,6 +49,7 @@ impl RoomLink {
         RoomLink {
             events: client.envelopes(),
             client,
+            cursor: None,
             step: NextCommand::Join,
             request: None,
             retry: Uptime(0),
@@ -52,7 +59,8 @@ impl RoomLink {
 
     /// Hands the broker the room's messages. Ready: the node has ended.
     pub(super) fn poll_events(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> Poll<()> {
-        while broker.is_ready() {
+        // Envelopes must not overtake the cursor that they move.
+        while broker.is_ready() && !(self.step == NextCommand::Follow && self.request.is_some()) {
             let event = match std::task::ready!(pin!(self.events.recv()).poll(cx)) {
                 Some(Item::Event(event)) => event,
                 Some(Item::Missed(count)) => {
@@ -62,28 +70,48 @@ impl RoomLink {
                 }
                 None => return Poll::Ready(()),
             };
-            let (messages, is_history) = match &*event {
-                Event::Data(message) => (std::slice::from_ref(message), false),
-                Event::History(messages) => (&messages[..], true),
-                Event::Gap { room, count, .. } if *room == self.client.room => {
-                    broker.losses.add(Loss::Gap, *count as usize, room.as_str());
-                    continue;
-                }
-                Event::RoomFounded(room) | Event::RoomOpened(room) if *room == self.client.room => {
-                    broker.check_room_again();
-                    continue;
-                }
-                _ => continue,
-            };
-            for message in messages.iter().filter(|message| message.room == self.client.room) {
-                broker.on_message(message, is_history);
-                // History does not say which values were deleted.
-                if is_history && message.content.data().is_some() {
-                    self.step = self.step.min(NextCommand::LoadRetained);
-                }
-            }
+            self.on_event(&event, broker);
         }
         Poll::Pending
+    }
+
+    fn on_event(&mut self, event: &Event, broker: &mut Broker) {
+        let own = &self.client.room;
+        match event {
+            Event::Envelope(envelope) => {
+                broker.on_envelope(envelope);
+                self.advance(envelope.position, broker);
+            }
+            Event::History(messages) => {
+                for message in messages.iter().filter(|message| message.room == *own) {
+                    broker.on_message(message, true);
+                    // History does not say which values were deleted.
+                    if message.content.data().is_some() {
+                        self.step = self.step.min(NextCommand::LoadRetained);
+                    }
+                }
+            }
+            Event::At(gap, position) => {
+                if let Event::Gap { count, .. } = **gap {
+                    broker.losses.add(Loss::Gap, count as usize, own.as_str());
+                }
+                self.advance(*position, broker);
+            }
+            Event::RoomFounded(room) | Event::RoomOpened(room) if room == own => broker.check_room_again(),
+            Event::Broker(peer, Some(nick)) => broker.on_home(*peer, nick, true),
+            Event::PeerConnected { peer, .. } => broker.on_presence(peer, true),
+            Event::Broker(peer, None) | Event::PeerDisconnected { peer, .. } => {
+                broker.on_presence(peer, false)
+            }
+            Event::MemberLeft { room, peer, .. } if room == own => broker.on_presence(peer, false),
+            _ => {}
+        }
+    }
+
+    fn advance(&mut self, position: Option<Position>, broker: &Broker) {
+        if let (Some(cursor), Some(position)) = (&mut self.cursor, position) {
+            cursor.advance(position, Timestamp::from_ms(broker.wall_ms));
+        }
     }
 
     /// Handles the node's answer, and makes the next request.
@@ -111,6 +139,7 @@ impl RoomLink {
         }
         Some(match self.step {
             NextCommand::Join => self.client.join(),
+            NextCommand::Follow => self.client.follow(self.cursor.clone().map_or(Start::Now, Start::Cursor)),
             NextCommand::LoadRetained => self.client.retained("#".parse().ok()?),
             NextCommand::Send => self.client.send(Content::Data(broker.outbox.next(broker.now)?)),
         })
@@ -127,7 +156,10 @@ impl RoomLink {
                 broker.on_retained(messages);
                 (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
             }
-            Ok(_) => self.step = NextCommand::LoadRetained,
+            Ok(Answer::Following(_, cursor)) => {
+                (self.cursor, self.step) = (Some(cursor.clone()), NextCommand::LoadRetained);
+            }
+            Ok(_) => self.step = NextCommand::Follow,
             Err(refusal) => {
                 let advice = match refusal {
                     Refusal::NotPrivate(_) => {

@@ -4,6 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use super::{
     Uptime,
+    broker::{Count, Counts},
     connection::Connection,
     packet::{self, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL},
     publication::Publication,
@@ -34,6 +35,8 @@ pub(super) struct Session {
     /// Packet identifiers of the client's messages at QoS 2 that it has not released.
     pub(super) unreleased: Vec<u16>,
     pub(super) queue: Queue,
+    /// It has outlasted a restart, and gets what was said since the stop.
+    pub(super) is_restored: bool,
 }
 
 /// Messages for a client, in order.
@@ -96,6 +99,11 @@ impl Session {
         }
     }
 
+    /// Whether its client is connected, and has subscribed to the broker's figures.
+    pub(super) fn reads_figures(&self) -> bool {
+        self.offline.is_none() && self.subscriptions.of_figures > 0
+    }
+
     /// When its will is published, or else when it ends.
     pub(super) fn due(&self) -> Option<Uptime> {
         let seconds = if self.will.is_some() { self.will_delay.min(self.expiry) } else { self.expiry };
@@ -142,7 +150,7 @@ impl Queue {
     }
 
     /// Writes as many messages as the connection takes.
-    pub(super) fn send(&mut self, to: &mut Connection, now: Uptime) {
+    pub(super) fn send(&mut self, to: &mut Connection, now: Uptime, counts: &mut Counts) {
         while to.output.len() < limits::MQTT_CHUNK_BYTES
             && let Some(next) = self.waiting.front()
         {
@@ -161,6 +169,11 @@ impl Queue {
             let is_sent = is_allowed
                 && (is_repeated || !next.message.is_expired(now))
                 && next.write(is_repeated, to, now);
+            if is_sent {
+                counts.add(Count::PacketsOut, 1);
+                counts.add(Count::MessagesOut, 1);
+                counts.add(Count::PayloadOut, next.message.payload.len());
+            }
             match is_sent && next.terms.qos > 0 {
                 true => self.in_flight.push_back(next),
                 false => self.bytes -= next.size(),

@@ -8,6 +8,11 @@ pub(super) const QOS: u8 = 0b11;
 pub(super) const NO_LOCAL: u8 = 0b100;
 pub(super) const RETAIN_AS_PUBLISHED: u8 = 0b1000;
 
+/// The beginning of the broker's own topics.
+pub(super) const SYSTEM: &str = "$SYS/";
+/// That of the states of other brokers.
+pub(super) const CONNECTIONS: &str = "$SYS/broker/connection/";
+
 #[derive(Clone)]
 pub(super) struct Subscription {
     pub(super) filter: Pattern,
@@ -23,9 +28,15 @@ pub(super) struct Subscriptions {
     wild: Vec<Subscription>,
     /// What they cost.
     pub(super) bytes: usize,
+    /// How many of them may match the broker's figures.
+    pub(super) of_figures: usize,
 }
 
 impl Subscription {
+    pub(super) fn is_of_figures(&self) -> bool {
+        self.filter.as_str().starts_with(SYSTEM) && !self.filter.as_str().starts_with(CONNECTIONS)
+    }
+
     pub(super) fn matches(&self, topic: &str) -> bool {
         matches(&self.filter, topic)
     }
@@ -44,14 +55,19 @@ impl Subscriptions {
         let size = filter.len() + limits::MQTT_ITEM_BYTES;
         let found @ (Ok(at) | Err(at)) = find(list, filter);
         if found.is_ok() {
-            list.remove(at);
+            self.of_figures -= usize::from(list.remove(at).is_of_figures());
             self.bytes -= size;
         }
         if let Some(new) = new {
+            self.of_figures += usize::from(new.is_of_figures());
             list.insert(at, new);
             self.bytes += size;
         }
         found.is_ok()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Subscription> {
+        self.exact.iter().chain(&self.wild)
     }
 
     pub(super) fn wildcards(&self) -> usize {

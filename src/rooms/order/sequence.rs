@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Instant};
 
 use libp2p::PeerId;
 
-use super::{Listening, Progress};
+use super::{Listening, Progress, author_clock::AuthorClock};
 use crate::{
     limits,
     model::{
@@ -17,6 +17,7 @@ use crate::{
 pub(super) struct Sequence {
     pub(super) author: PeerId,
     nick: Option<Nick>,
+    pub(super) clock: AuthorClock,
     /// It counts the envelopes of an MQTT server of 0.2, and not lines.
     is_series: bool,
     /// The place whose turn it is. `None`: no post has had its turn.
@@ -86,6 +87,7 @@ impl Sequence {
         Sequence {
             author,
             nick: None,
+            clock: AuthorClock::default(),
             is_series: false,
             next: None,
             latest: Timestamp::default(),

@@ -10,7 +10,7 @@ use crate::{
         current::{Event, Message},
         feed::Delivery,
     },
-    limits,
+    features, limits,
     model::{
         Content, Room, Timestamp,
         post::{Post, Turn},
@@ -141,7 +141,24 @@ impl Rooms {
             (Some(_), _) if !post.is_own() => cx.stats.delivered = cx.stats.delivered.wrapping_add(1),
             _ => {}
         }
-        self.outlet.faces().deliver(&mut Delivery { room, turn: &turn, number, now, event: None });
+        let author_now = self.author_time(room, post);
+        self.outlet.faces().deliver(&mut Delivery {
+            room,
+            turn: &turn,
+            number,
+            now,
+            author_now,
+            event: None,
+        });
+    }
+
+    /// What the clock of a post's author shows now, or else that of this node. Only the MQTT server asks.
+    pub(super) fn author_time(&self, room: &Room, post: &Post) -> Timestamp {
+        if !features::MQTT.is_built {
+            return post.time;
+        }
+        let reading = self.joined.get(room).and_then(|state| state.order.author_time(post, self.now));
+        reading.unwrap_or_else(|| self.clock.time())
     }
 
     /// Makes a post what faces show now: a muted peer has neither name nor message.

@@ -8,9 +8,9 @@ use super::{Context, RoomEvent, Rooms};
 use crate::{
     api::current::{Event, EventBus, RoomInfo},
     mesh::{Router, TopicId},
-    model::{Nick, Room},
+    model::{Nick, Room, cursor::Place},
     rooms::{
-        envelope::Body,
+        envelope::{Body, Envelope},
         members::{self, Announcer, MemberChange, Members, Sign},
     },
 };
@@ -167,6 +167,20 @@ impl Rooms {
             }
             MemberChange::None => {}
         }
+    }
+
+    /// Tells the MQTT server what a live envelope shows: whether its author is a broker, too. One of 0.2, which numbers no lines,
+    /// does not announce that, and is known by its series.
+    pub(super) fn note_broker(&mut self, envelope: &Envelope, place: Place, is_announced: bool) {
+        let Envelope { author, room, nick, body, .. } = envelope;
+        let is_broker = match body {
+            _ if !self.publisher.is_broker(room) => return,
+            Body::Here(..) if place.run != 0 => is_announced,
+            Body::Said(content) if place.run == 0 && content.is_of_series() => true,
+            _ => return,
+        };
+        let name = self.shown_name(room, author, is_broker.then(|| nick.clone()));
+        self.outlet.faces().emit(Event::Broker(*author, name));
     }
 
     /// A member unsubscribed or said goodbye.

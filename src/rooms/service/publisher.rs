@@ -38,6 +38,7 @@ pub(super) struct Publisher {
     invitations: Collector,
     /// Texts for the first room, until a peer is there.
     first_texts: Vec<String>,
+    mqtt_room: Option<Room>,
 }
 
 /// A joined room, with what the publisher needs of the other parts to speak there.
@@ -113,6 +114,7 @@ impl Publisher {
             latest_sent: None,
             invitations: Collector::default(),
             first_texts: settings.publish.to_vec(),
+            mqtt_room: settings.mqtt_room.cloned(),
         }
     }
 
@@ -131,6 +133,11 @@ impl Publisher {
     /// Whether rooms have bare text instead of envelopes.
     pub(super) fn is_plain(&self) -> bool {
         self.plain.is_some()
+    }
+
+    /// Whether this node is an MQTT broker of a room.
+    pub(super) fn is_broker(&self, room: &Room) -> bool {
+        crate::features::MQTT.is_built && self.mqtt_room.as_ref() == Some(room)
     }
 
     pub(super) fn announcement(&self, addrs: &[Multiaddr]) -> Body {
@@ -211,7 +218,7 @@ impl Publisher {
         let place = state.place;
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
-            _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, place), body)?,
+            _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, place), body, self.is_broker(room))?,
         };
         Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, place }))
     }

@@ -112,8 +112,8 @@ impl Rooms {
             {
                 work += limits::FEED_DECODED;
                 self.present(room, &mut post);
-                if !feed.catch_up(&mut Delivery { room, turn: &post.into(), number, now, event: None }, queue)
-                {
+                let (author_now, turn) = (self.author_time(room, &post), &post.into());
+                if !feed.catch_up(&mut Delivery { room, turn, number, now, author_now, event: None }, queue) {
                     return;
                 }
             }

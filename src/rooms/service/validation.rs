@@ -78,6 +78,7 @@ impl Rooms {
             self.replay.has(&message.author(), message.time())
                 || self.memory.history.has(room, message.time(), &delivery.id)
         };
+        let mut is_broker = false;
         let opened = match self.privacy.read(room, data, delivery.source) {
             Ok((message, _)) if is_known(&message) => {
                 cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
@@ -85,6 +86,7 @@ impl Rooms {
             }
             Ok((message, admission)) => {
                 let place = message.place();
+                is_broker = message.is_broker();
                 let verified =
                     message.verify_signature().map_err(|error| self.privacy.signature_error(room, error));
                 verified.map(|envelope| (envelope, place, admission))
@@ -126,6 +128,7 @@ impl Rooms {
                     self.joined.answer_newcomer(room, self.now);
                 }
                 if self.note(room, &envelope, from, cx) {
+                    self.note_broker(&envelope, place, is_broker);
                     self.post(room, Post::new(envelope, place, id, Origin::Gossip), is_new, cx);
                 }
                 return Ok(Some(author));

@@ -101,7 +101,7 @@ impl Broker {
             (None, false, Some(code)) => packet::write(out, CONNACK, &[&[0, code]]),
             _ => {}
         }
-        if let Some(from) = connection.from.filter(|_| reason != Reason::Closed) {
+        if let Some(from) = connection.from.filter(|_| !matches!(reason, Reason::Closed | Reason::Stopping)) {
             let name = connection.session.map_or_else(String::new, |slot| self.sessions[slot].name.clone());
             self.report(format_args!("client {name:?} at {from} {}", reason.text()));
         }

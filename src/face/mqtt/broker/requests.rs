@@ -195,6 +195,9 @@ impl Broker {
             true => limits::MQTT_SUBSCRIPTION_BYTES,
             false => limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS,
         };
+        if new.is_of_figures() {
+            self.update_figures();
+        }
         let session = &mut self.sessions[slot];
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
         if is_new
@@ -206,6 +209,7 @@ impl Broker {
         // Retain Handling: always, only for a new subscription, or never.
         if new.options >> 4 <= u8::from(is_new) {
             new.options |= RETAIN_AS_PUBLISHED;
+            self.system.offer(&new, &mut |value, terms| session.queue.push(value, terms));
             for entry in self.retained.candidates(new.filter.as_str()) {
                 self.work += limits::MQTT_ITEM_BYTES;
                 if !entry.message.payload.is_empty() && new.matches(&entry.message.topic) {
