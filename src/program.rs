@@ -32,7 +32,7 @@ use crate::{
         ctl, fleet, json,
         json_lines::{self, Carrier},
         metrics::MetricsServer,
-        mqtt::MqttServer,
+        mqtt::{MqttServer, SessionFile},
         repl,
         stdio::{Lines, Output},
         web::WebServer,
@@ -218,9 +218,10 @@ fn run_node(
         && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
     {
         let bytes = config.keep.retained_bytes();
+        let stored = SessionFile::new(&config, &host.key);
         let (files, origins) = (config.mqtt_files.clone(), config.web_origins.clone());
         when_open(executor, &handle, server, move |server, _, handle| {
-            server.guarded(files, origins).serve(mqtt, bytes, handle)
+            server.guarded(files, origins).storing(stored).serve(mqtt, bytes, handle)
         })
         .detach();
     }

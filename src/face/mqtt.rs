@@ -19,6 +19,7 @@ mod retained;
 mod rights;
 mod room;
 mod session;
+mod stored;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
@@ -35,6 +36,7 @@ use std::{
 
 use warren_timer::Delay;
 
+pub(crate) use self::stored::SessionFile;
 use self::{
     broker::{Broker, Count},
     connection::Connection,
@@ -54,6 +56,7 @@ pub struct MqttServer {
     listener: PolledSocket,
     files: MqttFiles,
     origins: Vec<String>,
+    stored: Option<SessionFile>,
 }
 
 /// Milliseconds since the server started.
@@ -66,6 +69,7 @@ struct Server {
     files: MqttFiles,
     /// Sites whose pages may connect although there are no passwords.
     origins: Vec<String>,
+    stored: Option<SessionFile>,
     /// After a failure it accepts nothing until then.
     pause: Option<Uptime>,
     /// Those that are paused are in the order in which their packets began to wait.
@@ -88,7 +92,7 @@ impl MqttServer {
     /// The system's.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
         let listener = PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into()))?;
-        Ok(MqttServer { listener, files: MqttFiles::default(), origins: Vec::new() })
+        Ok(MqttServer { listener, files: MqttFiles::default(), origins: Vec::new(), stored: None })
     }
 
     /// Adds the files that say who may do what, and the sites of `--allow-origin`.
@@ -96,9 +100,15 @@ impl MqttServer {
         MqttServer { files, origins, ..self }
     }
 
+    /// Lets sessions outlast a restart.
+    pub(crate) fn storing(self, file: SessionFile) -> Self {
+        MqttServer { stored: Some(file), ..self }
+    }
+
     /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
-        Server {
+        let mut server = Server {
+            stored: self.stored,
             listener: self.listener,
             files: self.files,
             origins: self.origins,
@@ -109,7 +119,9 @@ impl MqttServer {
             started: Instant::now(),
             timer: Delay::never(),
             buffer: vec![0; limits::MQTT_CHUNK_BYTES],
-        }
+        };
+        server.broker.local = server.stored.as_ref().map(|stored| stored.key.public().to_peer_id());
+        server
     }
 }
 
@@ -122,6 +134,9 @@ impl Future for Server {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         server.broker.begin(Uptime(0).after(server.started.elapsed()), wall.as_millis() as u64);
         server.follow_files(cx);
+        if let Some(stored) = &mut server.stored {
+            stored.load(&mut server.broker, &mut server.room);
+        }
         server.accept(cx);
         // Neither the room nor the clients can use up the other's turn.
         if server.room.poll_events(&mut server.broker, cx).is_ready() {

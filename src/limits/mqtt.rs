@@ -21,6 +21,15 @@ pub(crate) const MQTT_STOP: Duration = Duration::from_secs(1);
 /// How long the node then waits until its peers have the last messages. OpenWrt kills a service 5 s after it has stopped it.
 pub(crate) const MQTT_DELIVERY: Duration = Duration::from_millis(2500);
 
+/// The messages of stored sessions may take this part of `--keep-bytes`, which is 1 MB of a router's flash ...
+pub(crate) const MQTT_STORED_SHARE: usize = 4;
+
+/// ... but at least and at most so many bytes. Beyond it, the longest queue loses its latest messages.
+pub(crate) const MQTT_STORED_BYTES: [usize; 2] = [1024 * 1024, 16 * 1024 * 1024];
+
+/// Bytes of their file: the messages, all subscriptions, and a will and the unreleased identifiers of each session.
+pub(crate) const MQTT_STORED_FILE_BYTES: u64 = 48 * 1024 * 1024;
+
 /// The age at which a message of another home with QoS 0 that is not retained is dropped: long enough to replace a connection.
 pub(crate) const MQTT_STALE: Duration = Duration::from_secs(15);
 

@@ -2,6 +2,7 @@
 //! and envelopes for the room come out. Pure.
 
 mod connecting;
+mod lasting;
 mod requests;
 mod system;
 
@@ -125,12 +126,15 @@ impl Broker {
         }
     }
 
-    /// The node is to end: all wills are published.
-    pub(super) fn begin_stop(&mut self, stop: (Uptime, u32)) {
+    /// The node is to end: wills are published. If sessions are stored, those with a delay wait in them.
+    pub(super) fn begin_stop(&mut self, stop: (Uptime, u32), is_stored: bool) {
         self.stop = Some(stop);
         self.work += 1;
         for slot in 0..self.sessions.len() {
-            self.publish_will(slot);
+            let Session { will_delay, expiry, .. } = self.sessions[slot];
+            if !is_stored || will_delay.min(expiry) == 0 {
+                self.publish_will(slot);
+            }
         }
     }
 
@@ -378,7 +382,8 @@ impl Broker {
         self.counts.add(Count::MessagesIn, 1);
         self.counts.add(Count::PayloadIn, message.payload.len());
         if message.topic.starts_with(SYSTEM) {
-            return self.publish_system(&message);
+            // A bridge's state is one digit.
+            return self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
         }
         while message.is_retained && !self.retained.admits(&message, added) {
             if let Some(expired) = self.retained.expired(self.now) {
@@ -429,8 +434,12 @@ impl Broker {
 
     /// Keeps all queues together within their limit.
     fn trim(&mut self) {
+        self.trim_to(limits::MQTT_QUEUE_BYTES_ALL);
+    }
+
+    fn trim_to(&mut self, most: usize) {
         let mut bytes: usize = self.sessions.iter().map(|session| session.queue.bytes).sum();
-        while bytes > limits::MQTT_QUEUE_BYTES_ALL
+        while bytes > most
             && let Some(longest) = self.sessions.iter_mut().max_by_key(|session| session.queue.bytes)
         {
             bytes -= longest.queue.drop_latest();

@@ -1,9 +1,9 @@
 //! The end of the server, for which the node waits: wills are published, the room gets all envelopes, and clients their last
-//! messages and receipts.
+//! messages and receipts. Then the sessions are stored.
 
 use std::task::{Context, Poll};
 
-use super::{Server, packet::Reason};
+use super::{Server, SessionFile, packet::Reason};
 use crate::limits;
 
 impl Server {
@@ -14,7 +14,7 @@ impl Server {
         let next = (broker.now.after(limits::MQTT_STOP), broker.outbox.position.number);
         match broker.stop {
             None if !self.room.events.is_awaited() => return Poll::Pending,
-            None => broker.begin_stop(next),
+            None => broker.begin_stop(next, self.stored.as_ref().is_some_and(SessionFile::is_on_disk)),
             Some((_, number)) if number != next.1 => broker.stop = Some(next),
             Some((until, _)) if broker.now < until && (broker.work > 0 || !broker.is_drained()) => {}
             Some(_) => {
@@ -23,6 +23,9 @@ impl Server {
                 }
                 while !self.clients.is_empty() {
                     self.close(0, Reason::Stopping, cx);
+                }
+                if let Some(stored) = &self.stored {
+                    stored.save(&mut self.broker, &self.room);
                 }
                 self.room.events.release();
                 self.room.client.stop_node();

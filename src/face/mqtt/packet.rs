@@ -149,12 +149,12 @@ pub(super) fn frame(
 }
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, count: usize) -> Result<&'a [u8], Reason> {
+    pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], Reason> {
         self.0.split_off(..count).ok_or(Reason::Malformed)
     }
 
     /// A big-endian number of up to four bytes.
-    fn number(&mut self, bytes: usize) -> Result<u32, Reason> {
+    pub(super) fn number(&mut self, bytes: usize) -> Result<u32, Reason> {
         Ok(self.take(bytes)?.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
     }
 

@@ -1,7 +1,10 @@
 //! What the server keeps of a client, also between its connections (4.1). Pure.
 
+mod record;
+
 use std::{collections::VecDeque, sync::Arc};
 
+pub(super) use self::record::put;
 use super::{
     Uptime,
     broker::{Count, Counts},
@@ -132,11 +135,15 @@ impl Queue {
         latest.size()
     }
 
-    /// What was not acknowledged is sent again (4.4).
+    /// What was not acknowledged is sent again (4.4). What has QoS 0 is dropped, since the client may be back much later.
     pub(super) fn rewind(&mut self) {
         while let Some(delivery) = self.in_flight.pop_back() {
             self.waiting.push_front(delivery);
         }
+        self.waiting.retain(|delivery| {
+            self.bytes -= if delivery.terms.qos == 0 { delivery.size() } else { 0 };
+            delivery.terms.qos > 0
+        });
     }
 
     /// Handles a PUBACK, PUBREC or PUBCOMP.

@@ -78,13 +78,15 @@ impl Broker {
         }
     }
 
-    /// Whether the ACL lets a client publish to a topic. A refusal is logged.
+    /// Whether a client may publish to a topic. A refusal is logged.
     pub(super) fn may_publish(&mut self, slot: usize, topic: &str) -> bool {
         let session = &self.sessions[slot];
-        let is_allowed = session.queue.rights.may_write(topic);
+        let is_allowed = session.queue.rights.may_write(topic) && self.system.admits(topic);
         if !is_allowed {
             let name = session.name.clone();
-            self.report(format_args!("client {name:?} may not publish to '{topic}'; see --mqtt-acl"));
+            self.report(format_args!(
+                "client {name:?} may not publish to '{topic}': it is under $SYS, or --mqtt-acl forbids it"
+            ));
         }
         is_allowed
     }

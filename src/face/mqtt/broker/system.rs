@@ -65,6 +65,16 @@ impl Counts {
 }
 
 impl System {
+    /// Whether a client may publish to a topic. Under `$SYS` only a bridge may: its own state, as a message and as its will.
+    pub(super) fn admits(&self, topic: &str) -> bool {
+        let name = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state"));
+        !topic.starts_with(SYSTEM)
+            || name.is_some_and(|name| !name.contains('/'))
+                && !self.homes.iter().any(|home| home.1 == topic)
+                && (self.values.len() < limits::MQTT_SYSTEM_VALUES
+                    || self.values.iter().any(|value| value.topic == topic))
+    }
+
     /// Hands over the values that a new subscription gets.
     pub(super) fn offer(&self, new: &Subscription, each: &mut dyn FnMut(&Arc<Publication>, Terms)) {
         for value in self.values.iter().filter(|value| new.matches(&value.topic)) {
@@ -108,23 +118,6 @@ impl Broker {
         }
     }
 
-    /// A client's message under `$SYS`. Only a bridge may write there: its own state, as a message and as its will.
-    pub(super) fn publish_system(&mut self, message: &Publication) {
-        let (topic, System { values, homes, .. }) = (&message.topic, &self.system);
-        let name = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state"));
-        let has_room =
-            values.len() < limits::MQTT_SYSTEM_VALUES || values.iter().any(|other| other.topic == *topic);
-        if name.is_some_and(|name| !name.contains('/'))
-            && message.payload.len() <= 1
-            && has_room
-            && !homes.iter().any(|home| home.1 == *topic)
-        {
-            self.set_system(topic, &message.payload, 1);
-        } else {
-            self.report(format_args!("'{topic}' is dropped: only the broker publishes under $SYS"));
-        }
-    }
-
     /// Publishes the figures that have changed.
     pub(super) fn update_figures(&mut self) {
         self.system.due = self.now.after(limits::MQTT_FIGURES);
@@ -150,7 +143,7 @@ impl Broker {
     }
 
     /// Retains and publishes a value, unless it is the same as before. An empty one deletes it.
-    fn set_system(&mut self, subject: &str, bytes: &[u8], qos: u8) {
+    pub(super) fn set_system(&mut self, subject: &str, bytes: &[u8], qos: u8) {
         let values = &mut self.system.values;
         self.work += values.len();
         if let Some(at) = values.iter().position(|value| value.topic == subject) {

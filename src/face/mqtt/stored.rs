@@ -1,0 +1,88 @@
+//! The file in which sessions outlast a clean restart: a first line, and then the record of `broker/lasting.rs`, sealed to the
+//! node's identity.
+//!
+//! To spare flash, it is written at the stop alone, and only if there is a session. The start empties it: after a crash it would
+//! repeat what clients have acknowledged since.
+
+use std::path::PathBuf;
+
+use libp2p::identity::Keypair;
+
+use super::{broker::Broker, room::RoomLink};
+#[cfg(feature = "private")]
+use crate::rooms::private::sealed;
+use crate::{config::current::Config, files, limits, store::StateFile};
+
+const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
+
+pub(crate) struct SessionFile {
+    /// Until the file is read.
+    path: Option<PathBuf>,
+    file: StateFile,
+    pub(super) key: Keypair,
+    /// Bytes of messages that it may hold.
+    budget: usize,
+}
+
+impl SessionFile {
+    /// In the state directory, or beside the history of a node that has none.
+    pub(crate) fn new(config: &Config, key: &Keypair) -> Self {
+        let name = "mqtt-sessions";
+        let path = config
+            .kept
+            .as_ref()
+            .map(|kept| kept.named(name))
+            .or_else(|| Some(config.history.as_ref()?.join(name)));
+        let budget = (config.keep.bytes / limits::MQTT_STORED_SHARE)
+            .clamp(limits::MQTT_STORED_BYTES[0], limits::MQTT_STORED_BYTES[1]);
+        SessionFile { path, file: StateFile::default(), key: key.clone(), budget }
+    }
+
+    pub(super) fn is_on_disk(&self) -> bool {
+        self.file.is_on_disk()
+    }
+
+    /// The first call restores the sessions.
+    pub(super) fn load(&mut self, broker: &mut Broker, room: &mut RoomLink) {
+        let Some(path) = self.path.take() else { return };
+        files::remove_leftovers(&path);
+        let bytes;
+        (self.file, bytes) = StateFile::open(Some(&path), limits::MQTT_STORED_FILE_BYTES);
+        let Some(bytes) = bytes.filter(|bytes| bytes != FIRST_LINE) else { return };
+        let record = bytes.strip_prefix(FIRST_LINE).and_then(|rest| sealed::open(&self.key, rest));
+        match record.map(|record| broker.restore(&room.client.room, &record)) {
+            Some(Ok(cursor)) => room.cursor = cursor,
+            _ => self.file.set_damaged(),
+        }
+        self.file.write_now(FIRST_LINE.to_vec());
+    }
+
+    pub(super) fn save(&self, broker: &mut Broker, room: &RoomLink) {
+        if self.is_on_disk()
+            && let Some(cursor) = &room.cursor
+            && let Some(record) = broker.sessions_record(&room.client.room, cursor, self.budget)
+            && let Some(own) = sealed::public_key(&self.key)
+            && let Some(sealed) = sealed::seal(&self.key, &own, &record)
+        {
+            self.file.write_now([FIRST_LINE, &sealed].concat());
+        }
+    }
+}
+
+/// Without private rooms the history is not encrypted either.
+#[cfg(not(feature = "private"))]
+mod sealed {
+    use super::Keypair;
+
+    pub(super) fn public_key(_: &Keypair) -> Option<[u8; 0]> {
+        Some([])
+    }
+
+    pub(super) fn seal(_: &Keypair, _: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
+        Some(bytes.to_vec())
+    }
+
+    pub(super) fn open(_: &Keypair, bytes: &[u8]) -> Option<Vec<u8>> {
+        Some(bytes.to_vec())
+    }
+}
