@@ -42,7 +42,9 @@ pub use self::{
     state::Kept,
     tunnels::{Port, Service, TunnelConfig},
 };
-pub(crate) use self::{keep::time, mainline::MainlineConfig, mqtt::MqttFiles, state::user_file};
+pub(crate) use self::{
+    keep::time, mainline::MainlineConfig, mqtt::MqttFiles, state::user_file, tunnels::ForwardRule,
+};
 
 use std::path::{Path, PathBuf};
 
@@ -220,6 +222,7 @@ fn check_node(
         allow,
         deny,
         tunnels,
+        forwards: ForwardRule::all(&options.forward)?,
         author_rate: author_rate(options.author_rate.as_deref())?,
         mail,
         file_rules: file_rule::rules(&options.accept_files, &options.allow_files)?,

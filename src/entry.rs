@@ -23,6 +23,16 @@ struct Process {
     spawn: Spawn,
 }
 
+impl Process {
+    /// For a command that may start the node that commands share.
+    fn sharing<'a>(&self, given: &'a Given) -> &'a Given {
+        if features::HAS_TUNNELS {
+            clients::SPAWN.get_or_init(|| self.spawn);
+        }
+        given
+    }
+}
+
 /// What a subcommand does.
 type Run = fn(&Given, &Process) -> Result<(), Fault>;
 
@@ -57,10 +67,10 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     #[cfg(feature = "pairing")]
     (cli::Pair::GRAMMAR, |given, process| program::pairing::pair(cli::Pair::new(&given.own), process.trim)),
     (Ssh::GRAMMAR, |given, process| clients::ssh(Ssh::new(&given.own), process.ssh)),
-    (Forward::GRAMMAR, |given, _| clients::forward(Forward::new(&given.own))),
+    (Forward::GRAMMAR, |given, process| clients::forward(Forward::new(&process.sharing(given).own))),
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),
-    (Ask::GRAMMAR, |given, _| clients::ask(Ask::new(&given.own))),
-    (CTL, |given, _| clients::ctl(given)),
+    (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.sharing(given).own))),
+    (CTL, |given, process| clients::ctl(process.sharing(given))),
     (Id::GRAMMAR, |given, _| program::show_id(Id::new(&given.own))),
     (Nat::GRAMMAR, |given, _| program::show_nat(Nat::new(&given.own))),
     (Completions::GRAMMAR, |given, _| program::show_completions(Completions::new(&given.own))),
@@ -117,7 +127,7 @@ fn subcommands() -> Vec<Grammar> {
 fn run(given: &Given, process: &Process) -> Result<(), Fault> {
     match SUBCOMMANDS.iter().find(|(grammar, _)| given.path.first() == Some(&grammar.name)) {
         Some((_, run)) => run(given, process),
-        None => clients::ctl(given),
+        None => clients::ctl(process.sharing(given)),
     }
 }
 

@@ -189,6 +189,7 @@ pub mod node;
 pub mod on_thread;
 #[cfg(feature = "pairing")]
 mod pairing;
+mod ports;
 #[doc(hidden)]
 pub mod program;
 mod protocols;

@@ -27,6 +27,7 @@ mod mqtt;
 mod nat;
 #[cfg(any(feature = "kad", feature = "pairing"))]
 mod pairing;
+mod ports;
 mod private;
 mod relay;
 mod store;
@@ -47,7 +48,7 @@ pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{bodies::*, clients::*, contacts::*, delivery::*, embed::*, store::*};
+pub(crate) use self::{bodies::*, clients::*, contacts::*, delivery::*, embed::*, ports::*, store::*};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

@@ -4,6 +4,7 @@ pub(crate) mod clients;
 mod named;
 #[cfg(feature = "pairing")]
 pub(crate) mod pairing;
+mod shared;
 
 use std::{
     io::{self, IsTerminal},
@@ -43,7 +44,7 @@ use crate::{
     logs::{self, LogConfig},
     nat_report,
     node::{Node, StartFault},
-    on_thread,
+    on_thread, ports,
     standard_streams::{print, print_error, waiting},
     state_dir::NoKey,
     task,
@@ -183,6 +184,9 @@ type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
 fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
+    if features::HAS_TUNNELS {
+        ports::raise_file_limit();
+    }
     let host = Host::open(&mut config, limits::KEY_LOCK)?;
     if features::HISTORY.is_built {
         config.settle_memory();

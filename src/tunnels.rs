@@ -9,10 +9,12 @@
 //! - `endpoint`: the socket of a channel.
 //! - `link`: the stream of a tunnel, and the next one.
 //! - `driver`: the task of a tunnel, which moves bytes between these three.
+//! - `forwards`: the ports that the configuration forwards.
 //! - `service`: all tunnels of a node, and which peer may use which service.
 
 mod driver;
 mod endpoint;
+mod forwards;
 mod link;
 mod service;
 mod session;

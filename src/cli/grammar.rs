@@ -206,9 +206,6 @@ impl Walk {
             false => (self.grammar.commands)().iter().for_each(|command| known.push(command.name)),
         }
         let hint = match meant(word, &known) {
-            _ if self.operand().is_some_and(|operand| operand.is_greedy) => {
-                "; options of ssh follow the peer".into()
-            }
             Some(meant) => format!("; did you mean '{meant}'?"),
             None => String::new(),
         };

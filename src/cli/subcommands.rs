@@ -283,7 +283,7 @@ arguments! {
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");
 
-    /// PEER or USER@PEER, then options and a command for ssh
+    /// as for ssh: its options, PEER or USER@PEER, and a command
     peer: Vec<String> = operand().greedy();
 }
 

@@ -118,6 +118,10 @@ options! {
     /// of a private room, or '192.168.1.9:80 from PEER' beyond loopback; may be repeated
     allow_forward: Vec<String> = value("rule").reloads().needs(features::FORWARD);
 
+    /// local port that leads to a port of a peer, as with `warren forward`: '2222 PEER:22', where PEER is a contact or
+    /// a peer ID; may be repeated
+    forward: Vec<String> = value("ports").reloads().needs(features::FORWARD);
+
     /// peer ID of a peer that may control this node with `warren ctl --peer` and read its metrics, or 'room NAME' for
     /// the members of a private room; may be repeated
     operator: Vec<String> = value("peer").reloads().needs(features::FLEET);

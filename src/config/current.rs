@@ -68,6 +68,8 @@ pub(crate) struct Config {
     pub(crate) file_rules: Vec<FileRule>,
     /// What peers may use through tunnels, and the fleet.
     pub(crate) tunnels: TunnelConfig,
+    /// Local ports that lead to peers.
+    pub(crate) forwards: Vec<ForwardRule>,
     /// Run as a relay.
     pub(crate) is_relay: bool,
     /// Otherwise, relay for the members of private rooms while peers can dial this node.
@@ -131,6 +133,11 @@ impl Config {
         let options = names::with_stored(options)?;
         let config = check(options)?;
         Ok(Config { source: ConfigSource::new(given, all), ..config })
+    }
+
+    /// For the node of a command, which leaves these ports to `warren run`.
+    pub(crate) fn drop_forwards(&mut self) {
+        (self.forwards, self.source.all.forward) = Default::default();
     }
 
     /// Decides what the node remembers, once it has its files. At a terminal it does so by itself, unless options show

@@ -5,12 +5,16 @@ use std::path::PathBuf;
 use libp2p::PeerId;
 
 use super::{
-    ConfigError, Kept, TunnelConfig, access,
+    ConfigError, ForwardRule, Kept, TunnelConfig, access,
     contacts::{self, ContactList},
     current::Config,
     file_rule, identity_source,
 };
 use crate::{cli::current::NodeOptions, limits, store};
+
+/// What stands before and behind the name in a value.
+const AFTER_FROM: [&str; 2] = ["from ", " to /"];
+const WHOLE: [&str; 2] = ["", " to /"];
 
 /// Looks the names up in the file of the identity that the options name. A name that no contact ever had is an error.
 pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, ConfigError> {
@@ -49,6 +53,7 @@ impl Config {
         replace(&mut options, list);
         // All but the names were checked before.
         self.tunnels = TunnelConfig::new(&options).unwrap_or_default();
+        self.forwards = ForwardRule::all(&options.forward).unwrap_or_default();
         self.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
         if let Ok(lists) = access::lists(&options.allow, &options.deny) {
             (self.allow, self.deny) = lists;
@@ -68,20 +73,21 @@ fn read(kept: Option<&Kept>) -> ContactList {
 /// right, but stays denied.
 fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError> {
     let mut error = None;
-    for (option, values, has_from) in [
-        ("allow-forward", &mut options.allow_forward, true),
-        ("allow-files", &mut options.allow_files, true),
-        ("accept-files", &mut options.accept_files, true),
-        ("operator", &mut options.operator, false),
-        ("fleet", &mut options.fleet, false),
-        ("allow", &mut options.allow, false),
-        ("deny", &mut options.deny, false),
-        ("mailbox-for", &mut options.mailbox_for, false),
+    for (option, values, [opening, closing]) in [
+        ("allow-forward", &mut options.allow_forward, AFTER_FROM),
+        ("allow-files", &mut options.allow_files, AFTER_FROM),
+        ("accept-files", &mut options.accept_files, AFTER_FROM),
+        ("forward", &mut options.forward, [" ", ":"]),
+        ("operator", &mut options.operator, WHOLE),
+        ("fleet", &mut options.fleet, WHOLE),
+        ("allow", &mut options.allow, WHOLE),
+        ("deny", &mut options.deny, WHOLE),
+        ("mailbox-for", &mut options.mailbox_for, WHOLE),
     ] {
         for value in std::mem::take(values) {
-            let begin = if has_from { value.find("from ").map_or(value.len(), |at| at + 5) } else { 0 };
-            let (before, rest) = value.split_at(begin);
-            let (word, after) = rest.split_at(rest.find(" to /").unwrap_or(rest.len()));
+            let (before, rest) =
+                value.split_at(value.find(opening).map_or(value.len(), |at| at + opening.len()));
+            let (word, after) = rest.split_at(rest.find(closing).unwrap_or(rest.len()));
             let Some(name) = contacts::name(word.trim()).ok().filter(|_| word.parse::<PeerId>().is_err())
             else {
                 values.push(value);
@@ -89,7 +95,7 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
             };
             let (now, once) = (list.called(&name).map(|contact| contact.peer), list.once_called(&name));
             if now.or(once).is_none() && error.is_none() {
-                let place = if has_from { format!("'{value}': ") } else { String::new() };
+                let place = if opening.is_empty() { String::new() } else { format!("'{value}': ") };
                 let why = format!(
                     "{place}'{name}' is not a peer ID or the name of a contact; 'warren contacts' lists those"
                 );

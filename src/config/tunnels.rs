@@ -6,6 +6,8 @@ use std::{
     str::FromStr,
 };
 
+use libp2p::PeerId;
+
 use super::{ConfigError, Grantee, at_most};
 use crate::{cli, features, limits};
 
@@ -21,6 +23,16 @@ pub struct TunnelConfig {
 pub struct Port {
     pub addr: SocketAddr,
     pub is_udp: bool,
+}
+
+/// From `--forward`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ForwardRule {
+    pub(crate) listen: Port,
+    /// It was written without an IP address, and so means loopback in both families.
+    pub(crate) is_localhost: bool,
+    pub(crate) peer: PeerId,
+    pub(crate) port: Port,
 }
 
 /// What a channel leads to at the other peer.
@@ -54,6 +66,40 @@ impl TunnelConfig {
             each("fleet", &options.fleet, &mut |value| grantee(value).map(|node| config.fleet.push(node)))?;
         }
         Ok(config)
+    }
+}
+
+impl ForwardRule {
+    pub(super) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
+        let mut rules: Vec<Self> = Vec::new();
+        if features::FORWARD.is_built {
+            each("forward", values, &mut |value| {
+                let wrong = || format!("'{value}' is not like '2222 PEER:22', with a contact or a peer ID");
+                let (local, target) = value.trim().split_once(' ').ok_or_else(wrong)?;
+                let (peer, port) = target.trim().split_once(':').ok_or_else(wrong)?;
+                let ([listen, port], is_localhost) = Port::ends(local, port)?;
+                if listen.addr.port() == 0 || rules.iter().any(|rule| rule.listen == listen) {
+                    return Err(format!("'{value}' needs a local port of its own"));
+                }
+                rules.push(ForwardRule {
+                    listen,
+                    is_localhost,
+                    peer: peer.parse().map_err(|_| wrong())?,
+                    port,
+                });
+                Ok(())
+            })?;
+        }
+        Ok(rules)
+    }
+}
+
+impl Port {
+    /// The two ends of a forward, which is for UDP if one of them says so; and whether the local one lacks an IP address.
+    pub(crate) fn ends(local: &str, remote: &str) -> Result<([Port; 2], bool), String> {
+        let ends: [Port; 2] = [local.parse()?, remote.parse()?];
+        let is_udp = ends[0].is_udp || ends[1].is_udp;
+        Ok((ends.map(|end| Port { is_udp, ..end }), !local.contains(['.', '['])))
     }
 }
 

@@ -37,7 +37,7 @@ fn an_error_names_the_word_the_nearest_right_one_and_the_help() {
         ("rnu", "'run'"),
         ("ctl stats", "'status'"),
         ("status --jsn", "did you mean '--json'?; see 'warren status --help'"),
-        ("ssh -p 22 pi", "options of ssh follow the peer"),
+        ("ssh -p 22 --contrl c pi", "'--control'"),
         ("ctl join", "<room> is missing: name of the room, or an invitation; see 'warren ctl join --help'"),
         ("leave den attic", "attic"),
         ("ctl --control a status --control b", "duplicate"),
@@ -79,6 +79,9 @@ fn the_options_of_ctl_stand_before_or_behind_a_command() {
 fn words_for_a_room_or_another_program_are_not_interpreted() {
     assert_eq!(Publish::new(&given("pub den help -- -h --a=b").own).words, ["den", "help", "-h", "--a=b"]);
     assert_eq!(Ssh::new(&given("ssh --control c pi -vv --help").own).peer, ["pi", "-vv", "--help"]);
+    let ssh = Ssh::new(&given("ssh -vv -l --x --control=c -tp 22 --mainline pi rsync --control d").own);
+    assert_eq!((ssh.control.as_deref(), ssh.mainline), (Some("c"), true));
+    assert_eq!(ssh.peer, words("-vv -l --x -tp 22 pi rsync --control d"));
     let serve = Serve::new(&given("serve up --from a --from b -- uptime -p").own);
     assert_eq!((serve.name.as_str(), serve.from, serve.command), ("up", words("a b"), words("uptime -p")));
     for line in ["help pub", "pub den -h", "--help pub"] {

@@ -4,7 +4,7 @@
 //! answers of each client are limited. A client that does not read loses events and receives their number; it does not
 //! block the others.
 
-mod forward;
+pub(super) mod passing;
 mod upgraded;
 
 use std::{
@@ -182,12 +182,15 @@ struct Clients {
 }
 
 /// A client that has left JSON lines.
-struct Upgraded(Result<Upgrade, BadLine>, UnixStream, Handle);
+struct Upgraded(Wish, UnixStream, Handle);
+
+/// Its upgrade, and whether it offers the sockets for that.
+type Wish = (Result<Upgrade, BadLine>, bool);
 
 /// The commands of a client. They end at an upgrade, if it may ask for one.
 struct Commands<'a> {
     lines: Lines,
-    upgrade: Option<&'a mut Option<Result<Upgrade, BadLine>>>,
+    upgrade: Option<&'a mut Option<Wish>>,
 }
 
 impl LineSource for Commands<'_> {
@@ -196,7 +199,7 @@ impl LineSource for Commands<'_> {
         if let (true, Some(upgrade), Some(Line::Text(text))) =
             (features::HAS_TUNNELS, &mut self.upgrade, &line)
         {
-            **upgrade = Upgrade::parse(text);
+            **upgrade = Upgrade::parse(text).map(|upgrade| (upgrade, Upgrade::offers_sockets(text)));
             return Ok(line.filter(|_| upgrade.is_none()));
         }
         Ok(line)

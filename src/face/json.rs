@@ -20,6 +20,7 @@ use libp2p::{Multiaddr, PeerId};
 
 pub(super) use self::fields::{Fields, quote, value};
 pub(crate) use self::object::Object;
+pub(crate) use self::upgrade::upgrade_answer;
 use self::value::string;
 pub use self::{
     reading::{Reading, read},

@@ -1,22 +1,29 @@
 //! The subcommands that are clients of a node, and the node that some of them run if there is none.
 
-use std::{io, os::unix::net::UnixStream, sync::Mutex, thread::JoinHandle};
+use std::{
+    env, io, net::Shutdown, os::unix::net::UnixStream, sync::Mutex, thread::JoinHandle, time::Instant,
+};
 
 use async_signal::{Signal, Signals};
 use smol::future;
 
-use super::{Fault, handle_signals};
+pub(crate) use super::shared::SPAWN;
+use super::{
+    Fault, handle_signals,
+    shared::{self, Place},
+};
 use crate::{
     api::Handle,
     cli::current as cli,
     config::current::{Config, IdentitySource, MainlineConfig, user_file},
     embed::Host,
     face::{
-        control,
+        control::{self, Control},
         ctl::{self, CtlError, OwnNode},
     },
     features::{self, Feature},
-    identity, limits, logs,
+    identity, limits, logs, on_thread, ports,
+    standard_streams::print,
     state_dir::NoKey,
 };
 
@@ -61,6 +68,11 @@ pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
 
 /// `warren forward`.
 pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
+    if features::HAS_TUNNELS && args.ports.is_empty() && env::var_os(shared::VARIABLE).is_some() {
+        let cli::Forward { bootstrap, mainline, mainline_node, .. } = args;
+        let options = cli::NodeOptions { bootstrap, mainline, mainline_node, ..cli::NodeOptions::default() };
+        return run_shared(options).or_else(|why| print(&why)).map_err(Fault::Stdio);
+    }
     client(features::FORWARD, || {
         let options = node_options(args.mainline, &args.mainline_node)?;
         ctl::forward_port(args, &|wanted| own_node(wanted, &options))
@@ -103,6 +115,9 @@ fn finish(result: Result<(), CtlError>) -> Result<(), Fault> {
         // It fails only after a panic, which was reported.
         let _ = thread.join();
     }
+    if features::HAS_TUNNELS {
+        shared::leave();
+    }
     ctl::unless_closed(result).map_err(|e| Fault::Ctl { code: e.code(), why: e.to_string() })
 }
 
@@ -130,25 +145,22 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     let OwnNode { bootstrap, identity, is_user } = wanted;
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    // With the user's identity go the user's options, but not the rooms and what is said there.
-    let config = user_file().filter(|_| is_user);
-    let args = cli::NodeOptions { bootstrap, identity, config, ..options.clone() };
-    let mut config = Config::new(args).map_err(|e| e.to_string())?;
-    (config.rooms, config.publish, config.inviters) = Default::default();
-    // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.
-    (config.history, config.remembers) = (None, is_user && !config.source.forbids_memory());
-    logs::set(config.log);
-    // A temporary identity would have no rights.
-    if let IdentitySource::State(path) = &config.identity
+    let args = cli::NodeOptions { bootstrap, identity, ..options.clone() };
+    let mut words = if args.mainline { vec!["--mainline".to_owned()] } else { Vec::new() };
+    for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
+        values.iter().for_each(|value| words.push(format!("--{option}={value}")));
+    }
+    let mut config = configure(args, is_user)?;
+    if features::HAS_TUNNELS
         && is_user
+        && let Some(node) = Place::of(&config).and_then(|place| place.join((!is_offline).then_some(words)))
     {
-        config.identity = IdentitySource::File(path.clone());
+        return node;
     }
     let host = match has_identity {
-        true => user_host(&mut config, is_user)?,
+        true => Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT).map_err(|why| no_key(why, is_user))?,
         false => Host::with_key(&mut config, identity::generate()),
     };
-    config.mail.is_off = true;
     if is_offline {
         (config.listen, config.bootstrap, config.relays, config.stun_servers) = Default::default();
         (config.mainline, config.remembers) = Default::default();
@@ -175,12 +187,63 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     Ok(ours)
 }
 
-/// The node of the command before may still be saying goodbye: ssh does not wait for its `ProxyCommand`.
-fn user_host(config: &mut Config, is_user: bool) -> Result<Host, String> {
-    Host::open(config, limits::KEY_LOCK_OF_CLIENT).map_err(|failure| match failure {
-        NoKey::InUse(path) if is_user => format!(
-            "another warren uses '{path}'; several commands at once need 'warren run' with its control socket"
-        ),
-        failure => Fault::from(failure).to_string(),
-    })
+/// The configuration of a command's node.
+fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
+    // With the user's identity go the user's options, but not the rooms and what is said there.
+    let args = cli::NodeOptions { config: user_file().filter(|_| is_user), ..args };
+    let mut config = Config::new(args).map_err(|e| e.to_string())?;
+    (config.rooms, config.publish, config.inviters) = Default::default();
+    config.drop_forwards();
+    // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.
+    (config.history, config.remembers) = (None, is_user && !config.source.forbids_memory());
+    config.mail.is_off = true;
+    logs::set(config.log);
+    // A temporary identity would have no rights.
+    if let IdentitySource::State(path) = &config.identity
+        && is_user
+    {
+        config.identity = IdentitySource::File(path.clone());
+    }
+    Ok(config)
+}
+
+/// Runs the node that commands share, until the last of them has ended.
+fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
+    let mut config = configure(options, true)?;
+    // Without a place or a socket, the command runs a node itself.
+    let (Some(place), began) = (Place::of(&config), Instant::now()) else { return Ok(()) };
+    let host = loop {
+        match Host::open(&mut config, limits::CONTROL_LOCK) {
+            Ok(host) => break host,
+            Err(_) if UnixStream::connect(&place.socket).is_ok() => return Ok(()),
+            Err(NoKey::InUse(_)) if began.elapsed() < limits::KEY_LOCK_OF_CLIENT => {}
+            Err(why) => return Err(no_key(why, true)),
+        }
+    };
+    ports::raise_file_limit();
+    let signals = Signals::new([Signal::Int, Signal::Term, Signal::Hup]).map_err(|e| e.to_string())?;
+    let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
+    let Ok(control) = Control::new(&place.socket) else { return Ok(()) };
+    let ending = handle.clone();
+    on_thread::detach(Box::new(move || {
+        place.wait_until_unused();
+        ending.stop();
+    }))
+    .map_err(|e| e.to_string())?;
+    socket2::SockRef::from(&io::stdout()).shutdown(Shutdown::Write).map_err(|e| e.to_string())?;
+    let stop = handle_signals(signals, false, handle.clone(), host.executor.clone());
+    let served = async {
+        future::zip(node.run(), control.serve(handle)).await;
+    };
+    host.run(Box::pin(future::or(served, stop)));
+    Ok(())
+}
+
+fn no_key(why: NoKey, is_user: bool) -> String {
+    match why {
+        NoKey::InUse(path) if is_user => {
+            format!("another warren uses '{path}'; name its control socket with --control")
+        }
+        why => Fault::from(why).to_string(),
+    }
 }

@@ -274,7 +274,7 @@ pub(crate) fn send_opener(
 }
 
 /// Appends a `struct cmsghdr` and its data (cmsg(3)).
-fn add_control(control: &mut Vec<u8>, level_and_type: [u32; 2], data: &[u8]) {
+pub(crate) fn add_control(control: &mut Vec<u8>, level_and_type: [u32; 2], data: &[u8]) {
     control.extend_from_slice(&(size_of::<usize>() + 8 + data.len()).to_ne_bytes());
     control.extend_from_slice(level_and_type.map(u32::to_ne_bytes).as_flattened());
     control.extend_from_slice(data);

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, Read},
-    net::Shutdown,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown},
     sync::{Arc, Mutex},
     task::{Context, Poll, ready},
     time::{Duration, Instant},
@@ -76,9 +76,15 @@ pub(super) struct TunnelEnd {
     failure: Option<Arc<Failure>>,
     /// Until the channel is accepted.
     greeting: Option<String>,
+    /// The face hears of a cut by a second answer, since it has neither a greeting nor a `failure`.
+    tells_cut: bool,
     /// The socket takes no more data. It may still have an answer to read.
     is_broken: bool,
+    /// A write has reported a reset, which reads no longer do.
+    is_reset: bool,
     is_shut_down: bool,
+    /// The port on ::1, while that on 127.0.0.1 has not answered; or the other way round for UDP.
+    other_loopback: Option<Port>,
     /// The received part of a datagram, and the part of one that waits for credit.
     arriving: Vec<u8>,
     leaving: Vec<u8>,
@@ -97,6 +103,7 @@ impl TunnelEnd {
         Ok(TunnelEnd {
             reply: Some(reply),
             initiator: Some(initiator),
+            tells_cut: open.greeting.is_empty() && failure.is_none(),
             greeting: Some(open.greeting),
             ..Self::new(open.socket, open.service, failure, now)?
         })
@@ -109,8 +116,13 @@ impl TunnelEnd {
         calls: Option<&dyn Calls>,
         now: Instant,
     ) -> Result<Self, Reason> {
+        let mut other_loopback = None;
         let (socket, failure) = match (service, calls) {
-            (Service::Port(port), _) => (connect(port).map_err(|_| Reason::Refused)?, None),
+            (Service::Port(port), _) => {
+                other_loopback = Some(twin(port)).filter(|_| port.addr.ip() == Ipv4Addr::LOCALHOST);
+                let connected = connect(port).or_else(|e| connect(&other_loopback.take().ok_or(e)?));
+                (connected.map_err(|_| Reason::Refused)?, None)
+            }
             (_, Some(calls)) if calls.is_open() => {
                 let (ours, socket) =
                     Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
@@ -118,7 +130,8 @@ impl TunnelEnd {
             }
             _ => return Err(Reason::Denied),
         };
-        Self::new(Arc::new(socket), service.clone(), failure, now).map_err(|_| Reason::Busy)
+        let end = Self::new(Arc::new(socket), service.clone(), failure, now).map_err(|_| Reason::Busy)?;
+        Ok(TunnelEnd { other_loopback, ..end })
     }
 
     fn new(
@@ -127,16 +140,17 @@ impl TunnelEnd {
         failure: Option<Arc<Failure>>,
         now: Instant,
     ) -> io::Result<Self> {
-        // The sender has waited to fill its segments already, if it wanted to. Other sockets than TCP's refuse this.
-        let _ = socket.set_tcp_nodelay(true);
         Ok(TunnelEnd {
-            socket: PolledSocket::new(socket)?,
+            socket: watch(socket)?,
             service,
             reply: None,
             initiator: None,
             failure,
             greeting: None,
+            tells_cut: false,
             is_broken: false,
+            is_reset: false,
+            other_loopback: None,
             is_shut_down: false,
             arriving: Vec::new(),
             leaving: Vec::new(),
@@ -188,20 +202,25 @@ impl TunnelEnd {
         Ok(())
     }
 
-    /// The channel has ended. A face that still waits learns why, and a TCP peer does not take a reset for the end of the data.
+    /// The channel has ended. A face that still waits learns why.
     pub(super) fn close(&self, peer: PeerId, reason: Reason) {
         if let Some(Ok(mut failure)) = self.failure.as_ref().map(|failure| failure.0.lock()) {
             *failure = Some(reason).filter(|_| !self.is_shut_down);
         }
-        match (&self.reply, &self.initiator, &self.greeting) {
+        if let (Some(reply), Some(Initiator { local, .. })) = (&self.reply, &self.initiator)
+            && (self.greeting.is_some() || self.tells_cut)
+        {
             // The face may not wait any more.
-            (Some(reply), Some(Initiator { local, .. }), Some(_)) => {
-                drop(reply.try_send(Err(refusal(local, peer, &self.service, reason))))
-            }
-            _ if self.is_shut_down => {}
-            // If this fails, the socket is closed in the ordinary way.
-            _ => drop(self.socket.get_ref().set_linger(Some(Duration::ZERO))),
+            let _ = reply.force_send(Err(refusal(local, peer, &self.service, reason)));
         }
+    }
+
+    /// Nothing listens at this loopback address. Returns whether the socket is now one for the other.
+    fn try_other_loopback(&mut self) -> bool {
+        let Some(port) = self.other_loopback.take() else { return false };
+        let Ok(socket) = connect(&port).and_then(|socket| watch(Arc::new(socket))) else { return false };
+        (self.socket, self.other_loopback) = (socket, port.is_udp.then(|| twin(&port)));
+        true
     }
 
     /// Accepts the channel when the socket is connected, or tells the face that the other end has.
@@ -226,6 +245,7 @@ impl TunnelEnd {
             }
             (None, false) => match self.socket.poll_write(cx, &mut check_connected) {
                 Poll::Ready(Ok(_)) => channel.accept(log),
+                Poll::Ready(Err(_)) if self.try_other_loopback() => cx.waker().wake_by_ref(),
                 Poll::Ready(Err(_)) => return Err(Reason::Refused),
                 Poll::Pending => {}
             },
@@ -239,12 +259,14 @@ impl TunnelEnd {
         if unread.is_empty() {
             if channel.has_received_all && !std::mem::replace(&mut self.is_shut_down, true) {
                 // The next read reports a socket that has failed.
+                let _ = self.socket.get_ref().set_linger(None);
                 let _ = self.socket.get_ref().shutdown(Shutdown::Write);
             }
             return Poll::Pending;
         }
         let written = ready!(self.socket.poll_write(cx, &mut |socket| socket.send(unread)));
         self.is_broken |= written.is_err();
+        self.is_reset |= written.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::BrokenPipe);
         channel.consume(written.unwrap_or(unread.len()), log);
         Poll::Ready(())
     }
@@ -261,6 +283,7 @@ impl TunnelEnd {
             return Poll::Pending;
         }
         match ready!(self.socket.poll_read(cx, &mut |mut socket| socket.read(&mut buffer[..room]))) {
+            Ok(0) if self.is_reset => return Poll::Ready(Err(Reason::Lost)),
             Ok(0) => channel.finish(log),
             Ok(length) => channel.send(&buffer[..length], log),
             Err(_) => return Poll::Ready(Err(Reason::Lost)),
@@ -273,12 +296,11 @@ impl TunnelEnd {
         let missing = 2 + usize::from(length) - self.arriving.len();
         if missing == 0 {
             let datagram = std::mem::take(&mut self.arriving);
-            // An error loses one datagram, as UDP may.
-            let sent = self.socket.poll_write(cx, &mut |socket| socket.send(&datagram[2..]));
+            let sent = self.deliver(&datagram[2..], cx);
             if sent.is_pending() {
                 self.arriving = datagram;
             }
-            return sent.map(drop);
+            return sent;
         }
         let part = missing.min(channel.unread().len());
         if part == 0 {
@@ -286,6 +308,19 @@ impl TunnelEnd {
         }
         self.arriving.extend_from_slice(&channel.unread()[..part]);
         channel.consume(part, log);
+        Poll::Ready(())
+    }
+
+    /// Sends a datagram of the peer. An error loses it, as UDP may.
+    fn deliver(&mut self, datagram: &[u8], cx: &mut Context<'_>) -> Poll<()> {
+        let sent = ready!(self.socket.poll_write(cx, &mut |socket| socket.send(datagram)));
+        // On loopback, ICMP reports a closed port at once.
+        if self.other_loopback.is_some()
+            && (sent.is_err() || !matches!(self.socket.get_ref().take_error(), Ok(None)))
+            && self.try_other_loopback()
+        {
+            let _ = self.socket.get_ref().send(datagram);
+        }
         Poll::Ready(())
     }
 
@@ -348,6 +383,21 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
         (Reason::Lost, _) => "the connection was lost",
     };
     Refusal::Tunnel(format!("'{service}' at {peer}: {why}"))
+}
+
+fn watch(socket: Arc<Socket>) -> io::Result<PolledSocket> {
+    // The sender has waited to fill its segments already, if it wanted to. Other sockets than TCP's refuse this.
+    let _ = socket.set_tcp_nodelay(true);
+    // Until the peer has finished, a close is a reset, also that by the kernel for a node that was killed.
+    let _ = socket.set_linger(Some(Duration::ZERO));
+    PolledSocket::new(socket)
+}
+
+/// The same port on the loopback address of the other IP family.
+pub(super) fn twin(port: &Port) -> Port {
+    let ip: IpAddr =
+        if port.addr.is_ipv4() { Ipv6Addr::LOCALHOST.into() } else { Ipv4Addr::LOCALHOST.into() };
+    Port { addr: (ip, port.addr.port()).into(), ..*port }
 }
 
 /// Begins to connect.

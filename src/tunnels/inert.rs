@@ -7,7 +7,7 @@ use libp2p::{PeerId, Stream};
 
 use crate::{
     api::current::{Answer, Refusal, TunnelCommand},
-    config::{Grantee, TunnelConfig},
+    config::{ForwardRule, Grantee, TunnelConfig},
     directory::Directory,
     protocols::{Caller, Streams},
     rooms::Rooms,
@@ -21,6 +21,8 @@ impl Tunnels {
     }
 
     pub(crate) fn set_config(&mut self, _: &TunnelConfig, _: &Rooms) {}
+
+    pub(crate) fn set_forwards(&mut self, _: &[ForwardRule]) {}
 
     pub(crate) fn names(&self, _: &Grantee) -> bool {
         false

@@ -1,10 +1,13 @@
 //! The tunnels of a node, and the rights of peers.
 
 use std::{
+    future::poll_fn,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    task::Poll,
     time::Instant,
 };
 
@@ -14,14 +17,15 @@ use libp2p::{PeerId, Stream};
 use super::{
     driver::{Right, Tunnel, TunnelInput},
     endpoint::{Calls, Failure, Initiator, Reply, TunnelEnd, refusal},
+    forwards::Forward,
     link::PROTOCOL,
     session::{REFUSAL, Reason},
 };
 use crate::{
     api::current::{Answer, OpenChannel, Refusal, TunnelCommand},
-    config::{Grantee, Service, TunnelConfig},
+    config::{ForwardRule, Grantee, Service, TunnelConfig},
     directory::Directory,
-    limits,
+    features, limits,
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rooms::Rooms,
     timeout::io_timeout,
@@ -34,6 +38,7 @@ pub(crate) struct Tunnels {
     protocol: Protocol<()>,
     tunnels: Vec<Running>,
     served: Vec<Served>,
+    forwards: Vec<Forward>,
     /// The bytes that the tunnels hold.
     memory: Arc<AtomicUsize>,
     /// When to look at the members of private rooms again.
@@ -63,6 +68,7 @@ impl Tunnels {
             protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
             tunnels: Vec::new(),
             served: Vec::new(),
+            forwards: Vec::new(),
             memory: Arc::default(),
             review: None,
         }
@@ -72,6 +78,12 @@ impl Tunnels {
     pub(crate) fn set_config(&mut self, config: &TunnelConfig, rooms: &Rooms) {
         self.config = config.clone();
         self.review(rooms);
+    }
+
+    pub(crate) fn set_forwards(&mut self, rules: &[ForwardRule]) {
+        if features::FORWARD.is_built {
+            Forward::configure(&mut self.forwards, rules);
+        }
     }
 
     /// Whether the operator has granted something to this peer or room.
@@ -101,13 +113,24 @@ impl Tunnels {
         let _ = reply.try_send(result);
     }
 
-    /// Waits for a stream of a peer, which is for [`Self::on_stream`].
+    /// Serves the forwards of the configuration, and waits for a stream of a peer, which is for [`Self::on_stream`].
     pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
-        loop {
-            if let StreamEvent::Inbound(caller, stream) = self.protocol.next().await {
-                return (caller, stream);
+        poll_fn(|cx| {
+            for at in (0..self.forwards.len()).filter(|_| features::FORWARD.is_built) {
+                if let Poll::Ready((open, reply)) = self.forwards[at].poll(cx) {
+                    self.open(open, None, &reply);
+                    cx.waker().wake_by_ref();
+                }
             }
-        }
+            loop {
+                if let StreamEvent::Inbound(caller, stream) =
+                    std::task::ready!(pin!(self.protocol.next()).poll(cx))
+                {
+                    return Poll::Ready((caller, stream));
+                }
+            }
+        })
+        .await
     }
 
     /// A peer without any right has no tunnel, and nothing that it sends is looked at.
@@ -159,6 +182,7 @@ impl Tunnels {
     /// Ends all tunnels.
     pub(crate) fn end(&mut self) {
         self.tunnels.clear();
+        self.forwards.clear();
     }
 
     /// See [`TunnelCommand::Open`].
@@ -276,7 +300,7 @@ impl Tunnels {
         if others >= if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS } {
             return None;
         }
-        let (mut inputs, receiver) = mpsc::channel(limits::TUNNEL_CHANNELS);
+        let (mut inputs, receiver) = mpsc::channel(2 * limits::TUNNEL_PLACES);
         inputs.try_send(input).ok()?;
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
         self.streams.spawn(Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone()));

@@ -160,7 +160,7 @@ fn a_contact_is_reached_by_its_name_without_a_running_node() {
     let mut ssh = warren(&laptop.dir);
     ssh.args(["ssh", "me@pi", "uptime"]).env("PATH", laptop.dir.path(""));
     let ended = finish_command(&laptop.dir, ssh);
-    assert!(ended.stdout.ends_with(&format!("-oHostKeyAlias={0} me@{0} uptime\n", pi.peer)), "{ended:?}");
+    assert!(ended.stdout.ends_with(&format!("-oHostKeyAlias={} me@pi uptime\n", pi.peer)), "{ended:?}");
     laptop.fails("ssh me@nas", 3, "no contact is called 'nas'");
     laptop.fails("msg nas hello", 3, "start a node");
 }

@@ -15,7 +15,7 @@ const LAYERS: [(&str, &str); 9] = [
     ("node", "node state_dir"),
     (
         "subsystems",
-        "bodies connections directory discovery mail meeting mesh nat pairing rooms transfers tunnels",
+        "bodies connections directory discovery mail meeting mesh nat pairing ports rooms transfers tunnels",
     ),
     ("interface", "api cli config"),
     ("transport", "protocols relay resolved transport unread"),

@@ -2,30 +2,32 @@
 
 use std::{
     future::poll_fn,
-    io::{IoSlice, Read},
-    mem::MaybeUninit,
     os::fd::{AsFd, OwnedFd},
     sync::Arc,
 };
 
 use libp2p::PeerId;
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
 use smol::future;
 use socket2::Socket;
 
-use super::forward::{Accepted, Listener};
+use super::passing;
 use crate::{
     api::current::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
     config::{Grantee, Port, Service},
     face::json::{self, BadLine, Upgrade},
     features, limits,
     model::PeerName,
+    ports::{self, Listener},
     transport::readiness::PolledSocket,
 };
 
 /// Serves a client until it disconnects, or its socket belongs to a channel.
-pub(super) async fn serve(upgrade: Result<Upgrade, BadLine>, socket: OwnedFd, handle: Handle) {
-    let client = UpgradedClient { socket: Arc::new(socket.into()), handle };
+pub(super) async fn serve(
+    (upgrade, has_sockets): (Result<Upgrade, BadLine>, bool),
+    socket: OwnedFd,
+    handle: Handle,
+) {
+    let mut client = UpgradedClient { socket: Arc::new(socket.into()), handle, has_sockets, called: None };
     let result = match upgrade {
         Ok(upgrade) => client.run(upgrade).await,
         Err(bad) => return client.write(json::error(Some("upgrade"), Some("0"), bad.code, &bad.message)),
@@ -38,11 +40,19 @@ pub(super) async fn serve(upgrade: Result<Upgrade, BadLine>, socket: OwnedFd, ha
 struct UpgradedClient {
     socket: Arc<Socket>,
     handle: Handle,
+    /// See [`Upgrade::offers_sockets`].
+    has_sockets: bool,
+    /// The ID of the peer, and the name that the client has given it. Errors use that.
+    called: Option<[String; 2]>,
 }
 
 impl UpgradedClient {
-    async fn run(&self, upgrade: Upgrade) -> Result<(), Refusal> {
+    async fn run(&mut self, upgrade: Upgrade) -> Result<(), Refusal> {
         let command = match upgrade {
+            Upgrade::Open(peer, service) if self.has_sockets && features::FORWARD.is_built => {
+                let peer = self.resolve(peer).await?;
+                return self.open(peer, service).await;
+            }
             Upgrade::Open(peer, service) => {
                 let (peer, socket) = (self.resolve(peer).await?, self.socket.clone());
                 let greeting = json::upgraded(&peer, None) + "\n";
@@ -58,7 +68,8 @@ impl UpgradedClient {
                 return Err(Refusal::NotBuilt(features::REQUESTS.noun));
             }
             Upgrade::Forward(peer, service, listen) => {
-                return self.forward(self.resolve(peer).await?, service, listen).await;
+                let peer = self.resolve(peer).await?;
+                return self.forward(peer, service, listen).await;
             }
             Upgrade::Serve(service, from) => return self.pass_calls(service, from).await,
             Upgrade::Resolve(peer) => TunnelCommand::Resolve(peer),
@@ -68,24 +79,43 @@ impl UpgradedClient {
         Ok(())
     }
 
+    /// A Unix socket shows no reset, so only the last answer tells the client that it has all data.
+    async fn open(&self, peer: PeerId, service: Service) -> Result<(), Refusal> {
+        let (mut client, mut sockets) = (self.watch()?, Vec::new());
+        self.greet(&peer, None);
+        read(&mut client, &mut sockets).await;
+        let socket = Arc::new(sockets.pop().ok_or_else(no_socket)?);
+        let open = OpenChannel { peer, service, socket, greeting: String::new() };
+        let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
+        let mut answer = Err(Refusal::Ended);
+        while let Some(next) = future::or(async { answers.recv().await.ok() }, async {
+            read(&mut client, &mut sockets).await.and(None)
+        })
+        .await
+        {
+            answer = Ok(next?);
+            self.answer(&answer);
+        }
+        self.answer(&answer);
+        Ok(())
+    }
+
     async fn forward(&self, peer: PeerId, service: Service, listen: Port) -> Result<(), Refusal> {
-        let listen = Port { is_udp: service.is_udp(), ..listen };
-        let mut listener = Listener::bind(listen)
-            .map_err(|e| Refusal::Tunnel(format!("cannot listen at '{listen}': {e}; choose another port")))?;
+        let mut listen = Port { is_udp: service.is_udp(), ..listen };
+        let mut sockets = if self.has_sockets { Vec::new() } else { ports::bind(&mut listen, false)? };
         let mut client = self.watch()?;
-        self.write(json::upgraded(&peer, Some(&listener.port)));
+        self.greet(&peer, Some(&listen));
+        if self.has_sockets {
+            read(&mut client, &mut sockets).await;
+            sockets.first().ok_or_else(no_socket)?;
+        }
+        let mut listeners = Listener::all(sockets, peer, &service)?;
         loop {
-            let next = async { Some(poll_fn(|cx| listener.poll(cx)).await) };
-            match future::or(async { read(&mut client).await.and(None) }, next).await {
-                Some(Ok(Accepted { socket, flow })) => {
-                    let open = OpenChannel {
-                        peer,
-                        service: service.clone(),
-                        socket: Arc::new(socket),
-                        greeting: String::new(),
-                    };
-                    listener
-                        .add(self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?, flow);
+            let next = async { Some(poll_fn(|cx| Listener::poll_all(&mut listeners, cx)).await) };
+            match future::or(async { read(&mut client, &mut Vec::new()).await.and(None) }, next).await {
+                Some(Ok(open)) => {
+                    let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
+                    Listener::add(&mut listeners, answers);
                 }
                 Some(Err(refusal)) => self.answer(&Err(refusal)),
                 None => return Ok(()),
@@ -102,9 +132,9 @@ impl UpgradedClient {
             let call = async {
                 if wanted > 0 { queue.recv().await.ok().map(Some) } else { future::pending().await }
             };
-            match future::or(call, async { read(&mut client).await.map(|()| None) }).await {
+            match future::or(call, async { read(&mut client, &mut Vec::new()).await.map(|()| None) }).await {
                 // If this fails, the caller sees its channel end.
-                Some(Some(call)) => wanted -= usize::from(self.pass(&call)),
+                Some(Some(call)) => wanted -= usize::from(self.pass(call)),
                 Some(None) => wanted = wanted.saturating_add(1),
                 None => break,
             }
@@ -115,25 +145,21 @@ impl UpgradedClient {
     }
 
     /// Returns whether the client has the call.
-    fn pass(&self, call: &Call) -> bool {
-        let (peer, sockets) = (call.peer.to_base58(), [call.socket.as_fd()]);
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut control = SendAncillaryBuffer::new(&mut space);
-        control.push(SendAncillaryMessage::ScmRights(&sockets))
-            && rustix::net::sendmsg(
-                &self.socket,
-                &[IoSlice::new(peer.as_bytes())],
-                &mut control,
-                SendFlags::NOSIGNAL,
-            )
-            .is_ok()
+    fn pass(&self, call: Call) -> bool {
+        passing::pass(self.socket.as_fd(), call.peer.to_base58().as_bytes(), &[call.socket]).is_ok()
     }
 
-    async fn resolve(&self, name: PeerName) -> Result<PeerId, Refusal> {
-        match self.ask(TunnelCommand::Resolve(name)).await? {
-            Answer::Peer(peer, _) => Ok(peer),
-            _ => Err(Refusal::Ended),
-        }
+    async fn resolve(&mut self, name: PeerName) -> Result<PeerId, Refusal> {
+        let word = name.to_string();
+        let Answer::Peer(peer, _) = self.ask(TunnelCommand::Resolve(name)).await? else {
+            return Err(Refusal::Ended);
+        };
+        self.called = Some([peer.to_base58(), word]);
+        Ok(peer)
+    }
+
+    fn greet(&self, peer: &PeerId, listen: Option<&Port>) {
+        self.write(json::upgrade_answer(peer, listen).flag_if("sockets", self.has_sockets).line());
     }
 
     fn ask(&self, command: TunnelCommand) -> impl Future<Output = Result<Answer, Refusal>> {
@@ -145,6 +171,12 @@ impl UpgradedClient {
     }
 
     fn answer(&self, result: &Result<Answer, Refusal>) {
+        let result = match (result, &self.called) {
+            (Err(Refusal::Tunnel(why)), Some([id, name])) => {
+                &Err(Refusal::Tunnel(why.replace(id.as_str(), name)))
+            }
+            _ => result,
+        };
         self.write(json::answer_line("upgrade", Some("0"), result));
     }
 
@@ -154,11 +186,15 @@ impl UpgradedClient {
     }
 }
 
-/// Reads one byte. `None`: the client has disconnected.
-fn read(client: &mut PolledSocket) -> impl Future<Output = Option<()>> {
+/// Reads one byte, and the sockets that come with it. `None`: the client has disconnected.
+fn read(client: &mut PolledSocket, sockets: &mut Vec<Socket>) -> impl Future<Output = Option<()>> {
     poll_fn(|cx| {
         client
-            .poll_read(cx, &mut |mut socket| socket.read(&mut [0]))
+            .poll_read(cx, &mut |socket| passing::take(socket.as_fd(), &mut [0], sockets))
             .map(|read| matches!(read, Ok(1)).then_some(()))
     })
+}
+
+fn no_socket() -> Refusal {
+    Refusal::Tunnel("the node has received no socket; it may have too many open files".into())
 }

@@ -21,7 +21,10 @@ use tinyjson::JsonValue;
 
 use super::{CtlError, RefusedCommand};
 use crate::{
-    face::json::{self, Object, Reading, Upgrade},
+    face::{
+        control::passing,
+        json::{self, Object, Reading, Upgrade},
+    },
     limits,
     model::Room,
     standard_streams::{print_error, waiting},
@@ -63,11 +66,12 @@ pub(super) enum Awaited {
 impl ControlClient {
     /// A client of a node that is connected already.
     pub(super) fn new(stream: UnixStream) -> Self {
+        let path = stream.peer_addr().ok().and_then(|addr| addr.as_pathname().map(PathBuf::from));
         let stream = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, stream);
         ControlClient {
             stream,
             asked: 0,
-            path: None,
+            path,
             room: None,
             patience: limits::CONTROL_TIMEOUT,
             line_bytes: limits::CONTROL_LINE_BYTES,
@@ -118,11 +122,34 @@ impl ControlClient {
 
     /// Sends an upgrade and waits for its answer.
     pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<ReceivedLine, CtlError> {
+        self.upgrade_with(upgrade, &[])
+    }
+
+    /// The same with sockets for the node. Unless the answer has `sockets`, the node is older and has ignored them.
+    pub(super) fn upgrade_with(
+        &mut self,
+        upgrade: &Upgrade,
+        sockets: &[Socket],
+    ) -> Result<ReceivedLine, CtlError> {
         let _waiting = waiting(&match upgrade {
             Upgrade::Open(peer, _) | Upgrade::Forward(peer, ..) => format!("a connection to {peer}"),
             _ => "the node".into(),
         });
-        self.exchange(&(upgrade.line() + "\n"), 0)
+        let answer =
+            self.exchange(&(upgrade.object().flag_if("sockets", !sockets.is_empty()).line() + "\n"), 0)?;
+        if answer.value.has("sockets") {
+            passing::pass(self.stream.get_ref().as_fd(), b"\n", sockets)
+                .map_err(|e| broken(e, self.patience))?;
+            if let Upgrade::Open(..) = upgrade {
+                self.upgrade_again()?;
+            }
+        }
+        Ok(answer)
+    }
+
+    /// Waits for a further answer to an upgrade.
+    pub(super) fn upgrade_again(&mut self) -> Result<ReceivedLine, CtlError> {
+        self.answer(0, Instant::now())
     }
 
     /// The connection after an upgrade, without time limits.

@@ -5,8 +5,7 @@
 
 use std::{
     fs::File,
-    io::{self, IoSliceMut, IsTerminal, Read, Seek, Write},
-    mem::MaybeUninit,
+    io::{self, IsTerminal, Read, Seek, Write},
     net::Shutdown,
     os::{
         fd::{AsFd, BorrowedFd},
@@ -18,32 +17,32 @@ use std::{
 };
 
 use async_signal::{Signal, Signals};
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use rustix::{
     event::{PollFd, PollFlags, Timespec},
     fs::MemfdFlags,
     io::Errno,
-    net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendFlags},
+    net::SendFlags,
     process::{self, Pid, WaitOptions},
 };
 
 use super::{
     CtlError, connect,
-    forward::node,
+    forward::{find_again, node},
     print,
     pubsub::{Start, number},
 };
 use crate::{
     cli::current::{Ask, Serve},
     config::{Grantee, Service},
-    face::json::Upgrade,
+    face::{control::passing, json::Upgrade},
     limits,
     on_thread::on_thread,
     standard_streams::{print_error, waiting, write},
 };
 
 /// Starts a command in a process group of its own, with one more `NAME=VALUE` in its environment, and with these files as standard
-/// input and output. Only `main` has such a function, and gives it to `warren serve` alone: a node cannot start a process.
+/// input and output. Only `main` has such a function, and gives it to clients alone: a node cannot start a process.
 pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
 
 /// Sends one request, and prints the response.
@@ -58,7 +57,7 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
             .map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
     }
     let deadline = Deadline { at: Instant::now() + time, watched: None };
-    let mut client = node(args.control, args.bootstrap, start)?;
+    let mut client = node(args.control, &args.bootstrap, start)?.0;
     client.patience = time;
     client.upgrade(&open)?;
     let _waiting = waiting(&format_args!("the response of {}", args.peer));
@@ -72,7 +71,7 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
         .map_err(CtlError::Stdio)
 }
 
-/// Answers requests until a signal comes or the node ends. Commands that still run are killed.
+/// Answers requests until a signal comes. Commands that still run then, or when the node ends, are killed.
 pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError> {
     let service = Service::named(&args.name).map_err(CtlError::Usage)?;
     if args.from.is_empty() || args.command.is_empty() {
@@ -87,29 +86,37 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     }
     let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, limits::TUNNEL_CHANNELS)?;
     let time = seconds(args.timeout, limits::REQUEST_SECONDS)?;
-    let mut client = connect(args.control)?;
-    client.upgrade(&Upgrade::Serve(service, from))?;
-    let server =
-        Arc::new(Server { node: client.into_stream()?.into_inner(), command: args.command, time, spawn });
+    let upgrade = Upgrade::Serve(service, from);
+    let mut offer = || {
+        let mut client = connect(args.control.clone())?;
+        client.upgrade(&upgrade).map(|_| client)
+    };
+    let mut next = Some(offer()?);
     let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));
-    let mut signals = Signals::new(
+    let signals = Signals::new(
         [Signal::Int, Signal::Term].into_iter().chain(io::stdin().is_terminal().then_some(Signal::Hup)),
     )
     .map_err(system)?;
-    let mut workers = Vec::new();
-    for _ in 0..jobs {
-        let server = server.clone();
-        workers.push(on_thread(move || server.work()).map_err(system)?);
-    }
     print(&format!("serving {}", args.name))?;
-    let signal = async { signals.next().await.is_some() };
-    let is_stopped = warren_timer::block_on(smol::future::or(signal, async {
-        workers[0].recv().await.is_ok_and(|_| false)
-    }));
-    // It may be closed already. Each worker notices it, and returns that as its error.
-    let _ = server.node.shutdown(Shutdown::Both);
-    workers.iter().for_each(|worker| drop(worker.recv_blocking()));
-    if is_stopped { Ok(()) } else { Err(CtlError::Gone) }
+    while let Some(client) = next {
+        let node = client.into_stream()?.into_inner();
+        let server = Arc::new(Server { node, command: args.command.clone(), time, spawn });
+        let mut workers = Vec::new();
+        for _ in 0..jobs {
+            let server = server.clone();
+            workers.push(on_thread(move || server.work()).map_err(system)?);
+        }
+        let is_stopped =
+            warren_timer::block_on(smol::future::or(async { (&signals).next().await.is_some() }, async {
+                workers[0].recv().await.is_ok_and(|_| false)
+            }));
+        // It may be closed already. Each worker notices it, and returns that as its error.
+        let _ = server.node.shutdown(Shutdown::Both);
+        workers.iter().for_each(|worker| drop(worker.recv_blocking()));
+        let has_signal = || (&signals).next().now_or_never().is_some();
+        next = if is_stopped { None } else { find_again(&mut offer, &has_signal) };
+    }
+    Ok(())
 }
 
 /// What the workers share.
@@ -125,20 +132,10 @@ impl Server {
     fn work(&self) -> io::Result<()> {
         loop {
             (&self.node).write_all(b"\n")?;
-            let mut peer = [0; limits::PEER_ID_CHARS];
-            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-            let mut control = RecvAncillaryBuffer::new(&mut space);
-            let length = rustix::net::recvmsg(
-                &self.node,
-                &mut [IoSliceMut::new(&mut peer)],
-                &mut control,
-                RecvFlags::CMSG_CLOEXEC,
-            )?
-            .bytes;
+            let (mut peer, mut sockets) = ([0; limits::PEER_ID_CHARS], Vec::new());
+            let length = passing::take(self.node.as_fd(), &mut peer, &mut sockets)?;
             // Without a socket the node has ended, or this process has too many files. The next write tells.
-            if let Some(RecvAncillaryMessage::ScmRights(mut sockets)) = control.drain().next()
-                && let Some(socket) = sockets.next()
-            {
+            if let Some(socket) = sockets.first() {
                 self.answer(&String::from_utf8_lossy(&peer[..length]), socket.as_fd());
             }
         }

@@ -57,8 +57,18 @@ impl Upgrade {
         Some(upgrade())
     }
 
+    /// Whether the client of `open` or `forward` brings the sockets. A node that takes them says so in its answer, and then the
+    /// client sends them with one byte. After `open`, the node answers twice more: when the channel is open, and at its end.
+    pub(crate) fn offers_sockets(line: &str) -> bool {
+        parse_command(line).is_ok_and(|object| object.has("sockets"))
+    }
+
     /// The inverse of [`Self::parse`].
     pub fn line(&self) -> String {
+        self.object().line()
+    }
+
+    pub(crate) fn object(&self) -> Object {
         let to = |word| Object::new().text("upgrade", word);
         match self {
             Upgrade::Open(peer, service) => to("open").show("peer", peer).show("service", service),
@@ -71,18 +81,16 @@ impl Upgrade {
             Upgrade::Resolve(peer) => to("resolve").show("peer", peer),
             Upgrade::Fleet { or_members } => to(if *or_members { "members" } else { "fleet" }),
         }
-        .line()
     }
 }
 
 /// The answer to an upgrade that leads to a peer.
 pub fn upgraded(peer: &libp2p::PeerId, listen: Option<&Port>) -> String {
-    Object::event("ok")
-        .text("cmd", "upgrade")
-        .number("id", 0)
-        .show("peerId", peer)
-        .maybe("listen", listen)
-        .line()
+    upgrade_answer(peer, listen).line()
+}
+
+pub(crate) fn upgrade_answer(peer: &libp2p::PeerId, listen: Option<&Port>) -> Object {
+    Object::event("ok").text("cmd", "upgrade").number("id", 0).show("peerId", peer).maybe("listen", listen)
 }
 
 /// What one node of a fleet has answered, or an error in its place.

@@ -63,6 +63,7 @@ const PEERS = [
 	[ form.DynamicList, 'deny', _('Denied peers'), _('No connection with them, and what they write is ignored.'),
 		{ validate: isPeer } ],
 	[ form.DynamicList, 'allow_forward', _('Forwarded ports'), _('Write it like %s').format('22 from 16Uiu2HAm...'), {} ],
+	[ form.DynamicList, 'forward', _('Ports of peers'), _('Write it like %s').format('2222 16Uiu2HAm...:22'), {} ],
 	[ form.DynamicList, 'operator', _('Operators'), _('Peer IDs. They control this node and read its metrics.'), {} ],
 	[ form.DynamicList, 'fleet', _('Fleet'), _('Peer IDs of the nodes that have this one as their operator.'), {} ],
 	[ form.DynamicList, 'mailbox_for', _('Mailbox for'),
