@@ -1,11 +1,13 @@
 //! Addresses: their forms, which of them may be dialled, and which of its own a node announces.
 
 pub(crate) mod address;
+mod circuit_limit;
 pub mod own_addresses;
 pub mod scope;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
+pub(crate) use self::circuit_limit::CircuitLimit;
 use crate::features;
 
 /// The peer that an address names at its end.

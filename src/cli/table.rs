@@ -55,10 +55,10 @@ options! {
     /// circuits from one peer at once, and as many to one peer (default: 16)
     max_circuits_per_peer: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
-    /// longest duration of a circuit (default: 360 minutes)
+    /// longest duration of a circuit (default: 360 minutes); 10080 means no limit
     circuit_minutes: Option<String> = value("minutes").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
-    /// most data that a circuit carries, both directions together (default: 64 MiB)
+    /// most data that a circuit carries in each direction (default: 64 MiB); 1048576 means no limit
     circuit_mib: Option<String> = value("mib").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
     /// data that the circuits of one network (an IPv4 /24, an IPv6 /48) carry in an hour; after that they are slow, and

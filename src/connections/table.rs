@@ -15,7 +15,7 @@ use crate::{
     api::PeerInfo,
     features, limits,
     model::Nick,
-    net::{address::Host, is_for_browsers, scope},
+    net::{CircuitLimit, address::Host, is_for_browsers, scope},
     sort,
 };
 
@@ -50,6 +50,8 @@ pub(crate) struct ConnectedPeer {
     pub(crate) recalls: bool,
     /// The peer offers circuits.
     pub(crate) is_relay: bool,
+    /// What it has announced about them.
+    pub(crate) circuit_limit: Option<CircuitLimit>,
     /// The address of the latest successful dial.
     pub(crate) dialled: Option<Multiaddr>,
     /// A face requested this connection.
@@ -202,6 +204,7 @@ impl ConnectedPeer {
             latest: now,
             recalls: false,
             is_relay: false,
+circuit_limit: None,
             dialled: None,
             is_wanted: false,
             rtt: None,

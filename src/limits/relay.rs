@@ -80,14 +80,20 @@ pub const RELAY_CIRCUITS_PER_PEER_MOST: u64 = YAMUX_STREAMS as u64 - 8;
 /// How long a circuit lasts. Unit: minutes. A conversation; a peer that still needs it opens a new one.
 pub const RELAY_CIRCUIT_MINUTES: u64 = 6 * 60;
 
-/// The most that an operator may set. Unit: minutes. A week.
+/// The most that an operator may set. Unit: minutes. A week, which stands for no limit.
 pub const RELAY_CIRCUIT_MINUTES_MOST: u64 = 7 * 24 * 60;
 
-/// Data of one circuit, both directions together. Unit: MiB. 100,000 chat messages, but no films.
+/// Data of one circuit in each direction. Unit: MiB. 100,000 chat messages, but no films.
 pub const RELAY_CIRCUIT_MIB: u64 = 64;
 
-/// The most that an operator may set. Unit: MiB. A tebibyte.
+/// The most that an operator may set. Unit: MiB. A tebibyte, which stands for no limit.
 pub const RELAY_CIRCUIT_MIB_MOST: u64 = 1 << 20;
+
+/// A relay whose circuits carry less is avoided for bulk data. Unit: bytes. libp2p's default is 128 KiB.
+pub(crate) const AMPLE_CIRCUIT_BYTES: u64 = 16 << 20;
+
+/// The same for their duration. Unit: seconds. libp2p's default is 120.
+pub(crate) const AMPLE_CIRCUIT_SECONDS: u32 = 10 * 60;
 
 /// Data that the circuits of one network (an IPv4 /24, an IPv6 /48) carry in an hour before they are slow. Unit: MiB.
 ///

@@ -65,6 +65,7 @@ impl Node {
             }
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
                 self.traversal.stun.on_connection(connection_id, &endpoint, true);
+                self.connections.set_circuit_limits(&self.swarm.behaviour().relay_client.announced);
                 self.on_established(peer_id, connection_id, &endpoint, now);
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, endpoint, cause, num_established } => {

@@ -14,7 +14,7 @@ use std::{
 use libp2p::{PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 
 use super::streams::{Control, StreamTarget};
-use crate::{backoff::Backoff, limits};
+use crate::{backoff::Backoff, limits, net::CircuitLimit};
 
 /// Between the dials of a peer.
 const REDIAL: Backoff = Backoff { first: limits::REDIAL_FIRST, most: limits::LEASE_REDIAL_MOST };
@@ -46,6 +46,8 @@ pub(crate) struct Leased {
     /// Those of them for which the peer is dialled.
     dialing_leases: usize,
     connection: Option<ConnectionId>,
+    /// That of the latest connection.
+    pub(crate) circuit_limit: CircuitLimit,
     /// The tasks that wait for another connection.
     wakers: Vec<Waker>,
     /// When the peer was last dialled, or the lease began.
@@ -98,6 +100,18 @@ impl Lease {
         leased.connection
     }
 
+    /// When a relay cuts the connections with the peer.
+    #[cfg(feature = "transfers")]
+    pub(crate) fn circuit_limit(&self) -> CircuitLimit {
+        self.leases.lock().entry(self.peer).circuit_limit
+    }
+
+    /// The connection is of use, so the first dial after its end has no pause.
+    #[cfg(feature = "transfers")]
+    pub(crate) fn on_progress(&self) {
+        self.leases.lock().entry(self.peer).pause = Duration::ZERO;
+    }
+
     /// A user waits for the peer: ends the back-off.
     pub(crate) fn hurry(&self) {
         let mut table = self.leases.lock();
@@ -146,6 +160,7 @@ impl LeaseTable {
                 leases: 0,
                 dialing_leases: 0,
                 connection: None,
+circuit_limit: CircuitLimit::Ample,
                 wakers,
                 dialled,
                 pause,
@@ -166,6 +181,11 @@ impl Leased {
     /// When to dial the peer if it is not connected.
     pub(crate) fn due(&self) -> Option<Instant> {
         (self.dialing_leases > 0).then(|| self.dialled + self.pause)
+    }
+
+    /// Whether no dial has failed since the lease began, or made progress.
+    pub(crate) fn is_first_dial(&self) -> bool {
+        self.pause.is_zero()
     }
 
     pub(crate) fn on_dialled(&mut self, now: Instant) {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::net::CircuitLimit;
+
 /// A message on a stream of [`super::HOP`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::relay) struct Hop {
@@ -60,6 +62,12 @@ pub(in crate::relay) struct Limit {
     /// Unit: bytes. 0: no limit.
     #[prost(uint64, optional, tag = "2")]
     pub(in crate::relay) data: Option<u64>,
+}
+
+/// What a message says about the limit of circuits.
+pub(in crate::relay) fn announced(limit: Option<Limit>) -> CircuitLimit {
+    let Limit { duration, data } = limit.unwrap_or_default();
+    CircuitLimit::new(data.unwrap_or(0), duration.unwrap_or(0))
 }
 
 /// The status of a response.

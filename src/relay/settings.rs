@@ -13,9 +13,9 @@ pub struct RelayLimits {
     pub circuits: usize,
     /// Circuits from one peer, and the same number to one peer.
     pub circuits_per_peer: usize,
-    /// Longest duration of a circuit.
+    /// Longest duration of a circuit. [`limits::RELAY_CIRCUIT_MINUTES_MOST`] means no limit.
     pub circuit_time: Duration,
-    /// Bytes through one circuit, both directions together.
+    /// Bytes through one circuit in each direction. [`limits::RELAY_CIRCUIT_MIB_MOST`] means no limit.
     pub circuit_bytes: u64,
     /// Bytes through the circuits of one network in an hour, after which they are slow.
     pub network_bytes: u64,
@@ -45,6 +45,16 @@ impl RelayLimits {
         // Each peer with a circuit has the standing of a member.
         network_bytes: (limits::MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
     };
+
+    /// The duration after which a circuit is cut, if any.
+    pub(crate) fn time_limit(&self) -> Option<Duration> {
+        Some(self.circuit_time).filter(|time| time.as_secs() < limits::RELAY_CIRCUIT_MINUTES_MOST * 60)
+    }
+
+    /// The bytes in one direction after which a circuit is cut, if any.
+    pub(crate) fn byte_limit(&self) -> Option<u64> {
+        Some(self.circuit_bytes).filter(|bytes| *bytes < limits::RELAY_CIRCUIT_MIB_MOST << 20)
+    }
 
     /// Connections that a relay may have at once: those of any node, one per reservation, and one per circuit.
     pub fn connections(&self) -> u32 {

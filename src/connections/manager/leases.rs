@@ -8,7 +8,7 @@ use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
 };
-use crate::{features, limits, net::scope};
+use crate::{connections::table::AGENT, features, limits, net::{CircuitLimit, scope}};
 
 impl Connections {
     /// Tells each lease its best connection, and dials the peers that have none.
@@ -19,12 +19,21 @@ impl Connections {
         self.lease_due = None;
         for leased in &mut self.leases.lock().peers {
             let connected = self.table.peers.get(&leased.peer);
-            leased.set_connection(connected.and_then(|peer| peer.best()));
-            if connected.is_some() {
+            let best = connected.and_then(|peer| peer.best());
+            leased.set_connection(best);
+            if let Some(peer) = connected {
+                if let Some(connection) = best.and_then(|id| peer.connections.get(&id)) {
+                    leased.circuit_limit = self.circuit_limit(&connection.addr).unwrap_or_default();
+                }
                 continue;
             }
             if leased.due().is_some_and(|due| due <= now) {
-                let addrs = self.addresses_of(leased.peer, now);
+                let mut addrs = self.addresses_of(leased.peer, now);
+                // The first circuit that is made would win. If this dial fails, the next one has all relays.
+                let is_ample = |addr: &Multiaddr| self.circuit_limit(addr) == Some(CircuitLimit::Ample);
+                if leased.is_first_dial() && addrs.iter().any(is_ample) {
+                    addrs.retain(|addr| self.circuit_limit(addr).unwrap_or_default() == CircuitLimit::Ample);
+                }
                 // An address or a relay comes with an event, after which this runs again.
                 if addrs.is_empty() {
                     continue;
@@ -36,6 +45,22 @@ impl Connections {
             }
             self.lease_due = self.lease_due.into_iter().chain(leased.due()).min();
         }
+    }
+
+    /// Notes what relays have announced.
+    pub(crate) fn set_circuit_limits(&mut self, announced: &[(PeerId, CircuitLimit)]) {
+        for (relay, limit) in announced.iter().filter(|_| features::HAS_LEASES) {
+            if let Some(relay) = self.table.peers.get_mut(relay) {
+                relay.circuit_limit = Some(*limit);
+            }
+        }
+    }
+
+    /// That of the relay in an address, if it is known. A warren's is ample unless it has announced another one.
+    fn circuit_limit(&self, addr: &Multiaddr) -> Option<CircuitLimit> {
+        let relay = self.table.peers.get(&scope::relay_of(addr)?)?;
+        let is_warren = relay.agent.as_ref().is_some_and(|agent| agent.starts_with(AGENT));
+        relay.circuit_limit.or(is_warren.then_some(CircuitLimit::Ample))
     }
 
     /// A peer has announced its addresses, so it is probably there.

@@ -36,7 +36,7 @@ use crate::{
     limits,
     metrics::DialOutcome,
     named_hosts::HostError,
-    net::scope,
+    net::{CircuitLimit, scope},
     relay::reservations::{ReservationAction, Reservations},
     resolved::ResolvedNames,
 };
@@ -53,6 +53,8 @@ pub struct Behaviour {
     listeners: LinearMap<ListenerId, RelayListener, { limits::CIRCUIT_LISTENERS }>,
     reservations: Reservations,
     resolved: ResolvedNames,
+    /// What each connected relay has last announced.
+    pub(crate) announced: Vec<(PeerId, CircuitLimit)>,
     actions: VecDeque<Action>,
     /// Fires when a reservation is to be made or renewed.
     timer: Delay,
@@ -89,6 +91,7 @@ impl Behaviour {
             listeners: LinearMap::new(),
             reservations: Reservations::default(),
             resolved: ResolvedNames::default(),
+announced: Vec::new(),
             actions: VecDeque::new(),
             timer: Delay::never(),
             waker: None,
@@ -244,9 +247,16 @@ impl Behaviour {
     }
 
     fn on_handler_event(&mut self, relay: PeerId, connection: ConnectionId, event: HandlerEvent) {
+        if let HandlerEvent::Connected(limit)
+        | HandlerEvent::Circuit { limit, .. }
+        | HandlerEvent::Reservation(_, Ok(wire::ReservationInfo { limit, .. })) = event
+        {
+            self.announced.retain(|(other, _)| *other != relay && self.connections.contains_key(other));
+            self.announced.push((relay, limit));
+        }
         match event {
-            HandlerEvent::CircuitFailed => {}
-            HandlerEvent::Circuit { peer, stream } => {
+            HandlerEvent::CircuitFailed | HandlerEvent::Connected(_) => {}
+            HandlerEvent::Circuit { peer, stream, .. } => {
                 let at = |entry: &&mut RelayListener| entry.relay.peer == relay && entry.is_reserved;
                 if let Some(entry) = self.listeners.values_mut().find(at) {
                     let local_addr = entry.relay.circuit();

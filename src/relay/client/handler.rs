@@ -21,7 +21,7 @@ use super::{
     DialReply, Error, HOP, STOP,
     wire::{self, ReservationInfo},
 };
-use crate::{limits, timeout::timeout};
+use crate::{limits, net::CircuitLimit, timeout::timeout};
 
 /// Exchanges messages with a peer as with a relay.
 pub struct Handler {
@@ -61,7 +61,10 @@ pub enum HandlerEvent {
     Circuit {
         peer: PeerId,
         stream: Stream,
+        limit: CircuitLimit,
     },
+    /// The relay made a circuit that this node asked for.
+    Connected(CircuitLimit),
     /// A circuit that the relay offered was not made.
     CircuitFailed,
 }
@@ -87,9 +90,10 @@ impl HopRequest {
             }
             HopRequest::Connect(peer, reply) => {
                 let result = with_timeout(wire::connect(&mut stream, peer)).await;
+                let event = result.as_ref().ok().copied().map(HandlerEvent::Connected);
                 // As above.
-                let _ = reply.send(result.map(|()| stream));
-                None
+                let _ = reply.send(result.map(|_| stream));
+                event
             }
         }
     }
@@ -140,6 +144,7 @@ impl ConnectionHandler for Handler {
         while let Poll::Ready(Some(event)) = self.tasks.poll_next_unpin(cx) {
             match &event {
                 None => continue,
+Some(HandlerEvent::Connected(_)) => {}
                 Some(HandlerEvent::Circuit { .. } | HandlerEvent::CircuitFailed) => self.offered -= 1,
                 Some(HandlerEvent::Reservation(_, result)) => self.is_reserved |= result.is_ok(),
             }
@@ -188,7 +193,7 @@ impl ConnectionHandler for Handler {
                 let (mut stream, accepts_circuits) = (protocol, self.is_reserved || self.accepts_circuits);
                 self.run(async move {
                     match with_timeout(wire::accept(&mut stream, accepts_circuits)).await {
-                        Ok(peer) => Some(HandlerEvent::Circuit { peer, stream }),
+                        Ok((peer, limit)) => Some(HandlerEvent::Circuit { peer, stream, limit }),
                         Err(e) => {
                             log::debug!("a circuit that a relay offered was not made: {e}");
                             Some(HandlerEvent::CircuitFailed)

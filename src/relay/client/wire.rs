@@ -7,9 +7,9 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{
     Error,
-    proto::{HOP_CONNECT, HOP_STATUS, Hop, Peer, RESERVE, STOP_CONNECT, STOP_STATUS, Status, Stop},
+    proto::{HOP_CONNECT, HOP_STATUS, Hop, Peer, RESERVE, STOP_CONNECT, STOP_STATUS, Status, Stop, announced},
 };
-use crate::{limits, protocols::frame};
+use crate::{limits, net::CircuitLimit, protocols::frame};
 
 /// A reservation at a relay.
 #[derive(Debug, PartialEq)]
@@ -18,6 +18,7 @@ pub struct ReservationInfo {
     pub(super) addrs: Vec<Multiaddr>,
     /// How long the reservation lasts, if both clocks agree well enough for a plausible value.
     pub(super) lifetime: Option<Duration>,
+    pub(super) limit: CircuitLimit,
 }
 
 /// Requests a reservation.
@@ -33,9 +34,6 @@ pub(super) async fn reserve(
     let reservation = answer.reservation.ok_or(Error::Incomplete)?;
     // The relay may have closed its side already.
     let _ = stream.close().await;
-    if let Some(limit) = answer.limit {
-        log::debug!("circuits through this relay are limited: {limit:?}");
-    }
     let short = reservation.addrs.into_iter().filter(|addr| addr.len() <= limits::ADDRESS_BYTES);
     let addrs = short.filter_map(|addr| Multiaddr::try_from(addr).ok());
     let expires = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(reservation.expire));
@@ -43,6 +41,7 @@ pub(super) async fn reserve(
     Ok(ReservationInfo {
         addrs: addrs.take(limits::RELAY_ADDRESSES).collect(),
         lifetime: lifetime.filter(|lifetime| limits::RELAY_LIFETIMES.contains(lifetime)),
+        limit: announced(answer.limit),
     })
 }
 
@@ -53,10 +52,10 @@ pub(super) async fn reserve(
 pub(super) async fn connect(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     peer: PeerId,
-) -> Result<(), Error> {
+) -> Result<CircuitLimit, Error> {
     let peer = Some(Peer { id: peer.to_bytes() });
     frame::write(stream, &Hop { kind: HOP_CONNECT, peer, ..Hop::default() }).await?;
-    answer(stream).await.map(drop)
+    Ok(announced(answer(stream).await?.limit))
 }
 
 async fn answer(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hop, Error> {
@@ -77,11 +76,11 @@ async fn answer(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hop, Error> {
 pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     has_reservation: bool,
-) -> Result<PeerId, Error> {
+) -> Result<(PeerId, CircuitLimit), Error> {
     let request: Stop = frame::read(stream, limits::CIRCUIT_MESSAGE_BYTES).await?;
     let peer = request.peer.and_then(|peer| PeerId::from_bytes(&peer.id).ok());
     let (status, result) = match (request.kind, peer) {
-        (STOP_CONNECT, Some(peer)) if has_reservation => (Status::OK, Ok(peer)),
+        (STOP_CONNECT, Some(peer)) if has_reservation => (Status::OK, Ok((peer, announced(request.limit)))),
         (STOP_CONNECT, Some(_)) => {
             (Status::PERMISSION_DENIED, Err(Error::Refused(Status::PERMISSION_DENIED)))
         }
@@ -97,7 +96,7 @@ mod tests {
     use futures::{future, io::Cursor};
     use proptest::prelude::*;
 
-    use super::{super::super::proto::Reservation, *};
+    use super::{super::super::proto::{Limit, Reservation}, *};
     use crate::protocols::frame::tests::{Loop, duplex};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
@@ -131,7 +130,8 @@ mod tests {
         let addr: Multiaddr = "/ip4/192.0.2.1/udp/4001/quic-v1".parse().expect("valid");
         let answer = granted((NOW.as_secs()) + 3600, vec![addr.to_vec(), b"none".to_vec()]);
         let info = reserved(answer, NOW).expect("granted");
-        assert_eq!(info, ReservationInfo { addrs: vec![addr], lifetime: Some(Duration::from_secs(3600)) });
+        let (lifetime, limit) = (Some(Duration::from_secs(3600)), CircuitLimit::Ample);
+assert_eq!(info, ReservationInfo { addrs: vec![addr], lifetime, limit });
     }
 
     #[test]
@@ -143,6 +143,19 @@ mod tests {
         }
         let info = reserved(granted(u64::MAX, Vec::new()), NOW).expect("granted");
         assert_eq!(info.lifetime, None);
+    }
+
+    #[test]
+    fn a_limit_counts_if_it_hinders_bulk_data() {
+        for (duration, data, limit) in [
+            (Some(120), Some(1 << 17), CircuitLimit::Bytes(1 << 17)),
+            (Some(120), Some(0), CircuitLimit::Seconds(120)),
+            (Some(6 * 3600), Some(64 << 20), CircuitLimit::Ample),
+            (None, None, CircuitLimit::Ample),
+        ] {
+            let answer = Hop { limit: Some(Limit { duration, data }), ..granted(0, Vec::new()) };
+            assert_eq!(reserved(answer, NOW).expect("granted").limit, limit);
+        }
     }
 
     #[test]
@@ -193,7 +206,7 @@ mod tests {
         };
         let source = Some(Peer { id: peer.to_bytes() });
         let (from, status) = offered(true, STOP_CONNECT, source.clone());
-        assert_eq!((from.expect("accepted"), status), (peer, Some(100)));
+        assert_eq!((from.expect("accepted").0, status), (peer, Some(100)));
         assert_eq!(offered(false, STOP_CONNECT, source.clone()).1, Some(202));
         assert_eq!(offered(true, STOP_CONNECT, None).1, Some(400));
         assert_eq!(offered(true, STOP_CONNECT, Some(Peer { id: vec![1, 2] })).1, Some(400));

@@ -47,7 +47,7 @@ pub(super) async fn forward(
 ) -> (u64, CloseReason) {
     let (mut a, mut b, mut meter) = (a, b, meter);
     let (mut to_b, mut to_a) = (Direction::default(), Direction::default());
-    let mut timer = Delay::new(limits.circuit_time);
+    let mut timer = limits.time_limit().map_or_else(Delay::never, Delay::new);
     let reason = poll_fn(|cx| {
         let results = BUFFER.with_borrow_mut(|buffer| {
             [
@@ -63,7 +63,7 @@ pub(super) async fn forward(
                 Poll::Pending => is_finished = false,
             }
         }
-        if to_b.forwarded + to_a.forwarded > limits.circuit_bytes {
+        if limits.byte_limit().is_some_and(|most| to_b.forwarded.max(to_a.forwarded) > most) {
             return Poll::Ready(CloseReason::ByteLimit);
         }
         if is_finished {
@@ -316,6 +316,17 @@ mod tests {
         let short = Limits { circuit_time: Duration::from_millis(1), ..limits(99) };
         let (count, reason) = smol::block_on(forward(at_a, at_b, &short, unlimited()));
         assert!(count == 0 && matches!(reason, CloseReason::TimeLimit), "{reason}");
+    }
+
+    #[test]
+    fn each_direction_has_the_whole_limit() {
+        let ((mut a, at_a), (mut b, at_b)) = (stream(1000), stream(1000));
+        for side in [&mut a, &mut b] {
+            side.write_all(&[7; 100]).now_or_never().expect("room").expect("writes");
+            side.close().now_or_never().expect("at once").expect("closes");
+        }
+        let (count, reason) = smol::block_on(forward(at_a, at_b, &limits(100), unlimited()));
+        assert!(count == 200 && matches!(reason, CloseReason::Finished), "{reason}");
     }
 
     /// A chat message fits into what a slow circuit carries at once; more has to wait.

@@ -70,12 +70,12 @@ pub(super) fn reserved(
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let reservation =
         Reservation { expire: (now + lifetime).as_secs(), addrs: addrs.map(|addr| addr.to_vec()).collect() };
-    status_message(Status::OK, Some(reservation), Some(limit(limits)))
+    status_message(Status::OK, Some(reservation), limit(limits))
 }
 
 /// The response to [`HopRequest::Connect`] when the circuit is there.
 pub(super) fn connected(limits: &Limits) -> Vec<u8> {
-    status_message(Status::OK, None, Some(limit(limits)))
+    status_message(Status::OK, None, limit(limits))
 }
 
 pub(super) fn refused(status: Status) -> Vec<u8> {
@@ -85,7 +85,7 @@ pub(super) fn refused(status: Status) -> Vec<u8> {
 /// The request that offers a target a circuit from `source`.
 pub(super) fn stop_connect(source: PeerId, limits: &Limits) -> Vec<u8> {
     let peer = Some(Peer { id: source.to_bytes() });
-    let message = Stop { kind: STOP_CONNECT, peer, limit: Some(limit(limits)), status: None };
+    let message = Stop { kind: STOP_CONNECT, peer, limit: limit(limits), status: None };
     message.encode_length_delimited_to_vec()
 }
 
@@ -94,9 +94,10 @@ fn status_message(status: Status, reservation: Option<Reservation>, limit: Optio
     message.encode_length_delimited_to_vec()
 }
 
-fn limit(limits: &Limits) -> Limit {
-    let duration = u32::try_from(limits.circuit_time.as_secs()).unwrap_or(u32::MAX);
-    Limit { duration: Some(duration), data: Some(limits.circuit_bytes) }
+/// Other implementations keep most protocols off a circuit that has any `Limit`, even an empty one.
+fn limit(limits: &Limits) -> Option<Limit> {
+    let (duration, data) = (limits.time_limit().map(|time| time.as_secs() as u32), limits.byte_limit());
+    (duration.is_some() || data.is_some()).then_some(Limit { duration, data })
 }
 
 async fn read<T: prost::Message + Default>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
@@ -143,6 +144,15 @@ mod tests {
         let reservation = answer.reservation.expect("one");
         assert_eq!(reservation.addrs, [addr.to_vec()]);
         assert!(reservation.expire > 1_700_000_000, "{}", reservation.expire);
+    }
+
+    #[test]
+    fn only_limits_that_exist_are_announced() {
+        let circuit_bytes = limits::RELAY_CIRCUIT_MIB_MOST << 20;
+        let timed = Limits { circuit_time: Duration::from_secs(120), circuit_bytes, ..Limits::default() };
+        assert_eq!(connected(&timed), [8, 0x08, 2, 0x22, 2, 0x08, 120, 0x28, 100]);
+        let circuit_time = Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES_MOST * 60);
+        assert_eq!(connected(&Limits { circuit_time, ..timed }), [4, 0x08, 2, 0x28, 100]);
     }
 
     #[test]
