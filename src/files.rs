@@ -1,5 +1,11 @@
 //! Small files: reads that cannot hang, and atomic writes.
 
+// The node and the client each use a part of them.
+#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
+pub(crate) mod archive;
+#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
+pub(crate) mod traits;
+
 use std::{
     fs, io,
     io::{Read, Write},

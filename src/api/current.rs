@@ -8,11 +8,14 @@ use libp2p::{Multiaddr, PeerId};
 pub(crate) use super::contacts::{ContactCommand, Holder};
 #[cfg(feature = "pairing")]
 pub(crate) use super::pairing::{PairOutcome, PairWish};
+#[cfg(any(feature = "control", feature = "transfers"))]
+pub(crate) use super::transfers::obstacle;
 pub(crate) use super::{
     body::{Body, BodyCommand, Pieces},
     event_bus::{Item, WholeEnvelope},
     mainline::MainlineStatus,
     requests::Request,
+    transfers::UploadDetails,
     *,
 };
 use crate::{
@@ -67,7 +70,7 @@ pub(crate) enum Command {
     /// Write to one peer, or list such messages.
     Mail(MailCommand),
     /// Send, accept or list files.
-    File(FileCommand),
+    File(FileCommand, UploadDetails),
     /// List or change contacts and rights.
     #[cfg(feature = "pairing")]
     Contact(ContactCommand),
@@ -151,7 +154,8 @@ impl Command {
                         | FileCommand::Upload(..)
                         | FileCommand::Accept(_)
                         | FileCommand::Cancel(_)
-                        | FileCommand::List
+                        | FileCommand::List,
+                    _
                 )
                 | Command::WhoIs(_)
                 | Command::Nick(_)
@@ -486,8 +490,12 @@ mod tests {
     #[cfg(feature = "pairing")]
     fn only_a_page_that_may_grant_pairs_as_the_user_does() {
         let (handle, mut inbox) = Handle::new(EventBus::default());
-        let reading =
-            || Command::File(FileCommand::Send { peer: PeerName::Id(PeerId::random()), path: "/".into() });
+        let reading = || {
+            Command::File(
+                FileCommand::Send { peer: PeerName::Id(PeerId::random()), path: "/".into() },
+                UploadDetails::default(),
+            )
+        };
         assert!(!Command::Pair(None).is_open());
         for (may_grant, command, is_remote) in
             [(false, Command::Pair(None), true), (true, Command::Pair(None), false), (true, reading(), true)]
@@ -500,8 +508,17 @@ mod tests {
     #[test]
     fn what_the_list_does_not_name_is_closed() {
         let peer = || PeerName::Id(PeerId::random());
-        assert!(!Command::File(FileCommand::Send { peer: peer(), path: "/etc/shadow".into() }).is_open());
+        assert!(
+            !Command::File(
+                FileCommand::Send { peer: peer(), path: "/etc/shadow".into() },
+                UploadDetails::default()
+            )
+            .is_open()
+        );
         assert!(!Command::Tunnel(TunnelCommand::Resolve(peer())).is_open());
-        assert!(Command::Mute(peer()).is_open() && Command::File(FileCommand::List).is_open());
+        assert!(
+            Command::Mute(peer()).is_open()
+                && Command::File(FileCommand::List, UploadDetails::default()).is_open()
+        );
     }
 }

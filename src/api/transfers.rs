@@ -2,12 +2,15 @@
 
 use libp2p::PeerId;
 
-use crate::model::{Nick, PeerName};
+use crate::{
+    files::traits::Traits,
+    model::{Nick, PeerName},
+};
 
 /// A command about files. The answer is [`Answer::Transfers`](super::Answer::Transfers).
 #[derive(Clone, Debug)]
 pub enum FileCommand {
-    /// Offer the regular file at a path of the node's machine. Only for faces that have the rights of the node's user.
+    /// Offer the regular file or the folder at a path of the node's machine. Only for faces that have the rights of the node's user.
     Send { peer: PeerName, path: String },
     /// Offer a file of `size` bytes, once the client has uploaded them.
     SendCopy { peer: PeerName, name: String, size: u64 },
@@ -19,6 +22,24 @@ pub enum FileCommand {
     Cancel(u64),
     /// List the transfers.
     List,
+}
+
+/// What a client says beside [`FileCommand::SendCopy`] or [`FileCommand::Upload`].
+#[derive(Clone, Copy, Debug, Default)]
+#[cfg_attr(not(feature = "transfers"), allow(dead_code))]
+pub(crate) struct UploadDetails {
+    pub(crate) traits: Traits,
+    /// The size is not known: the upload ends with the first command that lacks this.
+    pub(crate) has_more: bool,
+}
+
+/// Causes and refusals after which `send-file` goes on in another way.
+#[cfg(any(feature = "control", feature = "transfers"))]
+pub(crate) mod obstacle {
+    pub(crate) const TOO_LARGE: &str = "the peer allows only smaller files";
+    pub(crate) const TOO_OLD: &str =
+        "the peer's warren is too old for folders and bundles; upgrade it, or send single files";
+    pub(crate) const TOO_MANY: &str = "too many transfers are open; wait for one, or cancel it";
 }
 
 /// A file on its way to or from a peer.

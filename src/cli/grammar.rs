@@ -133,7 +133,9 @@ impl Walk {
                 )),
             };
         }
-        let (grammar, is_option) = (self.grammar, !self.have_options_ended && word.starts_with('-'));
+        let is_input = word == "-" && self.operand().is_some_and(|operand| operand.field == "file");
+        let (grammar, is_option) =
+            (self.grammar, !self.have_options_ended && word.starts_with('-') && !is_input);
         match word {
             "-h" | "--help" if is_option => self.wants_help = true,
             "help" if grammar.has_help_word && !self.have_options_ended => self.wants_help = true,

@@ -204,7 +204,7 @@ impl ConnectedPeer {
             latest: now,
             recalls: false,
             is_relay: false,
-circuit_limit: None,
+            circuit_limit: None,
             dialled: None,
             is_wanted: false,
             rtt: None,

@@ -324,8 +324,9 @@ pub(super) fn transfer(transfer: &JsonValue) -> String {
 
 pub(super) fn transfer_state(transfer: &JsonValue) -> String {
     text::one_line(&match (transfer.text("state"), transfer.text("cause")) {
-        ("running", _) => {
-            format!("running, {} %", count(transfer, "offset") * 100 / count(transfer, "size").max(1))
+        ("running", cause) => {
+            let share = count(transfer, "offset") * 100 / count(transfer, "size").max(1);
+            format!("running, {share} %{}{cause}", if cause.is_empty() { "" } else { "; " })
         }
         ("done", _) if transfer.text("direction") == "inbound" => {
             format!("saved as {}", transfer.text("path"))

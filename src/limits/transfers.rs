@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use super::*;
 
-/// Bytes of a piece, which has one SHA-256. Part of the protocol. A running transfer holds one in memory, and a cut loses one
-/// and what is in flight.
+/// Bytes of a piece, which has one SHA-256. Part of the protocol. A running transfer holds one in memory.
 pub const PIECE_BYTES: usize = 256 * 1024;
 
 /// Pieces between two syncs of an incomplete file: 8 MiB. A power cut loses no more, and a resumption verifies no more again.
@@ -16,6 +15,25 @@ pub const FILE_BYTES: u64 = 1 << 50;
 
 /// Bytes of a file's name, UTF-8. File systems allow 255, and a name that is taken gets a number.
 pub const FILE_NAME_BYTES: usize = 240;
+
+/// Bytes of an extension with its dot, which a name keeps when it is shortened or numbered.
+#[cfg(feature = "transfers")]
+pub(crate) const FILE_EXTENSION_BYTES: usize = 24;
+
+/// Names in a path inside a folder. The sender has a descriptor open for each.
+pub(crate) const FOLDER_DEPTH: usize = 100;
+
+/// Inodes that a transfer leaves free, or a tenth of those of a smaller file system: more than one piece of a folder can take.
+#[cfg(feature = "transfers")]
+pub(crate) const FILE_SPARE_INODES: u64 = 20_000;
+
+/// Bytes of a file that `send-file` may bundle with others. A larger one takes the line longer than its round trips do.
+#[cfg(feature = "control")]
+pub(crate) const BUNDLED_FILE_BYTES: u64 = 512 * 1024;
+
+/// How long `send-file` waits for the node to look at each file of a folder: a million on a slow disk.
+#[cfg(feature = "control")]
+pub(crate) const FOLDER_SURVEY: Duration = Duration::from_secs(1800);
 
 /// Numbers that are tried for a name that is taken. Each costs a system call.
 pub const FILE_NAME_TRIES: u32 = 10_000;

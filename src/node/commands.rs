@@ -91,9 +91,9 @@ impl Node {
             Command::Follow { room, start, has_last } => self.rooms.follow(room, start, has_last, client),
             Command::Confirm { room, lines } => return self.rooms.confirm(room, lines, answer),
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
-            Command::File(command) => {
+            Command::File(command, details) => {
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
-                return self.transfers.on_command(command, answer, directory);
+                return self.transfers.on_command(command, details, answer, directory);
             }
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => {

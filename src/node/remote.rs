@@ -12,7 +12,7 @@ impl Node {
     /// them, and so would another room under that name.
     pub(super) fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
         let room = match command {
-            Command::File(FileCommand::Send { .. }) if features::HAS_LEASES => {
+            Command::File(FileCommand::Send { .. }, _) if features::HAS_LEASES => {
                 return Some(Refusal::File(
                     "the page and operators cannot name a path on the node's machine; use send_copy".into(),
                 ));

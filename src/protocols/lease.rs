@@ -160,7 +160,7 @@ impl LeaseTable {
                 leases: 0,
                 dialing_leases: 0,
                 connection: None,
-circuit_limit: CircuitLimit::Ample,
+                circuit_limit: CircuitLimit::Ample,
                 wakers,
                 dialled,
                 pause,

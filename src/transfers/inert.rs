@@ -5,7 +5,7 @@ use std::path::Path;
 use async_channel::Sender;
 
 use crate::{
-    api::current::{Answer, EventBus, FileCommand, Refusal},
+    api::current::{Answer, EventBus, FileCommand, Refusal, UploadDetails},
     config::{FileRule, Grantee},
     directory::Directory,
     features,
@@ -39,6 +39,7 @@ impl Transfers {
     pub(crate) fn on_command(
         &mut self,
         _: FileCommand,
+        _: UploadDetails,
         asker: Sender<Result<Answer, Refusal>>,
         _: &mut Directory<'_>,
     ) {

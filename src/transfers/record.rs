@@ -5,8 +5,12 @@ use std::{fs, path::Path};
 
 use super::wire::OfferStatus;
 use crate::{
-    api::{Transfer, TransferState as State},
-    files, limits,
+    api::current::{Transfer, TransferState as State, obstacle},
+    files::{
+        self,
+        traits::{Kind, Traits},
+    },
+    limits,
     store::{self, StateFile},
 };
 
@@ -18,8 +22,12 @@ pub(crate) struct Record {
     pub(super) transfer: Transfer,
     /// Names the transfer between the two peers.
     pub(super) token: u64,
-    /// When the file to send was last modified, in nanoseconds. With another time it is another file.
+    /// When the file to send was last modified, in nanoseconds. With another time it is another file. Of a folder, its
+    /// fingerprint.
     pub(super) modified: u64,
+    pub(super) traits: Traits,
+    /// What is left out of a folder to send, in words.
+    pub(super) skipped: String,
     /// The receiver has asked for pieces.
     pub(super) has_begun: bool,
     /// Where this is saved. Empty: the node has no state directory.
@@ -30,7 +38,7 @@ impl Record {
     /// Reads a record as it is after a restart. `None`: there is none that this node can read. If the file is still there then,
     /// it must be left alone.
     pub(super) fn load(file: String) -> Option<Self> {
-        let (stored, bytes) = StateFile::open(Some(Path::new(&file)), 4 * limits::FILE_PATH_BYTES as u64);
+        let (stored, bytes) = StateFile::open(Some(Path::new(&file)), 8 * limits::FILE_PATH_BYTES as u64);
         let Some(mut record) = Self::decode(&String::from_utf8_lossy(&bytes?), &file) else {
             stored.set_damaged();
             // If this fails, the file stays.
@@ -62,12 +70,25 @@ impl Record {
         let (peer, word) = (fields.next()?.parse().ok()?, fields.next()?);
         let state = State::ALL.into_iter().find(|state| state.word() == word)?;
         let (name, path, cause) = (fields.next()?, fields.next()?, fields.next()?);
-        // The last field is whole if something is behind it.
-        fields.next()?;
+        // A field is whole if something is behind it. The records of 0.2 end here.
+        let (mut traits, mut skipped) = (Traits::default(), String::new());
+        if let word @ [_, ..] = fields.next()?.as_bytes() {
+            traits.kind = Kind::ALL.into_iter().find(|kind| kind.word().as_bytes() == word)?;
+            (traits.modified, skipped) = (fields.next()?.parse().ok(), fields.next()?.into());
+            fields.next()?;
+        }
         let (name, path, cause, is_inbound) = (name.into(), path.into(), cause.into(), is_inbound == 1);
         let transfer =
             Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
-        Some(Record { transfer, token, modified, has_begun: has_begun == 1, file: file.into() })
+        Some(Record {
+            transfer,
+            token,
+            modified,
+            traits,
+            skipped,
+            has_begun: has_begun == 1,
+            file: file.into(),
+        })
     }
 
     /// Blocks, so it is for the transfer's own thread. After a failure the transfer goes on, but does not outlast a restart:
@@ -79,7 +100,19 @@ impl Record {
         {
             text += &format!("{number}\0");
         }
-        text += &format!("{peer}\0{}\0{name}\0{path}\0{cause}\0", state.word());
+        let time = self.traits.modified.map(|time| time.to_string()).unwrap_or_default();
+        for field in [
+            &*peer.to_string(),
+            state.word(),
+            name,
+            path,
+            cause,
+            self.traits.kind.word(),
+            &time,
+            &self.skipped,
+        ] {
+            text = text + field + "\0";
+        }
         if self.file.is_empty() {
             return None;
         }
@@ -95,6 +128,9 @@ impl Record {
         let remove = |path: String| drop(fs::remove_file(path));
         match (self.transfer.is_inbound, self.transfer.path.is_empty()) {
             (true, false) => {
+                if self.traits.kind.is_archive() {
+                    let _ = fs::remove_dir_all(self.beside("part"));
+                }
                 remove(self.beside("part"));
                 remove(self.beside("hashes"));
             }
@@ -139,7 +175,7 @@ impl Record {
             OfferStatus::NotAllowed => {
                 (if self.has_begun { State::Waiting } else { State::Failed }, NOT_ALLOWED)
             }
-            OfferStatus::TooLarge => (State::Failed, "the peer allows only smaller files"),
+            OfferStatus::TooLarge => (State::Failed, obstacle::TOO_LARGE),
             OfferStatus::Busy => (State::Waiting, "the peer has too many transfers"),
             OfferStatus::Failed => (State::Failed, "the peer cannot store the file"),
             OfferStatus::Send => (State::Failed, "the peer sent a malformed message"),

@@ -10,6 +10,7 @@ use smol::future;
 
 use self::slot::{Lane, Slot, StreamProgress, Wait};
 use super::{
+    name, part,
     record::{NOT_ALLOWED, Record},
     wire::{self, Offer, OfferStatus},
     worker::{Job, Report, Worker},
@@ -17,13 +18,17 @@ use super::{
 use crate::{
     api::{
         self,
-        current::{Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State},
+        current::{
+            Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails, obstacle,
+        },
     },
     config::{FileRule, Grantee},
     directory::Directory,
     features,
+    files::{archive, traits::Kind},
     flat::FlatMap,
     limits,
+    net::CircuitLimit,
     on_thread::on_thread,
     protocols::{Protocol, StreamEvent, Streams},
     rate_limit::{self, Bucket, Rate},
@@ -37,6 +42,7 @@ const OFFERS: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::F
 
 pub(crate) struct Transfers {
     protocol: Protocol<()>,
+    old_protocol: Protocol<()>,
     streams: Streams,
     event_bus: EventBus,
     rules: Vec<FileRule>,
@@ -58,7 +64,8 @@ pub(crate) struct Transfers {
 
 /// What [`Transfers::next`] has waited for.
 pub(crate) enum Event {
-    Inbound(PeerId, Box<Stream>),
+    /// `true`: it is of the old protocol.
+    Inbound(PeerId, Box<Stream>, bool),
     Offer(PeerId, Box<(Stream, Offer)>),
     Report(Box<Report>),
     /// A slot has changed by itself.
@@ -95,6 +102,7 @@ impl Transfers {
         let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
         Transfers {
             protocol: Protocol::new(streams, wire::PROTOCOL, 1, false),
+            old_protocol: Protocol::new(streams, wire::OLD_PROTOCOL, 1, false),
             streams: streams.clone(),
             event_bus: event_bus.clone(),
             rules: Vec::new(),
@@ -109,10 +117,25 @@ impl Transfers {
         }
     }
 
-    /// Applies the rules, also to running transfers.
+    /// Applies the rules, also to running transfers, and reports their directories that cannot be written.
     pub(crate) fn configure(&mut self, rules: &[FileRule], rooms: &Rooms) {
         self.rules = rules.to_vec();
-        self.protocol.offer(features::PAIRING.is_built || !self.rules.is_empty());
+        for protocol in [&mut self.protocol, &mut self.old_protocol] {
+            protocol.offer(features::PAIRING.is_built || !rules.is_empty());
+        }
+        for (index, rule) in rules.iter().enumerate() {
+            if let Some(dir) = &rule.dir
+                && rules[..index].iter().all(|earlier| earlier.dir != rule.dir)
+                && let Err(e) = part::check_writable(dir)
+            {
+                let problem = format!(
+                    "no files can be received in '{dir}': {e}; let the node's user write there (under systemd also \
+                     by ReadWritePaths=), or name another directory"
+                );
+                log::warn!("{problem}");
+                self.event_bus.emit(api::current::Event::Problem(problem));
+            }
+        }
         self.advance(rooms);
     }
 
@@ -141,7 +164,7 @@ impl Transfers {
     }
 
     pub(crate) async fn next(&mut self) -> Event {
-        let Self { protocol, slots, callers, reports, .. } = self;
+        let Self { protocol, old_protocol, slots, callers, reports, .. } = self;
         let step = future::poll_fn(|cx| {
             for slot in &mut *slots {
                 if let Some(Poll::Ready(step)) = slot.wait.as_mut().map(|wait| wait.as_mut().poll(cx)) {
@@ -162,25 +185,24 @@ impl Transfers {
         });
         // This struct holds a sender itself, and the protocol has no tasks.
         let report = async { reports.recv().await.map_or(Event::Changed, Event::Report) };
-        let inbound = async {
-            match protocol.next().await {
-                StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream),
-                StreamEvent::Done(()) => Event::Changed,
-            }
+        let inbound = async |protocol: &mut Protocol<()>, is_old| match protocol.next().await {
+            StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream, is_old),
+            StreamEvent::Done(()) => Event::Changed,
         };
+        let inbound = future::or(inbound(protocol, false), inbound(old_protocol, true));
         future::or(report, future::or(step, inbound)).await
     }
 
     pub(crate) fn on_event(&mut self, event: Event, rooms: &Rooms) {
         match event {
-            Event::Inbound(peer, stream) => return self.on_inbound(peer, *stream, rooms),
-            Event::Offer(peer, read) => match self.on_offer(peer, read.1, rooms) {
-                Ok(slot) => {
+            Event::Inbound(peer, stream, is_old) => return self.on_inbound(peer, *stream, is_old, rooms),
+            Event::Offer(peer, read) => match (read.1.traits.is_none(), self.on_offer(peer, read.1, rooms)) {
+                (is_old, Ok(slot)) => {
                     // The sender has given up the earlier stream, whose end may not have shown here.
                     slot.cut();
-                    slot.job = Some(Job::Carry(read.0));
+                    slot.job = Some(Job::Carry(read.0, is_old));
                 }
-                Err(verdict) => verdict.end(read.0),
+                (_, Err(verdict)) => verdict.end(read.0),
             },
             Event::Report(report) => {
                 let slot = &mut self.slots[report.slot];
@@ -199,7 +221,7 @@ impl Transfers {
     }
 
     /// Nothing is read from a peer that may not offer, and nothing is kept for it.
-    fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, rooms: &Rooms) {
+    fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, is_old: bool, rooms: &Rooms) {
         let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
         if rule(&self.rules, &peer, 0, rooms).is_none() {
             log::debug!("refused a file from {peer}, which --allow-files does not name");
@@ -208,7 +230,7 @@ impl Transfers {
             OfferStatus::Busy.end(stream);
         } else {
             let read = async move {
-                Offer::read(&mut stream).await.map(|offer| StreamProgress::OfferRead(stream, offer))
+                Offer::read(&mut stream, is_old).await.map(|offer| StreamProgress::OfferRead(stream, offer))
             };
             self.callers.push((peer, slot::wait(limits::TRANSFER_STALL, Box::pin(read))));
         }
@@ -279,11 +301,13 @@ impl Transfers {
         }
         let has_room = self.slots.len() + self.spared.len() < limits::TRANSFERS;
         let index = if has_room { self.slots.len() } else { free?.0 };
-        let Offer { token, size, name, .. } = offer;
+        let Offer { token, size, name, traits, .. } = offer;
+        let (traits, skipped) = (traits.unwrap_or_default(), String::new());
         let (state, cause, file) = (State::Preparing, String::new(), self.file_of(index).unwrap_or_default());
         let transfer =
             Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
-        let slot = Slot::new(Record { transfer, token, modified: 0, has_begun: false, file });
+        let slot =
+            Slot::new(Record { transfer, token, modified: 0, traits, skipped, has_begun: false, file });
         match self.slots.get_mut(index) {
             Some(old) => *old = slot,
             None => self.slots.push(slot),
@@ -305,9 +329,15 @@ impl Transfers {
     }
 
     /// Answers at once, or when the file to send has been examined or written.
-    pub(crate) fn on_command(&mut self, command: FileCommand, asker: Asker, directory: &mut Directory<'_>) {
+    pub(crate) fn on_command(
+        &mut self,
+        command: FileCommand,
+        details: UploadDetails,
+        asker: Asker,
+        directory: &mut Directory<'_>,
+    ) {
         let rooms = directory.rooms;
-        match self.run(command, directory) {
+        match self.run(command, details, directory) {
             Ok(Some(slot)) if slot.state() == State::Preparing => slot.asker = Some(asker),
             Ok(Some(slot)) => reply(&asker, Ok(Answer::Transfers(vec![shown(slot, rooms)]))),
             Ok(None) => {
@@ -328,6 +358,7 @@ impl Transfers {
     fn run(
         &mut self,
         command: FileCommand,
+        details: UploadDetails,
         directory: &mut Directory<'_>,
     ) -> Result<Option<&mut Slot>, Refusal> {
         let refuse = |why: &str| Refusal::File(why.into());
@@ -335,23 +366,31 @@ impl Transfers {
             FileCommand::List => return Ok(None),
             FileCommand::Accept(number) | FileCommand::Cancel(number) | FileCommand::Upload(number, _) => {
                 let slot = self.slots.iter_mut().find(|slot| slot.record.transfer.number == number);
-                let done =
-                    slot.ok_or("is not in the list of files").and_then(|slot| slot.on_command(command));
+                let done = slot
+                    .ok_or("is not in the list of files")
+                    .and_then(|slot| slot.on_command(command, details.has_more));
                 return done.map(Some).map_err(|why| Refusal::File(format!("transfer {number} {why}")));
             }
             FileCommand::SendCopy { .. } if self.dirs.is_none() => return Err(refuse(NO_STATE)),
-            FileCommand::SendCopy { peer, name, size } => (peer, wire::safe_name(&name), size, String::new()),
+            FileCommand::SendCopy { peer, name, size } => {
+                (peer, name, if details.has_more { 0 } else { size }, String::new())
+            }
             FileCommand::Send { peer, path } => {
                 let path =
                     absolute(Path::new(&path)).ok_or_else(|| refuse("the path is too long, or not text"))?;
-                (peer, wire::safe_name(path.rsplit_once('/').unwrap_or_default().1), 0, path)
+                let name = archive::name_of(&path);
+                if name.is_empty() {
+                    return Err(Refusal::File(format!("cannot send '{path}': name a file or folder in it")));
+                }
+                (peer, name, 0, path)
             }
         };
-        let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name };
+        let (name, traits) = (name::safe(&name), Some(details.traits));
+        let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name, traits };
         let index = self.add(directory.address(&peer)?, false, offer, path);
-        let index = index.ok_or_else(|| refuse("too many transfers are open; wait for one, or cancel it"))?;
+        let index = index.ok_or_else(|| refuse(obstacle::TOO_MANY))?;
         let slot = &mut self.slots[index];
-        slot.job = Some(Job::Prepare(Vec::new()));
+        (slot.job, slot.is_growing) = (Some(Job::Prepare(Vec::new(), details.has_more)), details.has_more);
         Ok(Some(slot))
     }
 
@@ -362,7 +401,7 @@ impl Transfers {
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
             if is_inbound && !state.has_ended() && rule(&self.rules, &peer, size, rooms).is_none() {
                 slot.cut();
-                if let Some(Job::Carry(stream)) = slot.job.take() {
+                if let Some(Job::Carry(stream, _)) = slot.job.take() {
                     OfferStatus::NotAllowed.end(stream);
                 }
             }
@@ -453,6 +492,26 @@ fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
         transfer.cause +=
             &format!("; on that machine, type 'warren allow {local} files', or configure --allow-files");
     }
+    let mut note = |text: &str| {
+        if !text.is_empty() {
+            transfer.cause += if transfer.cause.is_empty() { "" } else { "; " };
+            transfer.cause += text;
+        }
+    };
+    note(match (slot.state(), slot.record.traits.kind) {
+        (State::Offered, Kind::Folder) => "a folder",
+        (State::Offered, Kind::Bundle) => "several files",
+        _ => "",
+    });
+    note(&slot.record.skipped);
+    let (count, unit) = match slot.lease.as_ref().map(|lease| lease.circuit_limit()).unwrap_or_default() {
+        CircuitLimit::Ample => return transfer,
+        CircuitLimit::Bytes(bytes) => (bytes, "bytes"),
+        CircuitLimit::Seconds(seconds) => (seconds.into(), "s"),
+    };
+    note(&format!(
+        "it is slow because the relay cuts each connection after {count} {unit}; 'warren relay' is faster"
+    ));
     transfer
 }
 

@@ -1,23 +1,30 @@
-//! The protocol `/warren/file/1.0.0`. Numbers are big-endian.
+//! The protocol `/warren/file/2.0.0`. Numbers are big-endian.
 //!
 //! ```text
 //! sender    offer   kind (1: 0 offers, 1 withdraws)  token (8)  size (8)  length of the name (1)  name (UTF-8)
+//!                   type (1: file, executable, folder, bundle)  modified (8: nanoseconds since 1970)
 //! receiver  reply   verdict (1)  offset (8)              as soon as the offer is accepted or refused
 //! sender    pieces  SHA-256 (32)  data (256 KiB; the last one has the rest)        after `Send`, from the offset on
 //! receiver  reply                                        when the file is on its disk
 //! ```
 //!
-//! The sender chooses the token. It is the same in each offer of one transfer.
+//! The sender chooses the token. It is the same in each offer of one transfer. The data of a folder or a bundle is an
+//! [archive](crate::files::archive). The offset may be inside a piece: then the hash is that of the whole piece, and the data is
+//! its rest.
+//!
+//! In `/warren/file/1.0.0`, an offer ends with the name, and an offset is between two pieces.
 
 use std::io;
 
-use futures::{AsyncReadExt, AsyncWriteExt, FutureExt};
+use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt};
 use libp2p::{Stream, StreamProtocol};
 use sha2::{Digest, Sha256};
 
-use crate::{limits, model::is_invisible};
+use super::name;
+use crate::{files::traits::Traits, limits};
 
-pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/1.0.0");
+pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/2.0.0");
+pub(super) const OLD_PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/1.0.0");
 pub(super) const HASH_BYTES: usize = 32;
 pub(super) const PIECE: u64 = limits::PIECE_BYTES as u64;
 
@@ -25,8 +32,10 @@ pub(crate) struct Offer {
     pub(super) is_withdrawn: bool,
     pub(super) token: u64,
     pub(super) size: u64,
-    /// A result of [`safe_name`].
+    /// A result of [`name::safe`].
     pub(super) name: String,
+    /// `None` in the old protocol.
+    pub(super) traits: Option<Traits>,
 }
 
 /// What the receiver says. It has no text, so the sender learns no path.
@@ -48,18 +57,36 @@ pub(super) type Reply = [u8; 9];
 impl Offer {
     pub(super) fn encode(&self) -> Vec<u8> {
         let (kind, length) = ([self.is_withdrawn.into()], [self.name.len() as u8]);
-        [&kind[..], &self.token.to_be_bytes(), &self.size.to_be_bytes(), &length, self.name.as_bytes()]
-            .concat()
+        let traits = self.traits.map(Traits::encode);
+        let traits = traits.as_ref().map_or(&[][..], |traits| traits);
+        [
+            &kind[..],
+            &self.token.to_be_bytes(),
+            &self.size.to_be_bytes(),
+            &length,
+            self.name.as_bytes(),
+            traits,
+        ]
+        .concat()
     }
 
-    pub(super) async fn read(stream: &mut Stream) -> io::Result<Self> {
+    pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin), is_old: bool) -> io::Result<Self> {
         let mut head = [0; 18];
         stream.read_exact(&mut head).await?;
         let [kind @ (0 | 1), .., length] = head else { return Err(io::ErrorKind::InvalidData.into()) };
-        let mut name = vec![0; length.into()];
-        stream.read_exact(&mut name).await?;
-        let name = safe_name(&String::from_utf8_lossy(&name));
-        Ok(Offer { is_withdrawn: kind == 1, token: number(&head[1..9]), size: number(&head[9..17]), name })
+        let mut rest = vec![0; usize::from(length) + if is_old { 0 } else { 9 }];
+        stream.read_exact(&mut rest).await?;
+        let (name, traits) = rest.split_at(length.into());
+        let traits =
+            traits.first_chunk().map(|traits| Traits::decode(*traits).ok_or(io::ErrorKind::InvalidData));
+        let (name, traits) = (name::safe(&String::from_utf8_lossy(name)), traits.transpose()?);
+        Ok(Offer {
+            is_withdrawn: kind == 1,
+            token: number(&head[1..9]),
+            size: number(&head[9..17]),
+            name,
+            traits,
+        })
     }
 }
 
@@ -82,7 +109,7 @@ impl OfferStatus {
     }
 }
 
-fn number(bytes: &[u8]) -> u64 {
+pub(super) fn number(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
@@ -93,17 +120,4 @@ pub(super) fn piece(buffer: &mut [u8], offset: u64, size: u64) -> &mut [u8] {
 
 pub(super) fn hash(data: &[u8]) -> [u8; HASH_BYTES] {
     Sha256::digest(data).into()
-}
-
-/// A name that is one entry of a directory, also on FAT, is not hidden, is no option of a command, and looks like what it is.
-/// Other characters become `_`.
-pub(super) fn safe_name(name: &str) -> String {
-    let mut safe = String::new();
-    for c in name.chars() {
-        let is_bad = is_invisible(c) || "/\\:*?\"<>|".contains(c) || safe.is_empty() && ".- ".contains(c);
-        if safe.len() + c.len_utf8() <= limits::FILE_NAME_BYTES {
-            safe.push(if is_bad { '_' } else { c });
-        }
-    }
-    if safe.is_empty() { "_".into() } else { safe }
 }

@@ -4,7 +4,7 @@
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
-    os::unix::fs::{FileExt, MetadataExt},
+    os::unix::fs::FileExt,
     path::Path,
     pin::Pin,
     task::{Context, Poll},
@@ -20,17 +20,26 @@ use smol::future;
 use super::{
     part::{self, PartialFile},
     record::Record,
-    wire::{self, HASH_BYTES, OfferStatus, Reply},
+    wire::{self, HASH_BYTES, OfferStatus, PIECE, Reply},
 };
-use crate::{api::TransferState as State, files, limits, timeout::io_timeout};
+use crate::{
+    api::{Transfer, TransferState as State},
+    files::{
+        self,
+        archive::{Packer, changed},
+        traits::{Kind, Traits},
+    },
+    limits,
+    timeout::io_timeout,
+};
 
 pub(super) enum Job {
     /// Save the record.
     Save,
-    /// Append these bytes to an upload, and examine the file to send when it is complete.
-    Prepare(Vec<u8>),
-    /// Send or receive pieces.
-    Carry(Stream),
+    /// Append these bytes to an upload, and examine the file to send when it is complete. `true`: it is not, whatever its size.
+    Prepare(Vec<u8>, bool),
+    /// Send or receive pieces. `true`: the sender speaks the old protocol.
+    Carry(Stream, bool),
 }
 
 /// What a worker reports about the transfer in a slot.
@@ -52,7 +61,7 @@ pub(super) struct Worker {
 }
 
 /// Why a job ends early.
-enum Fault {
+pub(super) enum Fault {
     /// Another stream resumes the transfer.
     Cut(io::Error),
     /// The transfer fails, unless it [can wait](Worker::can_wait).
@@ -75,15 +84,15 @@ impl Worker {
                 self.record.save();
                 return self.report(None, true);
             }
-            Job::Prepare(bytes) => self.prepare(&bytes).map_err(Fault::Disk),
-            Job::Carry(mut stream) => {
+            Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(Fault::Disk),
+            Job::Carry(mut stream, is_old) => {
                 crate::protocols::mark_bulk(&mut stream);
-                let stream = Blocking { stream, stop: self.stop.clone() };
+                let mut stream = Blocking { stream, stop: self.stop.clone() };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {
-                    self.receive(stream, buffer)
+                    self.receive(&mut stream, buffer, is_old).map(|()| OfferStatus::Done.end(stream.stream))
                 } else {
-                    self.send(stream, buffer)
+                    self.send(&mut stream, buffer)
                 }
             }
         };
@@ -104,14 +113,15 @@ impl Worker {
             [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
         let record = &self.record;
         let has_pieces = if record.transfer.is_inbound {
-            fs::metadata(record.beside("part")).is_ok_and(|part| part.len() > 0)
+            let kept = if record.traits.kind.is_archive() { "hashes" } else { "part" };
+            fs::metadata(record.beside(kept)).is_ok_and(|part| part.len() > 0)
         } else {
             record.has_begun && record.transfer.offset > 0
         };
         has_pieces && Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
     }
 
-    fn prepare(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn prepare(&mut self, bytes: &[u8], has_more: bool) -> io::Result<()> {
         let record = &mut self.record;
         let source = record.source();
         if record.transfer.path.is_empty() {
@@ -123,40 +133,52 @@ impl Worker {
             part::check_space(&file, transfer.size - transfer.offset)?;
             file.write_all_at(bytes, transfer.offset)?;
             transfer.offset += bytes.len() as u64;
-            if transfer.offset < transfer.size {
+            if has_more || transfer.offset < transfer.size {
                 return Ok(());
             }
             file.set_len(transfer.size)?;
             file.sync_all()?;
+        } else {
+            record.traits = Traits::of(&fs::metadata(&source)?);
         }
-        let file = files::open(Path::new(&source))?;
-        (record.transfer.size, record.modified) = version(&file)?;
-        // Files in /proc claim to be empty.
-        if file.read_at(&mut [0], record.transfer.size)? > 0 {
-            return Err(changed());
-        }
+        (record.transfer.size, record.modified) = match Source::open(record)? {
+            Source::Folder(mut packer) => {
+                let size = packer.advance(u64::MAX, &mut [])?;
+                record.skipped = packer.skipped();
+                (size, packer.fingerprint())
+            }
+            Source::File(file) => {
+                let version = version(&file)?;
+                // Files in /proc claim to be empty.
+                if file.read_at(&mut [0], version.0)? > 0 {
+                    return Err(changed());
+                }
+                version
+            }
+        };
         record.transfer.offset = 0;
         record.set(State::Waiting, "");
         record.transfer.cause = record.save().unwrap_or_default();
         Ok(())
     }
 
-    fn send(&mut self, mut stream: Blocking, buffer: &mut [u8]) -> Result<(), Fault> {
-        let file = files::open(Path::new(&self.record.source()))?;
-        let (size, mut offset) = (self.record.transfer.size, self.record.transfer.offset);
-        while offset < size {
-            self.progress(offset);
+    pub(super) fn send(&mut self, stream: &mut (impl Read + Write), buffer: &mut [u8]) -> Result<(), Fault> {
+        let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
+        let (mut source, mut offset) = (Source::open(&self.record)?, sent / PIECE * PIECE);
+        if let Source::Folder(packer) = &mut source {
+            packer.advance(offset, &mut [])?;
+        }
+        while sent < size {
+            self.progress(sent);
             let piece = wire::piece(buffer, offset, size);
-            let (hash, data) = piece.split_at_mut(HASH_BYTES);
-            let read = file.read_exact_at(data, offset);
-            // After the read, so that the receiver never has pieces of two versions.
-            if version(&file)? != (size, self.record.modified) {
-                return Err(changed().into());
-            }
-            read?;
-            hash.copy_from_slice(&wire::hash(data));
-            offset += data.len() as u64;
-            stream.write_all(piece).map_err(Fault::Cut)?;
+            source.read(&mut piece[HASH_BYTES..], offset, (size, modified))?;
+            let (hash, length) = (wire::hash(&piece[HASH_BYTES..]), piece.len() - HASH_BYTES);
+            // The hash replaces the end of what the receiver has.
+            let rest = &mut piece[(sent - offset) as usize..];
+            rest[..HASH_BYTES].copy_from_slice(&hash);
+            stream.write_all(rest).map_err(Fault::Cut)?;
+            offset += length as u64;
+            sent = offset;
         }
         let mut reply = Reply::default();
         stream.flush().and_then(|()| stream.read_exact(&mut reply)).map_err(Fault::Cut)?;
@@ -164,26 +186,50 @@ impl Worker {
         Ok(())
     }
 
-    fn receive(&mut self, mut stream: Blocking, buffer: &mut [u8]) -> Result<(), Fault> {
+    pub(super) fn receive(
+        &mut self,
+        stream: &mut (impl Read + Write),
+        buffer: &mut [u8],
+        is_old: bool,
+    ) -> Result<(), Fault> {
         let mut part = PartialFile::open(&self.record, buffer)?;
-        let size = self.record.transfer.size;
-        stream
-            .write_all(&OfferStatus::Send.encode(part.offset))
-            .and_then(|()| stream.flush())
-            .map_err(Fault::Cut)?;
+        if is_old {
+            part.begun = 0;
+        }
+        let result = self.receive_pieces(stream, buffer, &mut part);
+        if let Err(Fault::Cut(_)) = result {
+            // A relay may cut each connection before a piece is whole.
+            part.sync(&buffer[HASH_BYTES..][..part.begun])?;
+        }
+        result?;
+        part.finish(&mut self.record)?;
+        self.record.clean();
+        Ok(())
+    }
+
+    fn receive_pieces(
+        &mut self,
+        stream: &mut (impl Read + Write),
+        buffer: &mut [u8],
+        part: &mut PartialFile,
+    ) -> Result<(), Fault> {
+        let (size, reply) =
+            (self.record.transfer.size, OfferStatus::Send.encode(part.offset + part.begun as u64));
+        stream.write_all(&reply).and_then(|()| stream.flush()).map_err(Fault::Cut)?;
         while part.offset < size {
-            self.progress(part.offset);
-            let piece = wire::piece(buffer, part.offset, size);
-            stream.read_exact(piece).map_err(Fault::Cut)?;
-            let (hash, data) = piece.split_at(HASH_BYTES);
+            self.progress(part.offset + part.begun as u64);
+            let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
+            stream.read_exact(hash).map_err(Fault::Cut)?;
+            while part.begun < data.len() {
+                // The end of the stream is an error.
+                part.begun += stream.read(&mut data[part.begun..]).map_err(Fault::Cut)?;
+            }
             if *hash != wire::hash(data) {
+                part.begun = 0;
                 return Err(Fault::Cut(io::Error::other("a piece does not match its hash")));
             }
             part.append(hash, data)?;
         }
-        part.finish(&mut self.record)?;
-        self.record.clean();
-        OfferStatus::Done.end(stream.stream);
         Ok(())
     }
 
@@ -207,17 +253,42 @@ impl Worker {
     }
 }
 
+/// What is sent.
+enum Source {
+    File(File),
+    Folder(Box<Packer>),
+}
+
+impl Source {
+    fn open(record: &Record) -> io::Result<Self> {
+        Ok(match (record.traits.kind, &*record.transfer.path) {
+            // An upload is an archive already.
+            (Kind::Folder, path) if !path.is_empty() => Source::Folder(Box::new(Packer::folder(path)?)),
+            _ => Source::File(files::open(Path::new(&record.source()))?),
+        })
+    }
+
+    /// Reads the next piece. The size and the time are checked after that, so the receiver never completes a mix of two versions.
+    fn read(&mut self, data: &mut [u8], offset: u64, (size, modified): (u64, u64)) -> io::Result<()> {
+        let (read, is_same) = match self {
+            Source::File(file) => (file.read_exact_at(data, offset), version(file)? == (size, modified)),
+            Source::Folder(packer) => {
+                let is_whole = packer.read(data)? == data.len();
+                let is_last = offset + data.len() as u64 == size;
+                (
+                    Ok(()),
+                    is_whole && (!is_last || packer.read(&mut [0])? == 0 && packer.fingerprint() == modified),
+                )
+            }
+        };
+        if is_same { read } else { Err(changed()) }
+    }
+}
+
 /// The size of a file, and when it was last modified.
 fn version(file: &File) -> io::Result<(u64, u64)> {
     let about = file.metadata()?;
-    Ok((
-        about.len(),
-        about.mtime().wrapping_mul(1_000_000_000).wrapping_add(about.mtime_nsec()).cast_unsigned(),
-    ))
-}
-
-fn changed() -> io::Error {
-    io::Error::other("it has changed meanwhile; send it again, or a copy of it")
+    Ok((about.len(), Traits::of(&about).modified.unwrap_or_default().cast_unsigned()))
 }
 
 /// A stream for a thread. The node's thread drives its connection.

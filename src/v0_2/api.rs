@@ -238,7 +238,7 @@ twins! {
     enum Command, current::Command {
         Send { room, content }, Join(a), Accept(a), Invite { room, role }, Revoke { room, keepers },
         Remove { room, peer }, Leave(a), Visit(a; None), Listen { own; live: None }, Disconnected, Connect(a), Disconnect(a),
-        Mute(a), Unmute(a), Muted, Mail(a), File(a), Tunnel(a), Nick(a), Peers, Rooms,
+        Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
     _ => Option<Command>: None

@@ -8,7 +8,11 @@ use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
 };
-use crate::{connections::table::AGENT, features, limits, net::{CircuitLimit, scope}};
+use crate::{
+    connections::table::AGENT,
+    features, limits,
+    net::{CircuitLimit, scope},
+};
 
 impl Connections {
     /// Tells each lease its best connection, and dials the peers that have none.

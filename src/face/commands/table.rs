@@ -6,9 +6,12 @@ use super::{
     row::{Row, command, operand, option, switch, variant_of},
 };
 use crate::{
-    api::current::{Command, FileCommand, MailCommand},
+    api::current::{Command, FileCommand, MailCommand, UploadDetails},
     cli::current::{Spec, Times},
-    face::display,
+    face::{
+        display,
+        json::{BadLine, Fields},
+    },
     features::{MAIL, MAINLINE, TRANSFERS},
     limits,
     model::{Content, Role},
@@ -173,27 +176,35 @@ pub(super) static TABLE: &[Row] = &[
         .says("direct messages:\n{@lines}|direct messages: none")
         .chat("inbox", "list direct messages")
         .needs(MAIL),
-    command("send_file", |f| Ok(Command::File(FileCommand::Send { peer: f.peer()?, path: f.path()? })))
+    command("send_file", send_file)
+        .takes(&[PEER, operand("file", "").fills("path")])
+        .chat("send", "offer a file or folder to one peer")
+        .needs(TRANSFERS),
+    variant_of("send_file", send_file)
         .takes(&[
             switch("copy", "give the node a copy, if it cannot read the file or the file will change"),
+            option("name", "name", "the name that it gets at the peer (default for standard input: stdin)"),
             switch("no_wait", "do not wait"),
             PEER,
-            operand("file", "path of the file").fills("path"),
+            operand("file", "path of a file, folder or pipe, or - for standard input").times(Times::Many),
         ])
         .everyday(
             "send-file",
-            "Send a file to one peer. This command waits until it has arrived; if it is interrupted, the node goes on.",
+            "Send files or folders to one peer. This command waits until they have arrived; if it is interrupted, the \
+             node goes on with those that it has offered.",
         )
-        .chat("send", "offer a file to one peer")
         .needs(TRANSFERS),
     command("send_copy", |f| {
-        let (size, peer) = (f.whole("size")?, f.peer()?);
-        Ok(Command::File(FileCommand::SendCopy { size, peer, name: f.text("name")?.into() }))
+        let details = f.upload_details()?;
+        let (size, peer) = (if details.has_more { u64::MAX } else { f.whole("size")? }, f.peer()?);
+        Ok(Command::File(FileCommand::SendCopy { size, peer, name: f.text("name")?.into() }, details))
     })
     .needs(TRANSFERS),
-    command("upload", |f| Ok(Command::File(FileCommand::Upload(f.whole("transfer")?, f.bytes()?))))
-        .needs(TRANSFERS),
-    command("files", |_| Ok(Command::File(FileCommand::List)))
+    command("upload", |f| {
+        Ok(Command::File(FileCommand::Upload(f.whole("transfer")?, f.bytes()?), f.upload_details()?))
+    })
+    .needs(TRANSFERS),
+    command("files", |_| file(FileCommand::List))
         .takes(&[
             option("accept", "n", "accept the file with this number").counts("transfer"),
             option("cancel", "n", "decline the file with this number, or end its transfer").counts("transfer"),
@@ -203,13 +214,13 @@ pub(super) static TABLE: &[Row] = &[
         .says("{@lines}|no file was sent or offered lately")
         .chat("files", "list files with their numbers")
         .needs(TRANSFERS),
-    command("accept_file", |f| Ok(Command::File(FileCommand::Accept(f.whole("transfer")?))))
+    command("accept_file", |f| file(FileCommand::Accept(f.whole("transfer")?)))
         .takes(&[TRANSFER])
         .lists(display::transfers)
         .chat("accept", "accept a file")
         .tells("")
         .needs(TRANSFERS),
-    command("cancel_file", |f| Ok(Command::File(FileCommand::Cancel(f.whole("transfer")?))))
+    command("cancel_file", |f| file(FileCommand::Cancel(f.whole("transfer")?)))
         .takes(&[TRANSFER])
         .lists(display::transfers)
         .chat("cancel", "decline a file, or end its transfer")
@@ -288,3 +299,11 @@ pub(super) static TABLE: &[Row] = &[
         .chat("quit q exit", "stop the node, as Ctrl-D does")
         .tells(""),
 ];
+
+fn send_file(fields: &Fields) -> Result<Command, BadLine> {
+    file(FileCommand::Send { peer: fields.peer()?, path: fields.path()? })
+}
+
+fn file(command: FileCommand) -> Result<Command, BadLine> {
+    Ok(Command::File(command, UploadDetails::default()))
+}

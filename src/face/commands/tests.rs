@@ -81,8 +81,8 @@ fn the_last_operand_is_the_rest_of_the_line() {
         matches!(command, Command::Mail(MailCommand::Send(_, text)) if text == " two \"words\"\nand a line")
     );
     let command = typed("send bob  '/tmp/a b'").expect("valid");
-    assert!(matches!(command, Command::File(FileCommand::Send { path, .. }) if path == "/tmp/a b"));
-    assert!(matches!(typed("accept 3"), Ok(Command::File(FileCommand::Accept(3)))));
+    assert!(matches!(command, Command::File(FileCommand::Send { path, .. }, _) if path == "/tmp/a b"));
+    assert!(matches!(typed("accept 3"), Ok(Command::File(FileCommand::Accept(3), _))));
     assert_eq!(typed("accept -3").expect_err("no number"), "'-3' is not a whole number");
     assert_eq!(typed("msg bob").expect_err("no text"), "/msg needs a word more: /msg PEER TEXT");
 }

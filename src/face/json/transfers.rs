@@ -1,7 +1,30 @@
 //! The part of the schema that is about files.
 
-use super::{direction, nicknamed, object::Object};
-use crate::api::Transfer;
+use super::{BadLine, Fields, direction, nicknamed, object::Object};
+use crate::{
+    api::current::{Transfer, UploadDetails},
+    features,
+    files::traits::{Kind, Traits},
+};
+
+impl Fields {
+    pub(in crate::face) fn upload_details(&self) -> Result<UploadDetails, BadLine> {
+        if !features::TRANSFERS.is_built {
+            return Ok(UploadDetails::default());
+        }
+        let wrong = |why: &str| BadLine::new("bad_value", why.into());
+        let word = self.optional("fileType")?.unwrap_or("file");
+        let kind = Kind::ALL.into_iter().find(|kind| kind.word() == word);
+        let kind = kind.ok_or_else(|| wrong("'fileType' must be file, executable, folder or bundle"))?;
+        let modified = self.optional("modifiedNs")?.map(str::parse).transpose();
+        let modified =
+            modified.map_err(|_| wrong("'modifiedNs' must be nanoseconds since 1970, as a string"))?;
+        Ok(UploadDetails {
+            traits: Traits { kind, modified },
+            has_more: self.flag_if_any("more") == Some(true),
+        })
+    }
+}
 
 pub(super) fn list(object: Object, transfers: &[Transfer]) -> Object {
     object.array("files", transfers.iter().map(|one| transfer(Object::new(), one)))

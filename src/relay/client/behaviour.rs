@@ -91,7 +91,7 @@ impl Behaviour {
             listeners: LinearMap::new(),
             reservations: Reservations::default(),
             resolved: ResolvedNames::default(),
-announced: Vec::new(),
+            announced: Vec::new(),
             actions: VecDeque::new(),
             timer: Delay::never(),
             waker: None,

@@ -144,7 +144,7 @@ impl ConnectionHandler for Handler {
         while let Poll::Ready(Some(event)) = self.tasks.poll_next_unpin(cx) {
             match &event {
                 None => continue,
-Some(HandlerEvent::Connected(_)) => {}
+                Some(HandlerEvent::Connected(_)) => {}
                 Some(HandlerEvent::Circuit { .. } | HandlerEvent::CircuitFailed) => self.offered -= 1,
                 Some(HandlerEvent::Reservation(_, result)) => self.is_reserved |= result.is_ok(),
             }

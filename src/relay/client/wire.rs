@@ -7,7 +7,9 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{
     Error,
-    proto::{HOP_CONNECT, HOP_STATUS, Hop, Peer, RESERVE, STOP_CONNECT, STOP_STATUS, Status, Stop, announced},
+    proto::{
+        HOP_CONNECT, HOP_STATUS, Hop, Peer, RESERVE, STOP_CONNECT, STOP_STATUS, Status, Stop, announced,
+    },
 };
 use crate::{limits, net::CircuitLimit, protocols::frame};
 
@@ -96,7 +98,10 @@ mod tests {
     use futures::{future, io::Cursor};
     use proptest::prelude::*;
 
-    use super::{super::super::proto::{Limit, Reservation}, *};
+    use super::{
+        super::super::proto::{Limit, Reservation},
+        *,
+    };
     use crate::protocols::frame::tests::{Loop, duplex};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
@@ -131,7 +136,7 @@ mod tests {
         let answer = granted((NOW.as_secs()) + 3600, vec![addr.to_vec(), b"none".to_vec()]);
         let info = reserved(answer, NOW).expect("granted");
         let (lifetime, limit) = (Some(Duration::from_secs(3600)), CircuitLimit::Ample);
-assert_eq!(info, ReservationInfo { addrs: vec![addr], lifetime, limit });
+        assert_eq!(info, ReservationInfo { addrs: vec![addr], lifetime, limit });
     }
 
     #[test]

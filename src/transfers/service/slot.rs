@@ -9,20 +9,23 @@ use warren_timer::Delay;
 
 use super::Asker;
 use crate::{
-    api::{FileCommand, Transfer, TransferState as State},
+    api::current::{FileCommand, Transfer, TransferState as State, obstacle},
     backoff::Backoff,
     limits,
     protocols::{Lease, Streams},
     timeout::timeout,
     transfers::{
         record::Record,
-        wire::{Offer, OfferStatus, PIECE, PROTOCOL, Reply},
+        wire::{OLD_PROTOCOL, Offer, OfferStatus, PROTOCOL, Reply},
         worker::Job,
     },
 };
 
 /// Between offers of one file.
 const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limits::TRANSFER_RETRY_MOST };
+
+/// The error of an offer that needs the new protocol, to a peer that has only the old one.
+const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
 
 pub(super) struct Slot {
     pub(super) record: Record,
@@ -41,7 +44,9 @@ pub(super) struct Slot {
     /// The client that waits for a [`Job::Prepare`].
     pub(super) asker: Option<Asker>,
     pub(super) wait: Option<Wait>,
-    lease: Option<Arc<Lease>>,
+    /// It is an upload whose size is not known yet.
+    pub(super) is_growing: bool,
+    pub(super) lease: Option<Arc<Lease>>,
     /// Before the next offer.
     pause: Duration,
     /// The offset that the receiver last asked for.
@@ -85,6 +90,7 @@ impl Slot {
             worker: None,
             asker: None,
             wait: None,
+            is_growing: false,
             lease: None,
             pause: Duration::ZERO,
             confirmed: 0,
@@ -124,7 +130,11 @@ impl Slot {
     }
 
     /// Runs a command about this transfer. An error completes the sentence "transfer 3 ...".
-    pub(super) fn on_command(&mut self, command: FileCommand) -> Result<&mut Self, &'static str> {
+    pub(super) fn on_command(
+        &mut self,
+        command: FileCommand,
+        has_more: bool,
+    ) -> Result<&mut Self, &'static str> {
         let Transfer { state, is_inbound, size, offset, .. } = self.record.transfer;
         match command {
             _ if state.has_ended() => return Err("has ended"),
@@ -137,12 +147,15 @@ impl Slot {
                 if state != State::Preparing {
                     return Err("is no upload in progress");
                 }
-                if self.asker.is_some() || bytes.len() as u64 > size - offset {
+                if self.asker.is_some() || !self.is_growing && bytes.len() as u64 > size - offset {
                     // Later bytes would be in the wrong place.
                     self.end(State::Failed, "a broken upload");
                     return Err("has failed: wait for each answer, and upload no more than the size");
                 }
-                self.job = Some(Job::Prepare(bytes));
+                if self.is_growing {
+                    (self.record.transfer.size, self.is_growing) = (offset + bytes.len() as u64, has_more);
+                }
+                self.job = Some(Job::Prepare(bytes, self.is_growing));
             }
             _ => self.end(State::Cancelled, ""),
         }
@@ -180,22 +193,27 @@ impl Slot {
             Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => {
                 self.on_verdict(OfferStatus::NotAllowed)
             }
+            Some(Err(e)) if e.kind() == TOO_OLD => {
+                self.lease = None;
+                self.end(State::Failed, obstacle::TOO_OLD);
+            }
             Some(_) => self.record.transfer.state = State::Waiting,
         }
     }
 
     fn on_reply(&mut self, stream: Stream, reply: &Reply) {
         let ((verdict, offset), size) = (OfferStatus::decode(reply), self.record.transfer.size);
-        if verdict != OfferStatus::Send || offset != size && (offset > size || !offset.is_multiple_of(PIECE))
-        {
+        if verdict != OfferStatus::Send || offset > size {
             return self.on_verdict(verdict);
         }
-        if std::mem::replace(&mut self.confirmed, offset) < offset {
-            self.pause = RETRY.first;
+        if std::mem::replace(&mut self.confirmed, offset) < offset || !self.record.has_begun {
+            // The next cut may be a relay's limit, and no reason to wait.
+            self.pause = Duration::ZERO;
+            self.lease.iter().for_each(|lease| lease.on_progress());
         }
         self.record.transfer.offset = offset;
         self.is_unsaved |= !std::mem::replace(&mut self.record.has_begun, true);
-        self.job = Some(Job::Carry(stream));
+        self.job = Some(Job::Carry(stream, false));
     }
 
     fn on_verdict(&mut self, verdict: OfferStatus) {
@@ -217,7 +235,7 @@ impl Slot {
             return Some(Lane::Disk);
         }
         if state.has_ended() {
-            if let (Some(Job::Carry(stream)), true) = (self.job.take(), is_inbound) {
+            if let (Some(Job::Carry(stream, _)), true) = (self.job.take(), is_inbound) {
                 let verdict = match state {
                     State::Done => OfferStatus::Done,
                     State::Cancelled => OfferStatus::Cancelled,
@@ -231,8 +249,8 @@ impl Slot {
         let lease = || Arc::new(if is_inbound { streams.keep(peer) } else { streams.lease(peer) });
         let lease = (state != State::Preparing).then(|| self.lease.get_or_insert_with(lease).clone());
         let lane = match &self.job {
-            Some(Job::Carry(_)) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
-            Some(Job::Carry(_)) => Some(Lane::Outbound),
+            Some(Job::Carry(..)) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
+            Some(Job::Carry(..)) => Some(Lane::Outbound),
             Some(_) => Some(Lane::Disk),
             None => None,
         };
@@ -252,19 +270,19 @@ impl Slot {
 
     /// Offers the file after the pause.
     fn offer(&mut self, lease: Arc<Lease>) -> Wait {
-        let (offer, pause) = (self.encode_offer(), RETRY.advance(&mut self.pause));
+        let (offer, pause) = (self.as_offer(), RETRY.advance(&mut self.pause));
         let write = async move { send(&lease, &offer, pause).await.map(StreamProgress::OfferWritten) };
         wait(limits::TRANSFER_PATIENCE, Box::pin(write))
     }
 
     /// Withdraws the offer, again and again until the receiver has read that or the time is over.
     fn withdraw(&self, lease: Arc<Lease>) -> Wait {
-        let withdrawal = self.encode_offer();
+        let withdrawal = self.as_offer();
         let write = async move {
             let (mut pause, mut reply) = (Duration::ZERO, Reply::default());
             loop {
                 let sent = match send(&lease, &withdrawal, pause).await {
-                    Err(e) if e.kind() == io::ErrorKind::Unsupported => return Err(e),
+                    Err(e) if matches!(e.kind(), io::ErrorKind::Unsupported | TOO_OLD) => return Err(e),
                     sent => sent,
                 };
                 if let Ok(mut stream) = sent
@@ -279,18 +297,33 @@ impl Slot {
         wait(limits::TRANSFER_STALL, Box::pin(write))
     }
 
-    fn encode_offer(&self) -> Vec<u8> {
-        let Record { transfer: Transfer { state, size, name, .. }, token, .. } = &self.record;
-        Offer { is_withdrawn: state.has_ended(), token: *token, size: *size, name: name.clone() }.encode()
+    fn as_offer(&self) -> Offer {
+        let Record { transfer: Transfer { state, size, name, .. }, token, traits, .. } = &self.record;
+        Offer {
+            is_withdrawn: state.has_ended(),
+            token: *token,
+            size: *size,
+            name: name.clone(),
+            traits: Some(*traits),
+        }
     }
 }
 
 /// Writes an offer to a new stream, after a pause.
-async fn send(lease: &Lease, offer: &[u8], pause: Duration) -> io::Result<Stream> {
+async fn send(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<Stream> {
     Delay::new(pause).await;
-    let mut stream = lease.open(PROTOCOL).await?;
+    let (mut stream, offer) = match lease.open(PROTOCOL).await {
+        Err(e) if e.kind() == io::ErrorKind::Unsupported => {
+            let stream = lease.open(OLD_PROTOCOL).await?;
+            if offer.traits.is_some_and(|traits| traits.kind.is_archive()) {
+                return Err(TOO_OLD.into());
+            }
+            (stream, Offer { traits: None, name: offer.name.clone(), ..*offer }.encode())
+        }
+        stream => (stream?, offer.encode()),
+    };
     // A receiver that refuses does not read the offer. Its reply says so, and any other error shows there, too.
-    let _ = stream.write_all(offer).await;
+    let _ = stream.write_all(&offer).await;
     let _ = stream.flush().await;
     Ok(stream)
 }
