@@ -1,11 +1,13 @@
 //! The node's counters. An event costs one addition, whether or not Prometheus scrapes them; a build without the
 //! feature `metrics` counts nothing.
 
+mod bodies;
 #[cfg(feature = "metrics")]
 mod counts;
 #[cfg(not(feature = "metrics"))]
 mod inert;
 
+pub(crate) use self::bodies::BodyLoss;
 #[cfg(feature = "metrics")]
 pub use self::counts::{Histogram, Metrics, RoomCounts};
 #[cfg(not(feature = "metrics"))]

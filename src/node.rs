@@ -4,6 +4,7 @@
 //! commands and events to them, carries out what they want of the swarm, and decides nothing about their subjects.
 
 mod behaviour;
+#[cfg_attr(not(feature = "history"), path = "node/inert/bodies.rs")]
 mod bodies;
 mod browsers;
 mod choice;
@@ -55,6 +56,7 @@ use warren_timer::Delay;
 pub(crate) use self::errands::Errands;
 use self::{
     behaviour::{Behaviour, BehaviourEvent},
+    bodies::LargeValues,
     browsers::Browsers,
     dht::Dht,
     errands::{Errand, ErrandQueue},
@@ -71,7 +73,6 @@ use crate::{
             Answer, Command, Event, EventBus, Handle, Inbox, Refusal, Request, SnapshotRequest, Stats, WhoAmI,
         },
     },
-    bodies::Bodies,
     config::current::Config,
     connections::{
         Connections,
@@ -102,7 +103,7 @@ pub struct Node {
     browsers: Browsers,
     connections: Connections,
     rooms: Rooms,
-    bodies: Bodies,
+    large: LargeValues,
     seen: Seen,
     paired: Paired,
     #[cfg(feature = "pairing")]
@@ -207,6 +208,8 @@ enum Task {
     Traversal(nat::Event),
     Transfers(transfers::Event),
     Rooms(rooms::StreamResult),
+    #[cfg(feature = "history")]
+    Bodies(crate::bodies::Event),
     Mail(mail::Input),
     Attestation(Caller, Stream),
     Tunnel(Caller, Box<Stream>),
@@ -273,7 +276,7 @@ impl Node {
                 event_bus.clone(),
                 now,
             ),
-            bodies: Bodies::new(config.keep.bytes),
+            large: LargeValues::new(config, &streams, now),
             seen,
             paired: Paired::open(kept),
             #[cfg(feature = "pairing")]
@@ -296,7 +299,7 @@ impl Node {
             timer: Timer::new(now),
         };
         node.begin(config)?;
-        let handle = handle.with_largest_body(node.bodies.largest());
+        let handle = handle.with_largest_body(node.large.largest());
         Ok((node, handle))
     }
 
@@ -323,15 +326,18 @@ impl Node {
         let (mut handled, mut quit, mut was_held) = (0, None, false);
         loop {
             self.poll();
+            if let Some(request) = self.large.take_quit() {
+                quit = Some(request);
+                if self.may_end(&mut was_held) {
+                    break;
+                }
+            }
             let task = self.next().await;
             self.rooms.set_clocks(SystemTime::now(), Instant::now());
             match task {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
                 Some(Task::Request(request)) if matches!(request.command, Command::Quit) => {
-                    quit = Some(request);
-                    if self.may_end(&mut was_held) {
-                        break;
-                    }
+                    self.on_quit(request)
                 }
                 Some(Task::Request(request)) => self.on_request(request),
                 Some(Task::Errand(errand)) => errand(&mut self),
@@ -342,6 +348,8 @@ impl Node {
                 Some(Task::Traversal(event)) => self.on_traversal(event),
                 Some(Task::Transfers(event)) => self.transfers.on_event(event, &self.rooms),
                 Some(Task::Rooms(result)) => self.on_rooms(result),
+                #[cfg(feature = "history")]
+                Some(Task::Bodies(event)) => self.on_bodies(event),
                 Some(Task::Mail(input)) => {
                     self.mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.seen))
                 }
@@ -384,6 +392,8 @@ impl Node {
             pin!(self.traversal.next().map(Task::Traversal)),
             pin!(self.transfers.next().map(Task::Transfers)),
             pin!(self.rooms.next().map(Task::Rooms)),
+            #[cfg(feature = "history")]
+            pin!(self.large.next().map(Task::Bodies)),
             pin!(self.mail.next().map(Task::Mail)),
             pin!(self.attestor.next().map(|(asker, stream)| Task::Attestation(asker, stream))),
             pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot)),
@@ -409,6 +419,7 @@ impl Node {
             self.listening.next_timeout(),
             self.connections.next_timeout(),
             self.rooms.next_timeout(Instant::now()),
+            self.large.next_timeout(),
             self.mail.next_timeout(),
             self.traversal.next_timeout(),
             self.dht.next_timeout(),
@@ -446,7 +457,10 @@ impl Node {
             true => self.advertised(),
             false => Vec::new(),
         };
+        // Bodies pass confirmations on to the rooms, which bring references in turn.
+        self.poll_bodies();
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
+        self.poll_bodies();
     }
 
     /// Has the rooms do something, and passes on what they report.

@@ -22,11 +22,10 @@ mod service;
 mod settings;
 mod weak_key;
 
+#[cfg(feature = "history")]
+pub(crate) use self::service::large::{Claim, Reference};
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
-pub(crate) use self::{
-    service::{Claim, Reference, Stored},
-    settings::Settings,
-};
+pub(crate) use self::{service::Stored, settings::Settings};
 #[doc(hidden)]
 pub use crate::model::{
     Content, Data, Invitation, InvitationError, Keep, MuteError, NameError, Nick, Pattern, PeerName,

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     features, limits,
     model::{
-        Content, Data, Room,
+        Content, Data, Invitation, Room,
         large::{BodyId, Large},
     },
 };
@@ -47,6 +47,8 @@ pub(crate) enum BodyCommand {
     Get(Room, Large),
     /// Make room for a body, and hold it. With the hash of its subject if it is retained, or else 0.
     Hold(Room, Body, u64),
+    /// Count a value that is too large. It has no answer.
+    Refused,
     /// Publish the reference to a body that the node holds.
     Send(Room, Body, Data),
 }
@@ -97,6 +99,8 @@ impl Handle {
                 return Ok(Command::Send { room, content: Content::Data(data) });
             }
             if size > most {
+                // It has no answer.
+                let _ = self.ask_bodies(BodyCommand::Refused).await;
                 return Err(Refusal::TooLarge { size, most });
             }
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
@@ -110,6 +114,13 @@ impl Handle {
             let (mut bytes, mut hashes) = (std::mem::take(&mut data.bytes), Vec::new());
             bytes.shrink_to_fit();
             for (number, piece) in bytes.chunks_mut(limits::BODY_PIECE_BYTES).enumerate() {
+                let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+                // As for a small value. One that begins in a piece and ends in the next one is not found.
+                if !is_private && data.series.is_empty() && Invitation::has_secret(text) {
+                    return Err(Refusal::Publish(
+                        "it has an invitation to a private room, and this room is public".into(),
+                    ));
+                }
                 cipher::apply(key.as_ref(), number, piece);
                 hashes.extend_from_slice(&hash_of(piece));
                 future::yield_now().await;
@@ -205,6 +216,17 @@ impl fmt::Debug for Body {
 }
 
 impl Pieces {
+    /// A body without any piece yet. `None`: these are not the hashes of its pieces.
+    pub(crate) fn new(id: BodyId, hashes: Vec<u8>) -> Option<Self> {
+        let is_right = hashes.len() == Self::hash_bytes(id) && hash_of(&hashes) == id.hash;
+        is_right.then_some(Pieces { id, hashes, bytes: Vec::new(), file: None })
+    }
+
+    /// Bytes of the hashes of a body's pieces.
+    pub(crate) fn hash_bytes(id: BodyId) -> usize {
+        id.size.div_ceil(limits::BODY_PIECE_BYTES) * size_of_val(&id.hash)
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.id.size.div_ceil(limits::BODY_PIECE_BYTES)
     }

@@ -4,6 +4,8 @@
 use async_channel::Receiver;
 use libp2p::{Multiaddr, PeerId};
 
+#[cfg(feature = "history")]
+pub(crate) use super::body::Pieces;
 #[cfg(feature = "pairing")]
 pub(crate) use super::contacts::{ContactCommand, Holder};
 #[cfg(feature = "pairing")]
@@ -11,7 +13,7 @@ pub(crate) use super::pairing::{PairOutcome, PairWish};
 #[cfg(any(feature = "control", feature = "transfers"))]
 pub(crate) use super::transfers::obstacle;
 pub(crate) use super::{
-    body::{Body, BodyCommand, Pieces},
+    body::{Body, BodyCommand},
     event_bus::{Item, WholeEnvelope},
     mainline::MainlineStatus,
     requests::Request,

@@ -89,7 +89,7 @@ impl Node {
                 self.rooms.list_history(room, before, limit, &wanted)
             }
             Command::Follow { room, start, has_last } => self.rooms.follow(room, start, has_last, client),
-            Command::Confirm { room, lines } => return self.rooms.confirm(room, lines, answer),
+            Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
             Command::File(command, details) => {
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);

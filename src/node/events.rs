@@ -112,6 +112,7 @@ impl Node {
     fn on_behaviour(&mut self, event: BehaviourEvent, now: Instant) {
         match event {
             BehaviourEvent::Mesh(event) => {
+                self.bodies_on_mesh(&event);
                 self.in_rooms(|rooms, cx| rooms.on_mesh(event, cx));
             }
             BehaviourEvent::Ping(event) => {
@@ -297,6 +298,7 @@ impl Node {
     pub(super) fn on_room_events(&mut self) {
         let now = Instant::now();
         while let Some(event) = self.rooms.next_event() {
+            self.bodies_on_room(&event, now);
             match &event {
                 // Its meeting point would be that of the public room of its name.
                 rooms::RoomEvent::Joined(room) if self.rooms.is_keyless(room) => {}

@@ -27,6 +27,8 @@ impl Node {
     pub(super) async fn end(mut self, quit: Option<Request>, was_held: bool) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
+        #[cfg(feature = "history")]
+        self.large.end().await;
         self.mail.end(&mut self.seen).await;
         #[cfg(feature = "pairing")]
         self.paired.end().await;

@@ -8,7 +8,7 @@ mod delivering;
 mod joined;
 mod joining;
 mod lagging;
-mod large;
+pub(super) mod large;
 mod moderation;
 mod muting;
 mod outlet;
@@ -33,10 +33,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
-pub(crate) use self::{
-    confidential::Stored,
-    large::{Claim, Reference},
-};
+pub(crate) use self::confidential::Stored;
 use self::{
     joined::JoinedRooms, lagging::Confirmation, moderation::Moderation, outlet::Outlet, privacy::Privacy,
     publisher::Publisher, remembering::Memory,
@@ -73,7 +70,7 @@ pub struct Rooms {
     plain_seen: Seen,
     confirmations: Vec<Confirmation>,
     /// Large values that have had their turns, for the bodies.
-    references: Vec<Reference>,
+    references: Vec<large::Reference>,
     outlet: Outlet,
 }
 

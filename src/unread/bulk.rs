@@ -17,7 +17,7 @@ use crate::limits;
 
 /// Whether this build has protocols with such streams.
 pub(crate) const IS_BUILT: bool =
-    cfg!(any(feature = "control", feature = "relay-server", feature = "transfers"));
+    cfg!(any(feature = "control", feature = "history", feature = "relay-server", feature = "transfers"));
 
 thread_local! {
     static IS_MARKING: Cell<bool> = const { Cell::new(false) };

@@ -119,6 +119,10 @@ impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<Mainline
             ["reason"],
             crate::face::mqtt::losses::totals(),
         )?;
+        if features::HAS_LARGE {
+            let lost = crate::metrics::BodyLoss::totals();
+            encoder.counters("lost_large_values", "Large values that this node lacks", ["reason"], lost)?;
+        }
         connections(&mut encoder, snapshot)?;
         nat(&mut encoder, snapshot)?;
         named(&mut encoder, &snapshot.named)?;

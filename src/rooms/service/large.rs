@@ -59,6 +59,36 @@ impl Rooms {
         (self.clock.time(), self.memory.history.since(self.clock.time()))
     }
 
+    /// The name of a room on the wire. `None`: this node is not in it, or has no key for it.
+    pub(crate) fn wire_name(&self, room: &Room) -> Option<Room> {
+        self.subscription(room).and_then(|_| self.privacy.topic(room))
+    }
+
+    /// Whether this node keeps a room that it cannot read.
+    pub(crate) fn is_kept(&self, room: &Room) -> bool {
+        self.privacy.is_kept(room)
+    }
+
+    /// Whether this node reads a room that others keep.
+    pub(crate) fn has_keeper(&self, room: &Room) -> bool {
+        self.privacy.keys.get(room).is_some_and(|access| access.has_keeper())
+    }
+
+    /// Whether this node is in a room only for as long as some clients are connected.
+    pub(crate) fn is_visited(&self, room: &Room) -> bool {
+        self.joined.is_visited(room)
+    }
+
+    /// Whether this node fetches the bodies of a room for which no client asks.
+    pub(crate) fn keeps_bodies(&self, room: &Room) -> bool {
+        self.joined.contains_key(room) && !self.is_visited(room)
+    }
+
+    /// The number of this node's next line in a room.
+    pub(crate) fn lines_sent(&self, room: &Room) -> u32 {
+        self.joined.get(room).map_or(0, |state| state.place.number)
+    }
+
     fn reference(&self, room: &Room, post: &Post) -> Option<Reference> {
         let message = post.message.as_ref()?;
         let data = message.content.data()?;

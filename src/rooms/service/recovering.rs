@@ -135,7 +135,7 @@ impl Rooms {
         })
     }
 
-    fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
+    pub(crate) fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
         self.privacy.keys.get(room).map_or_else(Pass::default, |access| access.pass(&self.local, peer))
     }
 

@@ -1,0 +1,76 @@
+//! The interface of `bench/fuzz` to private code.
+
+use std::{
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures::{AsyncRead, AsyncWrite};
+
+use super::{disk, shelf::Draft, wire};
+use crate::{
+    api::current::Pieces,
+    limits,
+    mesh::message_id,
+    model::large::{BodyId, Large},
+};
+
+/// Gives the same bytes to each parser, and as a stream to both sides of a transfer.
+///
+/// # Panics
+/// If one of them panics, which is the purpose, or takes a piece that is none of the body.
+#[cfg_attr(not(feature = "fuzzing"), allow(unreachable_pub))]
+pub fn peer(bytes: &[u8]) {
+    if let Some(large) = Large::decode(bytes) {
+        assert!(bytes.starts_with(&large.encode()));
+    }
+    let _ = (wire::read_hello(bytes), disk::read_header(bytes));
+    if let Some(question) = wire::Question::decode(bytes) {
+        assert!(bytes.len() >= question.encode().len());
+    }
+    let body = Arc::new(pieces(vec![0; 3]));
+    let _ = smol::block_on(wire::serve(&mut Script(bytes), &Arc::downgrade(&body)));
+    let mut draft = draft_of(&body);
+    let _ = smol::block_on(wire::pull(&mut Script(bytes), &mut draft));
+    assert!(body.bytes.starts_with(&draft.pieces.bytes));
+}
+
+/// The body of a public room with these bytes.
+pub(super) fn pieces(bytes: Vec<u8>) -> Pieces {
+    let hashes: Vec<u8> = bytes.chunks(limits::BODY_PIECE_BYTES).flat_map(message_id).collect();
+    Pieces { id: BodyId { size: bytes.len(), hash: message_id(&hashes) }, hashes, bytes, file: None }
+}
+
+pub(super) fn draft_of(body: &Pieces) -> Draft {
+    let pieces = Pieces { id: body.id, hashes: body.hashes.clone(), bytes: Vec::new(), file: None };
+    Draft { pieces, count: 0, has_grown: false }
+}
+
+/// A peer that sends these bytes, whatever it is told.
+pub(super) struct Script<'a>(pub(super) &'a [u8]);
+
+impl AsyncRead for Script<'_> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        Poll::Ready(io::Read::read(&mut self.0, buffer))
+    }
+}
+
+impl AsyncWrite for Script<'_> {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,34 @@
+//! Counters of the large values that were lost. They belong to the process, and wrap around.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+/// In the order of [`BodyLoss::WORDS`].
+#[derive(Clone, Copy)]
+pub(crate) enum BodyLoss {
+    /// A client could not publish it.
+    Refused,
+    /// The budget had no room to fetch it.
+    Skipped,
+    /// It was retained, and has made way.
+    Evicted,
+    /// No member had it.
+    Missing,
+    Damaged,
+    Unwritten,
+}
+
+static TOTALS: [AtomicU32; BodyLoss::WORDS.len()] = [const { AtomicU32::new(0) }; _];
+
+impl BodyLoss {
+    pub(crate) const WORDS: [&str; 6] = ["refused", "skipped", "evicted", "missing", "damaged", "unwritten"];
+
+    pub(crate) fn count(self) {
+        TOTALS[self as usize].fetch_add(1, Relaxed);
+    }
+
+    /// Each kind's label and count.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
+        Self::WORDS.iter().zip(&TOTALS).map(|(word, total)| ([*word], total.load(Relaxed).into()))
+    }
+}
