@@ -13,6 +13,8 @@ mod mainline;
 mod nat;
 #[cfg(feature = "pairing")]
 mod pairing;
+#[cfg(feature = "history")]
+mod part;
 mod requests;
 #[cfg(feature = "metrics")]
 mod snapshot;

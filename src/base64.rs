@@ -36,7 +36,7 @@ pub(crate) fn decode_url(text: &str) -> Option<Vec<u8>> {
     for group in text.as_bytes().chunks(4) {
         let mut bits = 0;
         for digit in group {
-            bits = bits << 6 | DIGITS.iter().position(|other| other == digit)? as u32;
+            bits = bits << 6 | u32::from(value_of(*digit)?);
         }
         let unused = 6 * group.len() % 8;
         // Other bits than these would make a second form of the same bytes.
@@ -47,6 +47,18 @@ pub(crate) fn decode_url(text: &str) -> Option<Vec<u8>> {
         bytes.extend_from_slice(&(bits >> unused).to_be_bytes()[4 - length..]);
     }
     Some(bytes)
+}
+
+/// The position of a digit in [`DIGITS`].
+fn value_of(digit: u8) -> Option<u8> {
+    Some(match digit {
+        b'A'..=b'Z' => digit - b'A',
+        b'a'..=b'z' => digit - b'a' + 26,
+        b'0'..=b'9' => digit - b'0' + 52,
+        b'-' => 62,
+        b'_' => 63,
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod error;
 mod events;
 mod host;
 mod invitation;
+mod large;
 mod room;
 #[cfg(feature = "requests")]
 mod stream;

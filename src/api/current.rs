@@ -10,6 +10,8 @@ pub(crate) use super::body::Pieces;
 pub(crate) use super::contacts::{ContactCommand, Holder};
 #[cfg(feature = "pairing")]
 pub(crate) use super::pairing::{PairOutcome, PairWish};
+#[cfg(feature = "history")]
+pub(crate) use super::part::{Part, Upload};
 #[cfg(any(feature = "control", feature = "transfers"))]
 pub(crate) use super::transfers::obstacle;
 pub(crate) use super::{
@@ -38,6 +40,9 @@ pub(crate) enum Command {
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
     /// What a [`Handle`] makes of large values.
     Body(BodyCommand),
+    /// A part of a large value, in JSON lines.
+    #[cfg(feature = "history")]
+    Part(Part),
     /// Join a room.
     Join(Room),
     /// Join the room of an invitation, and dial the members that it names.

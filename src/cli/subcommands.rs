@@ -86,7 +86,7 @@ arguments! {
     /// let members keep the message for as long as it is the last one of its subject; an empty one deletes it
     retain: bool = switch();
 
-    /// send what is in this file as one message
+    /// send what is in this file, or with - in standard input, as one message; with a subject up to 16 MiB
     file: Option<String> = value("path");
 
     /// how long to wait until a peer, or another client of the same node, is in the room (default: 30 s)

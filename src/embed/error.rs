@@ -40,7 +40,7 @@ pub struct Error {
 pub enum ErrorKind {
     /// A name, address, invitation, message or setting cannot be used as it is.
     Invalid,
-    /// A message has more than 16 KiB.
+    /// Chat has more than 16 KiB, or data more than 16 MiB or than the node has room for.
     TooLarge,
     /// A state directory, or the name of a room or a service, is taken.
     InUse,

@@ -12,7 +12,9 @@ use std::{
 use libp2p::PeerId;
 use warren_timer::Delay;
 
-use super::{Error, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient};
+use super::{
+    Error, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
+};
 use crate::{
     api::current::{Answer, Command, Refusal},
     limits,
@@ -22,9 +24,9 @@ use crate::{
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not
 /// [leave](Self::leave) the room.
 ///
-/// A room carries two kinds of messages, each up to 16 KiB: **data** for programs under a subject, with
-/// [`publish`](Self::publish) and [`subscribe`](Self::subscribe), and **chat** for people, with [`say`](Self::say) and
-/// [`chat`](Self::chat).
+/// A room carries two kinds of messages: **data** of up to 16 MiB for programs under a subject, with
+/// [`publish`](Self::publish) and [`subscribe`](Self::subscribe), and **chat** of up to 16 KiB for people, with
+/// [`say`](Self::say) and [`chat`](Self::chat).
 #[derive(Clone)]
 pub struct Room {
     node: Warren,
@@ -55,8 +57,9 @@ impl Room {
 
     /// Sends data to all members.
     ///
-    /// A subject has levels with a slash between them, as `cellar/temp`: up to 256 bytes without `+` and `#`. Subject and
-    /// payload together may have 16 KiB.
+    /// A subject has levels with a slash between them, as `cellar/temp`: up to 256 bytes without `+` and `#`. The payload
+    /// may have 16 MiB, or half of the [history's](crate::Builder::history) bytes if that is less. Members fetch one of more
+    /// than 16 KiB after this call, so [`flush`](Self::flush) before the node ends. Those that run warren 0.2 do not get it.
     ///
     /// It returns when the message is on its way. Until then it waits for a first member, and for slow ones, so a loop
     /// cannot flood the room. If you drop the future, the message may or may not be sent.
@@ -124,12 +127,19 @@ impl Room {
 
     /// The retained values under the subjects of a pattern that this node has now. Just after joining it has none yet;
     /// [`Start::Retained`] also delivers those that it fetches later.
+    ///
+    /// # Errors
+    /// [`Gap`](crate::ErrorKind::Gap) if a value of more than 16 KiB cannot be had. [`Start::Retained`] goes on after one.
     pub async fn retained(&self, pattern: impl AsRef<str>) -> Result<Vec<Message>> {
         let pattern = pattern.as_ref().parse().map_err(Error::invalid)?;
         let Answer::History(_, values) = self.client.retained(pattern).await? else {
             return Err(Error::unexpected());
         };
-        Ok(values.into_iter().filter_map(Message::new).collect())
+        let mut messages = Vec::new();
+        for value in values.into_iter().filter_map(Message::new) {
+            messages.push(large::whole(self.node.handle(), value).await?);
+        }
+        Ok(messages)
     }
 
     /// The other members that are online, as far as this node knows.
@@ -209,10 +219,12 @@ impl Room {
         let began = Instant::now();
         loop {
             self.check_joined()?;
+            let tried = Instant::now();
             match self.client.send(content.clone()).await {
                 Ok(_) => break,
                 Err(Refusal::NoPeers(_) | Refusal::Closed(_)) if began.elapsed() < self.patience => {
-                    Delay::new(limits::PUBLISH_RETRY).await;
+                    // Each try of a large value keeps the node busy.
+                    Delay::new(limits::PUBLISH_RETRY + 2 * tried.elapsed()).await;
                 }
                 Err(refusal) => return Err(refusal.into()),
             }

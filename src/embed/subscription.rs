@@ -4,6 +4,7 @@ use std::{
     fmt,
     pin::{Pin, pin},
     str::FromStr,
+    sync::{Mutex, PoisonError},
     task::{Context, Poll, ready},
     time::{Duration, SystemTime, UNIX_EPOCH},
     vec,
@@ -11,11 +12,12 @@ use std::{
 
 use futures::StreamExt;
 use libp2p::PeerId;
+use smol::future::Boxed;
 
-use super::{Error, Result, Warren};
+use super::{Error, Result, Warren, large};
 use crate::{
     api::current::{self as api, Event, EventReader, Item, MessageId},
-    model::{self, Content, Nick, Pattern, Timestamp, cursor},
+    model::{self, Content, Data, Nick, Pattern, Timestamp, cursor},
 };
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
@@ -38,14 +40,16 @@ use crate::{
 /// # Ok(()) }
 /// ```
 ///
+/// A value of more than 16 KiB comes whole and in its turn, so the later messages of this subscription wait while the node
+/// fetches it. Give what is urgent a subscription of its own. A value that cannot be had is a [`Gap`], too.
+///
 /// **One loss has no gap.** A node counts its messages anew after a restart. Its last ones from before are lost silently if no
 /// reachable member has them when it publishes again. A [`history_dir`](crate::Builder::history_dir) makes that unlikely.
 ///
 /// A node that was removed from a private room gets no more messages, but its subscriptions do not end.
 #[must_use = "dropping a subscription ends it"]
 pub struct Subscription {
-    /// Keeps the node running.
-    _node: Warren,
+    node: Warren,
     events: EventReader,
     /// `None`: chat.
     pattern: Option<Pattern>,
@@ -53,6 +57,15 @@ pub struct Subscription {
     /// The retained values that come first, and the IDs of all of them, since the node may deliver one again.
     retained: vec::IntoIter<api::Message>,
     retained_ids: Vec<MessageId>,
+    fetch: Option<Fetch>,
+}
+
+/// A large value whose turn it is.
+struct Fetch {
+    /// The lock only keeps the subscription `Sync`.
+    whole: Mutex<Boxed<Result<Message, Gap>>>,
+    /// The cursor moves there when the value is returned.
+    position: Option<cursor::Position>,
 }
 
 /// Where a subscription begins.
@@ -78,7 +91,7 @@ pub struct Cursor(cursor::Cursor);
 #[derive(Clone)]
 pub struct Message {
     author: PeerId,
-    inner: api::Message,
+    pub(super) inner: api::Message,
 }
 
 /// Messages that a subscription will never get, because no reachable member has them. `?` converts it to an [`Error`].
@@ -89,6 +102,8 @@ pub struct Gap {
     room: model::Room,
     author: Option<PeerId>,
     count: u32,
+    /// Of a large value: its subject, and why it cannot be had.
+    detail: Option<String>,
 }
 
 impl Subscription {
@@ -123,13 +138,20 @@ impl Subscription {
         let (cursor, retained) = node.errands().follow(room, start, last, client).await?;
         let retained_ids = retained.iter().map(|message| message.id).collect();
         Ok(Subscription {
-            _node: node,
+            node,
+            fetch: None,
             events,
             pattern,
             cursor,
             retained: retained.into_iter(),
             retained_ids,
         })
+    }
+
+    fn advance(&mut self, position: Option<cursor::Position>) {
+        if let Some(position) = position {
+            self.cursor.advance(position, Timestamp::from_wall(SystemTime::now()));
+        }
     }
 
     fn select(&self, event: &Event) -> Option<Result<Message, Gap>> {
@@ -140,7 +162,7 @@ impl Subscription {
             // A follower gets one at a time.
             Event::History(messages) => self.take(messages.first()?).map(Ok),
             Event::Gap { room, peer, count, .. } => {
-                Some(Err(Gap { room: room.clone(), author: *peer, count: *count }))
+                Some(Err(Gap { room: room.clone(), author: *peer, count: *count, detail: None }))
             }
             _ => None,
         }
@@ -162,19 +184,36 @@ impl futures::Stream for Subscription {
     type Item = Result<Message, Gap>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if let Some(value) = self.retained.find_map(Message::new) {
-            return Poll::Ready(Some(Ok(value)));
-        }
         loop {
-            let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else { return Poll::Ready(None) };
-            // The node tells a follower what it misses by gaps.
-            let Item::Event(event) = item else { continue };
-            let Event::At(event, position) = &*event else { continue };
-            if let Some(position) = position {
-                self.cursor.advance(*position, Timestamp::from_wall(SystemTime::now()));
-            }
-            if let Some(next) = self.select(event) {
+            if let Some(Fetch { whole, position }) = &mut self.fetch {
+                let next = ready!(whole.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(cx));
+                let position = *position;
+                self.fetch = None;
+                self.advance(position);
                 return Poll::Ready(Some(next));
+            }
+            let (next, position) = match self.retained.find_map(Message::new) {
+                Some(value) => (Some(Ok(value)), None),
+                None => {
+                    let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else {
+                        return Poll::Ready(None);
+                    };
+                    // The node tells a follower what it misses by gaps.
+                    let Item::Event(event) = item else { continue };
+                    let Event::At(event, position) = &*event else { continue };
+                    (self.select(event), *position)
+                }
+            };
+            match next {
+                Some(Ok(message)) if message.inner.content.data().is_some_and(Data::is_large) => {
+                    let whole = Mutex::new(large::whole(self.node.handle(), message));
+                    self.fetch = Some(Fetch { whole, position });
+                }
+                Some(next) => {
+                    self.advance(position);
+                    return Poll::Ready(Some(next));
+                }
+                None => self.advance(position),
             }
         }
     }
@@ -286,14 +325,24 @@ impl Gap {
     pub fn count(&self) -> u64 {
         self.count.into()
     }
+
+    /// In place of a large value that cannot be had.
+    pub(super) fn of_value(message: &Message, why: &dyn fmt::Display) -> Self {
+        let detail = Some(format!(" (under '{}': {why})", message.subject()));
+        Gap { room: message.inner.room.clone(), author: Some(message.author), count: 1, detail }
+    }
 }
 
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Gap { room, author, count } = self;
+        let Gap { room, author, count, detail } = self;
         let author = author.map(|author| format!(" of {author}")).unwrap_or_default();
         let (messages, are) = if *count == 1 { ("message", "is") } else { ("messages", "are") };
-        write!(f, "{count} {messages}{author} in '{room}' {are} lost")
+        write!(
+            f,
+            "{count} {messages}{author} in '{room}' {are} lost{}",
+            detail.as_deref().unwrap_or_default()
+        )
     }
 }
 

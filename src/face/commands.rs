@@ -6,6 +6,8 @@
 pub(super) mod chat;
 #[cfg(feature = "pairing")]
 mod contacts;
+#[cfg(feature = "history")]
+mod large;
 #[cfg(feature = "pairing")]
 pub(super) mod pairing;
 mod row;

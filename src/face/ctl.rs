@@ -9,6 +9,7 @@ mod cursor_file;
 mod fleet;
 mod forward;
 mod input;
+mod large;
 mod mail;
 mod mainline;
 mod orders;

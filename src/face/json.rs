@@ -7,6 +7,7 @@
 #[cfg(feature = "pairing")]
 mod contacts;
 mod fields;
+mod large;
 mod mail;
 mod object;
 mod reading;
@@ -95,13 +96,14 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::Message(message) => self::message(Object::event("message"), message).line(),
         Event::Said(message) => self::message(Object::event("said"), message).line(),
         Event::Data(message) if message.content.is_of_series() => values(message, false),
-        Event::Data(message) => self::message(Object::event("data"), message).line(),
+        Event::Data(message) => self::message(Object::event(large::event_name(message)), message).line(),
         Event::History(messages) => {
             let line = |message: &Message| {
                 if message.content.is_of_series() {
                     return values(message, true);
                 }
-                let name = if message.content.data().is_some() { "data" } else { "message" };
+                let name =
+                    if message.content.data().is_some() { large::event_name(message) } else { "message" };
                 self::message(Object::event(name), message).flag("history", true).line()
             };
             messages.iter().map(line).collect::<Vec<_>>().join("\n")
@@ -154,6 +156,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::Peers(peers) => ok.array("peers", peers.iter().map(peer_info)),
         Answer::Rooms(rooms) => ok.array("rooms", rooms.iter().map(room_info)),
+        Answer::History(room, messages) if features::HAS_LARGE => {
+            large::history(ok.show("room", room), messages)
+        }
         Answer::History(room, messages) => {
             let messages = messages.iter().map(|message| self::message(Object::new(), message).line());
             ok.show("room", room).array("messages", messages)
@@ -273,7 +278,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 fn values(batch: &Message, is_history: bool) -> String {
     let mut lines = Vec::new();
     batch.unpack(&mut |value| {
-        let object = message(Object::event("data"), value);
+        let object = message(Object::event(large::event_name(value)), value);
         lines.push(object.flag_if("history", is_history).line());
     });
     lines.join("\n")
@@ -285,7 +290,6 @@ fn message(object: Object, message: &Message) -> Object {
     content(line, &message.content).number("timeMs", message.time_ms).text("messageId", &hex(&message.id))
 }
 
-/// Data is text if it can be read as that, and base64 otherwise.
 pub(crate) fn content(object: Object, content: &Content) -> Object {
     let data = match content {
         Content::Text(text) => return object.text("kind", "text").text("text", text),
@@ -293,11 +297,19 @@ pub(crate) fn content(object: Object, content: &Content) -> Object {
         Content::Data(data) => data,
     };
     let object = object.show("subject", &data.subject);
-    let object = match std::str::from_utf8(&data.bytes) {
-        Ok(text) => object.text("text", text),
-        Err(_) => object.text("bytes", &base64::encode(&data.bytes)),
+    let object = match data.large() {
+        Some(reference) => large::reference(object, &reference),
+        None => payload(object, &data.bytes),
     };
     object.flag_if("retain", data.is_retained)
+}
+
+/// Bytes are text if they can be read as that, and base64 otherwise.
+pub(crate) fn payload(object: Object, bytes: &[u8]) -> Object {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => object.text("text", text),
+        Err(_) => object.text("bytes", &base64::encode(bytes)),
+    }
 }
 
 fn member(name: &str, room: &Room, peer: &PeerId, nick: Option<&Nick>) -> String {

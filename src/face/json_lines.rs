@@ -1,5 +1,8 @@
 //! JSON lines: commands in, answers and events out, over any connection.
 
+#[cfg_attr(not(feature = "history"), path = "json_lines/inert/parts.rs")]
+mod parts;
+
 use std::{
     io,
     sync::atomic::{AtomicUsize, Ordering},
@@ -8,6 +11,7 @@ use std::{
 use async_channel::{Receiver, Sender, TryRecvError};
 use smol::future;
 
+use self::parts::Parts;
 use super::{
     commands::{self, Asked, Parsed},
     json, privacy,
@@ -27,8 +31,19 @@ enum QueuedAnswer {
         typed: Option<Box<Asked>>,
         answer: Receiver<Result<Answer, Refusal>>,
     },
-    /// The line was not a command.
+    /// The line was not a command for the node.
     Ready(String),
+}
+
+/// What becomes of a line.
+enum Step {
+    /// The node gets its command.
+    Give(Parsed),
+    /// It is answered with this line.
+    Answer(String),
+    /// It is answered out of turn.
+    #[cfg(feature = "history")]
+    Later,
 }
 
 /// A source of commands.
@@ -114,7 +129,8 @@ async fn read(
     carrier: Carrier,
 ) -> io::Result<()> {
     let is_remote = carrier == Carrier::Remote;
-    while let Some(line) = input.next().await? {
+    let mut parts = Parts::default();
+    while let Some(line) = parts.next_line(&mut input).await? {
         let parsed = match line {
             Line::Text(line) if line.trim().is_empty() => continue,
             Line::Text(line) => commands::parse_line(&line),
@@ -126,8 +142,12 @@ async fn read(
         if let Ok(Parsed { name: "follow", .. }) = parsed {
             follows.fetch_add(1, Ordering::Relaxed);
         }
-        let answer = match parsed {
-            Ok(Parsed { command, name, id, typed }) => {
+        let step = match parsed {
+            Ok(parsed) => parts.take(parsed, handle, &answers),
+            Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
+        };
+        let answer = match step {
+            Step::Give(Parsed { command, name, id, typed }) => {
                 let answer = handle.enqueue_as(command, is_remote).await;
                 // Only a node that ends takes no commands, and a closed channel stands for that.
                 QueuedAnswer::Awaited {
@@ -137,7 +157,9 @@ async fn read(
                     answer: answer.unwrap_or_else(|_| async_channel::bounded(1).1),
                 }
             }
-            Err(bad) => QueuedAnswer::Ready(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
+            Step::Answer(line) => QueuedAnswer::Ready(line),
+            #[cfg(feature = "history")]
+            Step::Later => continue,
         };
         // While the channel is full, because the client does not read the answers, no more commands are read.
         if answers.send(answer).await.is_err() {

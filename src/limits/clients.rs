@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{CURSOR_AUTHORS, CURSOR_WORD_CHARS};
+use super::{BODY_PIECE_BYTES, CURSOR_AUTHORS, CURSOR_WORD_CHARS, LINE_BYTES};
 
 /// How long a terminal may be silent before it says what it waits for.
 pub(crate) const SILENT_WAIT: Duration = Duration::from_secs(2);
@@ -17,3 +17,18 @@ pub(crate) const OUTPUT_PIECE_BYTES: usize = 4096;
 
 /// How long a signal waits for a reader that has got only a part of a line. Service managers kill after 5 s or more.
 pub(crate) const OUTPUT_GRACE: Duration = Duration::from_secs(3);
+
+/// Bytes of a large value in one JSON line: whole pieces, whose base64 is no longer than the lines of 0.2.
+pub(crate) const PART_BYTES: usize = 4 * BODY_PIECE_BYTES;
+
+const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
+
+/// Commands `read` of one client that wait at once, each with at most one line. Further commands wait behind them.
+#[cfg(feature = "history")]
+pub(crate) const READS: usize = 8;
+
+/// How long `warren sub` waits for the next part of a value beyond its `--timeout`. A node that has it takes milliseconds.
+pub(crate) const PART_GRACE: Duration = Duration::from_secs(2);
+
+/// Bytes of events that `warren sub` holds while it waits for a large value: some 40,000 lines. Then it gives the value up.
+pub(crate) const BACKLOG_BYTES: usize = 16 * 1024 * 1024;

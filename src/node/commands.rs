@@ -34,6 +34,8 @@ impl Node {
                 return self.on_body_command(command, client, answer);
             }
             Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
+            #[cfg(feature = "history")]
+            Command::Part(_) => Err(Refusal::LocalOnly),
             Command::Join(room) => self.join_named(room),
             Command::Accept(_)
             | Command::Invite { .. }

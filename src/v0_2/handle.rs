@@ -6,13 +6,16 @@ use async_channel::{Receiver, Sender};
 use smol::future;
 
 use super::api::{Answer, Command, Event, Item, LATER_COMMAND, Refusal, Request};
-use crate::api::{EventBus, EventReader, Handle, Requests, current};
+use crate::{
+    api::{EventBus, EventReader, Handle, Message, Requests, current},
+    model::Data,
+};
 
 impl Handle {
     /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
     /// paces a publisher.
     pub async fn ask(&self, command: Command) -> Result<Answer, Refusal> {
-        convert(self.request(command.into()).await)
+        answer(self.request(command.into()).await)
     }
 
     /// Sends a command and returns the receiver of its answer, so that a face can send the next command earlier.
@@ -31,7 +34,7 @@ impl Handle {
         is_remote: bool,
     ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
         let (sender, receiver) = async_channel::bounded(1);
-        forward(self.enqueue_as(command.into(), is_remote).await?, sender, convert);
+        forward(self.enqueue_as(command.into(), is_remote).await?, sender, answer);
         Ok(receiver)
     }
 }
@@ -85,11 +88,34 @@ pub(super) fn convert<A, R>(result: Result<impl Into<A>, impl Into<R>>) -> Resul
     result.map(Into::into).map_err(Into::into)
 }
 
+/// The result of a command for a program of 0.2, which knows no large values.
+fn answer(mut result: Result<current::Answer, current::Refusal>) -> Result<Answer, Refusal> {
+    match &mut result {
+        Ok(current::Answer::History(_, messages)) => messages.retain(|message| !is_large(message)),
+        Err(current::Refusal::TooLarge { size, .. }) => return Err(Refusal::TooLong(*size)),
+        _ => {}
+    }
+    convert(result)
+}
+
+fn is_large(message: &Message) -> bool {
+    message.content.data().is_some_and(Data::is_large)
+}
+
 /// `None`: 0.2 has no such event.
 fn item(item: current::Item) -> Option<Item> {
     match item {
         current::Item::Event(event) => match Arc::unwrap_or_clone(event) {
             current::Event::Gap { count, .. } => Some(Item::Missed(count as usize)),
+            current::Event::Data(message) if is_large(&message) => Some(Item::Missed(1)),
+            current::Event::History(mut messages) if messages.iter().any(is_large) => {
+                messages.retain(|message| !is_large(message));
+                Some(if messages.is_empty() {
+                    Item::Missed(1)
+                } else {
+                    Item::Event(Arc::new(Event::History(messages)))
+                })
+            }
             event => Option::from(event).map(Arc::new).map(Item::Event),
         },
         current::Item::Missed(count) => Some(Item::Missed(count)),

@@ -111,3 +111,34 @@ fn a_program_can_stand_in_for_the_node_and_either_side_can_close_an_answer() {
         }
     });
 }
+
+#[test]
+#[cfg(feature = "history")]
+fn the_reference_to_a_large_value_is_never_shown() {
+    let executor = Arc::new(Executor::new());
+    let (node, reader) = node(1, &executor);
+    let (writer, events) = (reader.clone(), reader.subscribe());
+    let command = |line: &str| json::parse(line).expect("a command").command;
+    let talk = async {
+        for text in ["x".repeat(20_000), "small".into()] {
+            let line =
+                format!(r#"{{"cmd":"send","subject":"{}","retain":true,"text":"{text}"}}"#, text.len());
+            writer.ask(command(&line)).await.expect("it is sent");
+        }
+        let mut missed = 0;
+        let first = loop {
+            match events.next().await.expect("the node runs") {
+                Item::Missed(count) => missed += count,
+                Item::Event(event) if matches!(*event, Event::Data(_)) => break json::event(&event),
+                Item::Event(_) => {}
+            }
+        };
+        assert!(missed == 1 && first.contains("small"), "{missed}, {first}");
+        let history = reader.ask(command(r##"{"cmd":"history","subject":"#"}"##)).await;
+        assert!(matches!(&history, Ok(Answer::History(_, messages)) if messages.len() == 1), "{history:?}");
+        reader.stop();
+    };
+    in_time(executor.run(async {
+        future::zip(Box::pin(node.run()), Box::pin(talk)).await;
+    }));
+}

@@ -76,5 +76,7 @@ mod tunnels;
 #[cfg(feature = "autonat")]
 mod unread;
 mod usage;
+#[cfg(all(feature = "control", feature = "history"))]
+mod values;
 #[cfg(feature = "web")]
 mod web;

@@ -4,6 +4,7 @@
 mod life;
 mod rooms;
 mod streams;
+mod values;
 
 use std::{
     fs,

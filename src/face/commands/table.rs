@@ -109,6 +109,12 @@ pub(super) static TABLE: &[Row] = &[
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))
         .takes(&[TEXT])
         .chat("me", "send an action"),
+    #[cfg(feature = "history")]
+    command("send_large", super::large::begin),
+    #[cfg(feature = "history")]
+    command("append", super::large::append),
+    #[cfg(feature = "history")]
+    command("read", super::large::read),
     command("listen", |f| Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live") }))
         .takes(&[
             option("room", "name", "room whose messages to print; may be repeated (default: all that the node is in)")

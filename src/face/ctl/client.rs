@@ -120,6 +120,14 @@ impl ControlClient {
         self.answer(self.asked - after, Instant::now())
     }
 
+    /// Sends a command whose answer comes among the events.
+    pub(super) fn tell(&mut self, command: Object) -> Result<(), CtlError> {
+        self.stream
+            .get_mut()
+            .write_all((command.line() + "\n").as_bytes())
+            .map_err(|e| broken(e, self.patience))
+    }
+
     /// Sends an upgrade and waits for its answer.
     pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<ReceivedLine, CtlError> {
         self.upgrade_with(upgrade, &[])

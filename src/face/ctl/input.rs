@@ -17,35 +17,46 @@ pub(super) struct InputLines {
     input: BufReader<File>,
     /// The number of the last line, counted from 1.
     pub(super) number: usize,
+    /// Bytes of the longest one.
+    pub(super) most: usize,
+    /// The last line was too long, and its end is not read yet. It may have none.
+    is_cut: bool,
+}
+
+/// Standard input without the buffer of the standard library.
+pub(super) fn standard() -> io::Result<File> {
+    io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
 impl InputLines {
     pub(super) fn new() -> Result<Self, CtlError> {
-        let input = io::stdin().as_fd().try_clone_to_owned().map_err(CtlError::Stdio)?;
-        Ok(InputLines { input: BufReader::new(input.into()), number: 0 })
+        let input = BufReader::new(standard().map_err(CtlError::Stdio)?);
+        Ok(InputLines { input, number: 0, most: limits::TEXT_BYTES, is_cut: false })
     }
 
     /// The next text; `None` at the end.
     pub(super) fn next(&mut self) -> Option<Result<String, CtlError>> {
         loop {
+            if std::mem::take(&mut self.is_cut) {
+                // The rest of the line is no other one. An error shows at the next read.
+                let _ = self.input.skip_until(b'\n');
+            }
             let mut bytes = Vec::new();
-            let most = limits::LINE_BYTES as u64;
-            match (&mut self.input).take(most + 1).read_until(b'\n', &mut bytes) {
+            match (&mut self.input).take(self.most as u64 + 2).read_until(b'\n', &mut bytes) {
                 Ok(0) => return None,
                 Ok(_) => self.number += 1,
                 Err(e) => return Some(Err(CtlError::Stdio(e))),
             }
             if bytes.pop_if(|end| *end == b'\n').is_some() {
                 bytes.pop_if(|end| *end == b'\r');
-            } else if bytes.len() as u64 > most {
-                // The rest of the line is no other one.
-                let _ = self.input.skip_until(b'\n');
+            } else {
+                self.is_cut = bytes.len() > self.most + 1;
             }
             let bad = |why| Some(Err(CtlError::Line { line: self.number, why }));
+            if bytes.len() > self.most {
+                return bad(format!("it has more than {} bytes", self.most));
+            }
             match String::from_utf8(bytes) {
-                Ok(text) if text.len() > limits::TEXT_BYTES => {
-                    return bad(format!("it has more than {} bytes", limits::TEXT_BYTES));
-                }
                 Ok(text) if text.is_empty() => {}
                 Ok(text) => return Some(Ok(text)),
                 Err(_) => return bad("it is not UTF-8".into()),

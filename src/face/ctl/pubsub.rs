@@ -9,7 +9,9 @@ use std::{
 
 use libp2p::Multiaddr;
 
-use super::{CtlError, InputLines, address, client::ControlClient, existing_sockets, print_json};
+use super::{
+    CtlError, InputLines, address, client::ControlClient, existing_sockets, input, large, print_json,
+};
 use crate::{
     cli::current::Publish,
     face::json::{self, Object},
@@ -89,6 +91,9 @@ struct Publisher {
 impl Publisher {
     fn send_lines(&mut self, keeps_going: bool) -> Result<(), CtlError> {
         let mut lines = InputLines::new()?;
+        if self.subject.is_some() {
+            lines.most = limits::LARGE_BYTES;
+        }
         let mut failed = 0;
         while let Some(text) = lines.next() {
             let line = lines.number;
@@ -135,17 +140,25 @@ impl Publisher {
             Some(subject) => Content::Data(Data::new(subject, bytes, self.is_retained)),
             None => Content::Text(String::from_utf8_lossy(&bytes).into_owned()),
         };
-        let command = json::content(Object::command("send").show("room", &self.room), &content);
         let (give_up, mut alone) = (Instant::now() + self.wait, None);
         loop {
-            let answer = self.client.ask(&command);
+            let began = Instant::now();
+            let answer = match content.data() {
+                Some(data) if content.size() > limits::TEXT_BYTES => {
+                    large::send(&mut self.client, &self.room, data)
+                }
+                _ => self
+                    .client
+                    .ask(&json::content(Object::command("send").show("room", &self.room), &content)),
+            };
             let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
             if is_alone && Instant::now() < give_up {
                 let (room, seconds) = (&self.room, self.wait.as_secs());
                 alone.get_or_insert_with(|| {
                     waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
                 });
-                std::thread::sleep(limits::PUBLISH_RETRY);
+                // Each try of a large value keeps the node busy.
+                std::thread::sleep(limits::PUBLISH_RETRY + 2 * began.elapsed());
                 continue;
             }
             if is_alone {
@@ -198,16 +211,24 @@ pub(super) fn visit(room: &Room, addrs: &mut Vec<Multiaddr>) -> Object {
     Object::command("visit").show("room", room).maybe("inviter", Invitation::take_mark(addrs).as_ref())
 }
 
-/// What is in a file, if it fits into a message. `is_data`: it need not be text.
+/// What is in a file or in standard input, if it fits into a message. `is_data`: it need not be text.
 fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, CtlError> {
     if let Some(text) = text {
         return Err(CtlError::TwoTexts(text.clone()));
     }
-    let (mut bytes, most) = (Vec::new(), limits::TEXT_BYTES);
-    let result = File::open(&path).and_then(|file| file.take(most as u64 + 1).read_to_end(&mut bytes));
+    let (mut bytes, most) = (Vec::new(), if is_data { limits::LARGE_BYTES } else { limits::TEXT_BYTES });
+    let file = if path == "-" { input::standard() } else { File::open(&path) };
+    let result = file.and_then(|file| file.take(most as u64 + 1).read_to_end(&mut bytes));
     let why = match result {
         Err(e) => e.to_string(),
-        Ok(_) if bytes.len() > most => format!("at most {most} bytes fit in a message"),
+        Ok(_) if bytes.len() > most => {
+            let advice = if is_data {
+                "'warren send-file' has no limit"
+            } else {
+                "a subject takes more, as in 'den/log'"
+            };
+            format!("at most {most} bytes fit in a message; {advice}")
+        }
         Ok(_) if !is_data && std::str::from_utf8(&bytes).is_err() => {
             "it is no text; name a subject, as in 'den/photo'".into()
         }

@@ -13,6 +13,7 @@ use super::{
     CtlError,
     client::{Awaited, ControlClient, ReceivedLine},
     cursor_file::CursorFile,
+    large::{Backlog, Fetched},
     pubsub::{self, OwnNode, Target},
 };
 use crate::{
@@ -22,7 +23,7 @@ use crate::{
     config,
     face::{
         display,
-        json::{Object, Reading},
+        json::{self, Object, Reading},
         local_time,
         text::one_line,
     },
@@ -62,6 +63,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Resu
     let is_terminal = super::is_terminal();
     let mut subscriber = Subscriber {
         client,
+        backlog: Backlog::default(),
         waiting: Some(waiting(&format_args!("messages in '{room}'"))),
         room,
         pattern,
@@ -88,6 +90,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Resu
 
 struct Subscriber {
     client: ControlClient,
+    backlog: Backlog,
     /// For the first message.
     waiting: Option<Waiting>,
     room: Room,
@@ -144,7 +147,7 @@ impl Subscriber {
             },
             (answer, _) => answer.map(|_| true)?,
         };
-        let last = last.list("messages");
+        let last = &in_order(&last);
         let mut goes_on = true;
         for message in last {
             goes_on = goes_on
@@ -152,7 +155,7 @@ impl Subscriber {
                 && self.print(message, &message.stringify().unwrap_or_default())?;
         }
         while goes_on && self.wants_more() {
-            goes_on = match self.client.next_event(stdout(), self.deadline)? {
+            goes_on = match self.backlog.next(&mut self.client, self.deadline)? {
                 Some(event) => self.on_event(&event, is_following, last)?,
                 None => false,
             };
@@ -174,7 +177,7 @@ impl Subscriber {
         &mut self,
         event: &ReceivedLine,
         is_following: bool,
-        last: &[JsonValue],
+        last: &[&JsonValue],
     ) -> Result<bool, CtlError> {
         let ReceivedLine { line, value } = event;
         let position = value.text("position");
@@ -186,10 +189,10 @@ impl Subscriber {
             None => !value.has("subject"),
             Some(pattern) => value.has("subject") && pattern.matches(value.text("subject")),
         };
-        let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
+        let is_same = |other: &&JsonValue| other.text("messageId") == value.text("messageId");
         let is_printed = || value.has("retain") && last.iter().any(is_same);
         let goes_on = match value.text("event") {
-            "message" | "said" | "data" if is_ours && is_selected && !is_printed() => {
+            "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
                 self.print(value, line)?
             }
             "gap" if is_ours && self.is_json => self.write(format!("{line}\n").as_bytes())?,
@@ -210,8 +213,11 @@ impl Subscriber {
         Ok(goes_on)
     }
 
-    /// Returns whether the message was printed. `line`: the same in JSON.
+    /// Returns whether the message was printed, or its loss. `line`: the same in JSON.
     fn print(&mut self, message: &JsonValue, line: &str) -> Result<bool, CtlError> {
+        if message.text("event") == "large" {
+            return self.print_large(message, line);
+        }
         let mut bytes: Vec<u8> = match (self.is_raw, self.is_json, self.has_names) {
             (true, ..) if message.has("bytes") => base64::decode(message.text("bytes")).unwrap_or_default(),
             (true, ..) => message.text("text").into(),
@@ -226,8 +232,35 @@ impl Subscriber {
         if !self.is_raw {
             bytes.push(b'\n');
         }
+        self.write_message(&bytes)
+    }
+
+    /// Prints a large value as the data that it is, or a gap in its place.
+    fn print_large(&mut self, event: &JsonValue, line: &str) -> Result<bool, CtlError> {
+        let renamed = |name| Object::continued(line.replacen(r#""event":"large""#, name, 1));
+        let why = match self.backlog.fetch(&mut self.client, event, self.deadline)? {
+            Fetched::Whole(bytes) if self.is_raw => return self.write_message(&bytes),
+            Fetched::Whole(bytes) => {
+                let line = json::payload(renamed(r#""event":"data""#), &bytes).line();
+                return self.print(&json::read(&line).unwrap_or(JsonValue::Null), &line);
+            }
+            Fetched::Lost(why) => Some(why),
+            Fetched::Interrupted => None,
+        };
+        let (subject, reason) = (event.text("subject"), why.as_deref().unwrap_or("it has not arrived yet"));
+        let text = format!("a value of '{}/{subject}' is missing: {reason}", self.room);
+        if self.is_json && why.is_some() {
+            let gap = renamed(r#""event":"gap""#).number("count", 1).text("message", &text);
+            return self.write((gap.line() + "\n").as_bytes());
+        }
+        print_error(&one_line(&text));
+        Ok(why.is_some())
+    }
+
+    /// Returns whether all was written.
+    fn write_message(&mut self, bytes: &[u8]) -> Result<bool, CtlError> {
         self.waiting = None;
-        let is_printed = self.write(&bytes)?;
+        let is_printed = self.write(bytes)?;
         self.printed += usize::from(is_printed);
         Ok(is_printed)
     }
@@ -250,6 +283,15 @@ impl Subscriber {
         }
         Ok(true)
     }
+}
+
+/// The messages and the large values of an answer to `history`.
+fn in_order(answer: &JsonValue) -> Vec<&JsonValue> {
+    let mut all: Vec<_> = answer.list("messages").iter().collect();
+    for large in answer.list("large") {
+        all.insert(all.len().min(large.number("index").unwrap_or_default() as usize), large);
+    }
+    all
 }
 
 /// So that no signal ends the process between a line and its position.

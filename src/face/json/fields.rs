@@ -129,11 +129,15 @@ impl Fields {
                 Some(kind) => Err(bad_value("kind", kind, "use text or action")),
             };
         };
-        let bytes = match self.optional("bytes")? {
-            Some(_) => self.bytes()?,
-            None => self.text("text")?.into(),
-        };
-        Ok(Content::Data(Data::new(subject, bytes, self.flag("retain")?)))
+        Ok(Content::Data(Data::new(subject, self.payload()?, self.flag("retain")?)))
+    }
+
+    /// The bytes of data, or else its text.
+    pub(in crate::face) fn payload(&self) -> Result<Vec<u8>, BadLine> {
+        match self.optional("bytes")? {
+            Some(_) => self.bytes(),
+            None => Ok(self.text("text")?.into()),
+        }
     }
 
     /// The subject, if the command sends data.

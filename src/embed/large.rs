@@ -1,0 +1,30 @@
+//! Puts the bytes of a large value in place of its reference.
+
+use smol::future::{self, Boxed};
+
+use super::{Gap, Message};
+use crate::{
+    api::current::{self as api, Handle},
+    limits,
+    model::Content,
+};
+
+/// The message with its whole value, or the gap that it leaves.
+pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message, Gap>> {
+    let api::Message { room, content, .. } = &message.inner;
+    let body = content.data().and_then(|data| data.large()).map(|large| node.body(room.clone(), &large));
+    Box::pin(async move {
+        let Some(body) = body else { return Ok(message) };
+        let body = body.await.map_err(|why| Gap::of_value(&message, &why))?;
+        let mut bytes = vec![0; body.len()];
+        for (number, part) in bytes.chunks_mut(limits::PART_BYTES).enumerate() {
+            body.read_at(number * limits::PART_BYTES, part).map_err(|why| Gap::of_value(&message, &why))?;
+            // The program's executor may have other tasks.
+            future::yield_now().await;
+        }
+        if let Content::Data(data) = &mut message.inner.content {
+            data.bytes = bytes;
+        }
+        Ok(message)
+    })
+}

@@ -1,0 +1,32 @@
+//! The fields of the commands that carry a large value in parts.
+
+use crate::{
+    api::current::{Command, Part, Upload},
+    base64,
+    face::json::{BadLine, Fields},
+    model::{Data, large::Large},
+};
+
+pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
+    let size = fields.whole("size")?.try_into().unwrap_or(usize::MAX);
+    let (media_type, name) = (fields.optional("mediaType")?, fields.optional("name")?);
+    let (is_retained, room) = (fields.flag("retain")?, fields.room()?);
+    Ok(Command::Part(Part::Begin(Upload {
+        data: Data::new(fields.parsed("subject")?, Vec::new(), is_retained),
+        media_type: media_type.unwrap_or_default().into(),
+        name: name.unwrap_or_default().into(),
+        room,
+        size,
+    })))
+}
+
+pub(super) fn append(fields: &Fields) -> Result<Command, BadLine> {
+    Ok(Command::Part(Part::Append(fields.payload()?)))
+}
+
+pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
+    let (offset, room) = (fields.number("offset")?.unwrap_or(0), fields.parsed("room")?);
+    let large = base64::decode(fields.text("reference")?).and_then(|bytes| Large::decode(&bytes));
+    let bad = || BadLine::new("bad_value", "'reference' is not that of an event 'large'".into());
+    Ok(Command::Part(Part::Read(room, large.ok_or_else(bad)?, offset)))
+}

@@ -1,0 +1,68 @@
+//! Values of more than 16 KiB.
+
+use std::time::Duration;
+
+use smol::future;
+use warren::{ErrorKind, Start};
+
+use crate::{builder, family, kind, next_text, run};
+
+fn picture(size: u32) -> Vec<u8> {
+    (0..size).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect()
+}
+
+#[test]
+fn a_large_value_comes_whole_and_in_its_turn() {
+    run(async {
+        let [(_ada, home), (_bob, room)] = family().await?;
+        let (mut all, picture) = (room.subscribe("#").await?, picture(300_000));
+        home.publish("light", "on").await?;
+        home.publish_retained("photo", picture.clone()).await?;
+        home.publish("light", "off").await?;
+        assert_eq!(next_text(&mut all).await?, "on");
+
+        // Neither the value nor its place is lost with a future that is dropped.
+        let before = all.cursor();
+        let photo = loop {
+            match future::poll_once(all.next()).await {
+                Some(next) => break next.expect("a message")?,
+                None => assert_eq!(all.cursor().to_string(), before.to_string()),
+            }
+            smol::Timer::after(Duration::from_millis(1)).await;
+        };
+        assert!(photo.payload() == picture && photo.is_retained() && photo.subject() == "photo");
+        let mut resumed = room.subscribe_from("#", Start::Cursor(all.cursor())).await?;
+        assert_eq!([next_text(&mut all).await?, next_text(&mut resumed).await?], ["off", "off"]);
+
+        for start in [Start::Retained, Start::Cursor(before)] {
+            let again = room.subscribe_from("photo", start).await?.next().await.expect("a message")?;
+            assert!(again.payload() == picture);
+        }
+        assert!(room.retained("#").await?[0].payload() == picture);
+        assert_eq!(kind(home.publish("photo", vec![0; (16 << 20) + 1]).await), Some(ErrorKind::TooLarge));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_value_beyond_the_budget_is_a_gap() {
+    run(async {
+        let ada = builder("ada").spawn().await?;
+        let router = builder("router").history(Duration::from_secs(3600), 256 * 1024).spawn().await?;
+        let den = ada.join("den").await?;
+        let room = router.join(den.invite().await?).await?;
+        let mut all = room.subscribe("#").await?;
+        den.publish("light", "on").await?;
+        den.publish_retained("photo", picture(200_000)).await?;
+        den.publish("light", "off").await?;
+        assert_eq!(next_text(&mut all).await?, "on");
+        let gap = all.next().await.expect("a gap").expect_err("it does not fit");
+        assert!(
+            gap.count() == 1 && gap.author() == Some(ada.id()) && gap.to_string().contains("'photo'"),
+            "{gap}"
+        );
+        assert_eq!(next_text(&mut all).await?, "off");
+        assert_eq!(kind(room.retained("#").await), Some(ErrorKind::Gap));
+        Ok(())
+    });
+}
