@@ -1,5 +1,7 @@
 //! MQTT clients talk through a room, with each other and with other faces.
 
+mod listener;
+
 use std::{io::Write as _, net::TcpStream};
 
 use warren_lab::mqtt::{Client, QOS_1, RETAIN, packet, publish, text};

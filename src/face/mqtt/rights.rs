@@ -57,3 +57,53 @@ impl Rights {
         deciding.find(|(filter, _)| subscriptions::matches(filter, topic)).map(|(_, rights)| *rights != 0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BOTH: u8 = AclLine::READ | AclLine::WRITE;
+
+    #[test]
+    fn the_first_line_that_decides_counts_in_the_order_of_mosquitto() {
+        let acl = [
+            (Some(""), AclLine::READ, "#"),
+            (Some("ada"), BOTH, "home/#"),
+            (Some("ada"), 0, "home/safe"),
+            (Some("ada"), AclLine::READ, "$SYS/#"),
+            (None, BOTH, "own/%u/#"),
+            (None, AclLine::WRITE, "state/%c"),
+            (None, 0, "+/+/key"),
+        ]
+        .map(|(user, rights, filter): (Option<&str>, _, _)| AclLine {
+            user: user.map(Into::into),
+            rights,
+            filter: filter.parse().expect("a filter"),
+        });
+        for (user, client, topic, expected) in [
+            ("", "c", "home/door", (true, false)),
+            ("", "c", "$SYS/uptime", (false, false)),
+            ("", "c", "own//x", (true, false)),
+            ("", "c", "state/c", (true, true)),
+            ("bob", "c", "home/door", (false, false)),
+            ("ada", "c", "home/door", (true, true)),
+            ("ada", "c", "home/safe", (false, false)),
+            ("ada", "c", "$SYS/uptime", (true, false)),
+            ("ada", "c", "home/door/key", (true, true)),
+            ("ada", "c", "own/ada/key", (false, false)),
+            ("ada", "c", "own/ada/x", (true, true)),
+            ("ada", "c", "own/bob/x", (false, false)),
+            ("+", "c", "own/bob/x", (false, false)),
+            ("ada", "#", "state/c", (false, false)),
+            ("ada", "#", "home/door", (true, true)),
+        ] {
+            let rights = Rights::new(Some(&acl), user, client);
+            assert_eq!(
+                (rights.may_read(topic), rights.may_write(topic)),
+                expected,
+                "{user} {client} {topic}"
+            );
+        }
+        assert!(!Rights::new(Some(&[]), "ada", "c").may_read("t") && Rights::default().may_write("t"));
+    }
+}
