@@ -167,6 +167,12 @@ options! {
     /// file with the topics that each user may read and write, as mosquitto's acl_file (default: all)
     mqtt_acl: Option<String> = value("file").only(Mode::Run).reloads().needs(features::MQTT);
 
+    /// PEM file with a certificate on P-256 and its issuers: MQTT is then served over TLS 1.3 only
+    mqtt_cert: Option<String> = value("file").only(Mode::Run).needs(features::QUIC);
+
+    /// PEM file with the key of that certificate
+    mqtt_key: Option<String> = value("file").only(Mode::Run).needs(features::QUIC);
+
     /// allow a public room for MQTT
     mqtt_public: bool = switch().only(Mode::Run).needs(features::MQTT);
 

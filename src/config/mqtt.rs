@@ -67,6 +67,9 @@ pub(super) fn check(
         let why = format!("--mqtt '{addr}' is not a loopback address; give --mqtt-users, too");
         return Err(ConfigError::Mqtt(why));
     }
+    if options.mqtt_cert.is_some() != options.mqtt_key.is_some() {
+        return Err(ConfigError::Mqtt("TLS needs --mqtt-cert and --mqtt-key; give both".into()));
+    }
     let (files, users) = MqttFiles::read(options).map_err(ConfigError::Mqtt)?;
     Ok((Some(MqttConfig { addr, room: room.parse()?, is_public: *mqtt_public, users }), files))
 }

@@ -48,9 +48,11 @@ impl ConfigSource {
 
     /// Whether a reload has something to read: that file, or those of the MQTT server.
     pub(crate) fn is_reloadable(&self) -> bool {
-        let NodeOptions { mqtt, mqtt_users, mqtt_acl, .. } = &*self.given;
+        let NodeOptions { mqtt, mqtt_users, mqtt_acl, mqtt_cert, .. } = &*self.given;
         self.has_file()
-            || features::MQTT.is_built && mqtt.is_some() && (mqtt_users.is_some() || mqtt_acl.is_some())
+            || features::MQTT.is_built
+                && mqtt.is_some()
+                && (mqtt_users.is_some() || mqtt_acl.is_some() || mqtt_cert.is_some())
     }
 
     /// Reads the files from the disk again. The options of the command line still take precedence.

@@ -67,6 +67,9 @@ struct Uptime(u64);
 struct Server {
     listener: PolledSocket,
     files: MqttFiles,
+    /// With it, clients connect by TLS only.
+    #[cfg(feature = "quic")]
+    tls: Option<Arc<rustls::ServerConfig>>,
     /// Sites whose pages may connect although there are no passwords.
     origins: Vec<String>,
     stored: Option<SessionFile>,
@@ -111,6 +114,8 @@ impl MqttServer {
             stored: self.stored,
             listener: self.listener,
             files: self.files,
+            #[cfg(feature = "quic")]
+            tls: None,
             origins: self.origins,
             pause: None,
             clients: Vec::new(),
@@ -160,6 +165,10 @@ impl Server {
     /// Applies the files, at the start and after a reload. Whoever could not connect now is disconnected.
     fn follow_files(&mut self, cx: &mut Context<'_>) {
         let Some(access) = self.files.take(cx) else { return };
+        #[cfg(feature = "quic")]
+        {
+            self.tls = access.tls;
+        }
         let before = self.broker.set_access(access.users, access.acl);
         for at in (0..self.clients.len()).rev() {
             if self.broker.is_revoked(&self.clients[at].connection, &before) {
@@ -177,7 +186,10 @@ impl Server {
         let accepted = self.listener.poll_read(cx, &mut |listener| {
             let (socket, from) = listener.accept()?;
             let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
-            self.clients.push(Client { link: Link::new(socket)?, connection });
+            let link = Link::new(socket)?;
+            #[cfg(feature = "quic")]
+            let link = link.secured(self.tls.as_ref())?;
+            self.clients.push(Client { link, connection });
             Ok(0)
         });
         let Poll::Ready(accepted) = accepted else { return };

@@ -69,6 +69,10 @@ pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;
 /// Bytes of one read from a client, and of one write unless a packet goes beyond it.
 pub const MQTT_CHUNK_BYTES: usize = 16 * 1024;
 
+/// Bytes of TLS without plain text, which a client makes the server hold: a handshake, and a whole record behind it.
+#[cfg(all(feature = "mqtt", feature = "quic"))]
+pub(crate) const MQTT_TLS_BYTES: usize = 28 * 1024;
+
 /// Bytes of incomplete packets of all connections. Beyond it, the connection with the most is closed.
 pub const MQTT_INPUT_BYTES: usize = 1024 * 1024;
 

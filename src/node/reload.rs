@@ -116,8 +116,9 @@ impl Node {
         self.swarm.behaviour_mut().set_relay_limits(&new);
         if features::MQTT.is_built {
             let files = &mut self.reloads.now.mqtt_files;
-            // Files that suit another address may leave the present one without passwords.
-            if !changes.restart.iter().any(|option| option == "mqtt") {
+            // Files that suit another address may leave the present one without passwords, and TLS is not
+            // switched on or off under the clients.
+            if !changes.restart.iter().any(|option| option == "mqtt" || option == "mqtt-cert") {
                 files.follow(&new.mqtt_files, &mut changes.live);
             }
             std::mem::swap(files, &mut new.mqtt_files);

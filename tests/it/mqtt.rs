@@ -1,6 +1,8 @@
 //! MQTT clients talk through a room, with each other and with other faces.
 
 mod listener;
+#[cfg(feature = "quic")]
+mod tls;
 
 use std::{io::Write as _, net::TcpStream};
 

@@ -11,6 +11,8 @@ use futures::task::AtomicWaker;
 use sha2::{Digest, Sha256};
 
 use super::MqttUser;
+#[cfg(feature = "quic")]
+use crate::transport::quic::tls::operator::Chain;
 use crate::{base64, cli::current::NodeOptions, files, limits, model::Pattern};
 
 /// What the files say.
@@ -20,6 +22,12 @@ pub(crate) struct MqttAccess {
     pub(crate) users: Vec<MqttUser>,
     /// `None`: each client may read and write each topic.
     pub(crate) acl: Option<Vec<AclLine>>,
+    /// The certificates, until their key is read.
+    #[cfg(feature = "quic")]
+    chain: Chain,
+    /// `None`: clients connect without TLS.
+    #[cfg(feature = "quic")]
+    pub(crate) tls: Option<Arc<rustls::ServerConfig>>,
 }
 
 /// A line `topic` or `pattern` of the ACL file.
@@ -58,8 +66,14 @@ impl MqttFiles {
     /// Reads the files that the options name. Also returns the users.
     pub(super) fn read(options: &NodeOptions) -> Result<(Self, Vec<MqttUser>), String> {
         let (mut all, mut access) = (MqttFiles::default(), MqttAccess::default());
-        let kinds: &[(_, _, Parser)] =
-            &[("mqtt-users", &options.mqtt_users, users), ("mqtt-acl", &options.mqtt_acl, acl)];
+        let kinds: &[(_, _, Parser)] = &[
+            ("mqtt-users", &options.mqtt_users, users),
+            ("mqtt-acl", &options.mqtt_acl, acl),
+            #[cfg(feature = "quic")]
+            ("mqtt-cert", &options.mqtt_cert, certificates),
+            #[cfg(feature = "quic")]
+            ("mqtt-key", &options.mqtt_key, key),
+        ];
         for (option, path, parse) in kinds {
             let Some(path) = path else { continue };
             let mut read = || {
@@ -164,6 +178,23 @@ fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
         _ => return None,
     };
     Some(AclLine { user, rights, filter: filter.parse().ok()? })
+}
+
+#[cfg(feature = "quic")]
+fn certificates(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
+    access.chain = Chain::read(text).ok_or(
+        "it has no certificate in PEM whose key is on P-256; get one with certbot --key-type ecdsa, or make one: \
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=HOST \
+         -addext subjectAltName=DNS:HOST -keyout mqtt.key -out mqtt.crt",
+    )?;
+    Ok(())
+}
+
+#[cfg(feature = "quic")]
+fn key(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
+    let tls = std::mem::take(&mut access.chain).with_key(text);
+    access.tls = Some(tls.ok_or("it is not the key of --mqtt-cert, in PEM and without a passphrase")?);
+    Ok(())
 }
 
 /// The first word and the rest.

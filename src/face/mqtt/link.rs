@@ -1,4 +1,8 @@
 //! The bytes of a client, over TCP or WebSocket. The first byte tells them apart: a CONNECT does not begin as `GET` does.
+//! With a certificate, either one is inside TLS.
+
+#[cfg(feature = "quic")]
+mod tls;
 
 use std::{
     io,
@@ -29,6 +33,15 @@ impl Link {
         socket.set_keepalive(true)?;
         let io: Unsecured = Box::new(tcp::Stream::new(Async::new(socket.into())?));
         Ok(Link { io: Some(io), head: Some(Vec::new()) })
+    }
+
+    /// From now on all bytes are those of TLS, if the server has a certificate.
+    #[cfg(feature = "quic")]
+    pub(super) fn secured(self, config: Option<&std::sync::Arc<rustls::ServerConfig>>) -> io::Result<Self> {
+        match (self.io, config) {
+            (Some(io), Some(config)) => Ok(Link { io: Some(tls::accept(io, config)?), ..self }),
+            (io, _) => Ok(Link { io, ..self }),
+        }
     }
 
     /// `origins`: the sites whose pages may connect beside those that are near. `None`: all may.

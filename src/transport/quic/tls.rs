@@ -40,6 +40,8 @@ pub(super) mod browser;
 mod certificate;
 mod der;
 mod error;
+#[cfg(feature = "mqtt")]
+pub(crate) mod operator;
 mod own;
 mod provider;
 #[cfg(test)]
