@@ -97,8 +97,11 @@ pub(crate) enum Command {
     /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier },
     /// Receive the messages and gaps of a room, or of the first one joined, as [`Event::At`], at the client's own pace.
-    /// `has_last`: also the retained values from before the start that the node only gets later.
+    /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
     Follow { room: Option<Room>, start: Start, has_last: bool },
+    /// Return the next retained values and deletions of a walk, or without one the subjects of all.
+    #[cfg(feature = "mqtt")]
+    Retained(Room, Option<Box<feed::Walk>>),
     /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
     /// Return the node's peer ID, nickname, addresses and rooms.
@@ -212,6 +215,12 @@ pub(crate) enum Answer {
     History(Room, Vec<Message>),
     /// To [`Command::Follow`]: the cursor from which the events go on.
     Following(Room, Cursor),
+    /// To [`Command::Retained`]: the oldest first, and how far the walk has come.
+    #[cfg(feature = "mqtt")]
+    Retained(Vec<Message>, Box<feed::Walk>),
+    /// To the same without a walk: the hashes of the subjects, in ascending order.
+    #[cfg(feature = "mqtt")]
+    Subjects(Vec<u64>),
     /// To [`Command::WhoAmI`].
     WhoAmI(WhoAmI),
     /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.

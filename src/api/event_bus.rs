@@ -81,6 +81,8 @@ pub(crate) struct Queue {
     /// It belongs to the MQTT server.
     is_broker: bool,
     hold: Hold,
+    /// A message from before has had its turn in `room`, since the reader last asked.
+    has_earlier: bool,
     /// It wants only these events, and no messages of rooms that it does not follow.
     filter: Option<fn(&Event) -> bool>,
     events: VecDeque<Arc<Event>>,
@@ -117,7 +119,7 @@ impl EventBus {
             let is_spare = matches!(*event, Event::History(_))
                 && (queue.is_live || queue.has_all || queue.bytes + size(&event) > queue.limit / 2);
             let is_meant = match *event {
-                Event::History(_) => !is_followed || queue.is_broker(),
+                Event::History(_) => !is_followed && !queue.is_broker(),
                 Event::Broker(..) => queue.is_broker(),
                 _ => !is_followed,
             };
@@ -131,6 +133,10 @@ impl EventBus {
     pub(crate) fn deliver(&self, delivery: &mut Delivery<'_>) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             let post = &delivery.turn.post;
+            if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(delivery.room) {
+                queue.has_earlier = true;
+                queue.wake();
+            }
             if let Some(feed) = feeds.iter_mut().find(|feed| feed.room == *delivery.room) {
                 feed.offer(delivery, queue);
             } else if queue.has_room(post) || !queue.wants(post) {
@@ -143,8 +149,8 @@ impl EventBus {
         });
     }
 
-    /// The reader of a client follows a room. Its queue may have `extra` bytes more.
-    pub(crate) fn follow(&self, client: u32, feed: Feed, extra: usize) {
+    /// The reader of a client follows a room.
+    pub(crate) fn follow(&self, client: u32, feed: Feed) {
         let mut feed = Some(feed);
         self.each(&mut |Reader { queue, feeds, .. }| {
             if let Some(mut feed) = feed.take_if(|_| queue.client == client) {
@@ -152,7 +158,7 @@ impl EventBus {
                 feed.is_paused &= !queue.is_broker();
                 feeds.retain(|other| other.room != feed.room);
                 feeds.push(feed);
-                queue.limit = queue.limit.max(limits::CONTROL_EVENT_BYTES + extra);
+                queue.limit = queue.limit.max(limits::CONTROL_EVENT_BYTES);
             }
         });
     }

@@ -19,6 +19,20 @@ use crate::model::{
 /// Where to read on in a history: behind the entry with this time and ID.
 pub(crate) type Bookmark = (Timestamp, MessageId);
 
+/// Behind all entries.
+const END: Bookmark = (Timestamp::END, [u8::MAX; _]);
+
+/// A reader's way through the retained values of a room, in passes. The first pass has all that the history had when it began,
+/// and each later one those that have come since. The numbers are serials of the history.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Walk {
+    /// `None`: between passes.
+    pub(crate) bookmark: Option<Bookmark>,
+    /// Where the previous pass began. `None`: there was none.
+    pub(crate) from: Option<u32>,
+    pub(crate) until: u32,
+}
+
 pub(crate) struct Feed {
     pub(crate) room: Room,
     cursor: Cursor,
@@ -36,8 +50,12 @@ pub(crate) struct Feed {
 struct Follower {
     /// Its cursor when it began. Of an author that has begun another run since, how far it came in the run before.
     start: Cursor,
-    /// It wants retained values, however old.
-    has_last: bool,
+    /// `Some`: it wants retained values, however old.
+    walk: Option<Walk>,
+    /// Another pass may have some for it.
+    is_owed_last: bool,
+    /// It wanted no earlier messages but those.
+    is_from_now: bool,
 }
 
 /// A post, and what the readers share of it.
@@ -50,6 +68,31 @@ pub(crate) struct Delivery<'a> {
     /// The same by the clock of the post's author.
     pub(crate) author_now: Timestamp,
     pub(crate) event: Option<Arc<Event>>,
+}
+
+impl Walk {
+    /// Begins a pass, unless one is under way. Returns where to read on.
+    pub(crate) fn begin(&mut self, serial: u32) -> Bookmark {
+        if self.bookmark.is_none() {
+            self.until = serial;
+        }
+        *self.bookmark.get_or_insert_default()
+    }
+
+    /// Whether the value of a serial is for this pass, if the next one gets the serial `next`.
+    pub(crate) fn has(&self, serial: u32, next: u32) -> bool {
+        !is_among(serial, self.until, next) && !self.had(serial, next)
+    }
+
+    /// Whether it was for an earlier pass.
+    pub(crate) fn had(&self, serial: u32, next: u32) -> bool {
+        self.from.is_some_and(|from| !is_among(serial, from, next))
+    }
+}
+
+/// Serials wrap around.
+fn is_among(serial: u32, from: u32, until: u32) -> bool {
+    serial.wrapping_sub(from) < until.wrapping_sub(from)
 }
 
 impl Feed {
@@ -70,12 +113,40 @@ impl Feed {
     pub(crate) fn follow(
         room: Room,
         cursor: Cursor,
-        has_last: bool,
+        walk: Option<Walk>,
         is_behind: bool,
         next_turn: u32,
     ) -> Self {
-        let follower = Some(Follower { start: cursor.clone(), has_last });
-        Feed { cursor, follower, bookmark: is_behind.then(Bookmark::default), ..Feed::new(room, next_turn) }
+        let follower =
+            Some(Follower { start: cursor.clone(), walk, is_owed_last: false, is_from_now: !is_behind });
+        let bookmark = is_behind.then(Bookmark::default).or(walk.map(|_| END));
+        Feed { cursor, follower, bookmark, ..Feed::new(room, next_turn) }
+    }
+
+    /// Its walk, if a pass is under way or is to begin.
+    pub(crate) fn walk(&mut self) -> Option<Walk> {
+        let Follower { walk, is_owed_last, .. } = self.follower.as_mut()?;
+        walk.filter(|walk| walk.bookmark.is_some() || std::mem::take(is_owed_last))
+    }
+
+    pub(crate) fn on_walked(&mut self, walk: Walk) {
+        if let Some(follower) = &mut self.follower {
+            follower.walk = Some(walk);
+        }
+    }
+
+    /// Gives a follower a retained value of a pass, unless it gets that as a line. `turn`: how it has had its turn.
+    /// `is_message`: the history has it among the messages, too.
+    pub(crate) fn give_last(&self, post: &Post, turn: Option<Origin>, is_message: bool, queue: &mut Queue) {
+        let (Some(follower), Some(message)) = (&self.follower, &post.message) else { return };
+        let is_before = follower.start.has(&end_of(post, post.lines));
+        let is_wanted = match follower.walk.and_then(|walk| walk.from) {
+            None => is_before || !is_message || follower.is_from_now && turn.is_some(),
+            Some(_) => is_before && turn.is_none_or(|origin| origin == Origin::Earlier),
+        };
+        if is_wanted {
+            queue.push_at(event_of(message, Origin::Earlier), None);
+        }
     }
 
     pub(super) fn is_follower(&self) -> bool {
@@ -143,7 +214,7 @@ impl Feed {
         now: Timestamp,
         queue: &mut Queue,
     ) {
-        self.bookmark = None;
+        self.bookmark = self.follower.as_ref().filter(|follower| follower.is_owed_last).map(|_| END);
         let count = std::mem::take(&mut self.owed);
         if !self.is_follower() {
             return queue.miss(count as usize);
@@ -158,10 +229,15 @@ impl Feed {
     /// A post that the cursor has passed, although the reader may not have got it.
     fn offer_again(&mut self, delivery: &mut Delivery<'_>, read: Option<Position>, queue: &mut Queue) {
         let Turn { post, is_late, .. } = delivery.turn;
-        let Some(follower) = &self.follower else { return queue.push_post(delivery) };
+        let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
         let Some(message) = &post.message else { return };
         let was_told = read.is_some_and(|read| read.next.shares_run(post.place));
-        let is_last = follower.has_last && message.content.data().is_some_and(|data| data.is_retained);
+        if follower.walk.is_some() && message.content.data().is_some() {
+            follower.is_owed_last = true;
+            if self.bookmark.is_none() {
+                (self.bookmark, self.first_turn) = (Some(END), delivery.number);
+            }
+        }
         let start = &follower.start;
         if queue.is_broker() {
             let end = end_of(post, post.lines);
@@ -172,7 +248,7 @@ impl Feed {
         }
         each_line(post, &mut |line, end| {
             let is_before = start.has(&end) && (post.is_earlier() || start.position(end.author).is_some());
-            if if is_before { is_last } else { *is_late && !was_told } {
+            if !is_before && *is_late && !was_told {
                 queue.push_at(event_of(line, post.origin), None);
             }
         });

@@ -6,7 +6,6 @@ use smol::future::Boxed;
 
 use crate::{
     api::current::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
-    limits,
     model::{Content, Pattern, Room},
 };
 
@@ -36,7 +35,7 @@ impl RoomClient {
     /// The retained values, as [`Answer::History`].
     pub(crate) fn retained(&self, pattern: Pattern) -> Reply {
         let (room, wanted) = (Some(self.room.clone()), Earlier::Last(pattern));
-        self.ask(Command::History { room, before: None, limit: limits::RETAINED_SUBJECTS, wanted })
+        self.ask(Command::History { room, before: None, limit: usize::MAX, wanted })
     }
 
     /// The reader of [`Self::envelopes`] gets the room's messages from here on.
@@ -56,7 +55,7 @@ impl RoomClient {
         events
     }
 
-    pub(super) fn ask(&self, command: Command) -> Reply {
+    pub(crate) fn ask(&self, command: Command) -> Reply {
         let node = self.node.clone();
         Box::pin(async move { node.request(command).await })
     }

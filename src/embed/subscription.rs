@@ -7,7 +7,6 @@ use std::{
     sync::{Mutex, PoisonError},
     task::{Context, Poll, ready},
     time::{Duration, SystemTime, UNIX_EPOCH},
-    vec,
 };
 
 use futures::StreamExt;
@@ -16,7 +15,7 @@ use smol::future::Boxed;
 
 use super::{Error, Result, Warren, large};
 use crate::{
-    api::current::{self as api, Event, EventReader, Item, MessageId},
+    api::current::{self as api, Event, EventReader, Item},
     model::{self, Content, Data, Nick, Pattern, Timestamp, cursor},
 };
 
@@ -54,9 +53,6 @@ pub struct Subscription {
     /// `None`: chat.
     pattern: Option<Pattern>,
     cursor: cursor::Cursor,
-    /// The retained values that come first, and the IDs of all of them, since the node may deliver one again.
-    retained: vec::IntoIter<api::Message>,
-    retained_ids: Vec<MessageId>,
     fetch: Option<Fetch>,
 }
 
@@ -125,27 +121,18 @@ impl Subscription {
         pattern: Option<Pattern>,
         start: Start,
     ) -> Result<Self> {
-        let (start, last) = match start {
-            Start::Now => (api::Start::Now, None),
-            Start::Retained => (api::Start::Now, pattern.clone()),
+        let has_last = matches!(start, Start::Retained) && pattern.is_some();
+        let start = match start {
+            Start::Now | Start::Retained => api::Start::Now,
             Start::Since(time) => {
                 let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-                (api::Start::Since(ms.try_into().unwrap_or(u64::MAX)), None)
+                api::Start::Since(ms.try_into().unwrap_or(u64::MAX))
             }
-            Start::Cursor(cursor) => (api::Start::Cursor(cursor.0), None),
+            Start::Cursor(cursor) => api::Start::Cursor(cursor.0),
         };
         let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
-        let (cursor, retained) = node.errands().follow(room, start, last, client).await?;
-        let retained_ids = retained.iter().map(|message| message.id).collect();
-        Ok(Subscription {
-            node,
-            fetch: None,
-            events,
-            pattern,
-            cursor,
-            retained: retained.into_iter(),
-            retained_ids,
-        })
+        let cursor = node.errands().follow(room, start, has_last, client).await?;
+        Ok(Subscription { node, fetch: None, events, pattern, cursor })
     }
 
     fn advance(&mut self, position: Option<cursor::Position>) {
@@ -170,10 +157,7 @@ impl Subscription {
 
     fn take(&self, message: &api::Message) -> Option<Message> {
         let is_wanted = match (&self.pattern, message.content.data()) {
-            (Some(pattern), Some(data)) => {
-                pattern.matches(data.subject.as_str())
-                    && !(data.is_retained && self.retained_ids.contains(&message.id))
-            }
+            (Some(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
             (pattern, data) => pattern.is_none() && data.is_none(),
         };
         is_wanted.then(|| Message::new(message.clone()))?
@@ -192,18 +176,11 @@ impl futures::Stream for Subscription {
                 self.advance(position);
                 return Poll::Ready(Some(next));
             }
-            let (next, position) = match self.retained.find_map(Message::new) {
-                Some(value) => (Some(Ok(value)), None),
-                None => {
-                    let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else {
-                        return Poll::Ready(None);
-                    };
-                    // The node tells a follower what it misses by gaps.
-                    let Item::Event(event) = item else { continue };
-                    let Event::At(event, position) = &*event else { continue };
-                    (self.select(event), *position)
-                }
-            };
+            let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else { return Poll::Ready(None) };
+            // The node tells a follower what it misses by gaps.
+            let Item::Event(event) = item else { continue };
+            let Event::At(event, position) = &*event else { continue };
+            let (next, position) = (self.select(event), *position);
             match next {
                 Some(Ok(message)) if message.inner.content.data().is_some_and(Data::is_large) => {
                     let whole = Mutex::new(large::whole(self.node.handle(), message));

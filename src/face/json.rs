@@ -153,6 +153,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
         Answer::Done | Answer::Body(_) => ok,
+        #[cfg(feature = "mqtt")]
+        Answer::Retained(..) | Answer::Subjects(_) => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::Peers(peers) => ok.array("peers", peers.iter().map(peer_info)),
         Answer::Rooms(rooms) => ok.array("rooms", rooms.iter().map(room_info)),

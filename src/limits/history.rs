@@ -25,7 +25,7 @@ pub const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
 /// Messages of a room that 0.2 remembers, and so the most that one exchange compares.
 pub const HISTORY_ENTRIES: usize = 5000;
 
-/// Messages in one window of a history, beside the retained values.
+/// Messages and retained values in one window of a history.
 pub(crate) const HISTORY_WINDOW: usize = HISTORY_ENTRIES - RETAINED_SUBJECTS;
 
 /// Bytes that a remembered message costs beside its own: its entry, a reserve for more, and what the allocator adds.
@@ -37,8 +37,15 @@ pub(crate) const HISTORY_EVICTED: usize = 32;
 /// Authors without a remembered message of which a room knows that it has dropped some, at 40 bytes each.
 pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 
-/// Subjects of a room with a retained value. Their bytes are a sixteenth of all in one room, and a quarter in all rooms.
+/// Subjects of a room of which 0.2 keeps a retained value, and so the most that are compared with it. Here only bytes limit them.
 pub const RETAINED_SUBJECTS: usize = 1000;
+
+/// Retained values may take `--keep-bytes` less a quarter, or less these bytes. A router then has 3 MB for them, of which an MQTT
+/// server holds a copy. A machine with 512 MB has 12 MB or more: 2,800 values that a private room pads to 4 kB.
+pub(crate) const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
+
+/// The least time between two warnings that retained values were evicted.
+pub(crate) const RETAINED_REPORT: Duration = Duration::from_secs(10);
 
 /// Bytes of the number that each side of an exchange draws, so that no message can be made to fit a fingerprint.
 pub const HISTORY_NONCE_BYTES: usize = 16;

@@ -24,8 +24,8 @@ pub(crate) struct Reach {
 }
 
 impl Keep {
-    /// Bytes of the retained values of one room.
+    /// Bytes of the retained values of all rooms. One room may have them all.
     pub fn retained_bytes(&self) -> usize {
-        self.bytes / 16
+        self.bytes - (self.bytes / 4).min(crate::limits::RETAINED_SPARED_BYTES)
     }
 }

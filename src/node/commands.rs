@@ -91,6 +91,8 @@ impl Node {
                 self.rooms.list_history(room, before, limit, &wanted)
             }
             Command::Follow { room, start, has_last } => self.rooms.follow(room, start, has_last, client),
+            #[cfg(feature = "mqtt")]
+            Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
             Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
             Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
             Command::File(command, details) => {

@@ -18,10 +18,10 @@ use crate::{
     tunnels::{Calls, Failure},
 };
 use crate::{
-    api::current::{Answer, Direct, Earlier, Message, Refusal, Start},
+    api::current::{Answer, Direct, Refusal, Start},
     directory::Directory,
     limits,
-    model::{Pattern, Room, cursor::Cursor},
+    model::{Room, cursor::Cursor},
     rooms::Stored,
 };
 
@@ -79,32 +79,17 @@ impl Errands {
         .await
     }
 
-    /// Has a client follow a room. Also returns the retained values of `last`, as they are at that very moment.
+    /// Has a client follow a room.
     pub(crate) async fn follow(
         &self,
         room: Room,
         start: Start,
-        last: Option<Pattern>,
+        has_last: bool,
         client: u32,
-    ) -> Result<(Cursor, Vec<Message>), Refusal> {
-        self.run(move |node| {
-            let has_last = last.is_some();
-            let list = |last| {
-                node.rooms.list_history(
-                    Some(room.clone()),
-                    None,
-                    limits::RETAINED_SUBJECTS,
-                    &Earlier::Last(last),
-                )
-            };
-            let values = match last.map(list).transpose()? {
-                Some(Answer::History(_, values)) => values,
-                _ => Vec::new(),
-            };
-            match node.rooms.follow(Some(room.clone()), start, has_last, client)? {
-                Answer::Following(_, cursor) => Ok((cursor, values)),
-                _ => Err(Refusal::NotInRoom(room)),
-            }
+    ) -> Result<Cursor, Refusal> {
+        self.run(move |node| match node.rooms.follow(Some(room.clone()), start, has_last, client)? {
+            Answer::Following(_, cursor) => Ok(cursor),
+            _ => Err(Refusal::NotInRoom(room)),
         })
         .await
     }

@@ -48,7 +48,7 @@ impl EventBus {
 
 impl EventReader {
     /// This reader shows the messages of one room to its users. Once it follows the room, it gets each message as a
-    /// [`WholeEnvelope`], also its client's own, and still gets the latest ones from before together.
+    /// [`WholeEnvelope`], also its client's own.
     pub(crate) fn attend(&self, room: Room) {
         let queue = &mut lock(&self.0).queue;
         (queue.is_listening, queue.has_own, queue.is_live, queue.room) = (true, true, false, Some(room));
@@ -62,6 +62,11 @@ impl EventReader {
             *hold = Hold::Wanted;
         }
         *hold == Hold::Waiting
+    }
+
+    /// Whether retained values of its room may have changed without an event, since the previous call.
+    pub(crate) fn take_earlier(&self) -> bool {
+        std::mem::take(&mut lock(&self.0).queue.has_earlier)
     }
 
     pub(crate) fn release(&self) {

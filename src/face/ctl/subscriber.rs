@@ -116,10 +116,6 @@ impl Subscriber {
         self.client.warn_of(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
         let mut commands = vec![visit];
-        if let (true, Some(pattern)) = (has_last, &self.pattern) {
-            let history = in_room("history").number("limit", limits::HISTORY_SHOWN_MOST);
-            commands.push(history.show("subject", pattern).flag("retained", true));
-        }
         let follow = in_room("follow").flag("last", has_last);
         commands.push(match start {
             Start::Now => follow,
@@ -129,7 +125,6 @@ impl Subscriber {
         // The last one, since a publisher on this node may be waiting for it.
         commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
-        let last = if has_last { self.client.answer_before(2)?.value } else { JsonValue::Null };
         let is_following = match (self.client.answer_before(1), &mut self.file) {
             (Ok(answer), Some(file)) => {
                 file.begin(answer.value.text("cursor"))?;
@@ -147,7 +142,14 @@ impl Subscriber {
             },
             (answer, _) => answer.map(|_| true)?,
         };
-        let last = &in_order(&last);
+        // A follower gets the retained values as events. A node of 0.2 has few enough for one answer.
+        let mut last = JsonValue::Null;
+        if let (true, false, Some(pattern)) = (has_last, is_following, &self.pattern) {
+            let history = Object::command("history").show("room", &self.room).show("subject", pattern);
+            let history = history.number("limit", limits::HISTORY_SHOWN_MOST).flag("retained", true);
+            last = self.client.ask(&history)?.value;
+        }
+        let last = last.list("messages");
         let mut goes_on = true;
         for message in last {
             goes_on = goes_on
@@ -177,7 +179,7 @@ impl Subscriber {
         &mut self,
         event: &ReceivedLine,
         is_following: bool,
-        last: &[&JsonValue],
+        last: &[JsonValue],
     ) -> Result<bool, CtlError> {
         let ReceivedLine { line, value } = event;
         let position = value.text("position");
@@ -189,7 +191,7 @@ impl Subscriber {
             None => !value.has("subject"),
             Some(pattern) => value.has("subject") && pattern.matches(value.text("subject")),
         };
-        let is_same = |other: &&JsonValue| other.text("messageId") == value.text("messageId");
+        let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
         let is_printed = || value.has("retain") && last.iter().any(is_same);
         let goes_on = match value.text("event") {
             "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
@@ -283,15 +285,6 @@ impl Subscriber {
         }
         Ok(true)
     }
-}
-
-/// The messages and the large values of an answer to `history`.
-fn in_order(answer: &JsonValue) -> Vec<&JsonValue> {
-    let mut all: Vec<_> = answer.list("messages").iter().collect();
-    for large in answer.list("large") {
-        all.insert(all.len().min(large.number("index").unwrap_or_default() as usize), large);
-    }
-    all
 }
 
 /// So that no signal ends the process between a line and its position.

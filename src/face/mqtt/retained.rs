@@ -86,7 +86,7 @@ impl Retained {
         self.bytes += self.cost(message);
         self.entries.insert(at, RetainedEntry { message: message.clone(), version });
         // Other members write, too. A public room pads nothing, and so may have four times as much.
-        while self.entries.len() > limits::RETAINED_SUBJECTS || self.bytes > 4 * self.budget {
+        while self.bytes > 4 * self.budget {
             let worth =
                 |at: &usize| (!self.entries[*at].message.payload.is_empty(), self.entries[*at].version);
             let Some(at) = (0..self.entries.len()).min_by_key(worth) else { break };
@@ -130,6 +130,6 @@ impl Retained {
         let [inside, outside] = limits::MQTT_RETAINED_EXTRA_BYTES;
         let size = message.value().size() + inside;
         let padded = limits::FRAME_SIZES.into_iter().find(|padded| size <= *padded).unwrap_or(size);
-        (padded + outside).max(self.budget / limits::RETAINED_SUBJECTS)
+        padded + outside
     }
 }

@@ -85,7 +85,7 @@ pub(crate) async fn ask(
     Offer { topic, since, mut own, pass }: Offer,
     ended: &mut Ended,
 ) -> io::Result<()> {
-    let hello = &Hello::new(&topic, since, own.has_last, &pass).with(&own.window);
+    let hello = &Hello::new(&topic, since, own.has_last, &pass).with(&own);
     write(&mut stream, hello).await?;
     let answer: Hello = io_timeout(limits::HISTORY_PATIENCE, read(&mut stream)).await?;
     if !pass.accepts(&answer.proof) {
@@ -100,8 +100,10 @@ pub(crate) async fn ask(
         return stream.close().await;
     }
     own.end_at(ended.window.until);
-    ended.until = own.window.until.max(hello.common(&answer));
-    let entries = own.since(hello.common(&answer), hello.wants_last(&answer));
+    own.leave_out(&answer.evicted);
+    let (common, has_last) = (hello.common(&answer), hello.wants_last(&answer));
+    ended.until = if has_last { own.window.until } else { own.window.until.max(common) };
+    let entries = own.since(common, has_last);
     if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
         if sweep.has_pushed {
             side.push_nothing();
@@ -120,10 +122,10 @@ pub(crate) async fn ask(
 pub(crate) async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     hello: &Hello,
-    Offer { topic, since, own, pass }: Offer,
+    Offer { topic, since, mut own, pass }: Offer,
     ended: &mut Ended,
 ) -> io::Result<()> {
-    let mut answer = Hello::new(&topic, since, own.has_last, &pass).with(&own.window);
+    let mut answer = Hello::new(&topic, since, own.has_last, &pass).with(&own);
     let common = hello.common(&answer);
     ended.window = hello.window();
     let is_complete = ended.window.from == Timestamp::default()
@@ -133,6 +135,7 @@ pub(crate) async fn respond(
     ended.is_whole =
         is_complete && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
     ended.until = if ended.is_whole { Timestamp::END } else { Timestamp::default() };
+    own.leave_out(&hello.evicted);
     let entries = own.since(common, hello.wants_last(&answer));
     let mut side = Responder::new(&mut answer, hello, entries)?;
     write(&mut stream, &answer).await?;

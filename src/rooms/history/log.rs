@@ -6,6 +6,7 @@
 //! The last value of a retained subject stays beside them for as long as it is the last one.
 
 mod comparing;
+mod last;
 mod shares;
 
 use std::{
@@ -16,11 +17,12 @@ use std::{
 use libp2p::PeerId;
 
 pub use self::comparing::Remembered;
+use self::shares::Measure;
 #[doc(hidden)]
 pub use crate::model::Keep;
 
 use crate::{
-    api::MessageId,
+    api::{MessageId, feed::Bookmark},
     flat::FlatMap,
     limits,
     model::{
@@ -41,10 +43,13 @@ pub struct Entry {
     author: Author,
     /// As in [`Key`].
     subject: u64,
-    /// The envelope. `None`: it is unwanted, or it is a retained value that no longer fits.
+    /// The envelope. `None`: it is unwanted.
     pub data: Option<Arc<[u8]>>,
     /// Which turn of this node it had, and how it came. `None`: it waits for earlier messages.
     pub(crate) turn: Option<(u32, Origin)>,
+    /// Of a last value: [`History::serial`] when it came, and when the first one of its subject did.
+    pub(crate) serial: u32,
+    pub(crate) first_serial: u32,
 }
 
 /// What a message names.
@@ -74,6 +79,10 @@ pub struct History {
     logs: FlatMap<Room, Log>,
     /// The last values of subjects.
     retained: FlatMap<Room, Log>,
+    /// Counts the last values that it has taken, so that a reader can tell which ones are new. It wraps around.
+    pub(crate) serial: u32,
+    /// Last values that were dropped for want of room, and of which no warning has told yet.
+    pub(crate) evicted: usize,
 }
 
 /// The messages of one room, by time and ID.
@@ -83,8 +92,8 @@ pub struct Log {
     /// Of all data.
     bytes: usize,
     authors: FlatMap<Author, Share>,
-    /// It has last values: deletions make way first.
-    is_retained: bool,
+    /// If it has last values: the time of each subject's.
+    subjects: FlatMap<u64, Timestamp>,
     /// The time of the latest message that was dropped for want of room, until that would have expired.
     evicted: Timestamp,
 }
@@ -96,8 +105,6 @@ struct Share {
     bytes: usize,
     /// Its messages up to this time were removed to make room, and do not come back.
     removed: Timestamp,
-    /// Its messages before this time have no data, so the search for the oldest that has begins here.
-    data_since: Timestamp,
 }
 
 impl Entry {
@@ -111,7 +118,8 @@ impl Entry {
     }
 
     fn new(Key { author, time, id, subject, class }: Key<'_>, data: Option<Arc<[u8]>>) -> Self {
-        Entry { time, id, author: author_of(author) | class as Author, subject, data, turn: None }
+        let author = author_of(author) | class as Author;
+        Entry { time, id, author, subject, data, turn: None, serial: 0, first_serial: 0 }
     }
 }
 
@@ -124,7 +132,7 @@ impl<'a> Key<'a> {
 
 impl History {
     pub fn new(keep: Keep) -> Self {
-        History { keep, logs: FlatMap::default(), retained: FlatMap::default() }
+        History { keep, logs: FlatMap::default(), retained: FlatMap::default(), serial: 0, evicted: 0 }
     }
 
     /// Bytes of memory that the messages and retained values of all rooms take, with their entries.
@@ -170,21 +178,28 @@ impl History {
         let log = self.logs.get_or_insert(room.clone(), Log::default());
         log.expire(since);
         let is_new = log.insert(entry);
-        while self.logs.values().map(Log::cost).sum::<usize>() > self.keep.bytes
+        while self.logs.values().map(Log::cost).sum::<usize>() > self.message_bytes()
             && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
         {
             // A part at once, because that looks at each entry.
-            largest.evict(largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED));
+            largest.evict(Measure::Bytes, largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED));
         }
         is_new
     }
 
+    /// Bytes that the messages of all rooms may take. With the last values they take a quarter more than the budget at most.
+    fn message_bytes(&self) -> usize {
+        self.keep.bytes.saturating_sub(self.retained_cost().saturating_sub(self.keep.bytes / 4))
+    }
+
     /// A message has had its turn.
     pub(crate) fn set_turn(&mut self, room: &Room, time: Timestamp, id: &MessageId, turn: (u32, Origin)) {
-        if let Some(log) = self.logs.get_mut(room)
-            && let Ok(at) = log.find(time, id)
-        {
-            log.entries[at].turn = Some(turn);
+        for logs in [&mut self.logs, &mut self.retained] {
+            if let Some(log) = logs.get_mut(room)
+                && let Ok(at) = log.find(time, id)
+            {
+                log.entries[at].turn = Some(turn);
+            }
         }
     }
 
@@ -199,28 +214,14 @@ impl History {
         }
     }
 
-    /// Keeps the message if it is the last value of its subject: the later one counts, and of two at the same time the one with
-    /// the greater ID.
-    fn retain(&mut self, room: &Room, entry: Entry) -> bool {
-        let log = self.retained.get_or_insert(room.clone(), Log::default());
-        log.is_retained = true;
-        let before = log.entries.iter().find(|other| other.subject == entry.subject);
-        let before = before.map(|other| (other.time, other.id));
-        if before.is_some_and(|before| (entry.time, entry.id) <= before) || !log.insert(entry) {
-            return false;
-        }
-        if let Some(at) = before.and_then(|(time, id)| log.find(time, &id).ok()) {
-            log.remove(at);
-        }
-        log.shrink(limits::RETAINED_SUBJECTS, self.keep.retained_bytes());
-        shrink(&mut self.retained, self.keep.bytes / 4);
-        true
-    }
-
     /// Whether a message is remembered.
     pub fn has(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
-        let has = |log: &Log| log.find(time, id).is_ok();
-        self.logs.get(room).is_some_and(has) || self.retained.get(room).is_some_and(has)
+        self.is_message(room, time, id) || self.is_last(room, time, id)
+    }
+
+    /// Whether it is remembered among the messages of its time, and not only as a last value.
+    pub(crate) fn is_message(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
+        self.logs.get(room).is_some_and(|log| log.find(time, id).is_ok())
     }
 
     /// Whether a message of an author from a time is remembered.
@@ -231,18 +232,12 @@ impl History {
 
     /// The messages of a room since a time, the oldest first.
     pub fn entries(&self, room: &Room, since: Timestamp) -> Iter<'_, Entry> {
-        self.logs.get(room).map(|log| log.entries.range(log.count_before(since)..)).unwrap_or_default()
-    }
-
-    /// The last values of the subjects of a room.
-    pub fn retained(&self, room: &Room) -> Iter<'_, Entry> {
-        self.retained.get(room).map(|log| log.entries.iter()).unwrap_or_default()
+        self.logs.get(room).map(|log| log.since(since)).unwrap_or_default()
     }
 
     /// The messages of a room behind the one with a time and an ID.
-    pub(crate) fn behind(&self, room: &Room, (time, id): &(Timestamp, MessageId)) -> Iter<'_, Entry> {
-        let behind = |log: &Log| log.find(*time, id).map_or_else(|at| at, |at| at + 1);
-        self.logs.get(room).map(|log| log.entries.range(behind(log)..)).unwrap_or_default()
+    pub(crate) fn behind(&self, room: &Room, bookmark: &Bookmark) -> Iter<'_, Entry> {
+        self.logs.get(room).map(|log| log.behind(bookmark)).unwrap_or_default()
     }
 
     /// Whether a message is the last value of its subject.
@@ -278,12 +273,7 @@ impl History {
     pub fn expire(&mut self, now: Timestamp, is_joined: impl Fn(&Room) -> bool) {
         let since = self.since(now);
         self.logs.values_mut().for_each(|log| log.expire(since));
-        self.retained.retain(|room, log| {
-            if !is_joined(room) {
-                log.expire(since);
-            }
-            !log.entries.is_empty()
-        });
+        self.expire_retained(since, &is_joined);
     }
 
     /// This node has left a room.
@@ -297,14 +287,6 @@ fn entries(logs: &FlatMap<Room, Log>) -> impl Iterator<Item = (&Room, &Entry)> {
     logs.iter().flat_map(|(room, log)| log.entries.iter().map(move |entry| (room, entry)))
 }
 
-/// Makes the retained values of the largest rooms fewer until all fit.
-fn shrink(logs: &mut FlatMap<Room, Log>, most_bytes: usize) {
-    while logs.values().map(|log| log.bytes).sum::<usize>() > most_bytes {
-        let Some(largest) = logs.values_mut().max_by_key(|log| log.bytes) else { break };
-        largest.shrink(usize::MAX, largest.bytes - 1);
-    }
-}
-
 impl Log {
     fn find(&self, time: Timestamp, id: &MessageId) -> Result<usize, usize> {
         self.entries.binary_search_by_key(&(time, id), Entry::place)
@@ -312,6 +294,14 @@ impl Log {
 
     fn count_before(&self, time: Timestamp) -> usize {
         self.entries.partition_point(|entry| entry.time < time)
+    }
+
+    fn since(&self, time: Timestamp) -> Iter<'_, Entry> {
+        self.entries.range(self.count_before(time)..)
+    }
+
+    fn behind(&self, (time, id): &Bookmark) -> Iter<'_, Entry> {
+        self.entries.range(self.find(*time, id).map_or_else(|at| at, |at| at + 1)..)
     }
 
     /// Bytes that it has asked the allocator for. An `Arc` has two counters.
@@ -329,7 +319,6 @@ impl Log {
         let size = size(&entry);
         share.entries += 1;
         share.bytes += size;
-        share.data_since = share.data_since.min(entry.time);
         self.bytes += size;
         // A full log goes round through all of its capacity, so that is not doubled.
         if self.entries.len() == self.entries.capacity() {
@@ -358,54 +347,6 @@ impl Log {
             self.authors.retain(|_, share| share.entries > 0 || share.removed >= since);
             self.entries.shrink_to(2 * self.entries.len());
         }
-    }
-
-    fn remove(&mut self, at: usize) {
-        self.drop_data(at);
-        if let Some(share) = self.entries.remove(at).and_then(|entry| self.authors.get_mut(&entry.author)) {
-            share.entries -= 1;
-        }
-    }
-
-    /// Removes the retained values that are too many, one of the author with the most after the other. One whose data does not fit
-    /// leaves its ID, so that members with different budgets compare the same.
-    fn shrink(&mut self, most: usize, most_bytes: usize) {
-        while self.entries.len() > most {
-            let Some(author) = self.greediest(|share| share.entries) else { break };
-            let Some(at) = self.entries.iter().position(|entry| entry.author == author) else { break };
-            if let Some(share) = self.authors.get_mut(&author) {
-                share.removed = self.entries[at].time;
-            }
-            self.remove(at);
-        }
-        // Each costs 40 bytes. What was removed of them may come back once.
-        if self.authors.len() > most.saturating_add(limits::HISTORY_FORMER_AUTHORS) {
-            self.authors.retain(|_, share| share.entries > 0);
-        }
-        while self.bytes > most_bytes {
-            let Some(author) = self.greediest(|share| share.bytes) else { break };
-            let Some(at) = self.oldest_data(author) else { break };
-            self.drop_data(at);
-        }
-    }
-
-    /// Where the oldest message of an author is that still has its data.
-    fn oldest_data(&mut self, author: Author) -> Option<usize> {
-        let from = self.count_before(self.authors.get(&author)?.data_since);
-        let has_data = |entry: &Entry| entry.author == author && entry.data.is_some();
-        let at = from + self.entries.range(from..).position(has_data)?;
-        self.authors.get_mut(&author)?.data_since = self.entries[at].time;
-        Some(at)
-    }
-
-    fn greediest(&self, share_of: impl Fn(&Share) -> usize) -> Option<Author> {
-        // Of equal ones the first, on each node the same.
-        let shares = self.authors.iter().map(|(author, share)| {
-            let is_first = self.is_retained && author & 0b11 == Class::Deletion as Author;
-            let share = share_of(share);
-            (if is_first && share > 0 { usize::MAX } else { share }, std::cmp::Reverse(*author))
-        });
-        shares.max().map(|(_, std::cmp::Reverse(author))| author)
     }
 
     /// Leaves only the ID of a message.

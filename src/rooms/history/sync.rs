@@ -11,12 +11,13 @@
 //!              ...                           until nothing is left
 //!
 //!   message Hello { string room = 1; bytes nonce = 2; fixed64 since = 3; bytes digest = 4; bool last = 5; bytes proof = 6;
-//!                   bytes window = 7; }
+//!                   bytes window = 7; bytes evicted = 8; }
 //!   message Step  { bytes ranges = 1; bytes wanted = 2; bytes envelopes = 3; uint32 handled = 4; }
 //! ```
 //! In `envelopes` each stands behind its length in two bytes.
 //!
-//! Both compare only what is in their window (see `window.rs`) and younger than both of their earliest times, and the last values of subjects if both want them. They do not compare message IDs, but their
+//! Both compare only what is in their window (see `window.rs`) and younger than both of their earliest times, and the last values of subjects in it
+//! if both want them, unless one side has dropped them. They do not compare message IDs, but their
 //! hashes with both nonces: the fingerprint of a range is a sum, and a peer that could choose IDs could cancel a part of it.
 //! `since` is in milliseconds since 1970. An envelope proves its author, whichever peer sends it.
 
@@ -25,7 +26,11 @@ use std::{collections::VecDeque, sync::Arc};
 use negentropy::{Id, Negentropy, NegentropyStorageVector};
 use sha2::{Digest, Sha256};
 
-use super::{log::Entry, pass::Pass, window::Window};
+use super::{
+    log::{Entry, Remembered},
+    pass::Pass,
+    window::Window,
+};
 use crate::{
     limits,
     model::{Room, Timestamp},
@@ -50,6 +55,9 @@ pub struct Hello {
     /// An encoded [`Window`]. 0.2 has none.
     #[prost(bytes = "vec", tag = "7")]
     window: Vec<u8>,
+    /// See [`Remembered::evicted`].
+    #[prost(bytes = "vec", tag = "8")]
+    pub(super) evicted: Vec<u8>,
 }
 
 /// Each later message.
@@ -87,16 +95,18 @@ impl Hello {
             last,
             proof: pass.proof.clone(),
             window: Vec::new(),
+            evicted: Vec::new(),
         }
     }
 
     /// The same for a window. A peer of 0.2 knows only the earliest time.
-    pub(super) fn with(self, window: &Window) -> Self {
-        Hello { since: self.since.max(window.from.ms()), window: window.encode(), ..self }
+    pub(super) fn with(self, Remembered { window, evicted, .. }: &Remembered) -> Self {
+        let since = self.since.max(window.from.ms());
+        Hello { since, window: window.encode(), evicted: evicted.clone(), ..self }
     }
 
     pub(crate) fn window(&self) -> Window {
-        Window::decode(&self.window)
+        Window::decode(&self.window, self.common(self))
     }
 
     /// The room, if the message is valid.

@@ -42,12 +42,15 @@ pub(crate) struct Terms {
     /// In bytes.
     pub(crate) budget: usize,
     pub(crate) is_keeper: bool,
+    /// The earliest time of its messages, which its greeting names. Last values may be older.
+    pub(crate) since: Timestamp,
 }
 
 impl Terms {
     /// What both can keep.
     pub(crate) fn and(self, other: Terms) -> Terms {
-        Terms { budget: self.budget.min(other.budget), is_keeper: self.is_keeper || other.is_keeper }
+        let (budget, since) = (self.budget.min(other.budget), self.since.max(other.since));
+        Terms { budget, is_keeper: self.is_keeper || other.is_keeper, since }
     }
 }
 
@@ -59,7 +62,7 @@ impl Window {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let Some(Terms { budget, is_keeper }) = self.terms else { return Vec::new() };
+        let Some(Terms { budget, is_keeper, .. }) = self.terms else { return Vec::new() };
         let Progress { next, gap_end } = self.progress;
         let flags = u64::from(is_keeper)
             | u64::from(self.is_fetching) << 1
@@ -73,7 +76,7 @@ impl Window {
     }
 
     /// Later versions may add words.
-    pub(super) fn decode(bytes: &[u8]) -> Window {
+    pub(super) fn decode(bytes: &[u8], since: Timestamp) -> Window {
         let Some(words) = bytes.as_chunks().0.first_chunk() else {
             return Window { until: Timestamp::END, needed: Timestamp::END, ..Window::default() };
         };
@@ -84,7 +87,7 @@ impl Window {
             from: Timestamp::from_bits(from),
             until: Timestamp::from_bits(until),
             needed: Timestamp::from_bits(needed),
-            terms: Some(Terms { budget: size(budget), is_keeper: flags & 1 != 0 }),
+            terms: Some(Terms { budget: size(budget), is_keeper: flags & 1 != 0, since }),
             bytes: size(bytes),
             halvings: ((flags >> 8) as u8).min(limits::HISTORY_HALVINGS),
             only_fetches: flags & 4 != 0,

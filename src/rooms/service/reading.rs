@@ -7,13 +7,13 @@ use crate::{
     api::{
         current::{Answer, Earlier, Message, Refusal, Start},
         event_bus::Queue,
-        feed::{Delivery, Feed},
+        feed::{Delivery, Feed, Walk},
     },
     limits,
     model::{
-        Keep, Reach, Room, Timestamp,
+        Content, Keep, Reach, Room, Timestamp,
         cursor::{Cursor, Position, author_of},
-        post::Origin,
+        post::{Origin, Post},
     },
     rooms::history::Entry,
 };
@@ -42,7 +42,7 @@ impl Rooms {
     ) -> Result<Answer, Refusal> {
         let (room, now) = (self.joined.named(room)?, self.clock.time());
         let is_behind = !matches!(start, Start::Now);
-        let was_visited = is_behind && self.want_history(&room);
+        let was_visited = (is_behind || has_last) && self.want_history(&room);
         let state = self.joined.get_mut(&room).ok_or(Refusal::NoRoom)?;
         let cursor = match start {
             Start::Now => {
@@ -65,12 +65,16 @@ impl Rooms {
         // wait for nothing, or all from before a visit.
         let own = cursor.position(author_of(&self.local)).filter(|read| read.next.run != state.place.run);
         let is_overtaken = own.is_some() || was_visited && state.order.heads().next().is_some();
-        let mut feed = Feed::follow(room.clone(), cursor.clone(), has_last, is_behind, self.memory.turns());
+        let mut walk = (has_last && self.memory.history.is_on()).then(Walk::default);
+        if let Some(walk) = &mut walk {
+            walk.begin(self.memory.history.serial);
+        }
+        let mut feed = Feed::follow(room.clone(), cursor.clone(), walk, is_behind, self.memory.turns());
         if is_behind && is_overtaken && !state.order.is_settled() && self.memory.history.is_on() {
             feed.is_paused = true;
             state.pause.get_or_insert(self.now + limits::HISTORY_FIRST);
         }
-        self.outlet.faces().follow(client, feed, if has_last { self.keep().retained_bytes() } else { 0 });
+        self.outlet.faces().follow(client, feed);
         Ok(Answer::Following(room, cursor))
     }
 
@@ -100,6 +104,24 @@ impl Rooms {
         let state = self.joined.get(room);
         feed.is_paused &= state.is_some_and(|state| state.pause.is_some());
         let Some(bookmark) = feed.bookmark.filter(|_| !feed.is_paused) else { return };
+        if let Some(before) = feed.walk() {
+            let history = &self.memory.history;
+            let walk = self.walk(room, before, &mut |post, entry| {
+                let data = post.message.as_ref().and_then(|message| message.content.data());
+                // A deletion is for those that may have got a value.
+                if data.is_some_and(|data| !data.bytes.is_empty())
+                    || before.had(entry.first_serial, history.serial)
+                {
+                    let is_message = history.is_message(room, entry.time, &entry.id);
+                    feed.give_last(&post, entry.turn.map(|(_, origin)| origin), is_message, queue);
+                }
+                !queue.is_fed()
+            });
+            feed.on_walked(walk);
+            if walk.bookmark.is_some() {
+                return;
+            }
+        }
         let mut work = 0;
         for entry in self.memory.history.behind(room, &bookmark) {
             work += 1;
@@ -124,6 +146,44 @@ impl Rooms {
             head
         });
         feed.on_end(&mut heads, now, queue);
+    }
+
+    /// Hands `take` some more retained values and deletions, while it returns `true`. Returns how far the walk has come.
+    fn walk(&self, room: &Room, mut walk: Walk, take: &mut dyn FnMut(Post, &Entry) -> bool) -> Walk {
+        let (history, mut work) = (&self.memory.history, 0);
+        for entry in history.retained_behind(room, &walk.begin(history.serial)) {
+            (walk.bookmark, work) = (Some((entry.time, entry.id)), work + 1);
+            if walk.has(entry.serial, history.serial)
+                && let Some(mut post) = recall_post(&self.privacy.keys, room, entry, Origin::Earlier)
+            {
+                self.present(room, &mut post);
+                if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {
+                    data.is_retained = true;
+                    work +=
+                        limits::FEED_DECODED + data.bytes.len() / (limits::FEED_BYTES / limits::FEED_PASSED);
+                }
+                if !take(post, entry) {
+                    return walk;
+                }
+            }
+            if work > limits::FEED_PASSED {
+                return walk;
+            }
+        }
+        Walk { bookmark: None, from: Some(walk.until), ..walk }
+    }
+
+    /// The next retained values and deletions of a walk, or without one the subjects of all.
+    #[cfg(feature = "mqtt")]
+    pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Answer, Refusal> {
+        let (room, mut messages) = (self.joined.named(Some(room))?, Vec::new());
+        let Some(walk) = walk else { return Ok(Answer::Subjects(self.memory.history.subjects(&room))) };
+        self.want_history(&room);
+        let walk = self.walk(&room, walk, &mut |post, _| {
+            messages.extend(post.message.map(|message| *message));
+            true
+        });
+        Ok(Answer::Retained(messages, Box::new(walk)))
     }
 
     /// The latest messages of a room from before a time, at most `limit` of them.

@@ -123,7 +123,7 @@ impl Rooms {
         let (state, history, time) = (self.joined.get(room)?, &self.memory.history, self.clock.time());
         let since = history.since(time).max(state.since(time, self.now));
         let has_last =
-            state.has_history && !self.privacy.is_kept(room) && window.from == Timestamp::default();
+            state.has_history && !self.privacy.is_kept(room) && self.memory.has_last(room, &window, self.now);
         window.is_fetching = self.memory.exchanges.schedule.is_fetching(room);
         window.awaits_neighbour = state.order.awaits_neighbour(&|author| state.members.is_neighbour(author));
         window.progress = state.order.progress(peer);
@@ -140,7 +140,8 @@ impl Rooms {
     }
 
     fn terms(&self, room: &Room) -> Terms {
-        Terms { budget: self.memory.history.budget(room), is_keeper: self.privacy.is_kept(room) }
+        let (budget, is_keeper) = (self.memory.history.budget(room), self.privacy.is_kept(room));
+        Terms { budget, is_keeper, since: Timestamp::default() }
     }
 
     pub(super) fn on_ended(&mut self, mut ended: Ended, cx: &mut Context<'_>) {

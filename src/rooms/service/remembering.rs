@@ -24,7 +24,7 @@ use crate::{
     protocols::Streams,
     rooms::{
         Settings,
-        history::{Disk, Exchanges, History, Key, disk::Saved, service::delay},
+        history::{Disk, Exchanges, History, Key, disk::Saved, service::delay, window::Window},
     },
 };
 
@@ -41,6 +41,10 @@ pub(super) struct Memory {
     due: Instant,
     /// How many messages have had their turns.
     turns: u32,
+    /// When the latest neighbour came.
+    met: Instant,
+    /// No warning about retained values is logged before.
+    quiet: Instant,
 }
 
 impl Memory {
@@ -65,6 +69,8 @@ impl Memory {
             restored: Vec::new(),
             due,
             turns: 0,
+            met: started,
+            quiet: started,
         };
         let mut found = |room: Room, data: &[u8]| {
             let id = message_id(data);
@@ -106,6 +112,14 @@ impl Memory {
             }
         }
         is_new
+    }
+
+    /// Whether last values are compared in a window. 0.2 compares all of its own at once, and keeps a part of many that this
+    /// node can only guess. Only a new neighbour gets that, or the difference would be sent in each exchange.
+    pub(super) fn has_last(&self, room: &Room, window: &Window, now: Instant) -> bool {
+        let are_few = self.history.retained(room).len() <= limits::RETAINED_SUBJECTS;
+        window.terms.is_some()
+            || window.from == Timestamp::default() && (are_few || now < self.met + limits::HISTORY_YOUNG)
     }
 
     /// The number of the next turn.
@@ -160,6 +174,7 @@ impl Memory {
         }
         let received = (!self.received.is_empty() || !self.restored.is_empty()).then_some(now);
         let disk = self.disk.as_ref().and_then(Disk::next_timeout);
+        let disk = disk.into_iter().chain((self.history.evicted > 0).then_some(self.quiet)).min();
         received.into_iter().chain(self.exchanges.next_timeout()).chain(disk).chain([self.due]).min()
     }
 
@@ -173,6 +188,7 @@ impl Memory {
 
     /// A peer is a new neighbour in a room. The one with the greater peer ID begins to compare.
     pub(super) fn on_neighbour(&mut self, room: &Room, local: &PeerId, peer: PeerId, now: Instant) {
+        self.met = now;
         if self.history.is_on() {
             let turn = if *local > peer { Duration::ZERO } else { limits::HISTORY_SECOND };
             self.exchanges.request(room, peer, now + turn + delay());
@@ -192,6 +208,14 @@ impl Rooms {
         }
         if let Some(disk) = self.memory.disk.as_mut().filter(|_| features::HISTORY.is_built) {
             disk.poll(&self.memory.history, now);
+        }
+        if now >= self.memory.quiet
+            && let count @ 1.. = std::mem::take(&mut self.memory.history.evicted)
+        {
+            self.memory.quiet = now + limits::RETAINED_REPORT;
+            log::warn!(
+                "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
+            );
         }
         if now >= self.memory.due {
             self.memory.due = now + limits::HISTORY_INTERVAL;

@@ -2,7 +2,7 @@
 //!
 //! A log drops them. Members with different budgets both leave them out for the smaller one, and so compare the same messages.
 
-use super::{Author, Log, size};
+use super::{Author, Class, Log, size};
 use crate::{flat::FlatMap, limits, model::Timestamp};
 
 /// What counts against a budget.
@@ -12,6 +12,8 @@ pub(super) enum Measure {
     Bytes,
     /// The same without shares: a keeper does not know the authors.
     AllBytes,
+    /// Memory again, but only deletions make way.
+    Deletions,
     /// Messages, as 0.2 limits them.
     Count,
 }
@@ -53,7 +55,7 @@ impl Log {
         }
         // The largest share with which all would fit.
         let mut level = 0;
-        for bit in (0..=most.max(1).ilog2()).rev() {
+        for bit in (0..=most.max(1).ilog2()).rev().filter(|_| measure != Measure::Deletions) {
             let tried = level | 1 << bit;
             if authors.values().map(|(has, _)| tried.min(*has)).sum::<usize>() <= most {
                 level = tried;
@@ -65,6 +67,7 @@ impl Log {
             }
             if let Some((has, cutoff)) = authors.get_mut(&measure.share_of(entry.author))
                 && *has > level
+                && (measure != Measure::Deletions || entry.author & 0b11 == Class::Deletion as Author)
             {
                 let cost = measure.of(1, size(entry));
                 (*has, *cutoff, total) = (*has - cost, entry.time, total - cost);
@@ -74,8 +77,8 @@ impl Log {
     }
 
     /// Drops messages until the rest takes `most` bytes. They do not come back.
-    pub(super) fn evict(&mut self, most: usize) {
-        let cutoffs = self.cutoffs(Measure::Bytes, most);
+    pub(super) fn evict(&mut self, measure: Measure, most: usize) {
+        let cutoffs = self.cutoffs(measure, most);
         let Log { entries, authors, bytes, evicted, .. } = self;
         entries.retain(|entry| {
             let stays = entry.time > cutoffs.of(entry.author);
@@ -87,9 +90,13 @@ impl Log {
             stays
         });
         entries.shrink_to(entries.len() + entries.len() / 8);
-        // What was removed of these may come back once.
-        if authors.len() > entries.len() + limits::HISTORY_FORMER_AUTHORS {
-            authors.retain(|_, share| share.entries > 0);
+        self.forget_authors();
+    }
+
+    /// Forgets the authors without a message, if they are many. What was removed of theirs may come back once.
+    pub(super) fn forget_authors(&mut self) {
+        if self.authors.len() > self.entries.len() + limits::HISTORY_FORMER_AUTHORS {
+            self.authors.retain(|_, share| share.entries > 0);
         }
     }
 }

@@ -96,13 +96,19 @@ fn authors_of_one_message_each_make_way_by_age() {
 
 /// The IDs that a sweep compares, and the number of its windows.
 fn swept(history: &History, terms: Option<Terms>) -> (Vec<MessageId>, usize) {
+    swept_with(history, terms, None)
+}
+
+/// `evicted`: what a peer that wants the last values has dropped of them.
+fn swept_with(history: &History, terms: Option<Terms>, evicted: Option<&[u8]>) -> (Vec<MessageId>, usize) {
     let (mut ids, mut windows, mut from) = (Vec::new(), 0, Timestamp::default());
     while from != Timestamp::END {
         let window =
             Window { from, until: Timestamp::END, needed: Timestamp::END, terms, ..Window::default() };
-        let remembered = history.window(&room(), window, usize::MAX, false);
+        let mut remembered = history.window(&room(), window, usize::MAX, evicted.is_some());
+        remembered.leave_out(evicted.unwrap_or_default());
         (from, windows) = (remembered.window.until, windows + 1);
-        ids.extend(remembered.since(Timestamp::default(), false).iter().map(|entry| entry.id));
+        ids.extend(remembered.since(Timestamp::default(), true).iter().map(|entry| entry.id));
     }
     (ids, windows)
 }
@@ -112,7 +118,7 @@ fn a_sweep_has_each_message_once_and_0_2_gets_those_that_it_would_keep() {
     let (mut history, ada, bob) =
         (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random(), PeerId::random());
     (0..10_000).for_each(|n| _ = add(&mut history, if n < 10 { &bob } else { &ada }, n, 8));
-    let terms = Terms { budget: history.budget(&room()), is_keeper: false };
+    let terms = Terms { budget: history.budget(&room()), is_keeper: false, since: at(0) };
     assert_eq!(swept(&history, Some(terms)), (ids(&history), 3));
     assert_eq!(swept(&history, None), ((0..10).chain(5010..10_000).map(id).collect(), 1));
 }
@@ -123,7 +129,7 @@ fn a_sweep_gets_past_more_messages_of_one_time_than_a_window_has() {
     for n in 0..5000 {
         history.insert(&room(), Key { time: at(n as u64 / 4999), ..key(&ada, n) }, b"x", at(100));
     }
-    let (ids, _) = swept(&history, Some(Terms { budget: 4 << 20, is_keeper: false }));
+    let (ids, _) = swept(&history, Some(Terms { budget: 4 << 20, is_keeper: false, since: at(0) }));
     assert_eq!(ids.last(), Some(&id(4999)));
 }
 
@@ -159,7 +165,7 @@ fn the_data_of_an_author_does_not_push_out_its_chat() {
 fn deletions_do_not_push_out_a_retained_value() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     history.insert(&room(), Key { subject: 1, class: Class::Data, ..key(&ada, 0) }, &[0; 2000], at(100_000));
-    for n in 2..limits::RETAINED_SUBJECTS + 10 {
+    for n in 2..1000 {
         let key = Key { subject: n as u64, class: Class::Deletion, ..key(&ada, n) };
         history.insert(&room(), key, &[0; 100], at(100_000));
     }
@@ -233,17 +239,6 @@ fn a_retained_value_outlasts_the_data_that_follows_it() {
 }
 
 #[test]
-fn a_message_keeps_its_data_where_the_retained_values_have_no_room() {
-    let (mut history, ada) = (History::new(KEEP), PeerId::random());
-    for n in 0..5 {
-        history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[7; 1000], at(100_000));
-    }
-    assert!(history.retained(&room()).next().expect("an entry").data.is_none());
-    let compared = history.remembered(&room(), at(0), true).since(at(0), true);
-    assert!(compared.len() == 5 && compared.iter().all(|entry| entry.data.is_some()));
-}
-
-#[test]
 fn a_value_from_the_future_keeps_no_later_one_out() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     let ahead = Key { time: at(0).ahead(limits::CLOCK_RESERVE * 2), subject: 1, ..key(&ada, 0) };
@@ -257,13 +252,61 @@ fn a_value_from_the_future_keeps_no_later_one_out() {
 fn retained_values_have_a_budget_of_their_own() {
     let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
     history.insert(&room(), Key { subject: 1, ..key(&bob, 0) }, b"x", at(100_000));
-    for n in 1..=limits::RETAINED_SUBJECTS + 10 {
+    for n in 1..=1010 {
         history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[0; 100], at(100_000));
     }
-    let retained: Vec<_> = history.retained(&room()).collect();
-    let bytes: usize = retained.iter().copied().map(size).sum();
-    assert_eq!((retained.len(), retained[0].id), (limits::RETAINED_SUBJECTS, id(0)));
-    assert!(bytes <= KEEP.bytes / 16 && bytes > KEEP.bytes / 20, "{bytes}");
+    assert_eq!(history.retained(&room()).next().expect("an entry").id, id(0));
+    let (bytes, most) = (history.retained_cost(), KEEP.retained_bytes());
+    assert!(bytes <= most && bytes > most * 9 / 10, "{bytes}");
+    assert!(bytes + history.reach(&room()).bytes <= KEEP.bytes / 4 * 5);
+    let kept = history.retained(&room()).len();
+    assert_eq!((history.evicted + kept, history.subjects(&room()).len()), (1011, kept));
+}
+
+/// A history with values of 100 bytes: that of the subject `n` has the time `n`.
+fn with_values(bytes: usize, count: usize, author: &PeerId) -> History {
+    let mut history = History::new(Keep { bytes, ..KEEP });
+    // They are too old to be among the messages.
+    let now = at(0).ahead(KEEP.age * 2);
+    for n in 1..=count {
+        history.insert(&room(), Key { subject: n as u64, ..key(author, n) }, &[0; 100], now);
+    }
+    history
+}
+
+#[test]
+fn only_bytes_limit_the_retained_values_and_0_2_gets_those_that_it_would_keep() {
+    let history = with_values(4 << 20, 10_000, &PeerId::random());
+    let terms = Terms { budget: history.budget(&room()), is_keeper: false, since: at(0) };
+    assert_eq!(swept_with(&history, Some(terms), Some(&[])), ((1..=10_000).map(id).collect(), 3));
+    assert_eq!(swept_with(&history, None, Some(&[])), ((9001..=10_000).map(id).collect(), 1));
+}
+
+#[test]
+fn a_member_is_offered_no_value_that_it_has_dropped() {
+    let ada = PeerId::random();
+    let [mut small, mut large] = [40_000, 4 << 20].map(|bytes| with_values(bytes, 1000, &ada));
+    let bob = PeerId::random();
+    for history in [&mut small, &mut large] {
+        history.insert(&room(), Key { subject: 9999, ..key(&bob, 0) }, b"x", at(0).ahead(KEEP.age * 2));
+    }
+    let terms = Some(Terms { budget: small.budget(&room()), is_keeper: false, since: at(0) });
+    let evicted = small.remembered(&room(), at(0), true).evicted;
+    let kept: Vec<_> = small.retained(&room()).map(|entry| entry.id).collect();
+    assert!(kept.len() < 200 && kept[0] == id(0));
+    assert_eq!(swept_with(&small, terms, Some(&[])).0, kept);
+    assert_eq!(swept_with(&large, terms, Some(&evicted)).0, kept);
+}
+
+#[test]
+fn a_deletion_that_cannot_be_kept_still_deletes() {
+    let (ada, now) = (PeerId::random(), at(100_000));
+    let mut history = with_values(KEEP.bytes, 1, &ada);
+    let deletion = |subject, n| Key { subject, class: Class::Deletion, ..key(&ada, n) };
+    (10..1000).for_each(|n| _ = history.insert(&room(), deletion(n as u64, n), &[0; 100], now));
+    assert!(history.is_last(&room(), at(1), &id(1)) && history.evicted == 0);
+    history.insert(&room(), deletion(1, 2), &[0; 100], now);
+    assert!(!history.subjects(&room()).contains(&1) && !history.is_last(&room(), at(1), &id(1)));
 }
 
 proptest! {
@@ -281,7 +324,7 @@ proptest! {
             add(&mut small, author, n, bytes);
             add(&mut large, author, n, bytes);
         }
-        let terms = Some(Terms { budget: small.budget(&room()), is_keeper: false });
+        let terms = Some(Terms { budget: small.budget(&room()), is_keeper: false, since: at(0) });
         let (of_small, of_large) = (swept(&small, terms).0, swept(&large, terms).0);
         prop_assert!(of_small.len() > 500);
         prop_assert_eq!(of_small, of_large);
