@@ -43,6 +43,10 @@ impl RoomClient {
         self.ask(Command::Follow { room: Some(self.room.clone()), start, has_last: false })
     }
 
+    pub(crate) fn is_public(&self) -> bool {
+        matches!(self.node.room(Some(&self.room)), Some((_, false)))
+    }
+
     pub(crate) fn stop_node(&self) {
         self.node.stop();
     }

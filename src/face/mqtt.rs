@@ -10,6 +10,7 @@
 mod broker;
 mod connection;
 mod ending;
+mod large;
 mod link;
 pub(super) mod losses;
 mod outbox;
@@ -110,6 +111,8 @@ impl MqttServer {
 
     /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
+        let mut broker = Broker::new(config.users, retained_bytes, fastrand::u32(..));
+        broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
             stored: self.stored,
             listener: self.listener,
@@ -119,7 +122,7 @@ impl MqttServer {
             origins: self.origins,
             pause: None,
             clients: Vec::new(),
-            broker: Broker::new(config.users, retained_bytes, fastrand::u32(..)),
+            broker,
             room: RoomLink::new(node, config.room),
             started: Instant::now(),
             timer: Delay::never(),
@@ -138,6 +141,7 @@ impl Future for Server {
         let server = self.get_mut();
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         server.broker.begin(Uptime(0).after(server.started.elapsed()), wall.as_millis() as u64);
+        server.broker.bodies.waker.clone_from(cx.waker());
         server.follow_files(cx);
         if let Some(stored) = &mut server.stored {
             stored.load(&mut server.broker, &mut server.room);
@@ -149,6 +153,7 @@ impl Future for Server {
         }
         server.broker.work = server.broker.work.min(1);
         server.read(cx);
+        server.broker.poll_uploads();
         server.room.poll_requests(&mut server.broker, cx);
         server.write(cx);
         if server.poll_end(cx).is_ready() {
@@ -245,13 +250,13 @@ impl Server {
         for client in &mut self.clients {
             loop {
                 self.broker.send(&mut client.connection);
-                let before = client.connection.output.len();
+                let before = client.connection.unwritten().len();
                 if !client.write(cx) {
                     break;
                 }
                 self.broker
                     .counts
-                    .add(Count::BytesOut, before.saturating_sub(client.connection.output.len()));
+                    .add(Count::BytesOut, before.saturating_sub(client.connection.unwritten().len()));
                 self.broker.work += 1;
             }
             congested = congested.or(client.connection.congested);
@@ -266,6 +271,7 @@ impl Server {
             Uptime::first(self.pause, Uptime::first(self.broker.rest(), self.room.due(&self.broker)));
         for Client { connection, .. } in &mut self.clients {
             due = Uptime::first(due, Uptime::first(connection.deadline(), connection.congested));
+            due = Uptime::first(due, connection.waits_until.filter(|until| *until > self.broker.now));
             if connection.output.is_empty() {
                 connection.output = Vec::new();
             }
@@ -310,7 +316,7 @@ impl Client {
 
     /// Returns whether the output has become shorter.
     fn write(&mut self, cx: &mut Context<'_>) -> bool {
-        self.link.write(cx, &mut self.connection.output)
+        self.link.write(cx, self.connection.unwritten())
     }
 }
 

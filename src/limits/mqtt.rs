@@ -57,11 +57,34 @@ pub const MQTT_TAKEOVER: Duration = Duration::from_secs(2);
 /// Bytes of a client identifier. The specification demands 23.
 pub const MQTT_NAME_BYTES: usize = 256;
 
-/// Bytes of a packet with a message or a will: it fits into an envelope with the headers of a series.
+/// Bytes of a packet with a will, or with a message that fits into an envelope with the headers of a series. A larger payload
+/// becomes a body.
 pub const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;
 
-/// Bytes of a larger PUBLISH of MQTT 3.1.1 that is skipped and logged. A client that is disconnected would send it again for ever.
+/// Bytes of a PUBLISH that 0.2 skipped, at most. Now one of any length is skipped if it is too large.
 pub const MQTT_SKIPPED_BYTES: usize = 16 * 1024 * 1024;
+
+/// Bytes of the reference that takes the place of a large payload, at most.
+pub(crate) const MQTT_REFERENCE_BYTES: usize = 128;
+
+/// How long a large packet waits while those of other connections take the largest payload's bytes and [`MQTT_INPUT_BYTES`].
+/// Then it is refused.
+pub(crate) const MQTT_UPLOAD_WAIT: Duration = Duration::from_secs(10);
+
+/// How long a client may stall within a large packet, in either direction. It holds memory that others need.
+pub(crate) const MQTT_STALLED: Duration = Duration::from_secs(30);
+
+/// Topics of one connection that wait for a body while others go on ...
+pub(crate) const MQTT_FETCHES: usize = 64;
+
+/// ... and the messages of these topics that are overtaken. Each is looked at for each message that is sent.
+pub(crate) const MQTT_OVERTAKEN: usize = 1024;
+
+/// Bytes of unacknowledged messages up to which a client is sent more retained values. Publishers never wait for those.
+pub(crate) const MQTT_REPLAY_BYTES: usize = MQTT_CONGESTED_BYTES / 2;
+
+/// Retained values that are compared with a client's filters in one turn, without a match.
+pub(crate) const MQTT_REPLAY_PASSED: usize = 256;
 
 /// Bytes of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
 pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;
@@ -133,11 +156,9 @@ pub const MQTT_ITERATIONS: u32 = 20_000;
 /// Bytes that a retained message costs a private room beside its own: envelope and admission before it is padded, and the frame after.
 pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
 
-/// Bytes of retained messages that a connection may have added if it is to use the last quarter of their budget.
+/// Bytes of retained messages that a connection may have added if it is to use the last sixteenth of their budget, or a
+/// 32nd of the budget if that is more.
 pub const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
-
-/// Or this part of the budget, if that is more: in a large budget each value costs more.
-pub(crate) const MQTT_RETAINED_MODEST_SHARE: usize = 32;
 
 /// The least time between two warnings about clients. Those in between have the level info.
 pub const MQTT_REPORT: Duration = Duration::from_secs(10);

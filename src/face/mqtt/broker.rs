@@ -3,6 +3,8 @@
 
 mod connecting;
 mod lasting;
+mod mirroring;
+mod publishing;
 mod requests;
 mod system;
 
@@ -10,17 +12,20 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use libp2p::PeerId;
 
+use self::publishing::Uploads;
 use self::system::System;
 pub(super) use self::system::{Count, Counts};
+pub(super) use self::{mirroring::Mirror, publishing::Incoming};
 use super::{
     Uptime,
     connection::Connection,
+    large::Bodies,
     losses::{Loss, Losses},
     outbox::Outbox,
     packet::{self, CONNECT, PUBLISH, Properties, Reason, SUBSCRIBE},
     publication::Publication,
     retained::{Retained, Version},
-    session::Session,
+    session::{Session, Sources},
     subscriptions::SYSTEM,
     users::Users,
 };
@@ -35,7 +40,9 @@ pub(super) struct Broker {
     /// Slots, to which connections refer.
     sessions: Vec<Session>,
     users: Users,
-    retained: Retained,
+    pub(super) retained: Retained,
+    pub(super) bodies: Bodies,
+    uploads: Uploads,
     pub(super) outbox: Outbox,
     pub(super) losses: Losses,
     pub(super) room: RoomState,
@@ -78,8 +85,6 @@ enum Provenance {
     /// The later ones of its author will follow.
     InOrder,
     Unordered,
-    /// With the latest ones from before. Restored sessions do not get it.
-    Earlier,
     /// Restored sessions alone get it: it was said while the node was down.
     Missed,
 }
@@ -91,6 +96,8 @@ impl Broker {
             sessions: Vec::new(),
             users: Users::new(users),
             retained: Retained::new(retained_bytes),
+            bodies: Bodies::new(),
+            uploads: Uploads::default(),
             outbox: Outbox::new(series),
             losses: Losses::default(),
             room: RoomState::Unknown,
@@ -141,6 +148,7 @@ impl Broker {
     /// Whether the room has all envelopes, and connected clients have acknowledged all messages.
     pub(super) fn is_drained(&self) -> bool {
         self.outbox.due().is_none()
+            && self.uploads.is_empty()
             && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
     }
 
@@ -173,24 +181,17 @@ impl Broker {
         let mut rest = &input[..];
         let was_paused = std::mem::take(&mut from.is_paused);
         while let Some(&first) = rest.first() {
+            if self.on_payload(&mut rest, from)? {
+                continue;
+            }
             if from.session.is_none() != (first == CONNECT) {
                 return Err(Reason::Protocol);
             }
-            let Some((body, length)) = packet::frame(rest, from.skipped, from.is_v5)? else {
-                if first & 0xf0 == PUBLISH
-                    && let Some(excess) = rest.split_off(limits::MQTT_PACKET_BYTES..)
-                {
-                    from.skipped += excess.len();
-                }
-                break;
-            };
+            let Some((body, length, missing)) = packet::frame(rest)? else { break };
             from.is_paused = from.is_deaf() || self.must_wait(first, from);
-            if !from.is_paused {
-                self.counts.on_packet(first, length);
-            }
             match from.session {
                 _ if from.is_paused => {}
-                Some(slot) if first & 0xf0 == PUBLISH => self.on_publish(first, body, length, slot, from)?,
+                Some(slot) if first & 0xf0 == PUBLISH => self.on_publish(first, body, missing, slot, from)?,
                 Some(slot) => self.on_packet(first, body, slot, from)?,
                 None => self.on_connect(body, from)?,
             }
@@ -201,7 +202,8 @@ impl Broker {
                 break;
             }
             self.work += length;
-            (rest, from.skipped) = (&rest[length..], 0);
+            self.counts.on_packet(first, length + missing);
+            rest = &rest[length..];
         }
         if let Some(slot) = from.session {
             let was_behind = self.sessions[slot].is_behind;
@@ -221,17 +223,19 @@ impl Broker {
     /// Fills the output of a connection.
     pub(super) fn send(&mut self, to: &mut Connection) {
         let Some(slot) = self.slot(to) else { return };
-        for receipt in std::mem::take(&mut to.receipts) {
-            match self.outbox.is_stored(receipt.envelope) {
-                true if receipt.code != 0 => {
-                    packet::write(&mut to.output, receipt.kind, &[&receipt.id.to_be_bytes(), &[receipt.code]])
-                }
-                true => to.reply(receipt.kind, receipt.id),
-                false => to.receipts.push(receipt),
+        self.send_receipts(to);
+        // Reading a body is work, too, of which other tasks get their share.
+        if self.work < 2 * limits::MQTT_TURN_BYTES
+            && let Some(download) = to.download.as_mut().filter(|download| download.piece.is_empty())
+        {
+            self.work += limits::BODY_PIECE_BYTES;
+            if !download.refill(self.now) {
+                to.download = None;
             }
         }
+        let Broker { retained, bodies, losses, work, .. } = self;
         let queue = &mut self.sessions[slot].queue;
-        queue.send(to, self.now, &mut self.counts);
+        queue.send(to, self.now, &mut self.counts, Sources { retained, bodies, losses, work });
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
         to.is_slow &= is_long || self.now < self.impatient;
         if queue.bytes == 0 {
@@ -250,11 +254,6 @@ impl Broker {
         self.stop.is_none() && self.congested.is_none() && self.work < limits::MQTT_TURN_BYTES
     }
 
-    /// Handles a message of the room. Of history, clients get the retained values only: an old command is not carried out again.
-    pub(super) fn on_message(&mut self, message: &Message, is_history: bool) {
-        self.on_aged(message, is_history, self.age_of(message));
-    }
-
     /// Handles a message of the room that has its turn.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, position, age, is_earlier } = envelope;
@@ -263,7 +262,9 @@ impl Broker {
         let is_queued = message.author == self.local && data.position().is_some();
         self.work += 1;
         if !is_earlier {
-            self.on_aged(message, false, *age);
+            self.on_message(message, *age);
+        } else if self.is_news(message) {
+            self.on_retained(message, false);
         } else if !is_queued && (position.is_some() || data.is_retained) {
             self.accept(message, Provenance::Missed, *age);
         }
@@ -274,22 +275,16 @@ impl Broker {
         Duration::from_millis(self.wall_ms.saturating_sub(message.time_ms))
     }
 
-    fn on_aged(&mut self, message: &Message, is_history: bool, age: Duration) {
+    /// Handles a message that was said since this node is in the room.
+    pub(super) fn on_message(&mut self, message: &Message, age: Duration) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.retained.on_stored(data.subject.as_str(), own.number, version(message));
-        } else if !is_history && data.position().is_some() {
-            self.accept(message, Provenance::InOrder, age);
-        } else if !is_history || data.is_retained {
-            self.accept(message, if is_history { Provenance::Earlier } else { Provenance::Unordered }, age);
+        } else {
+            let arrival = if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
+            self.accept(message, arrival, age);
         }
-    }
-
-    /// These are all retained values of the room.
-    pub(super) fn on_retained(&mut self, messages: &[Message]) {
-        self.retained.forget(&|number| self.outbox.is_stored(number));
-        messages.iter().for_each(|message| self.accept(message, Provenance::Loaded, self.age_of(message)));
     }
 
     /// Logs a warning, or an info if there was a warning a moment ago.
@@ -361,11 +356,7 @@ impl Broker {
             if arrival == Provenance::Loaded {
                 continue;
             }
-            let is_for = &|session: &Session| match arrival {
-                Provenance::Earlier => !session.is_restored,
-                Provenance::Missed => session.is_restored,
-                _ => true,
-            };
+            let is_for = &|session: &Session| arrival != Provenance::Missed || session.is_restored;
             self.distribute_to(is_for, &message, None);
             // Subscribers must end on the value that is retained.
             if let Some(later) = later
@@ -378,12 +369,15 @@ impl Broker {
     }
 
     /// Sends a client's message to the subscribers here and to the room. `added`: see [`Retained::admits`].
-    fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) {
+    /// Returns `false` if it was to be retained, and is not.
+    fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) -> bool {
+        let is_retained = message.is_retained;
         self.counts.add(Count::MessagesIn, 1);
-        self.counts.add(Count::PayloadIn, message.payload.len());
+        self.counts.add(Count::PayloadIn, message.payload_bytes());
         if message.topic.starts_with(SYSTEM) {
             // A bridge's state is one digit.
-            return self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
+            self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
+            return true;
         }
         while message.is_retained && !self.retained.admits(&message, added) {
             if let Some(expired) = self.retained.expired(self.now) {
@@ -391,11 +385,13 @@ impl Broker {
                 continue;
             }
             self.delete_retained(&message.topic);
+            self.retained.has_lost = true;
             self.losses.add(Loss::NotRetained, 1, &message.topic);
             message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
         }
         self.store(&message);
         self.distribute(&message, Some(slot));
+        message.is_retained == is_retained
     }
 
     fn store(&mut self, message: &Arc<Publication>) {
@@ -407,7 +403,7 @@ impl Broker {
 
     /// Deletes a topic's retained value, here and in the room. The deletion expires at once, so no client gets it as a message.
     fn delete_retained(&mut self, subject: &str) {
-        if self.retained.candidates(subject).iter().any(|entry| !entry.message.payload.is_empty()) {
+        if self.retained.may_have(subject) {
             let deletion =
                 Value { subject, properties: &[packet::MESSAGE_EXPIRY, 0, 0, 0, 0], ..Value::default() };
             self.store(&Publication::new(&deletion, true, Duration::ZERO, self.now));

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{Uptime, packet};
+use super::{Uptime, broker::Incoming, large::Download, packet};
 use crate::limits;
 
 #[derive(Default)]
@@ -21,10 +21,14 @@ pub(super) struct Connection {
     pub(super) password: Vec<u8>,
     /// Received, and not handled yet.
     pub(super) input: Vec<u8>,
-    /// Bytes that were cut out of the first packet of `input`, because it is too large.
-    pub(super) skipped: usize,
+    /// The large packet of which `input` is the next part.
+    pub(super) incoming: Option<Incoming>,
+    /// Its large packet waits for those of other connections, at most until then.
+    pub(super) waits_until: Option<Uptime>,
     /// Not written yet.
     pub(super) output: Vec<u8>,
+    /// It comes before `output`.
+    pub(super) download: Option<Download>,
     /// The first packet of `input` is complete, and has to wait.
     pub(super) is_paused: bool,
     /// When its latest packet arrived.
@@ -46,8 +50,8 @@ pub(super) struct Connection {
 
 /// A PUBACK or PUBREC that is due when the room has an envelope.
 pub(super) struct Receipt {
-    /// The envelope's number.
-    pub(super) envelope: u32,
+    /// The envelope's number. `None`: the node has yet to take its large payload.
+    pub(super) envelope: Option<u32>,
     pub(super) kind: u8,
     pub(super) id: u16,
     /// The reason code of MQTT 5. 0: success.
@@ -65,13 +69,23 @@ impl Connection {
         packet::write(&mut self.output, kind, &[&id.to_be_bytes()]);
     }
 
+    /// What is to be written next.
+    pub(super) fn unwritten(&mut self) -> &mut Vec<u8> {
+        self.download.as_mut().map_or(&mut self.output, |download| &mut download.piece)
+    }
+
     /// A client that does not read gets no more answers, and counts as silent.
     pub(super) fn is_deaf(&self) -> bool {
         self.output.len() > 3 * limits::MQTT_CHUNK_BYTES
     }
 
-    /// When it has been silent for too long.
+    /// When it has been silent for too long, or has stalled within a large packet.
     pub(super) fn deadline(&self) -> Option<Uptime> {
-        (self.patience_ms > 0).then(|| Uptime(self.heard.0 + u64::from(self.patience_ms)))
+        let silent = (self.patience_ms > 0).then(|| Uptime(self.heard.0 + u64::from(self.patience_ms)));
+        let stalled = self.incoming.as_ref().map(|_| self.heard.after(limits::MQTT_STALLED));
+        Uptime::first(
+            Uptime::first(silent, stalled),
+            self.download.as_ref().map(|download| download.deadline),
+        )
     }
 }

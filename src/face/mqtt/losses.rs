@@ -9,11 +9,9 @@ use crate::limits;
 #[derive(Clone, Copy)]
 pub(super) enum Loss {
     NotRetained,
-    #[allow(dead_code)]
     Evicted,
     QueueFull,
     TooLarge,
-    #[allow(dead_code)]
     NoBody,
     Gap,
     Stale,

@@ -2,8 +2,9 @@
 
 use super::{Uptime, publication::Publication};
 use crate::{
+    api::current::Body,
     limits,
-    model::Data,
+    model::{Data, large::reference_in},
     rooms::series::{HEADER_BYTES, Position},
 };
 
@@ -23,6 +24,8 @@ struct Batch {
     is_open: bool,
     /// A client waits for its receipt.
     is_awaited: bool,
+    /// That of its large value, which the node must not drop before it has the reference.
+    body: Option<Body>,
 }
 
 impl Outbox {
@@ -38,14 +41,22 @@ impl Outbox {
         let (value, is_retained) = (message.value(), message.is_retained);
         let most = limits::TEXT_BYTES - HEADER_BYTES - crate::rooms::series::BATCH.len();
         let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= most;
-        if is_retained || !self.batches.last().is_some_and(fits) {
-            self.batches.push(Batch { is_retained, is_open: !is_retained, ..Batch::default() });
+        let is_single = is_retained || reference_in(value.bytes).is_some();
+        if is_single || !self.batches.last().is_some_and(fits) {
+            self.batches.push(Batch { is_retained, is_open: !is_single, ..Batch::default() });
         }
         if let Some(batch) = self.batches.last_mut() {
             value.write(&mut batch.records);
             batch.is_awaited |= value.qos > 0;
             // At a response topic that is longer than a subject, 0.2 skips the rest of the envelope.
             batch.is_open &= value.properties.len() <= limits::SUBJECT_BYTES;
+        }
+    }
+
+    /// The latest message refers to this body.
+    pub(super) fn hold(&mut self, body: Body) {
+        if let Some(batch) = self.batches.last_mut() {
+            batch.body = Some(body);
         }
     }
 

@@ -121,13 +121,9 @@ pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 #[derive(Clone, Copy, Default)]
 pub(super) struct Properties<'a>(pub(super) &'a [u8]);
 
-/// The body of the first packet, and the length of the whole. `None`: it is incomplete.
-/// `skipped`: the bytes that were cut out of it, which do not count.
-pub(super) fn frame(
-    input: &[u8],
-    skipped: usize,
-    is_v5: bool,
-) -> Result<Option<(Reader<'_>, usize)>, Reason> {
+/// The body of the first packet, the length of the whole, and the bytes that follow of a large PUBLISH, of which these are only the
+/// beginning. `None`: it is incomplete.
+pub(super) fn frame(input: &[u8]) -> Result<Option<(Reader<'_>, usize, usize)>, Reason> {
     let header = match primitives::parse_fixed_header(input.iter()) {
         Ok(header) => header,
         Err(Error::InsufficientBytes(_)) => return Ok(None),
@@ -135,17 +131,14 @@ pub(super) fn frame(
     };
     let most = match header.byte1 {
         SUBSCRIBE | UNSUBSCRIBE => limits::MQTT_FILTERS_BYTES,
-        // MQTT 3.1.1 cannot tell a client the limit.
-        first if first & 0xf0 == PUBLISH && !is_v5 => limits::MQTT_SKIPPED_BYTES,
         _ => limits::MQTT_PACKET_BYTES,
     };
     let length = header.frame_length();
-    if length > most {
+    if length > most && header.byte1 & 0xf0 != PUBLISH {
         return Err(Reason::TooLarge);
     }
-    Ok(input
-        .get(length - header.remaining_len..length - skipped)
-        .map(|body| (Reader(body), length - skipped)))
+    let end = length.min(most);
+    Ok(input.get(length - header.remaining_len..end).map(|body| (Reader(body), end, length - end)))
 }
 
 impl<'a> Reader<'a> {
@@ -274,8 +267,13 @@ fn is_printable(text: &str) -> bool {
 
 /// Appends a packet.
 pub(super) fn write(out: &mut Vec<u8>, first: u8, parts: &[&[u8]]) {
+    write_head(out, first, parts, 0);
+}
+
+/// The same without its last `missing` bytes.
+pub(super) fn write_head(out: &mut Vec<u8>, first: u8, parts: &[&[u8]], missing: usize) {
     out.push(first);
-    write_variable(out, parts.iter().map(|part| part.len()).sum());
+    write_variable(out, parts.iter().map(|part| part.len()).sum::<usize>() + missing);
     parts.iter().filter(|part| !part.is_empty()).for_each(|part| out.extend_from_slice(part));
 }
 

@@ -6,10 +6,11 @@ use super::{
     Uptime,
     packet::{self, MESSAGE_EXPIRY, Properties},
 };
-use crate::{limits, rooms::series::Value};
+use crate::{limits, model::large::Large, rooms::series::Value};
 
 pub(super) struct Publication {
     pub(super) topic: String,
+    /// Or the reference to a large one.
     pub(super) payload: Vec<u8>,
     /// Valid for a PUBLISH.
     pub(super) properties: Vec<u8>,
@@ -32,6 +33,10 @@ impl Publication {
 
     pub(super) fn value(&self) -> Value<'_> {
         Value { subject: &self.topic, qos: self.qos, properties: &self.properties, bytes: &self.payload }
+    }
+
+    pub(super) fn payload_bytes(&self) -> usize {
+        Large::of(&self.payload).map_or(self.payload.len(), |large| large.size)
     }
 
     /// Bytes that it costs a queue.

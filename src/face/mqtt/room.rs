@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     Uptime,
-    broker::{Broker, RoomState},
+    broker::{Broker, Mirror, RoomState},
     losses::Loss,
 };
 use crate::{
@@ -26,6 +26,7 @@ pub(super) struct RoomLink {
     pub(super) events: EventReader,
     /// How far the broker has read the room. `None`: it begins with the next message.
     pub(super) cursor: Option<Cursor>,
+    mirror: Mirror,
     step: NextCommand,
     request: Option<Reply>,
     /// When to repeat what the node has refused, if an envelope waits.
@@ -45,8 +46,10 @@ enum NextCommand {
 
 impl RoomLink {
     pub(super) fn new(node: Handle, room: Room) -> Self {
+        let mirror = Mirror::new(node.clone(), room.clone());
         let client = RoomClient::new(node, room);
         RoomLink {
+            mirror,
             events: client.envelopes(),
             client,
             cursor: None,
@@ -65,7 +68,7 @@ impl RoomLink {
                 Some(Item::Event(event)) => event,
                 Some(Item::Missed(count)) => {
                     broker.losses.add(Loss::Gap, count, self.client.room.as_str());
-                    self.step = self.step.min(NextCommand::LoadRetained);
+                    self.mirror.is_stale = true;
                     continue;
                 }
                 None => return Poll::Ready(()),
@@ -82,18 +85,10 @@ impl RoomLink {
                 broker.on_envelope(envelope);
                 self.advance(envelope.position, broker);
             }
-            Event::History(messages) => {
-                for message in messages.iter().filter(|message| message.room == *own) {
-                    broker.on_message(message, true);
-                    // History does not say which values were deleted.
-                    if message.content.data().is_some() {
-                        self.step = self.step.min(NextCommand::LoadRetained);
-                    }
-                }
-            }
             Event::At(gap, position) => {
                 if let Event::Gap { count, .. } = **gap {
                     broker.losses.add(Loss::Gap, count as usize, own.as_str());
+                    self.mirror.is_stale = true;
                 }
                 self.advance(*position, broker);
             }
@@ -116,6 +111,15 @@ impl RoomLink {
 
     /// Handles the node's answer, and makes the next request.
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
+        self.mirror.is_stale |= self.events.take_earlier();
+        if self.step >= NextCommand::LoadRetained && self.may_ask(broker) {
+            if let Err(refusal) = self.mirror.poll(broker, cx) {
+                self.step = NextCommand::LoadRetained;
+                self.on_answer(Err(refusal), broker);
+            } else if self.step == NextCommand::LoadRetained && self.mirror.is_loaded() {
+                self.on_open(broker);
+            }
+        }
         loop {
             if let Some(request) = &mut self.request {
                 let Poll::Ready(answer) = request.as_mut().poll(cx) else { return };
@@ -130,17 +134,24 @@ impl RoomLink {
     /// When [`Self::poll_requests`] has something to do.
     pub(super) fn due(&self, broker: &Broker) -> Option<Uptime> {
         let due = broker.outbox.due().filter(|_| self.request.is_none())?;
-        Some(if broker.room == RoomState::Closed { due.max(self.retry) } else { due })
+        match broker.room {
+            RoomState::Closed => Some(due.max(self.retry)),
+            _ => Some(due).filter(|_| self.step != NextCommand::LoadRetained),
+        }
+    }
+
+    fn may_ask(&self, broker: &Broker) -> bool {
+        broker.room != RoomState::Closed || self.due(broker).is_some_and(|due| due <= broker.now)
     }
 
     fn next_request(&self, broker: &mut Broker) -> Option<Reply> {
-        if broker.room == RoomState::Closed && self.due(broker)? > broker.now {
+        if !self.may_ask(broker) {
             return None;
         }
         Some(match self.step {
             NextCommand::Join => self.client.join(),
             NextCommand::Follow => self.client.follow(self.cursor.clone().map_or(Start::Now, Start::Cursor)),
-            NextCommand::LoadRetained => self.client.retained("#".parse().ok()?),
+            NextCommand::LoadRetained => return None,
             NextCommand::Send => self.client.send(Content::Data(broker.outbox.next(broker.now)?)),
         })
     }
@@ -150,14 +161,13 @@ impl RoomLink {
         match &answer {
             Ok(Answer::Sent { .. }) => {
                 broker.outbox.on_stored();
-                broker.room = RoomState::Open;
-            }
-            Ok(Answer::History(_, messages)) => {
-                broker.on_retained(messages);
-                (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
+                self.on_open(broker);
             }
             Ok(Answer::Following(_, cursor)) => {
                 (self.cursor, self.step) = (Some(cursor.clone()), NextCommand::LoadRetained);
+                // It was closed until it could be joined.
+                broker.check_room_again();
+                broker.retained.is_unpadded = self.client.is_public();
             }
             Ok(_) => self.step = NextCommand::Follow,
             Err(refusal) => {
@@ -172,7 +182,11 @@ impl RoomLink {
                 (self.retry, broker.room) = (broker.now.after(limits::MQTT_RETRY), RoomState::Closed);
             }
         }
-        if broker.room == RoomState::Open && std::mem::take(&mut self.has_warned) {
+    }
+
+    fn on_open(&mut self, broker: &mut Broker) {
+        (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
+        if std::mem::take(&mut self.has_warned) {
             // At the level of the refusal.
             log::warn!("MQTT: '{}' is open, and clients are accepted now", self.client.room);
         }

@@ -1,20 +1,24 @@
 //! What the server keeps of a client, also between its connections (4.1). Pure.
 
+mod choosing;
 mod record;
 
 use std::{collections::VecDeque, sync::Arc};
 
-pub(super) use self::record::put;
+pub(super) use self::{choosing::Sources, record::put};
 use super::{
     Uptime,
     broker::{Count, Counts},
     connection::Connection,
+    large::{Download, Request},
+    losses::Loss,
     packet::{self, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL},
     publication::Publication,
+    retained::Replays,
     rights::Rights,
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription, Subscriptions},
 };
-use crate::limits;
+use crate::{api::current::Body, limits};
 
 /// The default is a free slot.
 #[derive(Default)]
@@ -47,6 +51,7 @@ pub(super) struct Session {
 pub(super) struct Queue {
     /// Those of the client. What it may not read is neither queued nor, after a reload, sent.
     pub(super) rights: Rights,
+    pub(super) replays: Replays,
     waiting: VecDeque<Delivery>,
     /// Sent over this connection, and not acknowledged.
     in_flight: VecDeque<Delivery>,
@@ -71,6 +76,10 @@ struct Delivery {
 pub(super) struct Terms {
     qos: u8,
     is_retained: bool,
+    /// It is a retained value for a new subscription.
+    is_replayed: bool,
+    /// Its large payload, while it waits for that.
+    body: Option<Request>,
     /// Subscription identifiers, as properties.
     properties: Vec<u8>,
 }
@@ -137,6 +146,7 @@ impl Queue {
 
     /// What was not acknowledged is sent again (4.4). What has QoS 0 is dropped, since the client may be back much later.
     pub(super) fn rewind(&mut self) {
+        self.waiting.iter_mut().for_each(|delivery| delivery.terms.body = None);
         while let Some(delivery) = self.in_flight.pop_back() {
             self.waiting.push_front(delivery);
         }
@@ -157,17 +167,25 @@ impl Queue {
     }
 
     /// Writes as many messages as the connection takes.
-    pub(super) fn send(&mut self, to: &mut Connection, now: Uptime, counts: &mut Counts) {
+    pub(super) fn send(
+        &mut self,
+        to: &mut Connection,
+        now: Uptime,
+        counts: &mut Counts,
+        mut sources: Sources<'_>,
+    ) {
         while to.output.len() < limits::MQTT_CHUNK_BYTES
-            && let Some(next) = self.waiting.front()
+            && to.download.is_none()
+            && let Some((at, payload)) = self.choose(to, &mut sources)
+            && let Some(next) = self.waiting.get(at)
         {
             let id = self.latest_id.checked_add(1).unwrap_or(1);
             // Identifiers are given out in order, so only the oldest can be in the way.
             let is_taken = next.id == 0 && self.in_flight.front().is_some_and(|oldest| oldest.id == id);
-            if next.terms.qos > 0 && (self.in_flight.len() >= to.most_in_flight || is_taken) {
+            if next.terms.qos > 0 && is_taken {
                 break;
             }
-            let Some(mut next) = self.waiting.pop_front() else { break };
+            let Some(mut next) = self.waiting.remove(at) else { break };
             let is_repeated = next.id != 0;
             if !is_repeated && next.terms.qos > 0 {
                 (next.id, self.latest_id) = (id, id);
@@ -175,11 +193,14 @@ impl Queue {
             let is_allowed = next.is_released || self.rights.may_read(&next.message.topic);
             let is_sent = is_allowed
                 && (is_repeated || !next.message.is_expired(now))
-                && next.write(is_repeated, to, now);
+                && payload
+                    .and_then(|body| next.write(is_repeated, body, to, now))
+                    .map_err(|loss| sources.losses.add(loss, 1, &next.message.topic))
+                    .is_ok();
             if is_sent {
                 counts.add(Count::PacketsOut, 1);
                 counts.add(Count::MessagesOut, 1);
-                counts.add(Count::PayloadOut, next.message.payload.len());
+                counts.add(Count::PayloadOut, next.message.payload_bytes());
             }
             match is_sent && next.terms.qos > 0 {
                 true => self.in_flight.push_back(next),
@@ -201,12 +222,18 @@ impl Delivery {
         self.message.size() + self.terms.properties.len()
     }
 
-    /// Returns `false` if the client wants no packet that large (3.1.2.11.4).
-    fn write(&self, is_repeated: bool, to: &mut Connection, now: Uptime) -> bool {
+    /// Fails if the client wants no packet that large (3.1.2.11.4).
+    fn write(
+        &self,
+        is_repeated: bool,
+        body: Option<Body>,
+        to: &mut Connection,
+        now: Uptime,
+    ) -> Result<(), Loss> {
         let Delivery { message, terms, .. } = self;
         if self.is_released {
             to.reply(PUBREL, self.id);
-            return true;
+            return Ok(());
         }
         let (mut properties, mut length) = (Vec::new(), Vec::new());
         if to.is_v5 {
@@ -217,12 +244,14 @@ impl Delivery {
         let first = PUBLISH | u8::from(is_repeated) << 3 | terms.qos << 1 | u8::from(terms.is_retained);
         let id = &self.id.to_be_bytes()[..if terms.qos > 0 { 2 } else { 0 }];
         let (topic, before) = (message.topic.as_bytes(), to.output.len());
-        let parts = [&(topic.len() as u16).to_be_bytes(), topic, id, &length, &properties, &message.payload];
-        packet::write(&mut to.output, first, &parts);
-        let fits = to.output.len() - before <= to.most_bytes;
-        if !fits {
+        let (payload, missing) = body.as_ref().map_or((&message.payload[..], 0), |body| (&[], body.len()));
+        let parts = [&(topic.len() as u16).to_be_bytes(), topic, id, &length, &properties, payload];
+        packet::write_head(&mut to.output, first, &parts, missing);
+        if to.output.len() - before + missing > to.most_bytes {
             to.output.truncate(before);
+            return Err(Loss::TooLarge);
         }
-        fits
+        to.download = body.map(|body| Download::new(std::mem::take(&mut to.output), body, now));
+        Ok(())
     }
 }

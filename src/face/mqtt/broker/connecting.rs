@@ -106,6 +106,7 @@ impl Broker {
             self.report(format_args!("client {name:?} at {from} {}", reason.text()));
         }
         self.work += 1;
+        self.uploads.abandon(connection);
         if connection.congested.is_some() {
             self.impatient = self.now.after(limits::MQTT_IMPATIENT);
         }
@@ -149,7 +150,13 @@ impl Broker {
 
         let session = &mut self.sessions[slot];
         // MQTT 3.1 has no flag for a session that is present.
-        acknowledge(from, !session.name.is_empty() && !from.is_v31, expiry, assigned.as_deref());
+        acknowledge(
+            from,
+            !session.name.is_empty() && !from.is_v31,
+            expiry,
+            assigned.as_deref(),
+            self.bodies.largest(),
+        );
         (session.name, session.user) = (name.into(), user.into());
         session.queue.rights = self.users.rights(user, name);
         (session.connection, session.offline) = (self.connections, None);
@@ -230,14 +237,19 @@ impl Broker {
     }
 }
 
-/// Writes the CONNACK. `expiry`: what the client asks for.
-fn acknowledge(to: &mut Connection, is_present: bool, expiry: u32, assigned: Option<&str>) {
+/// Writes the CONNACK. `expiry`: what the client asks for. `largest`: bytes of a payload.
+fn acknowledge(to: &mut Connection, is_present: bool, expiry: u32, assigned: Option<&str>, largest: usize) {
     let mut properties = Vec::new();
     if to.is_v5 {
         // Their length, which is below 128.
         properties.push(0);
         write_property(&mut properties, packet::RECEIVE_MAXIMUM, 2, limits::MQTT_IN_FLIGHT as u32);
-        write_property(&mut properties, packet::MAXIMUM_PACKET, 4, limits::MQTT_PACKET_BYTES as u32);
+        write_property(
+            &mut properties,
+            packet::MAXIMUM_PACKET,
+            4,
+            (largest + limits::MQTT_PACKET_BYTES) as u32,
+        );
         write_property(&mut properties, packet::SHARED_AVAILABLE, 1, 0);
         if expiry > limits::MQTT_SESSION_SECONDS {
             write_property(&mut properties, packet::SESSION_EXPIRY, 4, limits::MQTT_SESSION_SECONDS);

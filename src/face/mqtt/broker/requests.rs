@@ -5,14 +5,12 @@ use std::{sync::Arc, time::Duration};
 use super::Broker;
 use crate::{
     face::mqtt::{
-        connection::{Connection, Receipt},
-        losses::Loss,
+        connection::Connection,
         packet::{
             self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader, Reason,
             SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
         },
         publication::Publication,
-        session::Terms,
         subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription},
     },
     limits,
@@ -22,7 +20,6 @@ use crate::{
 // Reason codes that do not end a connection (2.4).
 const NO_SUBSCRIPTION: u8 = 0x11;
 const FAILURE: u8 = 0x80;
-const NOT_AUTHORIZED: u8 = 0x87;
 const INVALID_FILTER: u8 = 0x8f;
 const NOT_SHARED: u8 = 0x9e;
 
@@ -91,56 +88,6 @@ impl Broker {
         is_allowed
     }
 
-    /// `length`: that of the packet.
-    pub(super) fn on_publish(
-        &mut self,
-        first: u8,
-        mut body: Reader<'_>,
-        length: usize,
-        slot: usize,
-        from: &mut Connection,
-    ) -> Result<(), Reason> {
-        let (qos, subject) = (first >> 1 & QOS, body.text()?);
-        let id = if qos > 0 { body.id()? } else { 0 };
-        let Properties(properties) = body.properties(from.is_v5, packet::OF_PUBLISH)?;
-        let message = self.check(&Value { subject, qos, properties, bytes: body.0 }, first & 1 != 0)?;
-        let kind = if qos == 1 { PUBACK } else { PUBREC };
-        if !self.may_publish(slot, subject) {
-            // Before MQTT 5 a receipt cannot refuse.
-            let code = if from.is_v5 { NOT_AUTHORIZED } else { 0 };
-            from.receipts.extend((qos > 0).then(|| Receipt {
-                envelope: self.outbox.latest(),
-                kind,
-                id,
-                code,
-            }));
-            return Ok(());
-        }
-        let unreleased = &mut self.sessions[slot].unreleased;
-        if qos < 2 || !unreleased.contains(&id) {
-            if qos == 2 {
-                if unreleased.len()
-                    >= if from.is_v5 { limits::MQTT_IN_FLIGHT } else { limits::MQTT_UNRELEASED }
-                {
-                    return Err(Reason::InFlight);
-                }
-                unreleased.push(id);
-            }
-            if length <= limits::MQTT_PACKET_BYTES {
-                self.publish(message, slot, &mut from.retained_bytes);
-            } else {
-                self.losses.add(Loss::TooLarge, 1, subject);
-                if message.is_retained {
-                    self.delete_retained(subject);
-                }
-            }
-        }
-        if qos > 0 {
-            from.receipts.push(Receipt { envelope: self.outbox.latest(), kind, id, code: 0 });
-        }
-        Ok(())
-    }
-
     /// Handles a SUBSCRIBE or an UNSUBSCRIBE.
     fn on_filters(
         &mut self,
@@ -179,6 +126,7 @@ impl Broker {
                 answer.push(if from.is_v5 { code } else { code.min(FAILURE) });
             } else {
                 let existed = self.sessions[slot].subscriptions.set(filter, None);
+                self.sessions[slot].queue.replays.cancel(filter);
                 if from.is_v5 {
                     answer.push(if existed { 0 } else { NO_SUBSCRIPTION });
                 }
@@ -212,14 +160,10 @@ impl Broker {
         if new.options >> 4 <= u8::from(is_new) {
             new.options |= RETAIN_AS_PUBLISHED;
             self.system.offer(&new, &mut |value, terms| session.queue.push(value, terms));
-            for entry in self.retained.candidates(new.filter.as_str()) {
-                self.work += limits::MQTT_ITEM_BYTES;
-                if !entry.message.payload.is_empty() && new.matches(&entry.message.topic) {
-                    let mut terms = Terms::default();
-                    terms.add(&new, &entry.message);
-                    session.queue.push(&entry.message, terms);
-                }
+            if !is_new {
+                session.queue.replays.cancel(new.filter.as_str());
             }
+            session.queue.replays.push(new.clone(), &self.retained);
             self.trim();
         }
         Ok(new.options & QOS)

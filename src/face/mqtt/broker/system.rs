@@ -126,8 +126,7 @@ impl Broker {
             *(if session.offline.is_none() { &mut connected } else { &mut away }) += 1;
             subscriptions += session.subscriptions.iter().count();
         }
-        let retained =
-            self.retained.candidates("#").iter().filter(|entry| !entry.message.payload.is_empty()).count();
+        let retained = self.retained.count();
         let present = [connected, connected, away, away, connected + away, subscriptions, retained];
         let (counts, now) = (self.counts.0, self.now);
         let mut set =

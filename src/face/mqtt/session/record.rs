@@ -4,7 +4,7 @@
 //! session  = name, user, expiry, will delay, latest packet identifier, list(unreleased identifier), list(will: message),
 //!            list(filter, options, subscription identifier), list(delivery)
 //! delivery = message, subscription identifiers as properties, QoS, retain flag, packet identifier, whether it is released
-//! message  = topic, properties, payload, QoS, retain flag
+//! message  = topic, properties, payload, QoS, flags: 1 retain, 2 the payload is the reference to a large one
 //! ```
 //! A number has four bytes, big-endian. Other fields are behind their length, and lists behind their count.
 
@@ -18,6 +18,7 @@ use crate::{
         publication::Publication,
         subscriptions::Subscription,
     },
+    model::large::{Large, reference_in},
     rooms::series::Value,
 };
 
@@ -46,9 +47,11 @@ impl<'a> Reader<'a> {
 
     fn message(&mut self, age: Duration, now: Uptime) -> Result<Arc<Publication>, Reason> {
         let (subject, properties, bytes) = (self.string()?, self.field()?, self.field()?);
-        let value = Value { subject, properties, bytes, qos: self.word()?.min(2) as u8 };
+        let (qos, flags) = (self.word()?.min(2) as u8, self.word()?);
+        let large = Large::decode(bytes).filter(|_| flags & 2 != 0).map(|large| large.to_bytes());
+        let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
         Properties::new(properties, packet::OF_PUBLISH)?;
-        let message = Publication::new(&value, self.word()? != 0, age, now);
+        let message = Publication::new(&value, flags & 1 != 0, age, now);
         packet::is_topic(subject).then_some(message).ok_or(Reason::Topic)
     }
 }
@@ -107,7 +110,12 @@ impl Session {
         }
         for _ in 0..from.word()? {
             let (message, properties) = (from.message(age, now)?, from.field()?.to_vec());
-            let terms = Terms { properties, qos: from.word()?.min(2) as u8, is_retained: from.word()? != 0 };
+            let terms = Terms {
+                properties,
+                qos: from.word()?.min(2) as u8,
+                is_retained: from.word()? != 0,
+                ..Terms::default()
+            };
             let delivery =
                 Delivery { message, terms, id: from.word()? as u16, is_released: from.word()? != 0 };
             session.queue.bytes += delivery.size();
@@ -119,5 +127,7 @@ impl Session {
 
 fn put_message(out: &mut Vec<u8>, message: &Publication, properties: &[u8]) {
     let Value { subject, bytes, qos, .. } = message.value();
-    put(out, &[subject.as_bytes(), properties, bytes], &[qos.into(), message.is_retained.into()]);
+    let reference = reference_in(bytes);
+    let flags = u32::from(message.is_retained) | u32::from(reference.is_some()) << 1;
+    put(out, &[subject.as_bytes(), properties, reference.unwrap_or(bytes)], &[qos.into(), flags]);
 }

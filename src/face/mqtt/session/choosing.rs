@@ -1,0 +1,99 @@
+//! Which message a client gets next: retained values before later messages, and none waits for the body of another topic.
+
+use std::{sync::Arc, task::Poll};
+
+use super::{Delivery, Queue};
+use crate::{
+    api::current::{Body, Refusal},
+    face::mqtt::{
+        connection::Connection,
+        large::Bodies,
+        losses::{Loss, Losses},
+        publication::Publication,
+        retained::Retained,
+    },
+    limits,
+    model::large::Large,
+};
+
+/// What a queue needs of the broker to send.
+pub(in crate::face::mqtt) struct Sources<'a> {
+    pub(in crate::face::mqtt) retained: &'a Retained,
+    pub(in crate::face::mqtt) bodies: &'a Bodies,
+    pub(in crate::face::mqtt) losses: &'a mut Losses,
+    pub(in crate::face::mqtt) work: &'a mut usize,
+}
+
+/// What is to be written behind the head of a packet.
+pub(super) type Payload = Result<Option<Body>, Loss>;
+
+impl Queue {
+    /// The place of the first message that can be written.
+    pub(super) fn choose(&mut self, to: &Connection, sources: &mut Sources<'_>) -> Option<(usize, Payload)> {
+        let is_full = self.in_flight.len() >= to.most_in_flight;
+        let mut blocked: Vec<Arc<Publication>> = Vec::new();
+        for at in 0..limits::MQTT_OVERTAKEN {
+            if !self.replays.is_empty()
+                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.terms.is_replayed)
+            {
+                if is_full
+                    || self.in_flight.iter().map(Delivery::size).sum::<usize>() > limits::MQTT_REPLAY_BYTES
+                {
+                    return None;
+                }
+                match self.replays.next(sources.retained, sources.work) {
+                    Some((message, mut terms)) => {
+                        terms.is_replayed = true;
+                        let delivery = Delivery { message, terms, id: 0, is_released: false };
+                        self.bytes += delivery.size();
+                        self.waiting.insert(at, delivery);
+                    }
+                    None if self.replays.is_empty() => {}
+                    None => return None,
+                }
+            }
+            let next = self.waiting.get_mut(at)?;
+            if blocked.iter().any(|other| other.topic == next.message.topic) {
+                continue;
+            }
+            if is_full && next.terms.qos > 0 {
+                // The node cannot drop a body that waits here, and the client may never take it.
+                self.waiting
+                    .iter_mut()
+                    .take(limits::MQTT_OVERTAKEN)
+                    .for_each(|next| next.let_go(sources.bodies));
+                return None;
+            }
+            match next.poll_payload(to, sources.bodies) {
+                Poll::Ready(payload) => return Some((at, payload)),
+                Poll::Pending if blocked.len() < limits::MQTT_FETCHES => blocked.push(next.message.clone()),
+                Poll::Pending => return None,
+            }
+        }
+        None
+    }
+}
+
+impl Delivery {
+    fn poll_payload(&mut self, to: &Connection, bodies: &Bodies) -> Poll<Payload> {
+        let Some(large) = Large::of(&self.message.payload).filter(|_| !self.is_released) else {
+            return Poll::Ready(Ok(None));
+        };
+        if large.size > to.most_bytes {
+            return Poll::Ready(Err(Loss::TooLarge));
+        }
+        let result =
+            std::task::ready!(bodies.poll(self.terms.body.get_or_insert_with(|| bodies.fetch(&large))));
+        self.terms.body = None;
+        Poll::Ready(match result {
+            Ok((body, _)) => Ok(Some(body)),
+            Err(Refusal::TooLarge { .. }) => Err(Loss::TooLarge),
+            Err(_) => Err(Loss::NoBody),
+        })
+    }
+
+    /// Gives up a body that has arrived. It is asked for again.
+    fn let_go(&mut self, bodies: &Bodies) {
+        self.terms.body.take_if(|request| bodies.poll(request).is_ready());
+    }
+}
