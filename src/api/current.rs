@@ -402,6 +402,8 @@ pub(crate) enum Event {
     /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
     /// late for its turn has none.
     At(Box<Event>, Option<Position>),
+    /// For a client that follows a room with its retained values: it has got all that the node had then.
+    RetainedEnd(Room),
     /// For the MQTT server: a message of the room that it follows.
     Envelope(Box<WholeEnvelope>),
     /// For the MQTT server: a member of its room is a broker of this name, or is none.

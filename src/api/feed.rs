@@ -129,9 +129,10 @@ impl Feed {
         walk.filter(|walk| walk.bookmark.is_some() || std::mem::take(is_owed_last))
     }
 
-    pub(crate) fn on_walked(&mut self, walk: Walk) {
-        if let Some(follower) = &mut self.follower {
-            follower.walk = Some(walk);
+    pub(crate) fn on_walked(&mut self, walk: Walk, queue: &mut Queue) {
+        let before = self.follower.as_mut().and_then(|follower| follower.walk.replace(walk));
+        if before.is_some_and(|before| before.from.is_none()) && walk.from.is_some() {
+            queue.push_at(Event::RetainedEnd(self.room.clone()), None);
         }
     }
 

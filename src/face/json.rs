@@ -80,6 +80,7 @@ pub(crate) fn event_line(event: &Event) -> String {
             Object::event("peer_disconnected").show("peerId", peer).text("cause", cause).line()
         }
         Event::RoomFounded(room) => Object::event("room_founded").show("room", room).line(),
+        Event::RetainedEnd(room) => Object::event("retained_end").show("room", room).line(),
         Event::RoomOpened(room) => Object::event("room_opened").show("room", room).line(),
         Event::MemberJoined { room, peer, nick } => member("member_joined", room, peer, nick.as_ref()),
         Event::MemberRenamed { room, peer, nick } => member("member_renamed", room, peer, Some(nick)),

@@ -156,9 +156,14 @@ impl Subscriber {
                 && self.wants_more()
                 && self.print(message, &message.stringify().unwrap_or_default())?;
         }
+        // The deadline cuts none of the retained values off.
+        let mut is_owed = has_last && is_following;
         while goes_on && self.wants_more() {
-            goes_on = match self.backlog.next(&mut self.client, self.deadline)? {
-                Some(event) => self.on_event(&event, is_following, last)?,
+            goes_on = match self.backlog.next(&mut self.client, self.deadline.filter(|_| !is_owed))? {
+                Some(event) => {
+                    is_owed &= event.value.text("event") != "retained_end";
+                    self.on_event(&event, is_following, last)?
+                }
                 None => false,
             };
         }

@@ -85,7 +85,12 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         Event::Problem(text) => format!("! {}", printable(text)),
         // These are for programs.
-        Event::Data(_) | Event::At(..) | Event::Envelope(_) | Event::Broker(..) | Event::Stopped => {
+        Event::Data(_)
+        | Event::At(..)
+        | Event::RetainedEnd(_)
+        | Event::Envelope(_)
+        | Event::Broker(..)
+        | Event::Stopped => {
             return None;
         }
     })

@@ -65,7 +65,7 @@ impl Rooms {
         // wait for nothing, or all from before a visit.
         let own = cursor.position(author_of(&self.local)).filter(|read| read.next.run != state.place.run);
         let is_overtaken = own.is_some() || was_visited && state.order.heads().next().is_some();
-        let mut walk = (has_last && self.memory.history.is_on()).then(Walk::default);
+        let mut walk = has_last.then(Walk::default);
         if let Some(walk) = &mut walk {
             walk.begin(self.memory.history.serial);
         }
@@ -103,7 +103,6 @@ impl Rooms {
         let (room, now) = (&feed.room.clone(), self.clock.time());
         let state = self.joined.get(room);
         feed.is_paused &= state.is_some_and(|state| state.pause.is_some());
-        let Some(bookmark) = feed.bookmark.filter(|_| !feed.is_paused) else { return };
         if let Some(before) = feed.walk() {
             let history = &self.memory.history;
             let walk = self.walk(room, before, &mut |post, entry| {
@@ -117,11 +116,12 @@ impl Rooms {
                 }
                 !queue.is_fed()
             });
-            feed.on_walked(walk);
+            feed.on_walked(walk, queue);
             if walk.bookmark.is_some() {
                 return;
             }
         }
+        let Some(bookmark) = feed.bookmark.filter(|_| !feed.is_paused) else { return };
         let mut work = 0;
         for entry in self.memory.history.behind(room, &bookmark) {
             work += 1;
