@@ -3,6 +3,7 @@
 mod listener;
 #[cfg(feature = "quic")]
 mod tls;
+mod values;
 
 use std::{io::Write as _, net::TcpStream};
 
@@ -74,26 +75,6 @@ fn clients_of_two_nodes_and_other_faces_share_subjects() {
     }
     for subscriber in &mut subscribers {
         assert_eq!(subscriber.message(0).expect("a message"), "n/json den");
-    }
-}
-
-#[test]
-fn a_large_message_is_skipped_and_leaves_no_old_value() {
-    let mut ada = Site::start("ada", &[]);
-    let invitation = ada.invitation();
-    let mut bridge = ada.client();
-    bridge.publish(RETAIN, "devices", b"few").expect("a receipt");
-    let mut bob = Site::start("bob", &["--room", &invitation]);
-    bob.node.wait("the retained value", |event| event.text("subject") == "devices");
-    let mut subscriber = bob.subscriber("#");
-    assert_eq!(subscriber.message(RETAIN).expect("a message"), "devices few");
-    for bytes in [16_339, 300_000] {
-        bridge.publish(RETAIN, "devices", &vec![b'x'; bytes]).expect("a receipt");
-    }
-    bridge.publish(RETAIN, "state", b"online").expect("a receipt");
-    assert_eq!(subscriber.message(0).expect("a message"), "state online");
-    for site in [&ada, &bob] {
-        assert_eq!(site.subscriber("#").message(RETAIN).expect("a message"), "state online");
     }
 }
 

@@ -43,12 +43,17 @@ pub fn subscribe(filter: &str) -> Vec<u8> {
 }
 
 impl Client {
-    /// A clean session without a keep alive. `login`: user and password. The error of a refusal has its return code.
-    pub fn connect(socket: TcpStream, login: Option<[&str; 2]>) -> Result<Self> {
+    /// It has sent nothing yet.
+    pub fn new(socket: TcpStream) -> Result<Self> {
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(Duration::from_secs(30)))?;
         socket.set_write_timeout(Some(Duration::from_secs(30)))?;
-        let mut client = Client(BufReader::new(socket));
+        Ok(Client(BufReader::new(socket)))
+    }
+
+    /// A clean session without a keep alive. `login`: user and password. The error of a refusal has its return code.
+    pub fn connect(socket: TcpStream, login: Option<[&str; 2]>) -> Result<Self> {
+        let mut client = Client::new(socket)?;
         let (flags, login) = login.map_or((2, Vec::new()), |login| (0xc2, login.map(text).concat()));
         client.send(&packet(0x10, &[&text("MQTT"), &[4, flags, 0, 0], &text(""), &login]))?;
         let code = client.take(0x20)?.pop().context("an empty CONNACK")?;
@@ -67,9 +72,15 @@ impl Client {
 
     /// The body of the next packet, which must have this first byte.
     pub fn take(&mut self, first: u8) -> Result<Vec<u8>> {
-        let (mut byte, mut length) = ([0], 0);
+        let mut byte = [0];
         self.read(&mut byte)?;
         ensure!(byte == [first], "a packet begins with {byte:02x?} instead of {first:02x}");
+        self.rest()
+    }
+
+    /// The body of the packet whose first byte was read.
+    pub fn rest(&mut self) -> Result<Vec<u8>> {
+        let (mut byte, mut length) = ([0], 0);
         for shift in [0, 7, 14, 21] {
             self.read(&mut byte)?;
             length |= usize::from(byte[0] & 0x7f) << shift;

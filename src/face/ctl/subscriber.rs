@@ -161,7 +161,7 @@ impl Subscriber {
         while goes_on && self.wants_more() {
             goes_on = match self.backlog.next(&mut self.client, self.deadline.filter(|_| !is_owed))? {
                 Some(event) => {
-                    is_owed &= event.value.text("event") != "retained_end";
+                    is_owed &= !matches!(event.value.text("event"), "retained_end" | "lagged");
                     self.on_event(&event, is_following, last)?
                 }
                 None => false,

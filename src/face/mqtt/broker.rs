@@ -263,7 +263,7 @@ impl Broker {
         self.work += 1;
         if !is_earlier {
             self.on_message(message, *age);
-        } else if self.is_news(message) {
+        } else if !is_queued && self.is_news(message) {
             self.on_retained(message, false);
         } else if !is_queued && (position.is_some() || data.is_retained) {
             self.accept(message, Provenance::Missed, *age);

@@ -1,5 +1,9 @@
 //! The broker without sockets, in virtual time.
 
+mod retained;
+
+use std::time::Duration;
+
 use proptest::{collection::vec, prelude::*, sample::Index};
 
 use super::{Broker, Connection, Reason, Uptime, broker::RoomState};
@@ -122,8 +126,8 @@ fn a_silent_client_leaves_its_will_after_the_delay() {
 fn an_old_command_is_not_carried_out_again() {
     let (broker, envelopes) = (&mut broker(1), envelopes::<3>(0));
     let client = &mut connect(broker, &[hello("a"), subscribe("#")]);
-    broker.on_message(&envelopes[0], true);
-    envelopes[1..].iter().for_each(|envelope| broker.on_message(envelope, false));
+    broker.on_retained(&envelopes[0], false);
+    envelopes[1..].iter().for_each(|envelope| broker.on_message(envelope, Duration::ZERO));
     assert_eq!(talk(broker, client, &[]), numbers(&[1, 2]));
 }
 
@@ -133,7 +137,7 @@ fn the_later_retained_value_counts() {
     let client = &mut connect(broker, &[hello("a"), publish(RETAIN, "t", &[9])]);
     let own = store(broker, 2);
     for (message, last) in [(&envelopes[0], 9), (&own, 9), (&envelopes[1], 9), (&envelopes[3], 3)] {
-        broker.on_message(message, true);
+        broker.on_retained(message, false);
         let got = talk(broker, client, &subscribe("t")).expect("an answer");
         assert!(got.ends_with(&publish(RETAIN, "t", &[last])), "{got:?}");
     }
@@ -151,7 +155,7 @@ fn the_largest_packet_fits_into_an_envelope() {
 fn a_bad_packet_ends_its_connection() {
     let many = |end: &str| (0..100_000).flat_map(|n| subscribe(&format!("{n}/{end}"))).collect();
     for (bytes, reason) in [
-        (vec![0x30, 0xff, 0xff, 0xff, 0x7f], Reason::TooLarge),
+        (vec![0x82, 0xff, 0xff, 0xff, 0x7f], Reason::TooLarge),
         (vec![0x30, 0xff, 0xff, 0xff, 0xff], Reason::Malformed),
         (publish(6, "t", b""), Reason::Malformed),
         (publish(0, "t/#", b""), Reason::Topic),
@@ -171,7 +175,7 @@ fn a_bad_packet_ends_its_connection() {
 fn subscribers_end_on_the_value_that_is_retained() {
     let (broker, [older]) = (&mut broker(1), envelopes(RETAIN));
     let client = &mut connect(broker, &[hello("a"), subscribe("t"), publish(RETAIN, "t", &[9])]);
-    broker.on_message(&older, false);
+    broker.on_message(&older, Duration::ZERO);
     assert_eq!(talk(broker, client, &[]), numbers(&[0, 9]));
 }
 
@@ -179,8 +183,8 @@ fn subscribers_end_on_the_value_that_is_retained() {
 fn a_value_that_was_loaded_early_keeps_its_place_in_its_series() {
     let (broker, envelopes) = (&mut broker(1), envelopes::<3>(RETAIN));
     let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
-    broker.on_retained(&envelopes[2..]);
-    envelopes.iter().for_each(|envelope| broker.on_message(envelope, false));
+    broker.on_retained(&envelopes[2], true);
+    envelopes.iter().for_each(|envelope| broker.on_message(envelope, Duration::ZERO));
     assert_eq!(talk(broker, client, &[]), numbers(&[0, 1, 2]));
 }
 
@@ -234,11 +238,11 @@ fn expired_values_make_way_and_a_refused_update_leaves_no_old_value() {
 
 #[test]
 fn a_flood_of_retained_topics_leaves_room_for_a_sensor_in_any_budget() {
-    for budget in [256 << 10, 16 << 20] {
+    for budget in [256 << 10, 3 << 20] {
         let broker = &mut Broker::new(Vec::new(), budget, 1);
         broker.room = RoomState::Open;
         let flood = &mut connect(broker, &[hello("flood")]);
-        for number in 0..limits::RETAINED_SUBJECTS {
+        for number in 0..budget / 700 {
             talk(broker, flood, &publish(RETAIN, &format!("junk/{number}"), b"x")).expect("taken");
             store(broker, 1);
         }

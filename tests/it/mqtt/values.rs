@@ -1,0 +1,178 @@
+//! Many retained values, and large ones.
+
+use warren_lab::mqtt::subscribe;
+
+use super::*;
+
+const QOS_2: u8 = 4;
+
+/// Two nodes that share a private room.
+fn homes(options: [&[&str]; 2]) -> [Site; 2] {
+    let mut ada = Site::start("ada", options[0]);
+    let invitation = ada.invitation();
+    ada.client().publish(RETAIN, "met", b"yes").expect("a receipt");
+    let bob = Site::start("bob", &[&["--room", &invitation], options[1]].concat());
+    until("the room", || bob.login(None).ok()?.subscribe("met").ok()?.take(0x33).ok());
+    [ada, bob]
+}
+
+/// A session of MQTT 5 with these properties.
+fn client_v5(site: &Site, properties: &[u8]) -> Client {
+    let mut client = Client::new(TcpStream::connect(&site.addr).expect("a socket")).expect("a socket");
+    let hello = packet(0x10, &[&text("MQTT"), &[5, 2, 0, 0, properties.len() as u8], properties, &text("")]);
+    client.send(&hello).and_then(|()| client.take(0x20)).expect("a session");
+    client
+}
+
+fn payload(bytes: usize) -> String {
+    (0..bytes).map(|n| char::from(b'a' + (n % 23) as u8)).collect()
+}
+
+fn topic(number: usize) -> String {
+    format!("ha/{number:04}")
+}
+
+/// The number of retained values under `ha/` that a new subscription gets.
+fn count(site: &Site) -> usize {
+    let mut client = site.subscriber("ha/#");
+    client.send(&[subscribe("end"), publish(QOS_1, 0, "end", b"")].concat()).expect("a connection");
+    let (mut count, mut head) = (0, [0]);
+    loop {
+        client.read(&mut head).expect("a packet");
+        let body = client.rest().expect("a packet");
+        match head {
+            [0x32] => return count,
+            [0x33] => {
+                client.send(&packet(0x40, &[&body[9..11]])).expect("a connection");
+                count += 1;
+            }
+            _ => {}
+        }
+    }
+}
+
+fn retain(site: &Site, values: usize, bytes: usize) {
+    let mut bridge = site.client();
+    let burst: Vec<u8> =
+        (0..values).flat_map(|n| publish(QOS_1 | RETAIN, n, &topic(n), payload(bytes).as_bytes())).collect();
+    bridge.send(&burst).expect("a connection");
+    (0..values).for_each(|_| _ = bridge.take(0x40).expect("a receipt"));
+}
+
+#[test]
+fn more_than_a_thousand_values_reach_a_later_node_and_outlast_a_restart() {
+    const VALUES: usize = 1100;
+    let (dir, budget) = (Dir::new(), ["--keep-bytes", "13M", "--mqtt-public"]);
+    let (history, control) = (dir.path("history"), dir.path("control"));
+    let options = [&budget[..], &["--history", &history, "--control", &control]].concat();
+    let mut ada = Site::start("ada", &options);
+    retain(&ada, VALUES, 2000);
+    let bob = Site::start("bob", &[&budget[..], &["--bootstrap", &ada.node.addr]].concat());
+    until("all values at the later node", || (count(&bob) == VALUES).then_some(()));
+    drop(bob);
+    ada.node.done("quit", &[]);
+    assert_eq!(ada.node.program.ends_within(crate::net::PATIENCE), Some(0));
+    let ada = Site::start("ada", &options);
+    assert_eq!(count(&ada), VALUES);
+    let sub = finish(&dir, &["sub", "--control", &control, "--last", "--timeout", "0", "den/ha/#"]);
+    assert_eq!(sub.stdout.lines().count(), VALUES, "{}", sub.stderr);
+}
+
+#[test]
+fn a_node_with_a_smaller_budget_evicts_warns_and_still_passes_deletions_on() {
+    let [ada, bob] = homes([&[], &["--keep-bytes", "128K"]]);
+    let mut subscriber = bob.subscriber("ha/0000");
+    retain(&ada, 200, 10);
+    assert_eq!(subscriber.message(0).expect("a message"), "ha/0000 abcdefghij");
+    bob.node.program.until_logged("retained values were evicted");
+    bob.node.program.until_logged("no longer retained");
+    ada.client().publish(RETAIN, "ha/0000", b"").expect("a receipt");
+    assert_eq!(subscriber.message(0).expect("a message"), "ha/0000 ");
+    assert_eq!(count(&ada), 199);
+    assert!((80..150).contains(&count(&bob)));
+}
+
+#[test]
+fn large_messages_reach_both_homes_in_order_at_each_qos_and_are_retained() {
+    let [ada, bob] = homes([&[], &[]]);
+    let (mut bridge, mut subscribers) = (ada.client(), [ada.subscriber("big"), bob.subscriber("big")]);
+    // The first one is too large for a packet, and not for an envelope.
+    let payloads = [16_350, 3, 20_000, 830_780].map(payload);
+    for (number, payload) in payloads.iter().enumerate() {
+        let flags = if number < 3 { QOS_1 } else { QOS_2 | RETAIN };
+        bridge.send(&publish(flags, number, "big", payload.as_bytes())).expect("a connection");
+    }
+    for (first, id) in [(0x40, 1), (0x40, 2), (0x40, 3), (0x50, 4)] {
+        assert_eq!(bridge.take(first).expect("a receipt"), [0, id]);
+    }
+    // It does not wait for the node to take this one.
+    let snapshot = payload(100_000);
+    bridge.send(&[publish(0, 0, "big", snapshot.as_bytes()), vec![0xe0, 0]].concat()).expect("a connection");
+    for subscriber in &mut subscribers {
+        for payload in &payloads {
+            assert!(
+                subscriber.message(0).expect("a message") == format!("big {payload}"),
+                "{}",
+                payload.len()
+            );
+        }
+        assert!(subscriber.take(0x30).expect("a message")[5..] == *snapshot.as_bytes());
+    }
+    for site in [&ada, &bob] {
+        assert!(site.subscriber("big").message(RETAIN).expect("a message")[4..] == payloads[3]);
+    }
+}
+
+#[test]
+fn a_body_that_does_not_come_holds_back_only_its_topic() {
+    let (dir, options) = (Dir::new(), ["--mqtt-public", "--keep-bytes", "8M"]);
+    let ada = Site::start("ada", &options);
+    ada.client().publish(RETAIN, "camera", payload(1_500_000).as_bytes()).expect("a receipt");
+    // It passes the reference on, and has no room for the body.
+    let history = dir.path("history");
+    let small = ["--mqtt-public", "--keep-bytes", "1M", "--history", &history, "--bootstrap", &ada.node.addr];
+    let mut bob = Site::start("bob", &small);
+    bob.node.wait("the reference", |event| event.text("subject") == "camera");
+    drop(ada);
+    let mut cy = Site::start("cy", &[&options[..], &["--bootstrap", &bob.node.addr]].concat());
+    cy.node.wait("the reference", |event| event.text("subject") == "camera");
+    for site in [&bob, &cy] {
+        let mut subscriber = site.subscriber("+");
+        site.client().publish(0, "light", b"on").expect("a receipt");
+        assert_eq!(subscriber.message(0).expect("a message"), "light on");
+    }
+    bob.node.program.until_logged("dropped as too large");
+}
+
+#[test]
+fn a_message_beyond_the_budget_is_refused_without_a_disconnect_and_leaves_no_old_value() {
+    let [ada, bob] = homes([&["--keep-bytes", "256K"], &[]]);
+    let (mut old, mut new) = (ada.client(), client_v5(&ada, &[]));
+    let mut subscriber = bob.subscriber("z/#");
+    old.publish(RETAIN, "z/devices", b"few").expect("a receipt");
+    assert_eq!(subscriber.message(0).expect("a message"), "z/devices few");
+    // The zero is the length of its properties.
+    new.send(&publish(QOS_1 | RETAIN, 0, "z/devices", &vec![0; 20 << 20])).expect("a connection");
+    assert_eq!(new.take(0x40).expect("a receipt"), [0, 1, 0x97]);
+    ada.node.program.until_logged("1 messages, the first of \"z/devices\", were dropped as too large");
+    old.publish(RETAIN, "z/devices", &vec![0; 300_000]).expect("a receipt");
+    new.publish(RETAIN, "z/state", b"\0online").expect("a receipt");
+    assert_eq!(subscriber.message(0).expect("a message"), "z/state online");
+    for site in [&ada, &bob] {
+        assert_eq!(site.subscriber("z/#").message(RETAIN).expect("a message"), "z/state online");
+    }
+}
+
+#[test]
+fn a_subscriber_gets_no_packet_beyond_its_own_maximum() {
+    let ada = Site::start("ada", &["--mqtt-public"]);
+    let mut bridge = ada.client();
+    let mut subscriber = client_v5(&ada, &[0x27, 0, 0, 0x80, 0]);
+    subscriber.send(&packet(0x82, &[&[0, 1, 0], &text("t"), &[0]])).expect("a connection");
+    subscriber.take(0x90).expect("a subscription");
+    // With 8 bytes around it, the last one has exactly that many.
+    for bytes in [40_000, 0x8000 - 7, 0x8000 - 8] {
+        bridge.publish(0, "t", &vec![1; bytes]).expect("a receipt");
+    }
+    assert_eq!(subscriber.take(0x30).expect("a message").len(), 0x8000 - 4);
+}
