@@ -32,6 +32,7 @@
 //! ```
 
 mod config;
+mod congestion;
 mod connection;
 mod core;
 mod demux;

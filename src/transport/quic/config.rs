@@ -18,7 +18,7 @@ use ring::{
     rand::{SecureRandom, SystemRandom},
 };
 
-use super::{Error, WebTransport, tls, webtransport};
+use super::{Error, WebTransport, congestion::Factory, tls, webtransport};
 use crate::{limits, transport::handshakes::Handshakes, unread::Budget};
 
 /// What all sockets of a transport share: the node's identity, and the limits of a connection.
@@ -28,6 +28,7 @@ pub(super) struct Setup {
     /// For connections that we dial.
     transport: Arc<TransportConfig>,
     server: Arc<ServerConfig>,
+    congestion: Arc<Factory>,
     pub(super) handshakes: Handshakes,
     /// Limits the bytes that this node has not read.
     pub(super) budget: Arc<Budget>,
@@ -40,10 +41,16 @@ impl Setup {
 
     pub(super) fn with_keys(key: &Keypair, keys: Keys) -> Result<Self, Error> {
         let credentials = tls::Credentials::new(key).map_err(Error::tls)?;
-        let transport = Arc::new(transport_config(limits::QUIC_KEEP_ALIVE));
-        let server = Arc::new(server_config(credentials.server_config().map_err(Error::tls)?, &keys, false)?);
+        let congestion = Arc::default();
+        let transport = Arc::new(transport_config(limits::QUIC_KEEP_ALIVE, &congestion));
+        let server = Arc::new(server_config(
+            credentials.server_config().map_err(Error::tls)?,
+            &keys,
+            &congestion,
+            false,
+        )?);
         let (handshakes, budget) = (Handshakes::default(), Budget::new(limits::UNREAD_BYTES));
-        Ok(Setup { keys, credentials, transport, server, handshakes, budget })
+        Ok(Setup { keys, credentials, transport, server, congestion, handshakes, budget })
     }
 
     pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
@@ -51,7 +58,7 @@ impl Setup {
         let server = Arc::new(WebTransport::new(key, self.handshakes.clone(), tls.cert_resolver));
         tls.cert_resolver = server.clone();
         tls.alpn_protocols.push(webtransport::ALPN.to_vec());
-        self.server = Arc::new(server_config(tls, &self.keys, true)?);
+        self.server = Arc::new(server_config(tls, &self.keys, &self.congestion, true)?);
         Ok(server)
     }
 
@@ -75,7 +82,7 @@ impl fmt::Debug for Setup {
     }
 }
 
-fn transport_config(keep_alive: Duration) -> TransportConfig {
+fn transport_config(keep_alive: Duration, congestion: &Arc<Factory>) -> TransportConfig {
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(limits::QUIC_STREAMS.into())
@@ -85,19 +92,25 @@ fn transport_config(keep_alive: Duration) -> TransportConfig {
         .stream_receive_window(limits::QUIC_BULK_STREAM_WINDOW.into())
         .receive_window(limits::QUIC_WINDOW.into())
         .send_window(limits::QUIC_SEND_WINDOW)
+        .congestion_controller_factory(congestion.clone())
         .crypto_buffer_size(limits::QUIC_CRYPTO_BUFFER)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(millis(limits::QUIC_IDLE)))))
         .keep_alive_interval(Some(keep_alive));
-    // Defaults that are kept: CUBIC, an initial round-trip time of 333 ms (RFC 9002, section 6.2.2), MTU discovery up
+    // Defaults that are kept: an initial round-trip time of 333 ms (RFC 9002, section 6.2.2), MTU discovery up
     // to 1452 bytes, no ACK frequency extension (gossip is small messages, which should be acknowledged soon).
     config
 }
 
-fn server_config(tls: rustls::ServerConfig, keys: &Keys, has_http3: bool) -> Result<ServerConfig, Error> {
+fn server_config(
+    tls: rustls::ServerConfig,
+    keys: &Keys,
+    congestion: &Arc<Factory>,
+    has_http3: bool,
+) -> Result<ServerConfig, Error> {
     let crypto = Arc::new(QuicServerConfig::try_from(tls).map_err(Error::tls)?);
     let token_key = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&keys.token);
     let mut config = ServerConfig::new(crypto, Arc::new(token_key));
-    let mut transport = transport_config(limits::QUIC_KEEP_ALIVE_ACCEPTED);
+    let mut transport = transport_config(limits::QUIC_KEEP_ALIVE_ACCEPTED, congestion);
     transport.receive_window(limits::QUIC_WINDOW_ACCEPTED.into());
     if has_http3 {
         // The parameters are chosen before the ALPN is known.
