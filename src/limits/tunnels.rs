@@ -20,12 +20,23 @@ pub const TUNNEL_BYTES: usize = 8 * 1024 * 1024;
 /// The first and the smallest window of a channel. Unit: bytes. Part of the protocol: both ends assume it.
 pub const TUNNEL_WINDOW: usize = 16 * 1024;
 
-/// The greatest window of a channel, and the most unacknowledged data of a tunnel. Unit: bytes. Credit returns in quarters, and the
-/// other three have to fill the stream below.
-pub const TUNNEL_WINDOW_MOST: usize = 2 * QUIC_STREAM_WINDOW as usize;
+/// The greatest window of a channel, and the most unacknowledged data of a tunnel. Unit: bytes. 150 Mbit/s at 100 ms.
+pub const TUNNEL_WINDOW_MOST: usize = 2 * 1024 * 1024;
+
+/// Credit and acknowledgements return in quarters of a window, or in steps of this if that is less. Unit: bytes.
+pub(crate) const TUNNEL_STEP_BYTES: usize = 128 * 1024;
+
+/// Data that waits for a tunnel's stream, or a quarter of what is in flight. Unit: bytes. 26 ms at 10 Mbit/s.
+pub(crate) const TUNNEL_QUEUE_BYTES: usize = 32 * 1024;
+
+/// What a channel may send at once, and still overtake bulk data. Unit: bytes. A screen of text.
+pub(crate) const TUNNEL_SPARSE_BYTES: usize = 8 * 1024;
+
+/// The most that overtakes in one piece. Unit: bytes. Part of the protocol.
+pub(crate) const TUNNEL_COPY_BYTES: usize = 2048;
 
 /// Unacknowledged bytes at which a tunnel ends. Unit: bytes. Only a peer that asks and never acknowledges gets there.
-pub const TUNNEL_LOG_BYTES: usize = TUNNEL_WINDOW_MOST + 32 * 1024;
+pub const TUNNEL_LOG_BYTES: usize = TUNNEL_WINDOW_MOST + TUNNEL_WINDOW_MOST / 4;
 
 /// Bytes that are read at once: the greatest datagram and its length.
 pub const TUNNEL_READ_BYTES: usize = 64 * 1024 + 2;

@@ -30,6 +30,8 @@ pub(super) enum TunnelInput {
     Open(Service, Box<TunnelEnd>),
     /// At the other end: the initiator's next stream.
     Stream(Box<Stream>),
+    /// At the other end: the stream for copies, which follows that one.
+    Express(Box<Stream>),
     /// At the other end: all that the initiator may use from now on.
     Rights(Vec<Right>),
 }
@@ -128,6 +130,11 @@ impl Tunnel {
                     self.session.open(service.to_string(), *endpoint);
                 }
                 TunnelInput::Stream(stream) => self.attach(*stream),
+                TunnelInput::Express(stream) => {
+                    if let Some(link) = &mut self.link {
+                        link.set_express(*stream);
+                    }
+                }
                 TunnelInput::Rights(rights) => {
                     for (channel, _) in &mut self.session.channels {
                         if find(&rights, &channel.service).is_none() {
@@ -143,7 +150,8 @@ impl Tunnel {
 
     fn attach(&mut self, stream: Stream) {
         log::debug!("the tunnel with {} has a new stream", self.peer);
-        self.link = Some(Link::new(stream, self.session.hello()));
+        let link = self.link.insert(Link::new(stream, self.session.hello()));
+        link.opening = self.opener.as_ref().and_then(|opener| opener.express(&self.lease));
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {

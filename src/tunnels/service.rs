@@ -2,7 +2,6 @@
 
 use std::{
     future::poll_fn,
-    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -13,12 +12,13 @@ use std::{
 
 use futures::{AsyncReadExt, AsyncWriteExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
+use smol::future::or;
 
 use super::{
     driver::{Right, Tunnel, TunnelInput},
     endpoint::{Calls, Failure, Initiator, Reply, TunnelEnd, refusal},
     forwards::Forward,
-    link::PROTOCOL,
+    link::{EXPRESS, PROTOCOL},
     session::{REFUSAL, Reason},
 };
 use crate::{
@@ -36,6 +36,7 @@ pub(crate) struct Tunnels {
     config: TunnelConfig,
     streams: Streams,
     protocol: Protocol<()>,
+    express: Protocol<()>,
     tunnels: Vec<Running>,
     served: Vec<Served>,
     forwards: Vec<Forward>,
@@ -66,6 +67,7 @@ impl Tunnels {
             config: config.clone(),
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
+            express: Protocol::new(streams, EXPRESS, 1, true),
             tunnels: Vec::new(),
             served: Vec::new(),
             forwards: Vec::new(),
@@ -115,22 +117,36 @@ impl Tunnels {
 
     /// Serves the forwards of the configuration, and waits for a stream of a peer, which is for [`Self::on_stream`].
     pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
-        poll_fn(|cx| {
-            for at in (0..self.forwards.len()).filter(|_| features::FORWARD.is_built) {
-                if let Poll::Ready((open, reply)) = self.forwards[at].poll(cx) {
+        loop {
+            let Self { forwards, protocol, express, .. } = self;
+            let forward = poll_fn(|cx| {
+                for forward in forwards.iter_mut().filter(|_| features::FORWARD.is_built) {
+                    if let Poll::Ready(open) = forward.poll(cx) {
+                        return Poll::Ready(Err(open));
+                    }
+                }
+                Poll::Pending
+            });
+            // These futures have to live while they wait, or nothing wakes them.
+            let streams =
+                or(async { Ok((protocol.next().await, false)) }, async { Ok((express.next().await, true)) });
+            match or(streams, forward).await {
+                Ok((StreamEvent::Inbound(caller, stream), false)) => return (caller, stream),
+                // Only a peer with a right has a tunnel, and that does without the stream if its queue is full.
+                Ok((StreamEvent::Inbound(Caller { peer, .. }, stream), true)) => {
+                    if let Some(tunnel) =
+                        self.tunnels.iter_mut().find(|it| it.peer == peer && !it.is_initiator)
+                    {
+                        let _ = tunnel.inputs.try_send(TunnelInput::Express(stream));
+                    }
+                }
+                Ok((StreamEvent::Done(()), _)) => {}
+                Err((open, reply)) => {
                     self.open(open, None, &reply);
-                    cx.waker().wake_by_ref();
+                    smol::future::yield_now().await;
                 }
             }
-            loop {
-                if let StreamEvent::Inbound(caller, stream) =
-                    std::task::ready!(pin!(self.protocol.next()).poll(cx))
-                {
-                    return Poll::Ready((caller, stream));
-                }
-            }
-        })
-        .await
+        }
     }
 
     /// A peer without any right has no tunnel, and nothing that it sends is looked at.

@@ -22,11 +22,13 @@
 //! ```
 //! Frames of other kinds are ignored, and nothing follows them.
 
+mod express;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
 
+use self::express::Progress;
 use crate::limits;
 
 const DATA: u8 = 0;
@@ -92,6 +94,9 @@ pub(super) struct Log {
     unpolled: usize,
     /// The greatest window of the log and of each channel, by the memory that is left.
     share: usize,
+    /// For the [`express`] stream, and the number by which they name this tunnel.
+    pub(super) copies: Vec<u8>,
+    tunnel: u32,
 }
 
 /// One byte stream in each direction.
@@ -109,8 +114,9 @@ pub(super) struct Channel {
     credit: usize,
     /// Bytes that the other end may send.
     granted: usize,
-    /// What `granted` and `unread` may be together. Grows with the data, as in TCP's slow start.
+    /// What `granted` and `unread` may be together. Grows with the data, faster than in TCP's slow start.
     window: usize,
+    progress: Progress,
 }
 
 impl<E> Session<E> {
@@ -143,7 +149,7 @@ impl<E> Session<E> {
         if self.other.replace(id).is_some_and(|other| other != id) {
             self.on_restart();
         }
-        self.log.written = 0;
+        (self.log.written, self.log.tunnel) = (0, number(&id[4..]) ^ number(&self.id[4..]));
         Ok(self.log.acknowledge(
             if hello[8..16] == self.id { number(&hello[16..]) } else { 0 },
             self.log.bytes.len(),
@@ -191,8 +197,8 @@ impl<E> Session<E> {
             }
             self.data.1 -= taken.len();
             if let Some(channel) = find(&mut self.channels, id) {
-                channel.granted = channel.granted.checked_sub(taken.len()).ok_or(Reason::Unsupported)?;
-                channel.unread.extend(taken);
+                let new = channel.progress.on_data(taken);
+                channel.take(new)?;
             }
         }
         if self.log.bytes.len() > limits::TUNNEL_LOG_BYTES { Err(Reason::Unsupported) } else { Ok(()) }
@@ -237,10 +243,11 @@ impl<E> Session<E> {
 }
 
 impl Log {
-    /// `free`: the bytes that are left for all tunnels. Half of all are for new channels, and no window takes more than an
-    /// eighth of the rest.
+    /// `free`: the bytes that are left for all tunnels. Large windows share the first half of all, small ones the next quarter,
+    /// and the rest is for new channels.
     pub(super) fn set_free(&mut self, free: usize) {
-        self.share = (free.saturating_sub(limits::TUNNEL_BYTES / 2) / 8)
+        self.share = (free.saturating_sub(limits::TUNNEL_BYTES / 4) / 16)
+            .max(free.saturating_sub(limits::TUNNEL_BYTES / 2))
             .clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
     }
 
@@ -248,9 +255,19 @@ impl Log {
         self.bytes.len()
     }
 
+    /// The number of all bytes so far.
+    fn position(&self) -> u32 {
+        self.acknowledged.wrapping_add(self.len() as u32)
+    }
+
+    /// How many more bytes may wait for the stream. They are few, since all later frames wait for them.
+    pub(super) fn queue_room(&self) -> usize {
+        limits::TUNNEL_QUEUE_BYTES.max(self.written / 4).saturating_sub(self.len() - self.written)
+    }
+
     /// The next bytes for the stream.
     pub(super) fn unwritten(&mut self) -> &[u8] {
-        if self.unpolled >= self.share / 4 {
+        if self.unpolled >= limits::TUNNEL_STEP_BYTES.min(self.share / 4) {
             self.poll();
         }
         match self.bytes.as_slices() {
@@ -297,7 +314,7 @@ impl Log {
     }
 
     fn extend(&mut self, bytes: &[u8]) {
-        self.bytes.extend(bytes);
+        append(&mut self.bytes, bytes);
         self.unpolled += bytes.len();
     }
 }
@@ -316,13 +333,25 @@ impl Channel {
     /// How many bytes may be sent now.
     pub(super) fn room(&self, log: &Log) -> usize {
         let is_open = self.is_accepted && !self.has_sent_all && self.reset.is_none();
-        if is_open { self.credit.min(log.share.saturating_sub(log.len())) } else { 0 }
+        let mut room = log.share.saturating_sub(log.len()).min(log.queue_room());
+        if self.progress.is_sparse(log) && log.len() < log.share + log.share / 8 {
+            room = room.max(limits::TUNNEL_COPY_BYTES);
+        }
+        if is_open { self.credit.min(room) } else { 0 }
     }
 
     /// Sends at most [`Self::room`] bytes.
     pub(super) fn send(&mut self, bytes: &[u8], log: &mut Log) {
         self.credit -= bytes.len();
+        self.copy(bytes, log);
         log.push_bytes(DATA, self.id, bytes);
+    }
+
+    /// Takes received bytes, if the other end has the credit.
+    fn take(&mut self, bytes: &[u8]) -> Result<(), Reason> {
+        self.granted = self.granted.checked_sub(bytes.len()).ok_or(Reason::Unsupported)?;
+        append(&mut self.unread, bytes);
+        Ok(())
     }
 
     /// The channel is idle: frees its memory at both ends.
@@ -361,9 +390,12 @@ impl Channel {
     /// So many of them were read, which gives the other end credit.
     pub(super) fn consume(&mut self, bytes: usize, log: &mut Log) {
         self.unread.drain(..bytes);
-        self.window = (self.window + bytes).min(log.share);
+        self.window = (self.window + 2 * bytes).min(log.share);
         let free = self.window.saturating_sub(self.memory());
-        if free >= self.window / 4 && !self.has_received_all && self.reset.is_none() {
+        if free >= limits::TUNNEL_STEP_BYTES.min(self.window / 4)
+            && !self.has_received_all
+            && self.reset.is_none()
+        {
             self.granted += free;
             log.push(CREDIT, self.id, free as u32);
         }
@@ -392,6 +424,14 @@ fn find<E>(channels: &mut [(Channel, E)], id: u32) -> Option<&mut Channel> {
         .iter_mut()
         .map(|(channel, _)| channel)
         .find(|channel| channel.id == id && channel.reset.is_none())
+}
+
+/// A ring touches all of its memory, so it grows by a quarter rather than twofold.
+fn append(queue: &mut VecDeque<u8>, bytes: &[u8]) {
+    if queue.capacity() - queue.len() < bytes.len() {
+        queue.reserve_exact(bytes.len().max(queue.len() / 4));
+    }
+    queue.extend(bytes);
 }
 
 fn number(bytes: &[u8]) -> u32 {

@@ -81,7 +81,7 @@ fn a_channel_that_is_not_read_holds_up_no_other() {
 fn an_idle_channel_gives_its_window_back() {
     let (mut a, mut b) = pair(1);
     b.log.set_free(limits::TUNNEL_BYTES);
-    for _ in 0..50 {
+    for _ in 0..150 {
         send(&mut a, 0, usize::MAX);
         settle(&mut a, &mut b);
         read(&mut b, 0);
@@ -133,7 +133,58 @@ fn the_initiator_cannot_accept_nor_open_without_end() {
     assert!(b.channels.iter().all(|(channel, _)| !channel.is_accepted));
 }
 
+fn pass_copies(from: &mut End, to: &mut End) {
+    assert!(to.receive_copies(&mut from.log.copies) && from.log.copies.is_empty());
+}
+
+#[test]
+fn a_keystroke_overtakes_the_data_of_another_channel() {
+    let (mut a, mut b) = pair(2);
+    send(&mut a, 0, usize::MAX);
+    assert_eq!(a.channels[0].0.room(&a.log), 0, "the log is full");
+    let key = send(&mut a, 1, 1);
+    assert_eq!(a.log.copies, [&b"\0\0\0\x03\0\0\0\x02\0\0\0\0\0\0\0\x01"[..], &key].concat());
+    pass_copies(&mut a, &mut b);
+    assert_eq!((read(&mut b, 0), read(&mut b, 1)), (vec![], key));
+    settle(&mut a, &mut b);
+    assert_eq!(read(&mut b, 1), [], "it arrives once");
+}
+
+#[test]
+fn copies_of_another_tunnel_or_of_any_length_are_refused() {
+    let copy = |numbers: [u32; 4]| numbers.map(u32::to_be_bytes).concat();
+    assert!(pair(1).1.receive_copies(&mut copy([3, 1, 0, 2048])));
+    assert!(!pair(1).1.receive_copies(&mut copy([3, 1, 0, 2049])));
+    assert!(!pair(1).1.receive_copies(&mut copy([4, 1, 0, 1])));
+}
+
 proptest! {
+    #[test]
+    fn copies_change_nothing_but_the_time_of_arrival(steps in prop::collection::vec((0..9, 0..13_u32, any::<usize>()), 0..300)) {
+        let (mut a, mut b) = pair(2);
+        a.log.set_free(limits::TUNNEL_BYTES);
+        let (mut sent, mut received) = (Vec::new(), Vec::new());
+        for (step, bits, random) in steps {
+            let size = random % (1 << bits);
+            match step {
+                0 | 1 => sent.extend(send(&mut a, 0, size)),
+                2 => drop([send(&mut a, 1, usize::MAX), read(&mut b, 1)]),
+                3 => b.receive(&take(&mut a, size * 16)).expect("valid"),
+                4 => a.receive(&take(&mut b, size)).expect("valid"),
+                5 => received.extend(read(&mut b, 0)),
+                6 | 7 => pass_copies(&mut a, &mut b),
+                _ => {
+                    a.log.copies.clear();
+                    connect(&mut a, &mut b);
+                }
+            }
+        }
+        settle(&mut a, &mut b);
+        pass_copies(&mut a, &mut b);
+        received.extend(read(&mut b, 0));
+        prop_assert!(sent == received);
+    }
+
     #[test]
     fn data_arrives_once_and_in_order_wherever_streams_break(steps in prop::collection::vec((0..9, 0..17_u32, any::<usize>()), 0..200)) {
         let (mut a, mut b) = pair(1);
