@@ -55,7 +55,7 @@ pub(super) struct Congestion {
     earlier: f32,
     /// The window to compete with. While this flow is alone, it follows `window` slowly.
     fair: f32,
-    /// Heavy loss has begun above this. It rises slowly.
+    /// Heavy loss has begun above this. It rises, slowly at first.
     ceiling: f32,
     /// The window doubles in each round.
     is_starting: bool,
@@ -133,7 +133,7 @@ impl Congestion {
             // These rounds show the dip.
             return;
         }
-        self.is_shallow = queue > aim / 8.0 && queue < aim * 0.9;
+        self.is_shallow = !self.is_starting && queue > aim / 4.0 && queue < aim * 0.9;
         let is_long = queue > aim * if self.window < self.fair * 0.7 { 1.0 } else { 1.5 } + 2.0 * packet;
         self.queued = match self.is_competing() {
             true if queue > aim / 4.0 => PATIENCE,
@@ -142,6 +142,7 @@ impl Congestion {
         };
         // What is right if the queue is this flow's own.
         let fitting = self.window.min(rate * (base + aim));
+        let calm = seconds(self.shrunk, now);
         let window = if self.is_starting && queue < aim / 2.0 {
             2.0 * self.window
         } else if std::mem::take(&mut self.is_starting) {
@@ -150,15 +151,14 @@ impl Congestion {
             fitting
         } else if self.is_competing() {
             // Reno's packet in a round, and CUBIC's growth with the time since the latest loss.
-            let calm = seconds(self.shrunk, now);
             self.fair +=
-                (PACKET * (1.0 + (5.0 + 1.5 * calm * calm) * self.least)).min(PACKET + self.fair / 16.0);
+                (PACKET * (1.0 + (6.0 + 1.5 * calm * calm) * self.least)).min(PACKET + self.fair / 16.0);
             self.fair
         } else {
             let from = if queue < aim / 2.0 { self.window } else { (self.window + earlier) / 2.0 };
             let window =
                 if is_long { fitting } else { from * ((base + aim) / self.least).min(1.25) + PACKET };
-            self.ceiling += PACKET.max(self.ceiling / 64.0);
+            self.ceiling += PACKET.max(self.ceiling * calm / 8.0);
             window.min(self.ceiling)
         };
         self.window = window.min(4.0 * self.acknowledged).max(LEAST_WINDOW);
@@ -193,7 +193,7 @@ impl Controller for Congestion {
         if sent <= self.shrunk {
             return;
         }
-        self.excess += lost as f32 * if self.is_shallow { 4.0 } else { 1.0 };
+        self.excess += lost as f32 * if self.is_shallow { 2.0 } else { 1.0 };
         let is_competing = self.is_competing();
         if is_competing || lost == 0 || self.excess > EXCESS_LOSS {
             self.fair *= 0.8;
