@@ -19,6 +19,7 @@ use crate::{
     limits,
     node::{Node, StartFault},
     state_dir::{self, NoKey},
+    transport::readiness::WhenWoken,
 };
 
 /// What a node needs for as long as it runs.
@@ -53,7 +54,7 @@ impl Host {
     /// Runs `work` and all tasks on this thread. It is on the heap, since a move of a node over the stack would touch half
     /// a megabyte of that, which stays resident.
     pub(crate) fn run(&self, work: Pin<Box<dyn Future<Output = ()> + '_>>) {
-        warren_timer::block_on(self.executor.run(work));
+        warren_timer::block_on(self.executor.run(WhenWoken::new(work)));
     }
 
     /// Lets the tasks of a node that has ended close their sockets, for a process that goes on.

@@ -313,12 +313,16 @@ pub const QUIC_RECEIVE_BUFFERS: usize = 8;
 pub const QUIC_RECEIVE_CALLS: usize = 4;
 
 /// Sending system calls before other work. Unit: calls, of [`QUIC_SEGMENTS`] datagrams.
-pub const QUIC_SEND_CALLS: usize = 32;
+pub const QUIC_SEND_CALLS: usize = 16;
 
 /// Datagrams of one connection in one sending system call. Unit: datagrams.
 ///
-/// The burst that congestion control allows (RFC 9002, section 7.7), and 15 kB of buffer.
-pub const QUIC_SEGMENTS: usize = 10;
+/// As many as fit the 64 KiB that the kernel takes. Pacing allows so many only above 200 Mbit/s.
+pub const QUIC_SEGMENTS: usize = 44;
+
+/// What the kernel may queue for a socket while the node is busy. Unit: bytes. With the usual 208 kB, a pause of 10 ms loses
+/// packets at 100 Mbit/s.
+pub(crate) const QUIC_SOCKET_BYTES: usize = 1024 * 1024;
 
 /// Errors of a receiving socket, one after the other, before it pauses. Unit: errors.
 ///

@@ -58,6 +58,32 @@ impl<F: Future<Output = io::Result<()>> + Unpin> Future for Readiness<F> {
     }
 }
 
+/// An executor polls its main future whenever any task is woken, so each packet of a tunnel would make the node ask all of
+/// its subsystems for events. After a run of polls that it has not asked for, this future gets only one in [`Self::RUN`].
+pub(crate) struct WhenWoken<F>(Readiness<F>, u32);
+
+impl<F> WhenWoken<F> {
+    const RUN: u32 = 32;
+
+    pub(crate) fn new(future: F) -> Self {
+        WhenWoken(Readiness::new(future), 0)
+    }
+}
+
+impl<F: Future + Unpin> Future for WhenWoken<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let WhenWoken(Readiness { armed, event, waker }, unasked) = &mut *self;
+        event.task.register(cx.waker());
+        *unasked = if event.happened.swap(false, Ordering::AcqRel) { 0 } else { unasked.wrapping_add(1) };
+        if *unasked > Self::RUN && !unasked.is_multiple_of(Self::RUN) {
+            return Poll::Pending;
+        }
+        Pin::new(armed).poll(&mut Context::from_waker(waker))
+    }
+}
+
 impl Wake for Event {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();

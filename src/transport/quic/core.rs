@@ -146,6 +146,10 @@ impl Core {
                 let Some(&id) = self.handles.get(&handle) else { return };
                 if let Some(connection) = self.connections.get_mut(&id) {
                     connection.handle_datagram(now, event, bytes.len());
+                    // Of many datagrams in a row, only the first moves its timer: that follows again when it has sent.
+                    if connection.is_ready && !connection.is_half_open() {
+                        return connection.poll_events();
+                    }
                 }
                 self.mark_ready(id);
                 self.process_events(id);

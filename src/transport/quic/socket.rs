@@ -73,6 +73,8 @@ impl Socket {
             // `::` means all IPv6 addresses and leaves the IPv4 port to another listener.
             socket.set_only_v6(true)?;
         }
+        // The kernel grants at most `net.core.rmem_max`, and with less than this only loses more.
+        let _ = socket.set_recv_buffer_size(limits::QUIC_SOCKET_BYTES);
         socket.bind(&addr.into())?;
         Self::from_udp(socket.into())
     }
