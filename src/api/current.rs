@@ -12,7 +12,6 @@ pub(crate) use super::contacts::{ContactCommand, Holder};
 pub(crate) use super::pairing::{PairOutcome, PairWish};
 #[cfg(feature = "history")]
 pub(crate) use super::part::{Part, Upload};
-#[cfg(any(feature = "control", feature = "transfers"))]
 pub(crate) use super::transfers::obstacle;
 pub(crate) use super::{
     body::{Body, BodyCommand},

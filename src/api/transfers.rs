@@ -34,7 +34,6 @@ pub(crate) struct UploadDetails {
 }
 
 /// Causes and refusals after which `send-file` goes on in another way.
-#[cfg(any(feature = "control", feature = "transfers"))]
 pub(crate) mod obstacle {
     pub(crate) const TOO_LARGE: &str = "the peer allows only smaller files";
     pub(crate) const TOO_OLD: &str =

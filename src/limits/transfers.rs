@@ -28,11 +28,9 @@ pub(crate) const FOLDER_DEPTH: usize = 100;
 pub(crate) const FILE_SPARE_INODES: u64 = 20_000;
 
 /// Bytes of a file that `send-file` may bundle with others. A larger one takes the line longer than its round trips do.
-#[cfg(feature = "control")]
 pub(crate) const BUNDLED_FILE_BYTES: u64 = 512 * 1024;
 
 /// How long `send-file` waits for the node to look at each file of a folder: a million on a slow disk.
-#[cfg(feature = "control")]
 pub(crate) const FOLDER_SURVEY: Duration = Duration::from_secs(1800);
 
 /// Numbers that are tried for a name that is taken. Each costs a system call.
