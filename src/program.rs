@@ -33,7 +33,7 @@ use crate::{
         ctl, fleet, json,
         json_lines::{self, Carrier},
         metrics::MetricsServer,
-        mqtt::{MqttServer, SessionFile},
+        mqtt::MqttServer,
         repl,
         stdio::{Lines, Output},
         web::WebServer,
@@ -222,10 +222,16 @@ fn run_node(
         && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
     {
         let bytes = config.keep.retained_bytes();
-        let stored = SessionFile::new(&config, &host.key);
-        let (files, origins) = (config.mqtt_files.clone(), config.web_origins.clone());
+        #[cfg(feature = "mqtt")]
+        let (stored, files, origins) = (
+            crate::face::mqtt::SessionFile::new(&config, &host.key),
+            config.mqtt_files.clone(),
+            config.web_origins.clone(),
+        );
         when_open(executor, &handle, server, move |server, _, handle| {
-            server.guarded(files, origins).storing(stored).serve(mqtt, bytes, handle)
+            #[cfg(feature = "mqtt")]
+            let server = server.guarded(files, origins).storing(stored);
+            server.serve(mqtt, bytes, handle)
         })
         .detach();
     }

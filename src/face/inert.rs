@@ -13,17 +13,6 @@ pub use NoServer as MetricsServer;
 pub use NoServer as MqttServer;
 pub use NoServer as WebServer;
 
-/// Nothing is stored.
-#[cfg(not(feature = "mqtt"))]
-pub(crate) struct SessionFile;
-
-#[cfg(not(feature = "mqtt"))]
-impl SessionFile {
-    pub(crate) fn new(_: &crate::config::current::Config, _: &libp2p::identity::Keypair) -> Self {
-        SessionFile
-    }
-}
-
 impl NoServer {
     pub fn bind(_: SocketAddr) -> io::Result<Self> {
         Err(io::ErrorKind::Unsupported.into())
@@ -31,16 +20,6 @@ impl NoServer {
 
     pub fn open(addr: SocketAddr, _: Option<&Path>) -> io::Result<Self> {
         Self::bind(addr)
-    }
-
-    #[cfg(not(feature = "mqtt"))]
-    pub(crate) fn guarded(self, _: crate::config::MqttFiles, _: Vec<String>) -> Self {
-        self
-    }
-
-    #[cfg(not(feature = "mqtt"))]
-    pub(crate) fn storing(self, _: SessionFile) -> Self {
-        self
     }
 
     pub async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
