@@ -257,6 +257,7 @@ impl Node {
             &streams,
             &event_bus,
         );
+        let tunnels = Tunnels::new(&config.tunnels, local, &streams, side.as_ref());
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
@@ -291,7 +292,7 @@ impl Node {
             ),
             dht: Dht::new(),
             attestor: Attestor::new(&streams, config.is_relay),
-            tunnels: Tunnels::new(&config.tunnels, local, &streams),
+            tunnels,
             reloads: Reloads::new(config),
             remembered,
             exposure: Exposure::new(config),
@@ -452,6 +453,7 @@ impl Node {
         self.dht.poll(&self.rooms, &mut self.swarm, now);
         self.poll_meeting(now);
         self.poll_traversal(now);
+        self.tunnels.set_seeking(self.meeting.is_on());
         self.tunnels.poll(&self.rooms, now);
         let addrs = match self.rooms.is_announcement_due(now) {
             true => self.advertised(),

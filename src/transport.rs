@@ -82,6 +82,7 @@ use libp2p::{
 };
 
 use self::handshakes::{Endable, Handshakes};
+pub(crate) use self::with_quic::{Carrier, Carriers, Route};
 use crate::{features, limits, net::scope, rate_limit::Rate, relay::client as circuit, unread::Budget};
 
 /// A transport that is ready for a swarm: every connection is authenticated and multiplexed.
@@ -156,6 +157,11 @@ impl Side {
     #[cfg(feature = "mainline")]
     pub(crate) fn sockets(&self) -> Datagrams {
         self.stun.clone()
+    }
+
+    /// For the datagrams of forwarded UDP ports.
+    pub(crate) fn carriers(&self) -> Arc<Carriers> {
+        self.stun.carriers()
     }
 
     pub fn split(side: Option<Side>) -> (Option<Datagrams>, Option<Datagrams>) {

@@ -70,7 +70,6 @@ impl Node {
             Command::Contact(command) => return self.on_contact_command(command, answer),
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Tunnel(command) => {
-                self.tunnels.set_seeking(self.meeting.is_on());
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
                 return self.tunnels.on_command(command, &answer, directory);
             }

@@ -31,6 +31,7 @@
 //! # });
 //! ```
 
+mod carrier;
 mod config;
 mod congestion;
 mod connection;
@@ -72,6 +73,7 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
+pub(crate) use self::carrier::{Carrier, Carriers, Route};
 use self::{
     config::Setup,
     demux::Sockets,

@@ -12,6 +12,7 @@ use super::{
 use crate::{features, limits, unread::Budget};
 
 pub(super) use quic::Error;
+pub(crate) use quic::{Carrier, Carriers, Route};
 pub use quic::{Datagrams, WebTransport};
 
 /// Adds QUIC to `others`, unless `transports` excludes it. Also returns its driver, which has to run, and the datagrams

@@ -1,6 +1,7 @@
 //! The task of one tunnel: moves bytes between its link, its session and the sockets of its channels.
 
 use std::{
+    net::Ipv4Addr,
     pin::Pin,
     sync::{
         Arc,
@@ -15,11 +16,16 @@ use libp2p::{PeerId, Stream};
 use warren_timer::Delay;
 
 use super::{
-    endpoint::{Calls, TunnelEnd},
+    endpoint::{Calls, TunnelEnd, Way, twin},
     link::{Link, LinkError, Opener},
-    session::{Reason, Session},
+    session::{Reason, Session, Standing},
 };
-use crate::{config::Service, limits, protocols::Lease};
+use crate::{
+    config::Service,
+    features, limits, ports,
+    protocols::Lease,
+    transport::{Carrier, Carriers},
+};
 
 /// A service that the peer may use, and the face that serves it unless it is a port.
 pub(super) type Right = (Service, Option<Arc<dyn Calls>>);
@@ -42,6 +48,8 @@ pub(super) struct Tunnel {
     lease: Lease,
     session: Session<TunnelEnd>,
     link: Option<Link>,
+    /// For datagrams outside the link.
+    carrier: Option<Carrier>,
     /// Only at the initiator.
     opener: Option<Opener>,
     rights: Vec<Right>,
@@ -67,15 +75,19 @@ impl Tunnel {
         lease: Lease,
         inputs: mpsc::Receiver<TunnelInput>,
         memory: Arc<AtomicUsize>,
+        carriers: Option<&Arc<Carriers>>,
     ) -> Self {
         let now = Instant::now();
         // The system's random numbers: those of `fastrand` follow from the time since the boot.
         let random = PeerId::random().to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
+        let mut session = Session::new(is_initiator, random);
+        session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, limits::TUNNEL_PLACES));
         Tunnel {
+            carrier: carriers.map(|carriers| Carrier::new(carriers, peer, session.tags().0)),
             peer,
             inputs,
             lease,
-            session: Session::new(is_initiator, random),
+            session,
             link: None,
             opener: is_initiator.then(Opener::default),
             rights: Vec::new(),
@@ -99,6 +111,7 @@ impl Tunnel {
         }
         // What came before the end is still delivered, as far as the sockets take it.
         let read = self.poll_read(cx);
+        self.poll_carrier(now, cx);
         let channels = self.poll_channels(now, cx);
         inputs.and(read)?;
         let trim = Some(self.active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
@@ -185,16 +198,50 @@ impl Tunnel {
         }
     }
 
+    /// Delivers some of the datagrams that have come outside the link.
+    fn poll_carrier(&mut self, now: Instant, cx: &mut Context<'_>) {
+        let Some(carrier) = self.carrier.as_ref().filter(|_| features::FORWARD.is_built) else { return };
+        for _ in 0..4 * limits::TUNNEL_CALLS {
+            let Some(bytes) = carrier.receive(cx) else { return };
+            if let Some((id, datagram)) = bytes.split_first_chunk()
+                && let Some((channel, Some(endpoint))) =
+                    self.session.channels.iter_mut().rfind(|(channel, _)| channel.id.to_be_bytes() == *id)
+            {
+                endpoint.on_datagram(channel, datagram, now, cx);
+            }
+        }
+        cx.waker().wake_by_ref();
+    }
+
     /// Connects new channels, moves data, and removes those that are over. Returns the earliest deadline of the others.
     fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
-        let Self { peer, session: Session { channels, log, .. }, rights, buffer, active, memory, .. } = self;
+        let ((is_crowded, mut due), tag) = (self.session.admit(now), self.session.tags().1);
+        let is_up = self.link.as_ref().is_some_and(Link::is_up);
+        let Self {
+            peer,
+            session: Session { channels, log, .. },
+            rights,
+            buffer,
+            active,
+            memory,
+            carrier,
+            ..
+        } = self;
         let free = limits::TUNNEL_BYTES.saturating_sub(memory.0.load(Ordering::Relaxed));
         log.set_free(free);
-        let (mut used, mut due, before) = (0, None, log.len());
+        let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
+        let route =
+            carrier.as_mut().zip(tag.filter(|_| has_flows)).and_then(|(carrier, tag)| carrier.route(tag, cx));
+        let mut way = Way { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
+        let (mut used, before, count) = (0, log.len(), channels.len());
         channels.retain_mut(|(channel, endpoint)| {
             if endpoint.is_none() {
+                // Extra channels leave some memory and some files to the first ones of each service.
+                let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
                 let connected = match find(rights, &channel.service).filter(|_| channel.reset.is_none()) {
-                    Some(_) if free == 0 => Err(Reason::Busy),
+                    Some(_) if free == 0 || channel.standing == Standing::Extra && is_scarce() => {
+                        Err(Reason::Busy)
+                    }
                     Some((service, calls)) => TunnelEnd::of_service(*peer, service, calls.as_deref(), now),
                     None => Err(Reason::Denied),
                 };
@@ -202,11 +249,13 @@ impl Tunnel {
                 *endpoint = connected.map_err(|reason| channel.abort(reason, log)).ok();
             }
             let Some(endpoint) = endpoint else { return false };
-            if let Err(reason) = endpoint.poll((channel, log), buffer, now, cx) {
+            if let Err(reason) = endpoint.poll((channel, log), &mut way, now, cx) {
                 channel.abort(reason, log);
             }
-            if endpoint.deadline(channel).is_some_and(|deadline| deadline <= now) {
-                channel.abort(Reason::TimedOut, log);
+            let is_queued = is_up && channel.is_waiting();
+            let deadline = endpoint.deadline(channel, is_queued, is_crowded, now);
+            if deadline.is_some_and(|deadline| deadline <= now) {
+                channel.abort(if is_queued { Reason::Busy } else { Reason::TimedOut }, log);
             } else if endpoint.active + limits::TUNNEL_TRIM <= now {
                 channel.trim(log);
             }
@@ -216,10 +265,13 @@ impl Tunnel {
                 return false;
             }
             *active = endpoint.active.max(*active);
-            used += channel.memory().max(limits::TUNNEL_WINDOW) + endpoint.memory();
-            due = due.into_iter().chain(endpoint.deadline(channel)).min();
+            used += channel.memory().max(channel.least) + endpoint.memory();
+            due = due.into_iter().chain(deadline).min();
             true
         });
+        if is_crowded && channels.len() < count {
+            cx.waker().wake_by_ref();
+        }
         // The first channel may have filled the log, so they take turns at being the first.
         if log.len() > before && !channels.is_empty() {
             let first = channels.remove(0);
@@ -280,5 +332,10 @@ impl Future for Tunnel {
 
 fn find<'a>(rights: &'a [Right], name: &str) -> Option<&'a Right> {
     let service: Service = name.parse().ok()?;
-    rights.iter().find(|(granted, _)| *granted == service)
+    let granted = |service: &Service| rights.iter().find(|(granted, _)| granted == service);
+    granted(&service).or_else(|| match &service {
+        // A port without an address means loopback. The channel leads to the address that is granted.
+        Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => granted(&Service::Port(twin(port))),
+        _ => None,
+    })
 }

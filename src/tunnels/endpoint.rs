@@ -1,4 +1,6 @@
-//! The socket of a channel. Datagrams travel in the channel's byte stream, each behind its length as two bytes, big-endian.
+//! The socket of a channel.
+
+mod datagrams;
 
 use std::{
     io::{self, Read},
@@ -13,12 +15,13 @@ use libp2p::PeerId;
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
+use self::datagrams::Flow;
 use super::session::{Channel, Log, Reason};
 use crate::{
     api::current::{Answer, Call, OpenChannel, Refusal},
     config::{Port, Service},
-    limits,
-    transport::readiness::PolledSocket,
+    features, limits,
+    transport::{Route, readiness::PolledSocket},
 };
 
 /// Where the answer to a command goes.
@@ -67,6 +70,15 @@ pub(super) struct Initiator {
     pub(super) patience: Duration,
 }
 
+/// What the channels of a tunnel share in one turn of its task.
+pub(super) struct Way<'a> {
+    /// For reads.
+    pub(super) buffer: &'a mut [u8],
+    /// For datagrams outside the stream, and whether it was full when the turn began.
+    pub(super) route: Option<Route<'a>>,
+    pub(super) was_full: bool,
+}
+
 pub(super) struct TunnelEnd {
     socket: PolledSocket,
     service: Service,
@@ -85,9 +97,7 @@ pub(super) struct TunnelEnd {
     is_shut_down: bool,
     /// The port on ::1, while that on 127.0.0.1 has not answered; or the other way round for UDP.
     other_loopback: Option<Port>,
-    /// The received part of a datagram, and the part of one that waits for credit.
-    arriving: Vec<u8>,
-    leaving: Vec<u8>,
+    flow: Flow,
     /// When data last moved.
     pub(super) active: Instant,
 }
@@ -152,24 +162,33 @@ impl TunnelEnd {
             is_reset: false,
             other_loopback: None,
             is_shut_down: false,
-            arriving: Vec::new(),
-            leaving: Vec::new(),
+            flow: Flow::default(),
             active: now,
         })
     }
 
-    /// When the channel ends unless something happens.
-    pub(super) fn deadline(&self, channel: &Channel) -> Option<Instant> {
-        let time = match (channel.is_accepted, self.service.is_udp()) {
+    /// When the channel ends unless something happens. `is_queued`: it waits for a place at a peer that is there, which the
+    /// client of a port does for as long as it likes. `is_crowded`: some channel does.
+    pub(super) fn deadline(
+        &mut self,
+        channel: &Channel,
+        is_queued: bool,
+        is_crowded: bool,
+        now: Instant,
+    ) -> Option<Instant> {
+        if is_queued && matches!(self.service, Service::Port(_)) {
+            self.active = now;
+        }
+        let time = match (channel.is_accepted, self.is_udp()) {
             (false, _) => self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience),
-            (true, true) => limits::UDP_FLOW_IDLE,
+            (true, true) => self.idle_time(channel, is_crowded),
             (true, false) => channel.is_lingering().then_some(limits::TUNNEL_PATIENCE)?,
         };
         Some(self.active + time)
     }
 
-    pub(super) fn memory(&self) -> usize {
-        self.arriving.len() + self.leaving.len()
+    pub(super) fn is_udp(&self) -> bool {
+        features::FORWARD.is_built && self.service.is_udp()
     }
 
     /// Moves some data in both directions, and sets `active` if there was any.
@@ -179,19 +198,22 @@ impl TunnelEnd {
     pub(super) fn poll(
         &mut self,
         (channel, log): (&mut Channel, &mut Log),
-        buffer: &mut [u8],
+        way: &mut Way<'_>,
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Result<(), Reason> {
         if !self.poll_accepted(channel, log, cx)? {
             return Ok(());
         }
+        if !way.was_full {
+            self.flow.beyond = 0;
+        }
         for _ in 0..limits::TUNNEL_CALLS {
-            let (written, read) = match self.service.is_udp() {
+            let (written, read) = match self.is_udp() {
                 true => {
-                    (self.write_datagram(channel, log, cx), self.read_datagram(channel, log, buffer, cx)?)
+                    (self.write_datagram(channel, log, cx), self.read_datagram((channel, log), way, now, cx)?)
                 }
-                false => (self.write(channel, log, cx), self.read(channel, log, buffer, cx)?),
+                false => (self.write(channel, log, cx), self.read(channel, log, way.buffer, cx)?),
             };
             if written.is_pending() && read.is_pending() {
                 return if self.is_broken && channel.has_sent_all { Err(Reason::Lost) } else { Ok(()) };
@@ -256,19 +278,23 @@ impl TunnelEnd {
 
     fn write(&mut self, channel: &mut Channel, log: &mut Log, cx: &mut Context<'_>) -> Poll<()> {
         let unread = channel.unread();
-        if unread.is_empty() {
-            if channel.has_received_all && !std::mem::replace(&mut self.is_shut_down, true) {
-                // The next read reports a socket that has failed.
-                let _ = self.socket.get_ref().set_linger(None);
-                let _ = self.socket.get_ref().shutdown(Shutdown::Write);
-            }
-            return Poll::Pending;
+        let has_data = !unread.is_empty();
+        if has_data {
+            let written = ready!(self.socket.poll_write(cx, &mut |socket| socket.send(unread)));
+            self.is_broken |= written.is_err();
+            self.is_reset |= written.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::BrokenPipe);
+            channel.consume(written.unwrap_or(unread.len()), log);
         }
-        let written = ready!(self.socket.poll_write(cx, &mut |socket| socket.send(unread)));
-        self.is_broken |= written.is_err();
-        self.is_reset |= written.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::BrokenPipe);
-        channel.consume(written.unwrap_or(unread.len()), log);
-        Poll::Ready(())
+        // At once, since the channel may be over now.
+        if channel.unread().is_empty()
+            && channel.has_received_all
+            && !std::mem::replace(&mut self.is_shut_down, true)
+        {
+            // The next read reports a socket that has failed.
+            let _ = self.socket.get_ref().set_linger(None);
+            let _ = self.socket.get_ref().shutdown(Shutdown::Write);
+        }
+        if has_data { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn read(
@@ -288,69 +314,6 @@ impl TunnelEnd {
             Ok(length) => channel.send(&buffer[..length], log),
             Err(_) => return Poll::Ready(Err(Reason::Lost)),
         }
-        Poll::Ready(Ok(()))
-    }
-
-    fn write_datagram(&mut self, channel: &mut Channel, log: &mut Log, cx: &mut Context<'_>) -> Poll<()> {
-        let length = self.arriving.first_chunk().map_or(0, |length| u16::from_be_bytes(*length));
-        let missing = 2 + usize::from(length) - self.arriving.len();
-        if missing == 0 {
-            let datagram = std::mem::take(&mut self.arriving);
-            let sent = self.deliver(&datagram[2..], cx);
-            if sent.is_pending() {
-                self.arriving = datagram;
-            }
-            return sent;
-        }
-        let part = missing.min(channel.unread().len());
-        if part == 0 {
-            return Poll::Pending;
-        }
-        self.arriving.extend_from_slice(&channel.unread()[..part]);
-        channel.consume(part, log);
-        Poll::Ready(())
-    }
-
-    /// Sends a datagram of the peer. An error loses it, as UDP may.
-    fn deliver(&mut self, datagram: &[u8], cx: &mut Context<'_>) -> Poll<()> {
-        let sent = ready!(self.socket.poll_write(cx, &mut |socket| socket.send(datagram)));
-        // On loopback, ICMP reports a closed port at once.
-        if self.other_loopback.is_some()
-            && (sent.is_err() || !matches!(self.socket.get_ref().take_error(), Ok(None)))
-            && self.try_other_loopback()
-        {
-            let _ = self.socket.get_ref().send(datagram);
-        }
-        Poll::Ready(())
-    }
-
-    fn read_datagram(
-        &mut self,
-        channel: &mut Channel,
-        log: &mut Log,
-        buffer: &mut [u8],
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<(), Reason>> {
-        let room = channel.room(log);
-        if room == 0 {
-            return Poll::Pending;
-        }
-        if self.leaving.is_empty() {
-            match self.socket.poll_read(cx, &mut |mut socket| socket.read(buffer)) {
-                Poll::Ready(Ok(length)) => {
-                    self.leaving = [&(length as u16).to_be_bytes(), &buffer[..length]].concat()
-                }
-                // ICMP has reported that nothing listens. That may change.
-                Poll::Ready(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
-                    return Poll::Ready(Ok(()));
-                }
-                Poll::Pending if !self.reply.as_ref().is_some_and(Sender::is_closed) => return Poll::Pending,
-                _ => return Poll::Ready(Err(Reason::Lost)),
-            }
-        }
-        let (sent, rest) = self.leaving.split_at(room.min(self.leaving.len()));
-        channel.send(sent, log);
-        self.leaving = rest.to_vec();
         Poll::Ready(Ok(()))
     }
 }

@@ -11,12 +11,13 @@ use crate::{
     directory::Directory,
     protocols::{Caller, Streams},
     rooms::Rooms,
+    transport::Side,
 };
 
 pub(crate) struct Tunnels;
 
 impl Tunnels {
-    pub(crate) fn new(_: &TunnelConfig, _: PeerId, _: &Streams) -> Self {
+    pub(crate) fn new(_: &TunnelConfig, _: PeerId, _: &Streams, _: Option<&Side>) -> Self {
         Tunnels
     }
 

@@ -29,6 +29,7 @@ use crate::{
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rooms::Rooms,
     timeout::io_timeout,
+    transport::{Carriers, Side},
 };
 
 pub(crate) struct Tunnels {
@@ -40,6 +41,7 @@ pub(crate) struct Tunnels {
     tunnels: Vec<Running>,
     served: Vec<Served>,
     forwards: Vec<Forward>,
+    carriers: Option<Arc<Carriers>>,
     /// The bytes that the tunnels hold.
     memory: Arc<AtomicUsize>,
     /// When to look at the members of private rooms again.
@@ -61,7 +63,7 @@ struct Served {
 }
 
 impl Tunnels {
-    pub(crate) fn new(config: &TunnelConfig, local: PeerId, streams: &Streams) -> Self {
+    pub(crate) fn new(config: &TunnelConfig, local: PeerId, streams: &Streams, side: Option<&Side>) -> Self {
         Tunnels {
             initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
             config: config.clone(),
@@ -71,6 +73,7 @@ impl Tunnels {
             tunnels: Vec::new(),
             served: Vec::new(),
             forwards: Vec::new(),
+            carriers: side.map(Side::carriers).filter(|_| features::FORWARD.is_built),
             memory: Arc::default(),
             review: None,
         }
@@ -319,7 +322,14 @@ impl Tunnels {
         let (mut inputs, receiver) = mpsc::channel(2 * limits::TUNNEL_PLACES);
         inputs.try_send(input).ok()?;
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
-        self.streams.spawn(Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone()));
+        self.streams.spawn(Tunnel::new(
+            peer,
+            is_initiator,
+            lease,
+            receiver,
+            self.memory.clone(),
+            self.carriers.as_ref(),
+        ));
         self.tunnels.push(Running { peer, is_initiator, inputs });
         Some(())
     }

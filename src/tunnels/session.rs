@@ -19,16 +19,21 @@
 //!         7 ack        the sender has `value` bytes
 //!         8 end        of the tunnel
 //!         9 release    the sender is idle, and gives up `value` bytes of credit
+//!         16 places    the first frame: the sender takes `value` channels, and datagrams outside the stream
+//!         17 extra     as open, but credit begins at 2,048; only to an end that has sent its places
 //! ```
 //! Frames of other kinds are ignored, and nothing follows them.
 
 mod express;
+mod places;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
 
 use self::express::Progress;
+use self::places::Places;
+pub(super) use self::places::Standing;
 use crate::limits;
 
 const DATA: u8 = 0;
@@ -41,6 +46,8 @@ const POLL: u8 = 6;
 const ACK: u8 = 7;
 const END: u8 = 8;
 const RELEASE: u8 = 9;
+const PLACES: u8 = 16;
+const OPEN_EXTRA: u8 = 17;
 
 const HEADER_BYTES: usize = 9;
 
@@ -74,6 +81,7 @@ pub(super) struct Session<E> {
     other: Option<SessionId>,
     pub(super) log: Log,
     pub(super) channels: Vec<(Channel, Option<E>)>,
+    places: Places,
     next_channel: u32,
     received: u32,
     /// The received part of a header, and of the name behind it.
@@ -102,8 +110,11 @@ pub(super) struct Log {
 /// One byte stream in each direction.
 #[derive(Default)]
 pub(super) struct Channel {
-    id: u32,
+    pub(super) id: u32,
     pub(super) service: String,
+    pub(super) standing: Standing,
+    /// Its first and smallest window.
+    pub(super) least: usize,
     pub(super) is_accepted: bool,
     pub(super) has_sent_all: bool,
     pub(super) has_received_all: bool,
@@ -127,6 +138,7 @@ impl<E> Session<E> {
             other: None,
             log: Log { share: limits::TUNNEL_WINDOW, ..Log::default() },
             channels: Vec::new(),
+            places: Places::default(),
             next_channel: 0,
             received: 0,
             frame: Vec::new(),
@@ -161,22 +173,20 @@ impl<E> Session<E> {
         self.log = Log { share: self.log.share, ..Log::default() };
         (self.received, self.data) = (0, (0, 0));
         self.frame.clear();
+        self.announce_again();
         for (channel, _) in &mut self.channels {
             match self.is_initiator && !channel.is_accepted && channel.reset.is_none() {
-                true => self.log.push_bytes(OPEN, channel.id, channel.service.as_bytes()),
+                true => channel.wait(Standing::Waiting),
                 false => channel.reset = channel.reset.or(Some(Reason::Lost)),
             }
         }
     }
 
-    /// Opens a channel to a service. Beyond the limit it is reset at once.
+    /// Adds a channel to a service. It waits for [`Self::admit`].
     pub(super) fn open(&mut self, service: String, endpoint: E) {
         self.next_channel = self.next_channel.wrapping_add(1);
-        let mut channel = Channel::new(self.next_channel, service);
-        match self.channels.len() < limits::TUNNEL_CHANNELS {
-            true => self.log.push_bytes(OPEN, channel.id, channel.service.as_bytes()),
-            false => channel.reset = Some(Reason::Busy),
-        }
+        let channel =
+            Channel { id: self.next_channel, service, standing: Standing::Waiting, ..Channel::default() };
         self.channels.push((channel, Some(endpoint)));
     }
 
@@ -208,23 +218,30 @@ impl<E> Session<E> {
     fn parse(&mut self) -> Result<(), Reason> {
         let Some((header, name)) = self.frame.split_first_chunk::<HEADER_BYTES>() else { return Ok(()) };
         let (id, value) = (number(&header[1..]), number(&header[5..]));
-        let (length, is_full) = (value as usize, self.channels.len() >= limits::TUNNEL_CHANNELS);
-        match (header[0], find(&mut self.channels, id)) {
+        let (length, is_full) = (value as usize, self.is_full());
+        let is_extra = header[0] == OPEN_EXTRA;
+        self.places.is_known = true;
+        match (if is_extra { OPEN } else { header[0] }, find(&mut self.channels, id)) {
             (DATA, _) => self.data = (id, length),
             (OPEN, known) if self.is_initiator || known.is_some() || length > limits::SERVICE_NAME_BYTES => {
                 return Err(Reason::Unsupported);
             }
             (OPEN, _) if name.len() < length => return Ok(()),
             (OPEN, _) if is_full => self.log.push(RESET, id, Reason::Busy as u32),
-            (OPEN, _) => self.channels.push((Channel::new(id, String::from_utf8_lossy(name).into()), None)),
+            (OPEN, _) => {
+                let mut channel =
+                    Channel { id, service: String::from_utf8_lossy(name).into(), ..Channel::default() };
+                channel.place(is_extra, is_extra);
+                self.channels.push((channel, None));
+            }
+            (PLACES, _) => self.places.theirs = Some(length),
             (ACCEPT, Some(channel)) => channel.is_accepted |= self.is_initiator,
             (CREDIT, Some(channel)) => channel.credit = channel.credit.saturating_add(length),
             (RELEASE, Some(channel)) => {
-                (channel.granted, channel.window) =
-                    (channel.granted.saturating_sub(length), limits::TUNNEL_WINDOW)
+                (channel.granted, channel.window) = (channel.granted.saturating_sub(length), channel.least)
             }
             (FINISH, Some(channel)) => (channel.has_received_all, channel.granted) = (true, 0),
-            (RESET, Some(channel)) => channel.reset = Some(Reason::of(value)),
+            (RESET, Some(channel)) => channel.on_reset(Reason::of(value), self.is_initiator),
             (POLL, _) => self.log.push(ACK, 0, self.received),
             // A hello may have overtaken it.
             (ACK, _) => drop(self.log.acknowledge(value, self.log.written)),
@@ -320,11 +337,6 @@ impl Log {
 }
 
 impl Channel {
-    fn new(id: u32, service: String) -> Self {
-        let window = limits::TUNNEL_WINDOW;
-        Channel { id, service, credit: window, granted: window, window, ..Channel::default() }
-    }
-
     pub(super) fn accept(&mut self, log: &mut Log) {
         self.is_accepted = true;
         log.push(ACCEPT, self.id, 0);
@@ -357,9 +369,9 @@ impl Channel {
     /// The channel is idle: frees its memory at both ends.
     pub(super) fn trim(&mut self, log: &mut Log) {
         self.unread.shrink_to_fit();
-        if self.credit > limits::TUNNEL_WINDOW && self.reset.is_none() {
-            log.push(RELEASE, self.id, (self.credit - limits::TUNNEL_WINDOW) as u32);
-            self.credit = limits::TUNNEL_WINDOW;
+        if self.credit > self.least && self.reset.is_none() {
+            log.push(RELEASE, self.id, (self.credit - self.least) as u32);
+            self.credit = self.least;
         }
     }
 
@@ -375,6 +387,8 @@ impl Channel {
 
     /// Ends the channel, and drops what is unread.
     pub(super) fn abort(&mut self, reason: Reason, log: &mut Log) {
+        // The reader must not take what it has for all.
+        self.has_received_all &= self.unread.is_empty();
         self.unread.clear();
         if self.reset.is_none() {
             self.reset = Some(reason);
@@ -390,7 +404,7 @@ impl Channel {
     /// So many of them were read, which gives the other end credit.
     pub(super) fn consume(&mut self, bytes: usize, log: &mut Log) {
         self.unread.drain(..bytes);
-        self.window = (self.window + 2 * bytes).min(log.share);
+        self.window = (self.window + 2 * bytes).min(self.share(log));
         let free = self.window.saturating_sub(self.memory());
         if free >= limits::TUNNEL_STEP_BYTES.min(self.window / 4)
             && !self.has_received_all
@@ -423,7 +437,7 @@ fn find<E>(channels: &mut [(Channel, E)], id: u32) -> Option<&mut Channel> {
     channels
         .iter_mut()
         .map(|(channel, _)| channel)
-        .find(|channel| channel.id == id && channel.reset.is_none())
+        .find(|channel| channel.id == id && channel.reset.is_none() && !channel.is_waiting())
 }
 
 /// A ring touches all of its memory, so it grows by a quarter rather than twofold.

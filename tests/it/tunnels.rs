@@ -1,5 +1,8 @@
 //! Ports, requests and the control of a fleet, for the peers that are named and for no others.
 
+mod commands;
+mod ports;
+
 use std::{
     fs,
     io::{self, Read, Write},

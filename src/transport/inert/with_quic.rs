@@ -1,6 +1,6 @@
 //! Replaces QUIC in a build without it.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{sync::Arc, task::Context, time::SystemTime};
 
 use futures::future::{BoxFuture, ready};
 use libp2p::{Multiaddr, identity::Keypair};
@@ -9,6 +9,41 @@ use super::{Authenticated, BuildError, Side, TransportSet, handshakes::Handshake
 use crate::unread::Budget;
 
 pub enum Datagrams {}
+
+impl Datagrams {
+    pub(crate) fn carriers(&self) -> Arc<Carriers> {
+        match *self {}
+    }
+}
+
+pub(crate) enum Carriers {}
+
+pub(crate) enum Carrier {}
+
+pub(crate) struct Route<'a> {
+    pub(crate) is_full: bool,
+    never: &'a Carrier,
+}
+
+impl Carrier {
+    pub(crate) fn new(carriers: &Arc<Carriers>, _: libp2p::PeerId, _: u32) -> Self {
+        match **carriers {}
+    }
+
+    pub(crate) fn receive(&self, _: &Context<'_>) -> Option<Vec<u8>> {
+        match *self {}
+    }
+
+    pub(crate) fn route(&mut self, _: u32, _: &Context<'_>) -> Option<Route<'_>> {
+        Some(Route { is_full: true, never: self })
+    }
+}
+
+impl Route<'_> {
+    pub(crate) fn send(&mut self, _: &[u8], _: &Context<'_>) -> bool {
+        match *self.never {}
+    }
+}
 
 pub enum WebTransport {}
 

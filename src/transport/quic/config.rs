@@ -19,7 +19,7 @@ use ring::{
 };
 
 use super::{Error, WebTransport, congestion::Factory, tls, webtransport};
-use crate::{limits, transport::handshakes::Handshakes, unread::Budget};
+use crate::{features, limits, transport::handshakes::Handshakes, unread::Budget};
 
 /// What all sockets of a transport share: the node's identity, and the limits of a connection.
 pub(super) struct Setup {
@@ -86,9 +86,10 @@ fn transport_config(keep_alive: Duration, congestion: &Arc<Factory>) -> Transpor
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(limits::QUIC_STREAMS.into())
-        // libp2p uses neither unidirectional streams nor datagrams.
+        // libp2p uses no unidirectional streams. Datagrams are for forwarded UDP ports.
         .max_concurrent_uni_streams(VarInt::from_u32(0))
-        .datagram_receive_buffer_size(None)
+        .datagram_receive_buffer_size(features::FORWARD.is_built.then_some(limits::CARRIER_PACKET_BYTES))
+        .datagram_send_buffer_size(limits::CARRIER_QUEUE_BYTES)
         .stream_receive_window(limits::QUIC_BULK_STREAM_WINDOW.into())
         .receive_window(limits::QUIC_WINDOW.into())
         .send_window(limits::QUIC_SEND_WINDOW)
@@ -116,7 +117,9 @@ fn server_config(
         // The parameters are chosen before the ALPN is known.
         transport
             .max_concurrent_uni_streams(limits::WEBTRANSPORT_UNI_STREAMS.into())
-            .datagram_receive_buffer_size(Some(limits::WEBTRANSPORT_DATAGRAM_BYTES))
+            .datagram_receive_buffer_size(Some(
+                limits::WEBTRANSPORT_DATAGRAM_BYTES.max(limits::CARRIER_PACKET_BYTES),
+            ))
             .max_idle_timeout(Some(VarInt::from_u32(millis(limits::WEBTRANSPORT_IDLE)).into()));
     }
     let time_source: Arc<TokenClock> = Arc::clone(&keys.token_clock);

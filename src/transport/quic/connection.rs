@@ -77,9 +77,9 @@ impl Future for Connecting {
             },
         };
         let connection = self.connection.take();
-        Poll::Ready(
-            result.and_then(|peer| Ok((peer, Connection::new(connection.ok_or(Error::Gone)?, addr.ip())))),
-        )
+        Poll::Ready(result.and_then(|peer| {
+            Ok((peer, Connection::new(connection.ok_or(Error::Gone)?, addr.ip()).carrying(peer)))
+        }))
     }
 }
 
@@ -94,6 +94,8 @@ pub struct Connection {
     connection: ConnectionGuard,
     /// For the budget, which refers to it.
     _holder: Arc<UnreadOf>,
+    /// For the datagrams of tunnels, which refer to it.
+    _carrier: Option<Arc<ConnectionRef>>,
     /// Its streams are those of a session of WebTransport.
     pub(super) session: Option<Session>,
 }
@@ -125,7 +127,12 @@ impl Connection {
         connection.budget().add(weak);
         let share = Share::new(Arc::clone(connection.budget()));
         connection.with(|state| state.set_share(share));
-        Connection { connection, _holder: holder, session: None }
+        Connection { connection, _holder: holder, _carrier: None, session: None }
+    }
+
+    fn carrying(self, peer: PeerId) -> Self {
+        let add = || self.connection.carriers().add(peer, self.connection.reference());
+        Connection { _carrier: features::FORWARD.is_built.then(add), ..self }
     }
 
     /// See [`ConnectionState::open_control`].

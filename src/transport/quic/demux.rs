@@ -113,6 +113,10 @@ impl Datagrams {
         queue
     }
 
+    pub(crate) fn carriers(&self) -> Arc<super::Carriers> {
+        self.sockets.1.clone()
+    }
+
     /// The bound addresses of the sockets.
     pub fn local_addrs(&self) -> Vec<SocketAddr> {
         self.sockets.table().sockets.iter().filter_map(Weak::upgrade).map(|socket| socket.local).collect()
@@ -127,7 +131,7 @@ impl fmt::Debug for Datagrams {
 
 /// The listening sockets of a transport, and the queues for what they receive beside QUIC.
 #[derive(Default)]
-pub(super) struct Sockets(Mutex<Table>);
+pub(super) struct Sockets(Mutex<Table>, pub(super) Arc<super::Carriers>);
 
 #[derive(Default)]
 struct Table {

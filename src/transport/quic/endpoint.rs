@@ -300,6 +300,10 @@ impl ConnectionGuard {
         &self.endpoint.budget
     }
 
+    pub(super) fn carriers(&self) -> &Arc<super::Carriers> {
+        &self.endpoint.sockets.1
+    }
+
     /// For the streams, which may outlive the connection.
     pub(super) fn reference(&self) -> ConnectionRef {
         ConnectionRef { endpoint: Arc::clone(&self.endpoint), id: self.id }

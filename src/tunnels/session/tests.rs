@@ -1,3 +1,5 @@
+mod places;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -18,6 +20,7 @@ fn take(from: &mut End, most: usize) -> Vec<u8> {
 }
 
 fn settle(a: &mut End, b: &mut End) {
+    a.admit(std::time::Instant::now());
     while !a.log.unwritten().is_empty() || !b.log.unwritten().is_empty() {
         b.receive(&take(a, usize::MAX)).expect("valid");
         a.receive(&take(b, usize::MAX)).expect("valid");
@@ -59,6 +62,7 @@ fn frame(kind: u8, channel: u32, value: u32) -> Vec<u8> {
 fn the_wire_format_stays() {
     let mut a = End::new(true, 7);
     a.open("up".into(), ());
+    a.admit(std::time::Instant::now());
     assert_eq!(take(&mut a, 99), b"\x01\0\0\0\x01\0\0\0\x02up");
     let (_, b) = pair(1);
     assert_eq!(&b.hello(), b"\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\x0d");

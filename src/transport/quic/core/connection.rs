@@ -1,5 +1,6 @@
 //! One connection, and the tasks that wait for it.
 
+mod datagrams;
 mod http3;
 mod windows;
 
@@ -60,6 +61,7 @@ pub(in crate::transport::quic) struct ConnectionState {
     datagram: usize,
     received: Instant,
     unread: Unread,
+    unreliable: datagrams::Unreliable,
     bulk: Bulk,
     /// What the budget knows of it. `None` until the handshake is complete.
     share: Option<Share>,
@@ -113,6 +115,7 @@ impl ConnectionState {
             datagram: 0,
             received: now,
             unread: Unread::default(),
+            unreliable: Default::default(),
             bulk: Bulk::default(),
             share: None,
             discarded: FlatSet::default(),
@@ -416,6 +419,9 @@ impl ConnectionState {
         self.follow_congestion();
         while let Some(event) = self.quic.poll() {
             self.on_event(event);
+        }
+        if features::FORWARD.is_built {
+            self.poll_datagrams();
         }
         if self.remote != self.quic.remote_address() {
             self.remote = self.quic.remote_address();

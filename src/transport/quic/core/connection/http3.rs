@@ -20,7 +20,9 @@ impl ConnectionState {
     /// Discards what an event announces. `false`: it is about something else.
     pub(super) fn discard_http3(&mut self, event: &Event) -> bool {
         match *event {
-            Event::DatagramReceived => while self.quic.datagrams().recv().is_some() {},
+            Event::DatagramReceived if !crate::features::FORWARD.is_built => {
+                while self.quic.datagrams().recv().is_some() {}
+            }
             Event::Stream(StreamEvent::Opened { dir: Dir::Uni }) => {
                 while let Some(stream) = self.quic.streams().accept(Dir::Uni) {
                     self.discard(stream);
