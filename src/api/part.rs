@@ -9,8 +9,8 @@ pub(crate) enum Part {
     Begin(Upload),
     /// Add bytes to it. The last ones publish it.
     Append(Vec<u8>),
-    /// Return bytes of a value from an offset on.
-    Read(Room, Large, u64),
+    /// Return bytes of a value from an offset on. `pauses`: the client gets no events until it has read to the end.
+    Read { room: Room, large: Large, offset: u64, pauses: bool },
 }
 
 /// A value that has not all its bytes yet.

@@ -5,7 +5,7 @@ mod parts;
 
 use std::{
     io,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use async_channel::{Receiver, Sender, TryRecvError};
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     api::current::{Answer, Command, Event, EventReader, Handle, Item, Refusal},
-    limits,
+    features, limits,
 };
 
 /// An answer to write, in the order of the commands.
@@ -33,6 +33,21 @@ enum QueuedAnswer {
     },
     /// The line was not a command for the node.
     Ready(String),
+}
+
+/// What the writer of a connection has to know of its commands.
+#[derive(Default)]
+struct Progress {
+    /// How many `follow` commands were read.
+    follows: AtomicUsize,
+    /// The client reads a large value, and wants no events meanwhile. An answer ends that, and so wakes the writer.
+    is_paused: AtomicBool,
+}
+
+impl Progress {
+    fn is_paused(&self) -> bool {
+        features::HAS_LARGE && self.is_paused.load(Ordering::Relaxed)
+    }
 }
 
 /// What becomes of a line.
@@ -107,15 +122,14 @@ pub async fn run(
         events.want_all_history();
     }
     let (answers, queued) = async_channel::bounded(carrier.answers());
-    // How many `follow` commands were read.
-    let follows = AtomicUsize::new(0);
+    let progress = Progress::default();
     let read = async {
         match input {
-            Some(input) => read(handle, input, answers, &follows, carrier).await,
+            Some(input) => read(handle, input, answers, &progress, carrier).await,
             None => future::pending().await,
         }
     };
-    let write = write(handle, events, queued, &follows, output, carrier);
+    let write = write(handle, events, queued, &progress, output, carrier);
     // `read` never completes successfully: after the last line it asks the node to end, or drops `answers`, and either
     // ends `write`.
     future::or(write, read).await
@@ -125,7 +139,7 @@ async fn read(
     handle: &Handle,
     mut input: impl LineSource,
     answers: Sender<QueuedAnswer>,
-    follows: &AtomicUsize,
+    progress: &Progress,
     carrier: Carrier,
 ) -> io::Result<()> {
     let is_remote = carrier == Carrier::Remote;
@@ -140,10 +154,10 @@ async fn read(
             Line::NotText => Err(bad_line("bad_json", "a line is not UTF-8".into())),
         };
         if let Ok(Parsed { name: "follow", .. }) = parsed {
-            follows.fetch_add(1, Ordering::Relaxed);
+            progress.follows.fetch_add(1, Ordering::Relaxed);
         }
         let step = match parsed {
-            Ok(parsed) => parts.take(parsed, handle, &answers),
+            Ok(parsed) => parts.take(parsed, handle, &answers, &progress.is_paused),
             Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
         };
         let answer = match step {
@@ -178,7 +192,7 @@ async fn write(
     handle: &Handle,
     events: EventReader,
     answers: Receiver<QueuedAnswer>,
-    follows: &AtomicUsize,
+    progress: &Progress,
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
@@ -189,6 +203,9 @@ async fn write(
     let mut held: Option<(Item, usize)> = None;
     loop {
         let event = async {
+            if features::HAS_LARGE && progress.is_paused() {
+                handle.ended().await;
+            }
             if held.is_some() { future::pending().await } else { events.recv().await.map(Next::Event) }
         };
         let answer = async {
@@ -205,7 +222,8 @@ async fn write(
             match next {
                 Next::Event(item) => {
                     let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
-                    held = Some((item, if is_followed { follows.load(Ordering::Relaxed) } else { 0 }));
+                    held =
+                        Some((item, if is_followed { progress.follows.load(Ordering::Relaxed) } else { 0 }));
                 }
                 Next::Answer(line) => push_line(&mut lines, &line),
             }
@@ -215,7 +233,11 @@ async fn write(
             if lines.len() >= WRITE_TOGETHER {
                 break;
             }
-            let event = if held.is_some() { None } else { events.try_recv().map(Next::Event) };
+            let event = if held.is_some() || progress.is_paused() {
+                None
+            } else {
+                events.try_recv().map(Next::Event)
+            };
             let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
             next = ready;
         }

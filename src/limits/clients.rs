@@ -29,6 +29,3 @@ pub(crate) const READS: usize = 8;
 
 /// How long `warren sub` waits for the next part of a value beyond its `--timeout`. A node that has it takes milliseconds.
 pub(crate) const PART_GRACE: Duration = Duration::from_secs(2);
-
-/// Bytes of events that `warren sub` holds while it waits for a large value: some 40,000 lines. Then it gives the value up.
-pub(crate) const BACKLOG_BYTES: usize = 16 * 1024 * 1024;

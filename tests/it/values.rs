@@ -96,7 +96,13 @@ fn json_lines_carry_a_value_in_parts() {
     );
     assert_eq!(ask(&mut ada, r#""cmd":"read","room":"lobby","reference":"AA==""#).text("error"), "bad_value");
 
+    let paused =
+        format!(r#""cmd":"read","room":"lobby","reference":"{}","pause":true"#, large.text("reference"));
+    ask(&mut ada, &paused);
     publish(&dir, "lobby/photo", &picture(20_000));
+    ada.program.write(format!("{{{paused},\"offset\":65536}}\n"));
+    let first = ada.wait("either", |event| event.text("cmd") == "read" || event.text("event") == "large");
+    assert_eq!(first.text("cmd"), "read", "events wait for the last part");
     let event = ada.event("large");
     assert_eq!((event.text("subject"), event.number("size")), ("photo", 20_000.0));
     assert!(!event.has("text") && !event.has("bytes") && event.has("retain"), "{event:?}");

@@ -28,5 +28,10 @@ pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
     let (offset, room) = (fields.number("offset")?.unwrap_or(0), fields.parsed("room")?);
     let large = base64::decode(fields.text("reference")?).and_then(|bytes| Large::decode(&bytes));
     let bad = || BadLine::new("bad_value", "'reference' is not that of an event 'large'".into());
-    Ok(Command::Part(Part::Read(room, large.ok_or_else(bad)?, offset)))
+    Ok(Command::Part(Part::Read {
+        pauses: fields.flag("pause")?,
+        large: large.ok_or_else(bad)?,
+        room,
+        offset,
+    }))
 }

@@ -26,6 +26,8 @@ pub(super) fn send(client: &mut ControlClient, room: &Room, data: &Data) -> Resu
             "this node takes at most 16384 bytes in a message; restart it with a newer or a full warren";
         return Err(CtlError::Failed(why.into()));
     }
+    // The node may wait for room in its budget, and later for a member to take the value.
+    client.patience = limits::CONTROL_TIMEOUT + limits::BODY_PATIENCE_MOST;
     for part in data.bytes.chunks(limits::PART_BYTES) {
         answer?;
         answer = client.ask(&Object::command("append").text("bytes", &base64::encode(part)));
@@ -33,13 +35,10 @@ pub(super) fn send(client: &mut ControlClient, room: &Room, data: &Data) -> Resu
     answer
 }
 
-/// The events that come while a value is read. They have their turns behind it.
+/// The events that were in the socket when a value had its turn. The node holds later ones back until that is read.
 #[derive(Default)]
 pub(super) struct Backlog {
     lines: VecDeque<String>,
-    bytes: usize,
-    /// The `id` of the latest `read`. An earlier one may still be answered.
-    asked: u32,
 }
 
 /// How the reading of a value ends.
@@ -59,8 +58,8 @@ impl Backlog {
         deadline: Option<Instant>,
     ) -> Result<Option<ReceivedLine>, CtlError> {
         let Some(line) = self.lines.pop_front() else { return client.next_event(stdout(), deadline) };
-        self.bytes -= line.len();
-        Ok(json::read(&line).map(|value| ReceivedLine { line, value }))
+        let is_due = deadline.is_some_and(|deadline| deadline <= Instant::now());
+        Ok(json::read(&line).filter(|_| !is_due).map(|value| ReceivedLine { line, value }))
     }
 
     /// Reads the value of an event `large`. While its parts keep coming, the deadline waits.
@@ -70,24 +69,19 @@ impl Backlog {
         event: &JsonValue,
         deadline: Option<Instant>,
     ) -> Result<Fetched, CtlError> {
-        let read = Object::command("read").text("room", event.text("room"));
+        let read = Object::command("read").text("room", event.text("room")).flag("pause", true);
         let (read, mut bytes) = (read.text("reference", event.text("reference")), Vec::new());
         loop {
-            self.asked += 1;
-            client.tell(read.clone().number("offset", bytes.len()).number("id", self.asked))?;
+            client.tell(read.clone().number("offset", bytes.len()))?;
             let deadline = deadline.map(|deadline| deadline.max(Instant::now() + limits::PART_GRACE));
             let answer = loop {
                 let Some(ReceivedLine { line, value }) = client.next_event(stdout(), deadline)? else {
                     return Ok(Fetched::Interrupted);
                 };
-                if value.text("cmd") == "read" && value.number("id") == Some(self.asked.into()) {
+                if value.text("cmd") == "read" {
                     break value;
                 }
-                self.bytes += line.len();
                 self.lines.push_back(line);
-                if self.bytes > limits::BACKLOG_BYTES {
-                    return Ok(Fetched::Lost("too many messages wait behind it".into()));
-                }
             };
             if answer.has("error") {
                 return Ok(Fetched::Lost(answer.text("message").into()));

@@ -3,11 +3,15 @@
 //! A `read` is answered when the node has the body, and not in the order of the commands. So nothing else of the client
 //! waits for a slow one.
 
-use std::{io, task::Poll};
+use std::{
+    io,
+    sync::atomic::{AtomicBool, Ordering},
+    task::Poll,
+};
 
 use async_channel::Sender;
-use futures::FutureExt;
-use smol::future::{self, Boxed};
+use futures::{FutureExt, future::BoxFuture};
+use smol::future;
 
 use super::{Line, LineSource, QueuedAnswer, Step};
 use crate::{
@@ -21,23 +25,35 @@ use crate::{
 };
 
 #[derive(Default)]
-pub(super) struct Parts {
+pub(super) struct Parts<'a> {
     /// Its bytes are the only copy in the node, and become the body.
     upload: Option<Upload>,
     /// Each queues its own answer.
-    reads: Vec<Boxed<()>>,
+    reads: Vec<BoxFuture<'a, ()>>,
 }
 
-impl Parts {
-    pub(super) fn take(&mut self, parsed: Parsed, handle: &Handle, answers: &Sender<QueuedAnswer>) -> Step {
+impl<'a> Parts<'a> {
+    pub(super) fn take(
+        &mut self,
+        parsed: Parsed,
+        handle: &Handle,
+        answers: &Sender<QueuedAnswer>,
+        is_paused: &'a AtomicBool,
+    ) -> Step {
         let Parsed { command: Command::Part(part), name, id, .. } = parsed else { return Step::Give(parsed) };
         let result = match part {
             Part::Begin(upload) => self.begin(upload, handle.largest_value()),
             Part::Append(bytes) => self.append(&bytes),
-            Part::Read(room, large, offset) => {
+            Part::Read { room, large, offset, pauses } => {
+                is_paused.store(pauses, Ordering::Relaxed);
+                let size = large.size as u64;
                 let (body, answers) = (handle.body(room, &large), answers.clone());
                 self.reads.push(Box::pin(async move {
-                    let line = read_line(body.await, id.as_deref(), offset);
+                    let part = body.await.and_then(|body| part_of(&body, offset));
+                    if !part.as_ref().is_ok_and(|bytes| offset + (bytes.len() as u64) < size) {
+                        is_paused.store(false, Ordering::Relaxed);
+                    }
+                    let line = read_line(part, id.as_deref(), offset);
                     // The client may be gone.
                     let _ = answers.send(QueuedAnswer::Ready(line)).await;
                 }));
@@ -89,16 +105,22 @@ impl Parts {
     }
 }
 
-fn read_line(body: Result<Body, Refusal>, id: Option<&str>, offset: u64) -> String {
+fn part_of(body: &Body, offset: u64) -> Result<Vec<u8>, Refusal> {
     let mut bytes = vec![0; limits::PART_BYTES];
-    let read = body.and_then(|body| {
-        let read = body.read_at(offset.try_into().unwrap_or(usize::MAX), &mut bytes);
-        // Its file is damaged.
-        read.map_err(|_| Refusal::NoBody(body.len()))
-    });
-    let line = json::answer_line("read", id, &read.clone().map(|_| Answer::Done));
-    let Ok(length) = read else { return line };
-    Object::continued(line).number("offset", offset).text("bytes", &base64::encode(&bytes[..length])).line()
+    let length = body.read_at(offset.try_into().unwrap_or(usize::MAX), &mut bytes);
+    // Its file is damaged.
+    bytes.truncate(length.map_err(|_| Refusal::NoBody(body.len()))?);
+    Ok(bytes)
+}
+
+fn read_line(part: Result<Vec<u8>, Refusal>, id: Option<&str>, offset: u64) -> String {
+    match part {
+        Ok(bytes) => {
+            let ok = Object::continued(json::answer_line("read", id, &Ok(Answer::Done)));
+            ok.number("offset", offset).text("bytes", &base64::encode(&bytes)).line()
+        }
+        Err(refusal) => json::answer_line("read", id, &Err(refusal)),
+    }
 }
 
 #[cfg(test)]

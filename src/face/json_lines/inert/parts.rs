@@ -1,6 +1,6 @@
 //! In place of `parts.rs`, for a build without large values.
 
-use std::io;
+use std::{io, sync::atomic::AtomicBool};
 
 use async_channel::Sender;
 
@@ -11,7 +11,13 @@ use crate::{api::current::Handle, face::commands::Parsed};
 pub(super) struct Parts {}
 
 impl Parts {
-    pub(super) fn take(&mut self, parsed: Parsed, _: &Handle, _: &Sender<QueuedAnswer>) -> Step {
+    pub(super) fn take(
+        &mut self,
+        parsed: Parsed,
+        _: &Handle,
+        _: &Sender<QueuedAnswer>,
+        _: &AtomicBool,
+    ) -> Step {
         Step::Give(parsed)
     }
 
