@@ -1,5 +1,7 @@
 //! Files between two peers: who may send them, where they arrive, and what cuts, restarts and hostile senders come to.
 
+mod folders;
+
 use std::{fs, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
