@@ -156,6 +156,9 @@ pub mod features;
 #[doc(hidden)]
 pub mod files;
 mod flat;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzzing;
 #[doc(hidden)]
 pub mod identity;
 #[doc(hidden)]

@@ -8,6 +8,8 @@
 //! `store` has the letters within their bounds, and `route` decides when to try again; both are pure. `journal` is the file,
 //! which also keeps the peers that the directory has seen, and `Mail` acts for a node.
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod journal;
 mod route;
 mod service;

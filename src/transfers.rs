@@ -7,6 +7,8 @@
 //! the latter. `worker` does all disk I/O and hashing, on a thread that lasts for one job.
 //! `service` keeps the list, and decides which job is next.
 
+#[cfg(all(feature = "transfers", any(test, feature = "fuzzing")))]
+pub(crate) mod fuzzing;
 #[cfg(feature = "transfers")]
 mod name;
 #[cfg(feature = "transfers")]

@@ -94,7 +94,7 @@ impl Journal {
 }
 
 /// The records of all, or of what has changed. Afterwards nothing counts as changed.
-fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<u8> {
+pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     for known in &mut seen.all {
         if std::mem::take(&mut known.is_changed) || is_whole && known.is_lasting() {
@@ -128,7 +128,7 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
 
 /// Returns the number of damaged bytes. A damaged record is skipped by its length: a search for the next one would find records
 /// that a peer has forged inside a letter.
-fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
+pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
     let mut damaged = 0;
     while !bytes.is_empty() {
         bytes = take_record(bytes, store, seen).unwrap_or_else(|| {

@@ -121,7 +121,7 @@ impl Worker {
         has_pieces && Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
     }
 
-    pub(super) fn prepare(&mut self, bytes: &[u8], has_more: bool) -> io::Result<()> {
+    fn prepare(&mut self, bytes: &[u8], has_more: bool) -> io::Result<()> {
         let record = &mut self.record;
         let source = record.source();
         if record.transfer.path.is_empty() {
@@ -162,7 +162,7 @@ impl Worker {
         Ok(())
     }
 
-    pub(super) fn send(&mut self, stream: &mut (impl Read + Write), buffer: &mut [u8]) -> Result<(), Fault> {
+    fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8]) -> Result<(), Fault> {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
         let (mut source, mut offset) = (Source::open(&self.record)?, sent / PIECE * PIECE);
         if let Source::Folder(packer) = &mut source {

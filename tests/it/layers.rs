@@ -9,7 +9,7 @@ use crate::tidy::{blank, read};
 
 /// The top-level modules, from the top. A module imports from its own layer, without a circle, and from those below.
 const LAYERS: [(&str, &str); 9] = [
-    ("program", "v0_2 entry program"),
+    ("program", "v0_2 entry fuzzing program"),
     ("faces", "face nat_report"),
     ("library", "embed"),
     ("node", "node state_dir"),
