@@ -282,10 +282,11 @@ fn failed(path: &str, why: &dyn ToString) -> CtlError {
     CtlError::File { path: path.into(), why: why.to_string() }
 }
 
-/// Keeps a failure for the exit code, and prints the one before it.
+/// Keeps a failure for the exit code, and prints the one before it. An unknown peer is named once, and not for each file.
 fn keep(latest: &mut Option<CtlError>, failure: CtlError) {
-    if let Some(earlier) = latest.replace(failure) {
-        print_error(&earlier.to_string());
+    let text = failure.to_string();
+    if let Some(earlier) = latest.replace(failure).map(|e| e.to_string()).filter(|earlier| *earlier != text) {
+        print_error(&earlier);
     }
 }
 
