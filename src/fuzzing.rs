@@ -4,3 +4,5 @@
 pub use crate::mail::fuzzing::mail;
 #[cfg(feature = "transfers")]
 pub use crate::transfers::fuzzing::{archive, file};
+#[cfg(feature = "forward")]
+pub use crate::tunnels::fuzzing::tunnel;

@@ -20,6 +20,8 @@ mod service;
 mod session;
 
 pub(crate) use self::service::Tunnels;
+#[cfg(all(feature = "forward", any(test, feature = "fuzzing")))]
+pub(crate) use self::session::fuzzing;
 #[cfg(feature = "requests")]
 pub(crate) use self::{
     endpoint::{Calls, Failure},
