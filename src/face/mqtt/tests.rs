@@ -1,5 +1,6 @@
 //! The broker without sockets, in virtual time.
 
+mod restarts;
 mod retained;
 
 use std::time::Duration;

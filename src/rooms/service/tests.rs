@@ -6,6 +6,8 @@
 //! A rare seed fails at a limit of the design: a hole shows, and then its lines stay out of reach of all neighbours for longer than
 //! [`ORDER_PATIENCE`](crate::limits::ORDER_PATIENCE). Readers are told of a gap, although the lines arrive later.
 
+#[cfg(feature = "mqtt")]
+mod ages;
 mod clients;
 mod examples;
 mod network;

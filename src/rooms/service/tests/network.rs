@@ -42,7 +42,7 @@ pub(super) struct Machine {
     pub(super) id: PeerId,
     keep_bytes: usize,
     /// How far its clock is ahead.
-    skew: Duration,
+    pub(super) skew: Duration,
     /// After its end it stays here, for what a state directory would keep.
     pub(super) node: Node,
     pub(super) state: State,

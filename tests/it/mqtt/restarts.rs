@@ -1,0 +1,207 @@
+//! Two homes, of which one stops or is killed: sessions, wills, and the state of the other one.
+
+use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt as _, sync::Arc, time::Duration};
+
+use rustix::process::Signal;
+use warren_lab::mqtt::{Client, RETAIN, packet, text};
+
+use crate::net::{Dir, Node, free_port, until};
+
+/// Connect flags.
+const LASTING: u8 = 0;
+const CLEAN: u8 = 2;
+const RETAINED_WILL: u8 = 0x2c;
+
+const FILE: &str = "state/warren/mqtt-sessions";
+
+/// A node that comes back with the same files and ports.
+struct Home {
+    node: Node,
+    dir: Arc<Dir>,
+    words: Vec<String>,
+    mqtt: String,
+}
+
+impl Home {
+    fn start(nick: &str, has_history: bool, options: &[&str]) -> Self {
+        let (dir, mqtt) = (Arc::new(Dir::new()), format!("127.0.0.1:{}", free_port()));
+        let (listen, history) = (format!("/ip4/127.0.0.1/tcp/{}", free_port()), dir.path("history"));
+        let usual = [
+            "run",
+            "--no-discovery",
+            "--listen",
+            &listen,
+            "--nick",
+            nick,
+            "--mqtt",
+            &mqtt,
+            "--mqtt-room",
+            "den",
+        ];
+        let disk = ["--history", &history];
+ let words = [&usual[..], options, &disk[..2 * usize::from(has_history)]].concat();
+        let node = Node::start_in(dir.clone(), nick, &words);
+        Home { node, dir, words: words.iter().map(|word| word.to_string()).collect(), mqtt }
+    }
+
+    fn stop(&mut self, signal: Signal) {
+        self.node.program.signal(signal);
+        let code = self.node.program.ends_within(Duration::from_secs(30));
+        assert_eq!(code, (signal != Signal::KILL).then_some(0));
+    }
+
+    fn resume(&mut self) {
+        let words: Vec<&str> = self.words.iter().map(String::as_str).collect();
+        self.node = Node::start_in(self.dir.clone(), "again", &words);
+    }
+
+    /// A client, and whether its session was present. `will`: its topic and payload, as they are sent.
+    fn connect(&self, name: &str, flags: u8, will: &[u8]) -> (Client, bool) {
+        let hello = packet(0x10, &[&text("MQTT"), &[4, flags, 0, 0], &text(name), will]);
+        until("a session", || {
+            let mut client = Client::new(TcpStream::connect(&self.mqtt).ok()?).ok()?;
+            let answer = client.send(&hello).and_then(|()| client.take(0x20)).ok()?;
+            (answer[1] == 0).then_some((client, answer[0] == 1))
+        })
+    }
+
+    fn client(&self) -> Client {
+        self.connect("", CLEAN, &[]).0
+    }
+
+    fn subscriber(&self, filter: &str) -> Client {
+        self.client().subscribe(filter).expect("a subscription")
+    }
+
+    /// A subscriber of the states of all other homes, when that of this one is 1.
+    fn watch(&self, nick: &str) -> Client {
+        let up = format!("$SYS/broker/connection/{nick}/state 1");
+        until("the other home", || {
+            let mut client = self.subscriber("$SYS/broker/connection/#");
+            // Its answer comes behind the retained value, or in place of it.
+            client.send(&[0xc0, 0]).expect("a connection");
+            (client.message(RETAIN).ok()? == up && client.take(0xd0).is_ok()).then_some(client)
+        })
+    }
+}
+
+fn homes(has_history: bool) -> [Home; 2] {
+    let mut ada = Home::start("ada", has_history, &[]);
+    let invitation = ada.node.done("invite", &[("room", "den"), ("role", "member")]);
+    let bob = Home::start("bob", has_history, &["--room", invitation.text("invitation")]);
+    ada.watch("bob");
+    bob.watch("ada");
+    [ada, bob]
+}
+
+fn next(client: &mut Client) -> String {
+    client.message(0).expect("a message")
+}
+
+/// A command that had waited for earlier numbers would come behind a gap.
+fn commands_arrive_after_each_restart(has_history: bool, signal: Signal) {
+    let mut homes = homes(has_history);
+    for restarted in [1, 0] {
+        homes[restarted].stop(signal);
+        homes[restarted].resume();
+        homes[0].watch("bob");
+        homes[1].watch("ada");
+        for (from, to) in [(0, 1), (1, 0)] {
+            let mut light = homes[to].subscriber("light");
+            let command = format!("{restarted}{from}");
+            homes[from].client().publish(0, "light", command.as_bytes()).expect("a receipt");
+            assert_eq!(next(&mut light), format!("light {command}"));
+            assert!(!homes[to].node.program.log().contains("did not arrive"));
+        }
+    }
+}
+
+#[test]
+fn commands_arrive_after_a_clean_restart_with_history() {
+    commands_arrive_after_each_restart(true, Signal::TERM);
+}
+
+#[test]
+fn commands_arrive_after_a_kill_without_history() {
+    commands_arrive_after_each_restart(false, Signal::KILL);
+}
+
+fn a_session_gets_all_once_and_in_order(has_history: bool) {
+    let [mut ada, bob] = homes(has_history);
+    let mut recorder = ada.connect("recorder", LASTING, &[]).0.subscribe("event").expect("a subscription");
+    recorder.send(&[0xe0, 0]).expect("a connection");
+    assert!(recorder.read(&mut [0]).is_err(), "it is away");
+    let (mut witness, mut sensor) = (ada.subscriber("event"), bob.client());
+    ada.client().publish(0, "event", b"local secret").expect("a receipt");
+    sensor.publish(0, "event", b"before").expect("a receipt");
+    assert_eq!([next(&mut witness), next(&mut witness)], ["event local secret", "event before"]);
+    ada.stop(Signal::TERM);
+    let file = ada.dir.path(FILE);
+    assert_eq!(fs::metadata(&file).expect("a file").permissions().mode() & 0o777, 0o600);
+    assert!(!String::from_utf8_lossy(&fs::read(&file).expect("a file")).contains("secret"));
+    for flags in [0, RETAIN, RETAIN] {
+        sensor.publish(flags, "event", &[b'0' + flags]).expect("a receipt");
+    }
+    ada.resume();
+    let (mut recorder, is_present) = ada.connect("recorder", LASTING, &[]);
+    assert!(is_present);
+    sensor.publish(0, "event", b"after").expect("a receipt");
+    for payload in ["local secret", "before", "0", "1", "1", "after"] {
+        assert_eq!(next(&mut recorder), format!("event {payload}"));
+    }
+    ada.stop(Signal::KILL);
+    ada.resume();
+    assert!(!ada.connect("recorder", LASTING, &[]).1, "the file is not read twice");
+}
+
+#[test]
+fn a_session_outlasts_a_restart_with_history() {
+    a_session_gets_all_once_and_in_order(true);
+}
+
+#[test]
+fn a_session_outlasts_a_restart_with_default_options() {
+    a_session_gets_all_once_and_in_order(false);
+}
+
+#[test]
+fn a_damaged_file_of_sessions_is_set_aside_and_a_later_one_is_left_alone() {
+    let mut ada = Home::start("ada", false, &["--mqtt-public"]);
+    let (file, later) = (ada.dir.path(FILE), b"warren mqtt sessions 2\n");
+    ada.connect("recorder", LASTING, &[]);
+    ada.stop(Signal::TERM);
+    let mut bytes = fs::read(&file).expect("a file");
+    bytes.pop();
+    for (bytes, warning, kept) in
+        [(&bytes[..], "is damaged", format!("{file}.damaged")), (later, "of a later warren", file.clone())]
+    {
+        fs::write(&file, bytes).expect("a file");
+        ada.resume();
+        assert!(!ada.connect("recorder", LASTING, &[]).1);
+        ada.node.program.until_logged(warning);
+        ada.stop(Signal::TERM);
+        assert_eq!(fs::read(kept).expect("a file"), bytes);
+    }
+}
+
+#[test]
+fn a_home_that_ends_sends_its_wills_and_shows_as_gone_until_it_is_back() {
+    let [ada, mut bob] = homes(false);
+    let mut state = ada.watch("bob");
+    for way in ["signal", "quit", "kill"] {
+        let mut heirs = [&ada, &bob].map(|home| home.subscriber(way));
+        let _device = bob.connect("device", CLEAN | RETAINED_WILL, &[text(way), text("offline")].concat());
+        match way {
+            "quit" => bob.node.program.write("{\"cmd\":\"quit\"}\n"),
+            _ => bob.node.program.signal(if way == "kill" { Signal::KILL } else { Signal::TERM }),
+        }
+        for heir in heirs.iter_mut().filter(|_| way != "kill") {
+            assert_eq!(next(heir), format!("{way} offline"));
+        }
+        assert_eq!(next(&mut state), "$SYS/broker/connection/bob/state 0");
+        bob.node.program.ends_within(Duration::from_secs(30));
+        bob.resume();
+        assert_eq!(next(&mut state), "$SYS/broker/connection/bob/state 1");
+        bob.watch("ada");
+    }
+}
