@@ -60,6 +60,8 @@ pub(super) struct Broker {
     /// No warning is logged before.
     quiet: Uptime,
     system: System,
+    /// Some envelopes of the room have not come.
+    pub(super) has_gap: bool,
     pub(super) counts: Counts,
     /// The peer ID of this node.
     pub(super) local: Option<PeerId>,
@@ -85,6 +87,8 @@ enum Provenance {
     /// The later ones of its author will follow.
     InOrder,
     Unordered,
+    /// From the room's retained values. Restored sessions get it when its envelope has its turn, unless there was a gap.
+    Mirrored,
     /// Restored sessions alone get it: it was said while the node was down.
     Missed,
 }
@@ -109,6 +113,7 @@ impl Broker {
             wall_ms: 0,
             quiet: Uptime(0),
             system: System::default(),
+            has_gap: false,
             counts: Counts::default(),
             local: None,
             stop: None,
@@ -263,9 +268,12 @@ impl Broker {
         self.work += 1;
         if !is_earlier {
             self.on_message(message, *age);
-        } else if !is_queued && self.is_news(message) {
-            self.on_retained(message, false);
         } else if !is_queued && (position.is_some() || data.is_retained) {
+            let is_news = self.is_news(message);
+            self.on_retained(message, false);
+            if is_news && self.has_gap {
+                return;
+            }
             self.accept(message, Provenance::Missed, *age);
         }
     }
@@ -352,11 +360,23 @@ impl Broker {
             }
             let message = Publication::new(&value, data.is_retained, age, self.now);
             let version = version(envelope);
-            let later = if data.is_retained { self.retained.insert(&message, version) } else { None };
+            let later = match arrival {
+                _ if data.is_retained => self.retained.insert(&message, version),
+                // One from before has lost its retain flag if there is a later one.
+                Provenance::Missed => {
+                    self.retained.get(value.subject).filter(|known| known.version > version).cloned()
+                }
+                _ => None,
+            };
             if arrival == Provenance::Loaded {
                 continue;
             }
-            let is_for = &|session: &Session| arrival != Provenance::Missed || session.is_restored;
+            let has_gap = self.has_gap;
+            let is_for = &|session: &Session| match arrival {
+                Provenance::Mirrored => has_gap || !session.is_restored,
+                Provenance::Missed => session.is_restored,
+                _ => true,
+            };
             self.distribute_to(is_for, &message, None);
             // Subscribers must end on the value that is retained.
             if let Some(later) = later

@@ -68,7 +68,7 @@ impl RoomLink {
                 Some(Item::Event(event)) => event,
                 Some(Item::Missed(count)) => {
                     broker.losses.add(Loss::Gap, count, self.client.room.as_str());
-                    self.mirror.is_stale = true;
+                    (self.mirror.is_stale, broker.has_gap) = (true, true);
                     continue;
                 }
                 None => return Poll::Ready(()),
@@ -88,7 +88,7 @@ impl RoomLink {
             Event::At(gap, position) => {
                 if let Event::Gap { count, .. } = **gap {
                     broker.losses.add(Loss::Gap, count as usize, own.as_str());
-                    self.mirror.is_stale = true;
+                    (self.mirror.is_stale, broker.has_gap) = (true, true);
                 }
                 self.advance(*position, broker);
             }

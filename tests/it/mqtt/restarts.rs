@@ -39,7 +39,7 @@ impl Home {
             "den",
         ];
         let disk = ["--history", &history];
- let words = [&usual[..], options, &disk[..2 * usize::from(has_history)]].concat();
+        let words = [&usual[..], options, &disk[..2 * usize::from(has_history)]].concat();
         let node = Node::start_in(dir.clone(), nick, &words);
         Home { node, dir, words: words.iter().map(|word| word.to_string()).collect(), mqtt }
     }

@@ -87,7 +87,7 @@ impl Broker {
             let is_told = !data.bytes.is_empty()
                 || self.retained.has_lost
                 || self.retained.may_have(data.subject.as_str());
-            let arrival = if is_told && !is_loaded { Provenance::Unordered } else { Provenance::Loaded };
+            let arrival = if is_told && !is_loaded { Provenance::Mirrored } else { Provenance::Loaded };
             self.accept(message, arrival, self.age_of(message));
         }
     }
