@@ -33,11 +33,14 @@ pub(crate) const MQTT_STORED_FILE_BYTES: u64 = 48 * 1024 * 1024;
 /// The age at which a message of another home with QoS 0 that is not retained is dropped: long enough to replace a connection.
 pub(crate) const MQTT_STALE: Duration = Duration::from_secs(15);
 
-/// The greatest age of a message at the moment when gossip brings it, so that a slow line makes none stale.
-pub(crate) const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(10);
+/// When an author's live messages have been this late ...
+pub(crate) const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(8);
+
+/// ... for so long, its line is slow or its clock was set back. Together they stay below [`MQTT_STALE`].
+pub(crate) const AUTHOR_CLOCK_DOUBT: Duration = Duration::from_secs(3);
 
 /// An author's clock may have fallen behind by one in so many seconds since its last message.
-pub(crate) const AUTHOR_CLOCK_DECAY: u32 = 16;
+pub(crate) const AUTHOR_CLOCK_DECAY: u32 = 128;
 
 /// How often the figures under `$SYS` are published while a client has subscribed to them: mosquitto's `sys_interval`.
 pub(crate) const MQTT_FIGURES: Duration = Duration::from_secs(10);
