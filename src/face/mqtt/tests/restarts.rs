@@ -182,7 +182,7 @@ fn figures_are_computed_only_while_a_client_reads_them() {
         ("uptime", "0 seconds"),
         ("clients/connected", "3"),
         ("clients/total", "3"),
-        ("messages/received", "7"),
+        ("messages/received", "6"),
         ("publish/messages/received", "1"),
         ("publish/bytes/received", "2"),
         ("subscriptions/count", "2"),

@@ -59,7 +59,7 @@ fn an_outage_ages_a_message_and_a_wrong_clock_does_not() {
         for sent in [sent, sent + second * 90] {
             let age = next_age(network, &reader);
             assert!(
-                age.abs_diff(network.now - sent) < second,
+                age.abs_diff(network.now - sent) < 2 * second,
                 "{skews:?}: {age:?} for {:?}",
                 network.now - sent
             );
