@@ -217,24 +217,7 @@ fn run_node(
     // Before the node starts, since `--history` may name the former path of this file.
     let history = config.kept.as_ref().map(|kept| repl::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
-    if features::MQTT.is_built
-        && let Some(mqtt) = config.mqtt.take()
-        && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
-    {
-        let bytes = config.keep.retained_bytes();
-        #[cfg(feature = "mqtt")]
-        let (stored, files, origins) = (
-            crate::face::mqtt::SessionFile::new(&config, &host.key),
-            config.mqtt_files.clone(),
-            config.web_origins.clone(),
-        );
-        when_open(executor, &handle, server, move |server, _, handle| {
-            #[cfg(feature = "mqtt")]
-            let server = server.guarded(files, origins).storing(stored);
-            server.serve(mqtt, bytes, handle)
-        })
-        .detach();
-    }
+    open_mqtt(&mut config, host, &handle)?;
     if let Some(metrics) = metrics {
         when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
@@ -284,6 +267,29 @@ fn run_node(
         }
     }));
     result.map(drop)
+}
+
+/// Starts the MQTT server, if there is one.
+fn open_mqtt(config: &mut Config, host: &Host, handle: &Handle) -> Result<(), Fault> {
+    if features::MQTT.is_built
+        && let Some(mqtt) = config.mqtt.take()
+        && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
+    {
+        let bytes = config.keep.retained_bytes();
+        #[cfg(feature = "mqtt")]
+        let (stored, files, origins) = (
+            crate::face::mqtt::SessionFile::new(config, &host.key),
+            config.mqtt_files.clone(),
+            config.web_origins.clone(),
+        );
+        when_open(&host.executor, handle, server, move |server, _, handle| {
+            #[cfg(feature = "mqtt")]
+            let server = server.guarded(files, origins).storing(stored);
+            server.serve(mqtt, bytes, handle)
+        })
+        .detach();
+    }
+    Ok(())
 }
 
 async fn keep_trimming(trim: fn()) {
