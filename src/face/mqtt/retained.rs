@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::{Uptime, publication::Publication, session::Terms, subscriptions::Subscription};
+use super::{Uptime, publication::Publication, rights::Rights, session::Terms, subscriptions::Subscription};
 use crate::{limits, model::Subject};
 
 #[derive(Default)]
@@ -204,6 +204,7 @@ impl Replays {
     pub(super) fn next(
         &mut self,
         retained: &Retained,
+        rights: &Rights,
         work: &mut usize,
     ) -> Option<(Arc<Publication>, Terms)> {
         for _ in 0..limits::MQTT_REPLAY_PASSED {
@@ -227,7 +228,11 @@ impl Replays {
                 }
                 continue;
             };
-            if own < serial && !message.payload.is_empty() && subscription.matches(&message.topic) {
+            if own < serial
+                && !message.payload.is_empty()
+                && subscription.matches(&message.topic)
+                && rights.may_read(&message.topic)
+            {
                 let mut terms = Terms::default();
                 terms.add(subscription, message);
                 return Some((message.clone(), terms));

@@ -41,7 +41,7 @@ impl Queue {
                 {
                     return None;
                 }
-                match self.replays.next(sources.retained, sources.work) {
+                match self.replays.next(sources.retained, &self.rights, sources.work) {
                     Some((message, mut terms)) => {
                         terms.is_replayed = true;
                         let delivery = Delivery { message, terms, id: 0, is_released: false };
