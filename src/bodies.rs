@@ -147,13 +147,7 @@ impl Bodies {
             StreamEvent::Done(Outcome::Pulled(call, draft, result)) => {
                 self.on_pulled(&call, draft, result, view)
             }
-            StreamEvent::Done(Outcome::Verified(_, body, answer, true)) => {
-                reply(&answer, Ok(Answer::Body(body)))
-            }
-            StreamEvent::Done(Outcome::Verified(room, body, answer, false)) => {
-                self.on_served(&room, body.pieces.id, Err(io::ErrorKind::InvalidData.into()), view.now);
-                self.get(room, body.pieces.id, answer, view);
-            }
+StreamEvent::Done(Outcome::Verified(room, body, answer, is_sound)) => { self.on_verified(room, body, answer, is_sound, view); }
             StreamEvent::Done(Outcome::Written(room, id, is_written)) => {
                 self.on_written(&room, id, is_written)
             }

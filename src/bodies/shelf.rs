@@ -53,6 +53,10 @@ pub(super) struct Entry {
     pub(super) has_file: bool,
     /// When it became whole, or last made progress, or was asked for.
     pub(super) since: Instant,
+    /// When a client last asked for it.
+    pub(super) read: Option<Instant>,
+    /// When all of its file was last known to be sound.
+    pub(super) verified: Option<Instant>,
     /// Each stream that serves it has a clone.
     pub(super) readers: Arc<()>,
     /// The number of the line in which this node has published it, until a neighbour is known to have it.
@@ -156,8 +160,9 @@ impl Entry {
     fn is_spared(&self, is_serving: bool, now: Instant) -> bool {
         let is_wanted = self.is_served() || is_serving && self.unshared.is_some();
         let time = if is_wanted { limits::BODY_SPARED } else { limits::BODY_FRESH };
+        let since = self.read.map_or(self.since, |read| read.max(self.since));
         // One that has no time yet was never published.
-        self.is_pinned() || self.is_whole() && self.time != Timestamp::default() && now < self.since + time
+        self.is_pinned() || self.is_whole() && self.time != Timestamp::default() && now < since + time
     }
 }
 
@@ -203,6 +208,8 @@ impl Shelf {
             memory: None,
             has_file: false,
             since: now,
+ read: None,
+ verified: None,
             readers: Arc::default(),
             unshared: None,
             serial: 0,

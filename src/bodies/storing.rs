@@ -39,6 +39,11 @@ impl Bodies {
         }
         let at = self.shelf.enter(&room, id, 0, view.now);
         self.due = Some(view.now);
+        // A client may ask again for each part, also for a body whose reference this node has forgotten.
+        let entry = &mut self.shelf.entries[at];
+        entry.time = entry.time.max(view.rooms.times().1.ahead(limits::BODY_TIDY));
+        entry.read = Some(view.now);
+        let is_verified = entry.verified.is_some_and(|time| view.now < time + limits::BODY_VERIFIED);
         let Some(pieces) = self.open(at, view.now) else {
             let entry = &mut self.shelf.entries[at];
             if entry.waiters.is_empty() {
@@ -46,7 +51,7 @@ impl Bodies {
             }
             return entry.waiters.push((answer, view.now + limits::BODY_PATIENCE_MOST));
         };
-        if pieces.file.is_none() {
+        if pieces.file.is_none() || is_verified {
             return reply(&answer, Ok(Answer::Body(Body::new(pieces))));
         }
         self.protocol.spawn(async move {
@@ -126,7 +131,7 @@ impl Bodies {
         let entry = &mut self.shelf.entries[at];
         self.serial += 1;
         (entry.state, entry.since, entry.serial) = (State::Whole, now, self.serial);
-        entry.search = Search::default();
+        (entry.search, entry.verified) = (Search::default(), Some(now));
         if pieces.file.is_none() {
             entry.memory = Some(pieces.clone());
         }
@@ -272,6 +277,19 @@ impl Bodies {
     pub(super) fn on_write_failure(&mut self) {
         self.losses.add(BodyLoss::Unwritten);
         (self.may_write, self.shelf.budget) = (false, self.memory_budget);
+    }
+
+    /// The file of a body was read for a client.
+    pub(super) fn on_verified(&mut self, room: Room, body: Body, answer: Reply, is_sound: bool, view: &View<'_>) {
+        let id = body.pieces.id;
+        if !is_sound {
+            self.on_served(&room, id, Err(io::ErrorKind::InvalidData.into()), view.now);
+            return self.get(room, id, answer, view);
+        }
+        if let Some(at) = self.shelf.find(&room, id) {
+            self.shelf.entries[at].verified = Some(view.now);
+        }
+        reply(&answer, Ok(Answer::Body(body)));
     }
 
     /// A stream has served a body. `result`: whether the peer has all of it.

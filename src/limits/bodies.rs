@@ -27,7 +27,7 @@ pub(crate) const BODIES: (usize, usize) = (64, 4096);
 /// Retained values with the same body that keep it from being evicted.
 pub(crate) const BODY_CLAIMS: usize = 16;
 
-/// A body is not evicted for so long after it has arrived, so that clients and neighbours can ask for it.
+/// A body is not evicted for so long after it has arrived or a client has read it, so that clients and neighbours can ask for it.
 pub(crate) const BODY_FRESH: Duration = Duration::from_secs(2);
 
 /// The same while neighbours are fetching it, or those that this node has published before it.
@@ -45,6 +45,9 @@ pub(crate) const BODY_SAVE: Duration = Duration::from_secs(3);
 
 /// A body of this size is written soon, and looked for at each new neighbour, even if it is not retained.
 pub(crate) const BODY_PRECIOUS_BYTES: usize = 1024 * 1024;
+
+/// A file is not verified again as a whole within this time, since clients ask for a body once for each of its parts.
+pub(crate) const BODY_VERIFIED: Duration = Duration::from_secs(10);
 
 /// Bodies that are fetched at once. Twice as many if clients wait for them.
 pub(crate) const BODY_FETCHES: usize = 3;
