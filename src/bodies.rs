@@ -147,7 +147,9 @@ impl Bodies {
             StreamEvent::Done(Outcome::Pulled(call, draft, result)) => {
                 self.on_pulled(&call, draft, result, view)
             }
-StreamEvent::Done(Outcome::Verified(room, body, answer, is_sound)) => { self.on_verified(room, body, answer, is_sound, view); }
+            StreamEvent::Done(Outcome::Verified(room, body, answer, is_sound)) => {
+                self.on_verified(room, body, answer, is_sound, view);
+            }
             StreamEvent::Done(Outcome::Written(room, id, is_written)) => {
                 self.on_written(&room, id, is_written)
             }

@@ -96,7 +96,7 @@ impl Bodies {
     fn holders(entry: &Entry, view: &View<'_>) -> Vec<PeerId> {
         let (mut peers, round) = (view.neighbours(&entry.room), entry.search.round as usize);
         let mut far = Vec::new();
-        if round > 0 && !entry.search.is_near {
+        if round > 0 && (!entry.search.is_near || entry.search.round >= limits::BODY_ROUNDS) {
             let members = view.rooms.members(&entry.room).into_iter().flat_map(|members| members.iter());
             far.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
         }
@@ -119,9 +119,11 @@ impl Bodies {
         let (now, entry) = (view.now, &mut self.shelf.entries[at]);
         let (is_young, is_current) = (entry.is_young(view), entry.rank() == Rank::Current);
         // An old body is where it is, but a young one may be on its way, and so may the neighbours.
-        let may_come = is_young || entry.search.is_near || view.neighbours(&entry.room).is_empty();
-        if std::mem::take(&mut entry.search.is_near) {
-            (entry.since, entry.search.round) = (now, entry.search.round.min(2));
+        let is_near =
+            std::mem::take(&mut entry.search.is_near) && entry.search.round < limits::BODY_ROUNDS_NEAR;
+        let may_come = is_young || is_near || view.neighbours(&entry.room).is_empty();
+        if is_near {
+            entry.since = now;
         }
         let is_missing = entry.search.round > 0 && (!may_come || now >= entry.since + limits::BODY_PATIENCE);
         let is_loss = is_missing && (is_young || is_current || !entry.waiters.is_empty());
@@ -129,7 +131,7 @@ impl Bodies {
             entry.answer(&Err(Refusal::NoBody(entry.id.size)));
         }
         let search = &mut entry.search;
-        let most = if entry.waiters.is_empty() { RETRY.most } else { limits::BODY_FRESH };
+        let most = if entry.waiters.is_empty() && !is_near { RETRY.most } else { limits::BODY_FRESH };
         let due = now + RETRY.nth(search.round).min(most);
         let goes_on = !is_missing || (is_young || is_current) && search.round < limits::BODY_ROUNDS;
         (search.due, search.round, search.asked) = (goes_on.then_some(due), search.round + 1, 0);
@@ -253,7 +255,10 @@ impl Bodies {
         log::debug!("{} has not answered about a body of '{}': {error}", call.peer, call.room);
         let time = match error.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => limits::BODY_SHUNNED,
-            io::ErrorKind::TimedOut => limits::BODY_SILENCE,
+            io::ErrorKind::TimedOut if view.neighbours(&call.room).contains(&call.peer) => {
+                limits::BODY_SILENCE
+            }
+            io::ErrorKind::TimedOut => limits::BODY_SHUNNED,
             _ => return,
         };
         self.shunned.push((call.peer, view.now + time));

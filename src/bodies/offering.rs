@@ -77,13 +77,20 @@ impl Bodies {
                     || !is_open(confirmation)
             };
             let at = self.confirmations.iter().position(is_over)?;
-            let is_open = is_open(&self.confirmations[at]);
-            let Confirmation { room, lines, answer, patience, .. } = self.confirmations.remove(at);
+            let confirmation = self.confirmations.remove(at);
+            let (is_open, stays) = (is_open(&confirmation), confirmation.patience < limits::CONFIRM_PATIENCE);
+            // It is told once, and not again at the end of the node.
+            for entry in
+                self.shelf.entries.iter_mut().filter(|entry| !stays && confirmation.awaits(entry, view))
+            {
+                entry.unshared = None;
+            }
+            let Confirmation { room, lines, answer, .. } = confirmation;
             let why =
                 "no neighbour has taken a large value: each is too old for that, or needs more --keep-bytes";
             match answer {
                 // A node that stays holds the body for those that come later.
-                Some(answer) if !is_open || patience < limits::CONFIRM_PATIENCE => {
+                Some(answer) if !is_open || stays => {
                     return Some((room, lines, answer));
                 }
                 Some(answer) => reply(&answer, Err(Refusal::Undelivered(why.into()))),

@@ -280,7 +280,14 @@ impl Bodies {
     }
 
     /// The file of a body was read for a client.
-    pub(super) fn on_verified(&mut self, room: Room, body: Body, answer: Reply, is_sound: bool, view: &View<'_>) {
+    pub(super) fn on_verified(
+        &mut self,
+        room: Room,
+        body: Body,
+        answer: Reply,
+        is_sound: bool,
+        view: &View<'_>,
+    ) {
         let id = body.pieces.id;
         if !is_sound {
             self.on_served(&room, id, Err(io::ErrorKind::InvalidData.into()), view.now);

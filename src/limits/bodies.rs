@@ -63,13 +63,17 @@ pub(crate) const BODY_ASKED: usize = 8;
 pub(crate) const BODY_RETRY: Duration = Duration::from_millis(100);
 pub(crate) const BODY_ROUNDS: u32 = 12;
 
+/// Rounds for which a neighbour is believed that says it is fetching the body: ten minutes. Other members are dialled after
+/// [`BODY_ROUNDS`] of them.
+pub(crate) const BODY_ROUNDS_NEAR: u32 = 300;
+
 /// How long a peer may take for a connection and its answer, or for one piece. That needs 13 kbit/s.
 pub(crate) const BODY_SILENCE: Duration = Duration::from_secs(10);
 
 /// After this time the next holder gets its turn, so that a slow one cannot keep a body back.
 pub(crate) const BODY_TURN: Duration = Duration::from_secs(30);
 
-/// A peer that has lied, or knows no bodies, is not asked for so long. One that was silent: for [`BODY_SILENCE`].
+/// A peer that has lied, knows no bodies, or was dialled in vain is not asked for so long. A silent neighbour: for [`BODY_SILENCE`].
 pub(crate) const BODY_SHUNNED: Duration = Duration::from_secs(60);
 
 /// How long a client waits for a body that makes no progress.

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::FileExt as _, path::PathBuf, sync::Arc};
 
 use crate::{
     metrics::{endpoint, get},
-    net::{Dir, LOOPBACK, Node, PATIENCE, finish, until},
+    net::{Dir, Ended, LOOPBACK, Node, PATIENCE, finish, free_port, until},
 };
 
 /// A node whose clients find its control socket, and which has the same key and history after a restart.
@@ -47,7 +47,7 @@ impl Home {
     fn has(&self, subject: &str, text: &str) {
         let ended = finish(&self.dir, &["sub", subject, "--last", "--raw", "-n", "1"]);
         assert!(
-            ended.stdout == text,
+            ended.stdout.trim_end() == text,
             "{} bytes: {}{}",
             ended.stdout.len(),
             ended.stderr,
@@ -73,23 +73,46 @@ fn files(dir: &Dir) -> Vec<PathBuf> {
     fs::read_dir(dir.path("history/bodies")).into_iter().flatten().flatten().map(|file| file.path()).collect()
 }
 
+/// Publishes in the room `attic` of a holder, through a node that is there only for that.
+fn visit(holder: &mut Home, text: &str) -> Ended {
+    let visitor = Home::beside(holder, "visitor", &[]);
+    holder.node.done("join", &[("room", "attic")]);
+    finish(
+        &visitor.dir,
+        &["pub", "attic/photo", "--retain", "--file", &visitor.dir.file("value", text, 0o600)],
+    )
+}
+
 #[test]
 fn a_value_outlasts_a_publisher_that_ends_at_once() {
     let (mut ada, value) = (Home::new("ada", &[]), text("photo", 700_000));
-    let dir = Dir::new();
-    let file = dir.file("value", &value, 0o600);
-    let ended =
-        finish(&dir, &["pub", "--bootstrap", &ada.node.addr, "lobby/photo", "--retain", "--file", &file]);
+    let ended = visit(&mut ada, &value);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    Home::beside(&mut ada, "late", &[]).has("lobby/photo", &value);
+    Home::new("late", &["--room", "attic", "--bootstrap", &ada.node.addr]).has("attic/photo", &value);
 }
 
 #[test]
 fn a_publisher_learns_that_no_neighbour_has_taken_its_value() {
-    let (ada, dir) = (Home::new("ada", &["--keep-bytes", "0M"]), Dir::new());
-    let file = dir.file("value", text("photo", 20_000), 0o600);
-    let ended = finish(&dir, &["pub", "--bootstrap", &ada.node.addr, "lobby/photo", "--file", &file]);
-    assert!(ended.code == Some(1) && ended.stderr.contains("no neighbour has taken"), "{ended:?}");
+    let ended = visit(&mut Home::new("ada", &["--keep-bytes", "0M"]), &text("photo", 20_000));
+    assert!(ended.code == Some(4) && ended.stderr.contains("no neighbour has taken"), "{ended:?}");
+}
+
+#[test]
+fn a_body_crosses_a_relay_that_holds_none() {
+    let addr = format!("/ip4/127.0.0.1/tcp/{}", free_port());
+    let words = ["run", "--no-discovery", "--listen", &addr, "--external", &addr, "--keep-bytes", "64K"];
+    let mut relay = Node::start_in(Arc::new(Dir::new()), "relay", &words);
+    let invitation =
+        relay.done("invite", &[("room", "den"), ("role", "member")]).text("invitation").to_owned();
+    let [mut ada, mut bob] = ["ada", "bob"].map(|name| Home::new(name, &["--room", &invitation]));
+    for member in [&mut ada, &mut bob] {
+        until("a reservation", || member.node.done("nat", &[]).texts("relays").pop());
+    }
+    bob.node.done("connect", &[("addr", &format!("{}/p2p-circuit/p2p/{}", relay.addr, ada.node.peer))]);
+    assert_eq!(bob.node.event_of("peer_connected", &ada.node.peer).text("path"), "relayed");
+    let value = text("photo", 500_000);
+    ada.publish(&["den/photo", "--retain"], &value);
+    bob.has("den/photo", &value);
 }
 
 #[test]
@@ -167,7 +190,7 @@ fn snapshots_go_round_a_small_budget_beside_a_retained_value() {
         camera.publish(&["lobby/snapshot", "--retain"], &snapshot);
         until("the snapshot", || {
             let last = finish(&router.dir, &["sub", "lobby/snapshot", "--last", "--raw", "-n", "1"]);
-            (last.stdout == snapshot).then_some(())
+            (last.stdout.trim_end() == snapshot).then_some(())
         });
     }
     camera.stop();

@@ -51,7 +51,8 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     client.warn_of(&room);
     client.ask(&visit)?;
     let is_retained = args.retain;
-    let mut publisher = Publisher { client, room, subject, is_retained, wait, is_json: args.json, sent: 0 };
+    let mut publisher =
+        Publisher { client, room, subject, is_retained, wait, is_json: args.json, sent: 0, has_large: false };
     let result = match file {
         Some(bytes) => publisher.send(bytes),
         None if words.is_empty() => publisher.send_lines(args.keep_going),
@@ -86,6 +87,8 @@ struct Publisher {
     wait: Duration,
     is_json: bool,
     sent: usize,
+    /// It has sent a large value, which a neighbour may take minutes to fetch.
+    has_large: bool,
 }
 
 impl Publisher {
@@ -125,6 +128,9 @@ impl Publisher {
         let _waiting = waiting(&"the members to confirm that they have all");
         // The node takes the command only when the last line has left its queue.
         self.client.patience += limits::PUBLISH_PATIENCE;
+        if self.has_large {
+            self.client.patience += limits::BODY_PATIENCE_MOST;
+        }
         match self.client.ask(&Object::command("confirm").show("room", &self.room).number("lines", self.sent))
         {
             // A node of 0.2 cannot tell.
@@ -145,6 +151,7 @@ impl Publisher {
             let began = Instant::now();
             let answer = match content.data() {
                 Some(data) if content.size() > limits::TEXT_BYTES => {
+                    self.has_large = true;
                     large::send(&mut self.client, &self.room, data)
                 }
                 _ => self
