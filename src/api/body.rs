@@ -196,16 +196,6 @@ impl Body {
         }
         Ok(done)
     }
-
-    /// All of the clear text. For the largest body that takes a small machine a second, so a face on the node's thread reads
-    /// in parts instead.
-    ///
-    /// # Errors
-    /// As [`Self::read_at`].
-    pub(crate) fn to_vec(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; self.len()];
-        self.read_at(0, &mut bytes).map(|_| bytes)
-    }
 }
 
 /// Without its bytes and its key.
@@ -264,7 +254,7 @@ mod cipher {
         rand::{SecureRandom, SystemRandom},
     };
 
-    use super::Refusal;
+    use crate::api::current::Refusal;
 
     pub(super) fn key() -> Result<[u8; 32], Refusal> {
         let mut key = [0; 32];
@@ -291,7 +281,7 @@ mod cipher {
 /// No room of such a build is private.
 #[cfg(not(feature = "private"))]
 mod cipher {
-    use super::{Refusal, features};
+    use crate::{api::current::Refusal, features};
 
     pub(super) fn key() -> Result<[u8; 32], Refusal> {
         Err(Refusal::NotBuilt(features::PRIVATE.noun))
