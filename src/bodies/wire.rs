@@ -228,9 +228,7 @@ impl Window {
         self.fastest = self.fastest.min(time);
         let micros = |time: Duration| time.as_micros() as u64;
         let allowed = micros(self.fastest + limits::BODY_QUEUE);
-        self.size = match (under_way as u64 * allowed / micros(time).max(1)) as usize {
-            fitting if fitting < under_way => fitting.max(1),
-            _ => (self.size + 1).min(under_way + under_way.div_ceil(2) + 1).min(limits::BODY_WINDOW),
-        };
+        let fitting = (under_way as u64 * allowed).div_ceil(micros(time).max(1));
+        self.size = (self.size + 1).min(fitting.min(limits::BODY_WINDOW as u64) as usize);
     }
 }
