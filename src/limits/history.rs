@@ -79,7 +79,10 @@ pub const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
 /// Bytes of messages that are written earlier.
 pub const HISTORY_SAVE_BYTES: usize = 256 * 1024;
 
-/// Files after which one with everything takes their place, or twice as many as the history would fill.
+/// Bytes of the messages in one file, which is in memory while it is written or read.
+pub(crate) const HISTORY_FILE_BYTES: usize = 3 * HISTORY_SAVE_BYTES;
+
+/// Files after which fewer with everything take their place, or twice as many as the history would fill.
 pub const HISTORY_FILES: usize = 32;
 
 /// Messages that a face gets when it asks for history, unless it names a number ...

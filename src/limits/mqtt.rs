@@ -77,6 +77,9 @@ pub(crate) const MQTT_UPLOAD_WAIT: Duration = Duration::from_secs(10);
 /// How long a client may stall within a large packet, in either direction. It holds memory that others need.
 pub(crate) const MQTT_STALLED: Duration = Duration::from_secs(30);
 
+/// The pause before the body of a retained value is asked for again.
+pub(crate) const MQTT_REFETCH: Duration = Duration::from_secs(5);
+
 /// Topics of one connection that wait for a body while others go on ...
 pub(crate) const MQTT_FETCHES: usize = 64;
 
@@ -113,6 +116,9 @@ pub const MQTT_SUBSCRIPTION_BYTES: usize = 384 * 1024;
 
 /// The same of all sessions. Beyond it, a session may still have its equal share.
 pub const MQTT_SUBSCRIPTION_BYTES_ALL: usize = 1024 * 1024;
+
+/// A session may have this part of the budget for retained values if that is more, and all sessions twice as much.
+pub(crate) const MQTT_SUBSCRIPTION_SHARE: usize = 8;
 
 /// Subscriptions of one session with a wildcard, and such filters in one packet. Each message is compared with each.
 pub const MQTT_WILDCARDS: usize = 256;
@@ -162,6 +168,9 @@ pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
 /// Bytes of retained messages that a connection may have added if it is to use the last sixteenth of their budget, or a
 /// 32nd of the budget if that is more.
 pub const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
+
+/// A node's clients may have this part of that budget even if other members have filled it. Those that have most make way then.
+pub(crate) const MQTT_RETAINED_OWN_SHARE: usize = 4;
 
 /// The least time between two warnings about clients. Those in between have the level info.
 pub const MQTT_REPORT: Duration = Duration::from_secs(10);

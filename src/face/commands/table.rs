@@ -6,7 +6,7 @@ use super::{
     row::{Row, command, operand, option, switch, variant_of},
 };
 use crate::{
-    api::current::{Command, FileCommand, MailCommand, UploadDetails},
+    api::current::{Command, Earlier, FileCommand, MailCommand, UploadDetails},
     cli::current::{Spec, Times},
     face::{
         display,
@@ -49,8 +49,10 @@ pub(super) const JOIN: Row = command("join", |f| f.join())
 pub(super) const HISTORY: Row = command("history", |f| {
     let room = f.room()?;
     let limit = f.number("limit")?.unwrap_or(limits::HISTORY_SHOWN as u64);
-    let limit = limit.min(limits::HISTORY_SHOWN_MOST as u64) as usize;
-    Ok(Command::History { room, limit, before: f.number("before")?, wanted: f.earlier()? })
+    let (before, wanted) = (f.number("before")?, f.earlier()?);
+    // Only their bytes limit the retained values.
+    let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
+    Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted })
 })
 .takes(&[option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit"), ANY_ROOM])
 .lists(display::history)

@@ -360,8 +360,9 @@ impl Broker {
             }
             let message = Publication::new(&value, data.is_retained, age, self.now);
             let version = version(envelope);
+            let is_own = self.local.is_some() && envelope.author == self.local;
             let later = match arrival {
-                _ if data.is_retained => self.retained.insert(&message, version),
+                _ if data.is_retained => self.retained.insert(&message, version, is_own),
                 // One from before has lost its retain flag if there is a later one.
                 Provenance::Missed => {
                     self.retained.get(value.subject).filter(|known| known.version > version).cloned()
@@ -417,7 +418,7 @@ impl Broker {
     fn store(&mut self, message: &Arc<Publication>) {
         self.outbox.push(message);
         if message.is_retained {
-            self.retained.insert(message, Version::Pending(self.outbox.latest()));
+            self.retained.insert(message, Version::Pending(self.outbox.latest()), true);
         }
     }
 

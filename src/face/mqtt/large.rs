@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use warren_timer::Delay;
 
 use super::Uptime;
 use crate::{
@@ -45,9 +46,14 @@ impl Bodies {
         self.node.as_ref().map_or(0, |(node, _)| node.largest_value())
     }
 
-    pub(super) fn fetch(&self, large: &Large) -> Request {
+    pub(super) fn fetch(&self, large: &Large, pause: Duration) -> Request {
         let body = self.node.as_ref().map(|(node, room)| node.body(room.clone(), large));
-        Box::pin(async { Ok((body.ok_or(Refusal::Ended)?.await?, Vec::new())) })
+        Box::pin(async move {
+            if !pause.is_zero() {
+                Delay::new(pause).await;
+            }
+            Ok((body.ok_or(Refusal::Ended)?.await?, Vec::new()))
+        })
     }
 
     /// Has the node hold the bytes of some data as a body.

@@ -10,12 +10,12 @@ pub(super) struct Retained {
     /// Sorted by topic. One without a payload keeps earlier values out.
     entries: Vec<RetainedEntry>,
     /// What the room has for them.
-    budget: usize,
+    pub(super) budget: usize,
     /// The room is public, and pads nothing.
     pub(super) is_unpadded: bool,
-    /// Sum of [`Self::cost`] over the values, and over the deletions.
-    bytes: [usize; 2],
-    /// Both together, after the latest [`Self::keep_only`].
+    /// Sum of [`Self::cost`] for each [`Kind`].
+    bytes: [usize; 3],
+    /// Their sum after the latest [`Self::keep_only`].
     checked_bytes: usize,
     /// Counts the insertions.
     pub(super) serial: u64,
@@ -32,6 +32,15 @@ pub(super) struct RetainedEntry {
     pub(super) message: Arc<Publication>,
     pub(super) version: Version,
     serial: u64,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// A value of this node.
+    Own,
+    Foreign,
+    Deletion,
 }
 
 /// The greater one counts.
@@ -79,10 +88,12 @@ impl Retained {
         self.get(topic).map_or(self.has_evicted, |entry| !entry.message.payload.is_empty())
     }
 
-    /// Whether the room can retain a message without forgetting another one. `added`: the bytes that its connection has added.
+    /// Whether the room can retain a message without forgetting another one, unless a member has far more than this node.
+    /// `added`: the bytes that its connection has added.
     pub(super) fn admits(&self, message: &Publication, added: &mut usize) -> bool {
         let cost = |message: &Publication| if message.payload.is_empty() { 0 } else { self.cost(message) };
-        let before = self.get(&message.topic).map_or(0, |entry| cost(&entry.message));
+        let known = self.get(&message.topic);
+        let before = known.map_or(0, |entry| cost(&entry.message));
         let after = cost(message);
         let total = (*added + after).saturating_sub(before);
         // A room that is full of deletions drops one such part, and must not need a value for that.
@@ -93,7 +104,11 @@ impl Retained {
             false if before > 0 => 2 * part,
             false => 3 * part,
         };
-        let fits = after <= before || self.bytes[0] + after - before + spared <= self.budget;
+        let [own, foreign, _] = self.bytes;
+        let replaced = if known.is_some_and(|entry| entry.kind == Kind::Own) { before } else { 0 };
+        let fits = after <= before
+            || own + foreign + after - before + spared <= self.budget
+            || own + after - replaced <= self.budget / limits::MQTT_RETAINED_OWN_SHARE;
         if fits {
             *added = total;
         }
@@ -117,17 +132,27 @@ impl Retained {
     }
 
     /// Keeps a message, or returns the later one that it has.
-    pub(super) fn insert(&mut self, message: &Arc<Publication>, version: Version) -> Option<RetainedEntry> {
-        let new = RetainedEntry { message: message.clone(), version, serial: self.serial };
+    pub(super) fn insert(
+        &mut self,
+        message: &Arc<Publication>,
+        version: Version,
+        is_own: bool,
+    ) -> Option<RetainedEntry> {
+        let kind = match is_own {
+            _ if message.payload.is_empty() => Kind::Deletion,
+            true => Kind::Own,
+            false => Kind::Foreign,
+        };
+        let new = RetainedEntry { message: message.clone(), version, serial: self.serial, kind };
         match self.find(&message.topic) {
             Ok(at) if version < self.entries[at].version => return Some(self.entries[at].clone()),
             Ok(at) => {
-                let old = std::mem::replace(&mut self.entries[at], new).message;
-                self.bytes[usize::from(old.payload.is_empty())] -= self.cost(&old);
+                let old = std::mem::replace(&mut self.entries[at], new);
+                self.bytes[old.kind as usize] -= self.cost(&old.message);
             }
             Err(at) => self.entries.insert(at, new),
         }
-        self.bytes[usize::from(message.payload.is_empty())] += self.cost(message);
+        self.bytes[kind as usize] += self.cost(message);
         self.expiry = Uptime::first(self.expiry, message.expires.filter(|_| !message.payload.is_empty()));
         self.serial += 1;
         None
@@ -145,20 +170,20 @@ impl Retained {
     /// Whether it is time for [`Self::keep_only`]: the room may have dropped some, since other members write, too.
     pub(super) fn is_overfull(&self) -> bool {
         let most = self.budget.max(self.checked_bytes + self.budget / limits::HISTORY_EVICTED);
-        self.bytes[0] + self.bytes[1] > most
+        self.bytes.iter().sum::<usize>() > most
     }
 
     /// Forgets what the room did not have at a serial, and tells `evicted` the topic of each such value. `subjects`: the hashes of
     /// those that it had, in ascending order.
     pub(super) fn keep_only(&mut self, subjects: &[u64], serial: u64, evicted: &mut dyn FnMut(&str)) {
         let mut entries = std::mem::take(&mut self.entries);
-        entries.retain(|RetainedEntry { message, version, serial: own }| {
+        entries.retain(|RetainedEntry { message, version, serial: own, kind }| {
             let is_there = |subject: Subject| subjects.binary_search(&subject.hash()).is_ok();
             let stays = *own >= serial
                 || matches!(version, Version::Pending(_))
                 || message.topic.parse().is_ok_and(is_there);
             if !stays {
-                self.bytes[usize::from(message.payload.is_empty())] -= self.cost(message);
+                self.bytes[*kind as usize] -= self.cost(message);
                 if !message.payload.is_empty() {
                     (self.has_lost, self.has_evicted) = (true, true);
                     evicted(&message.topic);
@@ -166,7 +191,7 @@ impl Retained {
             }
             stays
         });
-        (self.entries, self.checked_bytes) = (entries, self.bytes[0] + self.bytes[1]);
+        (self.entries, self.checked_bytes) = (entries, self.bytes.iter().sum());
     }
 
     fn find(&self, topic: &str) -> Result<usize, usize> {

@@ -80,6 +80,8 @@ pub(super) struct Terms {
     is_replayed: bool,
     /// Its large payload, while it waits for that.
     body: Option<Request>,
+    /// It has waited for that in vain, and goes on while it is the retained value.
+    is_overdue: bool,
     /// Subscription identifiers, as properties.
     properties: Vec<u8>,
 }

@@ -2,7 +2,7 @@
 //!
 //! New messages are written together, and flash is written rarely: [`limits::HISTORY_SAVE`]. A retained value is written within
 //! seconds. A write adds to the latest file of this run while that is small, and otherwise makes a new one, which is complete or
-//! missing whenever the power goes. When there are many files, one with all that is remembered takes their place.
+//! missing whenever the power goes. When there are many files, fewer with all that is remembered take their place.
 //!
 //! The directory may have other files. Only those count as warren's that have both its kind of name and its first line, and no
 //! other is replaced or removed. A damaged message is left out, and its file is set aside where it would be removed.
@@ -62,8 +62,8 @@ pub struct Disk {
 #[derive(Debug)]
 pub struct Saved {
     result: io::Result<()>,
-    /// The new file, if there is one.
-    number: Option<u32>,
+    /// The new files.
+    numbers: Vec<u32>,
 }
 
 impl Disk {
@@ -179,22 +179,20 @@ impl Disk {
             None => std::future::pending().await,
         };
         // Without a result the thread has panicked, and nothing is written.
-        saved.unwrap_or(Saved { result: Err(io::ErrorKind::BrokenPipe.into()), number: None })
+        saved.unwrap_or(Saved { result: Err(io::ErrorKind::BrokenPipe.into()), numbers: Vec::new() })
     }
 
-    pub fn on_saved(&mut self, Saved { result, number }: Saved, now: Instant) {
+    pub fn on_saved(&mut self, Saved { result, numbers }: Saved, now: Instant) {
         self.saving = None;
+        if result.is_ok() && std::mem::take(&mut self.is_replacing) {
+            self.files.clear();
+        }
+        for number in numbers {
+            self.files.push((number, false));
+            self.latest = Some(number);
+        }
         match result {
-            Ok(()) => {
-                if std::mem::take(&mut self.is_replacing) {
-                    self.files.clear();
-                }
-                if let Some(number) = number {
-                    self.files.push((number, false));
-                    self.latest = Some(number);
-                }
-                self.is_failing = false;
-            }
+            Ok(()) => self.is_failing = false,
             Err(e) => {
                 if !std::mem::replace(&mut self.is_failing, true) {
                     log::warn!("cannot write the history in '{}', the node goes on: {e}", self.dir.display());
@@ -236,33 +234,48 @@ impl Disk {
         self.slack = left.unwrap_or(limits::HISTORY_SAVE_BYTES.saturating_sub(encoded_bytes(&messages)));
         let (dir, latest) = (self.dir.clone(), self.latest);
         // A write to flash may take a second.
-        let write = move || match (latest, left, encode(&messages)) {
-            (Some(latest), Some(_), bytes) => {
-                Saved { result: store::append(&path(&dir, latest), &bytes[MAGIC.len()..]), number: None }
+        let write = move || match latest.filter(|_| left.is_some()) {
+            Some(latest) => {
+                let result = store::append(&path(&dir, latest), &encode(&messages)[MAGIC.len()..]);
+                Saved { result, numbers: Vec::new() }
             }
-            (_, _, bytes) => write_new(&dir, latest, &bytes, &replaced),
+            None => write_new(&dir, latest, &messages, &replaced),
         };
         match on_thread(write) {
             Ok(receiver) => self.saving = Some(receiver),
-            Err(e) => self
-                .on_saved(Saved { result: Err(e), number: None }, self.written.unwrap_or_else(Instant::now)),
+            Err(e) => self.on_saved(
+                Saved { result: Err(e), numbers: Vec::new() },
+                self.written.unwrap_or_else(Instant::now),
+            ),
         }
     }
 }
 
-/// Writes a file under the first free number behind the latest one, and then removes those that it replaces.
-fn write_new(dir: &Path, latest: Option<u32>, bytes: &[u8], replaced: &[(u32, bool)]) -> Saved {
-    let mut number = latest.map_or(0, |latest| latest.wrapping_add(1));
-    while store::exists(&path(dir, number)) {
-        number = number.wrapping_add(1);
+/// Writes files under the first free numbers behind the latest one, and then removes those that they replace.
+fn write_new(dir: &Path, latest: Option<u32>, mut messages: &[Stored], replaced: &[(u32, bool)]) -> Saved {
+    let (mut number, mut numbers) = (latest.map_or(0, |latest| latest.wrapping_add(1)), Vec::new());
+    while numbers.is_empty() || !messages.is_empty() {
+        while store::exists(&path(dir, number)) {
+            number = number.wrapping_add(1);
+        }
+        let mut bytes = 0;
+        let is_fitting = |(_, data): &&Stored| {
+            bytes += data.len();
+            bytes <= limits::HISTORY_FILE_BYTES
+        };
+        let count = messages.iter().take_while(is_fitting).count().max(1);
+        let file = messages.split_off(..count).unwrap_or_default();
+        if let result @ Err(_) = files::write_atomically(&path(dir, number), &encode(file)) {
+            return Saved { result, numbers };
+        }
+        numbers.push(number);
     }
-    let result = files::write_atomically(&path(dir, number), bytes);
-    for (old, is_damaged) in replaced.iter().filter(|(old, _)| result.is_ok() && *old != number) {
+    for (old, is_damaged) in replaced.iter().filter(|(old, _)| !numbers.contains(old)) {
         let old = path(dir, *old);
         // What is left of it is read twice, and known.
         let _ = if *is_damaged { store::set_aside(&old) } else { fs::remove_file(old) };
     }
-    Saved { result, number: Some(number) }
+    Saved { result: Ok(()), numbers }
 }
 
 /// Removes what an interrupted write has left, if it begins as a file of warren does.
@@ -292,6 +305,7 @@ fn encoded_bytes(messages: &[Stored]) -> usize {
 
 fn encode(messages: &[Stored]) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
+    bytes.reserve_exact(encoded_bytes(messages));
     for (room, data) in messages {
         let name = room.as_str().as_bytes();
         let rest = [&[name.len() as u8], name, data].concat();

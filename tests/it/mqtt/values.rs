@@ -90,6 +90,11 @@ fn a_node_with_a_smaller_budget_evicts_warns_and_still_passes_deletions_on() {
     assert_eq!(subscriber.message(0).expect("a message"), "ha/0000 ");
     assert_eq!(count(&ada), 199);
     assert!((80..150).contains(&count(&bob)));
+    let mut sensor = client_v5(&bob, &[]);
+    for number in 0..10 {
+        sensor.send(&publish(QOS_1 | RETAIN, 0, &format!("own/{number}"), b"\0x")).expect("a connection");
+        assert_eq!(sensor.take(0x40).expect("a receipt"), [0, 1], "the other home makes way");
+    }
 }
 
 #[test]
@@ -125,12 +130,11 @@ fn large_messages_reach_both_homes_in_order_at_each_qos_and_are_retained() {
 
 #[test]
 fn a_body_that_does_not_come_holds_back_only_its_topic() {
-    let (dir, options) = (Dir::new(), ["--mqtt-public", "--keep-bytes", "8M"]);
+    let options = ["--mqtt-public", "--keep-bytes", "8M"];
     let ada = Site::start("ada", &options);
     ada.client().publish(RETAIN, "camera", payload(1_500_000).as_bytes()).expect("a receipt");
     // It passes the reference on, and has no room for the body.
-    let history = dir.path("history");
-    let small = ["--mqtt-public", "--keep-bytes", "1M", "--history", &history, "--bootstrap", &ada.node.addr];
+    let small = ["--mqtt-public", "--keep-bytes", "1M", "--bootstrap", &ada.node.addr];
     let mut bob = Site::start("bob", &small);
     bob.node.wait("the reference", |event| event.text("subject") == "camera");
     drop(ada);
@@ -142,6 +146,11 @@ fn a_body_that_does_not_come_holds_back_only_its_topic() {
         assert_eq!(subscriber.message(0).expect("a message"), "light on");
     }
     bob.node.program.until_logged("dropped as too large");
+    // It is given up when it is no longer the retained value.
+    let mut subscriber = cy.subscriber("camera");
+    cy.client().publish(RETAIN, "camera", b"off").expect("a receipt");
+    assert_eq!(subscriber.message(0).expect("a message"), "camera off");
+    cy.node.program.until_logged("no member has sent the large payload");
 }
 
 #[test]

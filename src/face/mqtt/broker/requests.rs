@@ -141,8 +141,9 @@ impl Broker {
     /// Adds a subscription, and queues its retained messages. Returns the granted QoS.
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
         let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
-        let most = match all < limits::MQTT_SUBSCRIPTION_BYTES_ALL {
-            true => limits::MQTT_SUBSCRIPTION_BYTES,
+        let share = self.retained.budget / limits::MQTT_SUBSCRIPTION_SHARE;
+        let most = match all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
+            true => limits::MQTT_SUBSCRIPTION_BYTES.max(share),
             false => limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS,
         };
         if new.is_of_figures() {

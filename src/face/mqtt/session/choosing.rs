@@ -1,6 +1,6 @@
 //! Which message a client gets next: retained values before later messages, and none waits for the body of another topic.
 
-use std::{sync::Arc, task::Poll};
+use std::{sync::Arc, task::Poll, time::Duration};
 
 use super::{Delivery, Queue};
 use crate::{
@@ -64,7 +64,7 @@ impl Queue {
                     .for_each(|next| next.let_go(sources.bodies));
                 return None;
             }
-            match next.poll_payload(to, sources.bodies) {
+            match next.poll_payload(to, sources, blocked.len() < limits::MQTT_FETCHES / 2) {
                 Poll::Ready(payload) => return Some((at, payload)),
                 Poll::Pending if blocked.len() < limits::MQTT_FETCHES => blocked.push(next.message.clone()),
                 Poll::Pending => return None,
@@ -75,21 +75,34 @@ impl Queue {
 }
 
 impl Delivery {
-    fn poll_payload(&mut self, to: &Connection, bodies: &Bodies) -> Poll<Payload> {
+    /// `may_stay`: it may wait for as long as the other home is away.
+    fn poll_payload(&mut self, to: &Connection, sources: &Sources<'_>, may_stay: bool) -> Poll<Payload> {
         let Some(large) = Large::of(&self.message.payload).filter(|_| !self.is_released) else {
             return Poll::Ready(Ok(None));
         };
         if large.size > to.most_bytes {
             return Poll::Ready(Err(Loss::TooLarge));
         }
-        let result =
-            std::task::ready!(bodies.poll(self.terms.body.get_or_insert_with(|| bodies.fetch(&large))));
-        self.terms.body = None;
-        Poll::Ready(match result {
-            Ok((body, _)) => Ok(Some(body)),
-            Err(Refusal::TooLarge { .. }) => Err(Loss::TooLarge),
-            Err(_) => Err(Loss::NoBody),
-        })
+        let (Sources { retained, bodies, .. }, terms) = (sources, &mut self.terms);
+        let is_current = retained
+            .get(&self.message.topic)
+            .is_some_and(|last| last.message.payload == self.message.payload);
+        let mut pause = Duration::ZERO;
+        while !terms.is_overdue || is_current && may_stay {
+            let result =
+                std::task::ready!(bodies.poll(terms.body.get_or_insert_with(|| bodies.fetch(&large, pause))));
+            terms.body = None;
+            match result {
+                Ok((body, _)) => {
+                    terms.is_overdue = false;
+                    return Poll::Ready(Ok(Some(body)));
+                }
+                Err(Refusal::TooLarge { .. }) => return Poll::Ready(Err(Loss::TooLarge)),
+                Err(Refusal::NoBody(_)) => (terms.is_overdue, pause) = (true, limits::MQTT_REFETCH),
+                Err(_) => break,
+            }
+        }
+        Poll::Ready(Err(Loss::NoBody))
     }
 
     /// Gives up a body that has arrived. It is asked for again.

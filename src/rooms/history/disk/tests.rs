@@ -146,3 +146,13 @@ fn a_file_is_not_added_to_beyond_its_size() {
     (0..3).for_each(|part| write(&mut disk, part * count..(part + 1) * count));
     assert_eq!((files(&dir).len(), open(&dir).1.len()), (3, 3 * count));
 }
+
+#[test]
+fn a_long_history_is_written_in_several_files() {
+    let dir = TestDir::new();
+    let (disk, (room, _)) = (open(&dir).0, message(0));
+    let messages: Vec<Stored> = (0..200).map(|n| (room.clone(), [n; 10_000].into())).collect();
+    let saved = write_new(&disk.dir, None, &messages, &[]);
+    assert!(saved.result.is_ok() && saved.numbers == [0, 1, 2]);
+    assert!(open(&dir).1 == messages);
+}
