@@ -76,8 +76,8 @@ struct Delivery {
 pub(super) struct Terms {
     qos: u8,
     is_retained: bool,
-    /// It is a retained value for a new subscription.
-    is_replayed: bool,
+    /// It does not wait for the retained values of new subscriptions: it is one of them, or was queued before.
+    is_ahead: bool,
     /// Its large payload, while it waits for that.
     body: Option<Request>,
     /// It has waited for that in vain, and goes on while it is the retained value.

@@ -164,7 +164,7 @@ impl Broker {
             if !is_new {
                 session.queue.replays.cancel(new.filter.as_str());
             }
-            session.queue.replays.push(new.clone(), &self.retained);
+            session.queue.replay(new.clone(), &self.retained);
             self.trim();
         }
         Ok(new.options & QOS)

@@ -11,6 +11,7 @@ use crate::{
         losses::{Loss, Losses},
         publication::Publication,
         retained::Retained,
+        subscriptions::Subscription,
     },
     limits,
     model::large::Large,
@@ -28,13 +29,23 @@ pub(in crate::face::mqtt) struct Sources<'a> {
 pub(super) type Payload = Result<Option<Body>, Loss>;
 
 impl Queue {
+    /// A subscription gets the retained values, behind the messages that wait already.
+    pub(in crate::face::mqtt) fn replay(&mut self, subscription: Subscription, retained: &Retained) {
+        if self.replays.is_empty() {
+            for delivery in self.waiting.iter_mut().rev().take_while(|delivery| !delivery.terms.is_ahead) {
+                delivery.terms.is_ahead = true;
+            }
+        }
+        self.replays.push(subscription, retained);
+    }
+
     /// The place of the first message that can be written.
     pub(super) fn choose(&mut self, to: &Connection, sources: &mut Sources<'_>) -> Option<(usize, Payload)> {
         let is_full = self.in_flight.len() >= to.most_in_flight;
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
         for at in 0..limits::MQTT_OVERTAKEN {
             if !self.replays.is_empty()
-                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.terms.is_replayed)
+                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.terms.is_ahead)
             {
                 if is_full
                     || self.in_flight.iter().map(Delivery::size).sum::<usize>() > limits::MQTT_REPLAY_BYTES
@@ -43,7 +54,7 @@ impl Queue {
                 }
                 match self.replays.next(sources.retained, &self.rights, sources.work) {
                     Some((message, mut terms)) => {
-                        terms.is_replayed = true;
+                        terms.is_ahead = true;
                         let delivery = Delivery { message, terms, id: 0, is_released: false };
                         self.bytes += delivery.size();
                         self.waiting.insert(at, delivery);
