@@ -12,10 +12,10 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use libp2p::PeerId;
 
+pub(super) use self::mirroring::Mirror;
 use self::publishing::Uploads;
 use self::system::System;
 pub(super) use self::system::{Count, Counts};
-pub(super) use self::{mirroring::Mirror, publishing::Incoming};
 use super::{
     Uptime,
     connection::Connection,

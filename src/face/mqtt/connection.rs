@@ -1,8 +1,8 @@
 //! What the server knows of one connection of a client, without its socket. Pure.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
-use super::{Uptime, broker::Incoming, large::Download, packet};
+use super::{Uptime, large::Download, packet, publication::Publication};
 use crate::limits;
 
 #[derive(Default)]
@@ -46,6 +46,18 @@ pub(super) struct Connection {
     pub(super) is_slow: bool,
     /// What it has added to the retained messages.
     pub(super) retained_bytes: usize,
+}
+
+/// A PUBLISH whose large payload is being read.
+pub(super) struct Incoming {
+    /// Without its payload.
+    pub(super) message: Arc<Publication>,
+    pub(super) id: u16,
+    pub(super) missing: usize,
+    /// `None`: it is skipped. A client that is disconnected instead would send it again for ever.
+    pub(super) payload: Option<Vec<u8>>,
+    /// What it takes of the bytes for all large packets.
+    pub(super) reserved: usize,
 }
 
 /// A PUBACK or PUBREC that is due when the room has an envelope.

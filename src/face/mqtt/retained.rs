@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::{Uptime, publication::Publication, rights::Rights, session::Terms, subscriptions::Subscription};
+use super::{Uptime, publication::Publication, rights::Rights, subscriptions::Subscription};
 use crate::{limits, model::Subject};
 
 #[derive(Default)]
@@ -225,13 +225,18 @@ impl Replays {
         }
     }
 
+    /// The one that [`Self::next`] has returned a value for.
+    pub(super) fn subscription(&self) -> Option<&Subscription> {
+        self.waiting.front().map(|(subscription, _)| subscription)
+    }
+
     /// The next value to send. Without one, there may be more in the next turn.
     pub(super) fn next(
         &mut self,
         retained: &Retained,
         rights: &Rights,
         work: &mut usize,
-    ) -> Option<(Arc<Publication>, Terms)> {
+    ) -> Option<Arc<Publication>> {
         for _ in 0..limits::MQTT_REPLAY_PASSED {
             let (subscription, serial) = self.waiting.front()?;
             *work += limits::MQTT_ITEM_BYTES;
@@ -258,9 +263,7 @@ impl Replays {
                 && subscription.matches(&message.topic)
                 && rights.may_read(&message.topic)
             {
-                let mut terms = Terms::default();
-                terms.add(subscription, message);
-                return Some((message.clone(), terms));
+                return Some(message.clone());
             }
         }
         None

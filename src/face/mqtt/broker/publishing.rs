@@ -5,7 +5,7 @@ use std::{sync::Arc, task::Poll, time::Duration};
 use super::Broker;
 use crate::{
     face::mqtt::{
-        connection::{Connection, Receipt},
+        connection::{Connection, Incoming, Receipt},
         large::Request,
         losses::Loss,
         packet::{self, PUBACK, PUBREC, Properties, Reader, Reason},
@@ -21,18 +21,6 @@ use crate::{
 const SUCCESS: u8 = 0;
 const NOT_AUTHORIZED: u8 = 0x87;
 const QUOTA_EXCEEDED: u8 = 0x97;
-
-/// A PUBLISH whose large payload is being read.
-pub(in crate::face::mqtt) struct Incoming {
-    /// Without its payload.
-    message: Arc<Publication>,
-    id: u16,
-    missing: usize,
-    /// `None`: it is skipped. A client that is disconnected instead would send it again for ever.
-    payload: Option<Vec<u8>>,
-    /// What it takes of [`Uploads::bytes`].
-    reserved: usize,
-}
 
 #[derive(Default)]
 pub(super) struct Uploads {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
-use super::{Delivery, Queue};
+use super::{Delivery, Queue, Terms};
 use crate::{
     api::current::{Body, Refusal},
     face::mqtt::{
@@ -53,8 +53,9 @@ impl Queue {
                     return None;
                 }
                 match self.replays.next(sources.retained, &self.rights, sources.work) {
-                    Some((message, mut terms)) => {
-                        terms.is_ahead = true;
+                    Some(message) => {
+                        let mut terms = Terms { is_ahead: true, ..Terms::default() };
+                        terms.add(self.replays.subscription()?, &message);
                         let delivery = Delivery { message, terms, id: 0, is_released: false };
                         self.bytes += delivery.size();
                         self.waiting.insert(at, delivery);
