@@ -98,6 +98,9 @@ pub(crate) const BULK_PERIOD: Duration = Duration::from_millis(5);
 /// The least that a bulk stream of QUIC takes when its writer is woken. Unit: bytes. 13 ms at 10 Mbit/s.
 pub(crate) const BULK_WRITE_BYTES: u64 = 16 * 1024;
 
+/// A write of no more than this does not wait for those of other bulk streams. Unit: bytes. Keystrokes beside a file.
+pub(crate) const BULK_FEW_BYTES: usize = 1024;
+
 /// Streams that a peer may open at once on one connection. Unit: streams.
 ///
 /// A relay opens one for each circuit, and a DHT or a room that starts opens some tens. A peer that goes beyond this has a

@@ -1,3 +1,4 @@
+mod bulk;
 mod core;
 mod hostile;
 mod pair;

@@ -304,10 +304,7 @@ impl ConnectionState {
         if let Some(error) = &self.lost {
             return Poll::Ready(Err(error.clone().into()));
         }
-        self.set_writer(Some(stream));
-        let written = self.quic.send_stream(stream).write(bytes);
-        self.set_writer(None);
-        match written {
+        match self.write(stream, bytes) {
             Ok(count) => {
                 self.is_dirty = true;
                 Poll::Ready(Ok(count))

@@ -3,7 +3,7 @@
 //! quinn-proto fixes the window of streams at the handshake, before the peer's rights are known. So that one is large, and
 //! the window of the connection is the bound: small, unless bulk data is read.
 
-use quinn_proto::{Side, StreamId, VarInt};
+use quinn_proto::{Side, StreamId, VarInt, WriteError};
 
 use super::ConnectionState;
 use crate::{
@@ -20,6 +20,8 @@ pub(super) struct Bulk {
     extra: usize,
     /// A writer is woken when fewer bytes than these are unacknowledged.
     unacknowledged: u64,
+    /// The stream that wrote the latest piece.
+    writer: Option<StreamId>,
     /// The bytes that were lost so far, and the sent ones up to which the latest loss may be unrepaired.
     lost: u64,
     repaired_at: u64,
@@ -83,17 +85,32 @@ impl ConnectionState {
         self.quic.set_send_window(bulk.unacknowledged);
     }
 
-    /// Around a write. Bulk streams leave room for the others, and write in pieces that are worth a wake-up.
-    pub(super) fn set_writer(&mut self, writer: Option<StreamId>) {
-        if !self.bulk.streams.is_empty() {
-            let more = match writer {
-                Some(stream) if self.bulk.streams.contains(&stream) => {
-                    limits::BULK_WRITE_BYTES.max(self.bulk.unacknowledged / 8)
-                }
-                Some(_) => limits::QUIC_SEND_WINDOW,
-                None => 0,
-            };
-            self.quic.set_send_window(self.bulk.unacknowledged + more);
+    /// Bulk streams write in pieces that are worth a wake-up. They leave room for each other's piece, since the writer that
+    /// is woken first would otherwise take all, and much room for other streams and for a few bytes.
+    pub(super) fn write(&mut self, stream: StreamId, mut bytes: &[u8]) -> Result<usize, WriteError> {
+        let Bulk { streams, unacknowledged, writer, .. } = &mut self.bulk;
+        if streams.is_empty() {
+            return self.quic.send_stream(stream).write(bytes);
         }
+        let count = streams.len() as u64;
+        let piece = limits::BULK_WRITE_BYTES.max(*unacknowledged / 8 / count);
+        let is_bulk = streams.contains(&stream);
+        let is_much = is_bulk && bytes.len() > limits::BULK_FEW_BYTES;
+        let more = match (is_bulk, is_much) {
+            (false, _) => count * piece + limits::QUIC_SEND_WINDOW,
+            (true, false) => (count + 2) * piece,
+            (true, true) if *writer == Some(stream) => piece,
+            (true, true) => count * piece,
+        };
+        if is_much {
+            bytes = &bytes[..bytes.len().min(piece as usize)];
+        }
+        self.quic.set_send_window(*unacknowledged + more);
+        let written = self.quic.send_stream(stream).write(bytes);
+        self.quic.set_send_window(*unacknowledged);
+        if is_much && written.is_ok() {
+            *writer = Some(stream);
+        }
+        written
     }
 }
