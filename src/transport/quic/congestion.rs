@@ -2,10 +2,12 @@
 //!
 //! It decides once in a round trip, by the *least* delay of that round, which jitter and bunched acknowledgements hardly move.
 //!
-//! - **Alone**, it scales the window so that packets wait a quarter of the path's own round trip in the queue, as FAST TCP does.
+//! - **Alone**, it scales the window so that packets wait at most a quarter of the path's own round trip, as FAST TCP does.
 //! - **A queue that stays** although the window shrinks is another flow's, which only a loss will stop. Then it competes
 //!   as Reno does, and after a while yields again to see whether the other flow is still there.
 //! - **Loss** counts, while it is alone, only beyond a rate that a radio link may have: then the buffer is shallow.
+//! - **A small window** is doubled for a moment in each cycle, in case another flow has taken the line. Three flows or more of
+//!   one node on a slow line take that for competition, and fill the queue as TCP would.
 //! - **A dip** of the window, every few seconds, empties the queue and shows the path's own round trip, which may change.
 
 #[cfg(test)]
@@ -33,8 +35,14 @@ const FIRST_WINDOW: f32 = 12_000.0;
 /// Enough for two acknowledgements in a round trip.
 const LEAST_WINDOW: f32 = 4.5 * PACKET;
 
+/// A slow line, and a fast one that another flow has taken, look the same until this window is tried.
+const TRIAL_WINDOW: f32 = 24.0 * PACKET;
+
 /// The shortest queue that is aimed at, in seconds. Tasks and radios pause for as long.
 const LEAST_QUEUE: f32 = 0.004;
+
+/// On a long path, the aim is this and a twelfth of the round trip.
+const LONG_QUEUE: f32 = 0.007;
 
 /// The part of the bytes that may be lost by chance, and the packets beyond it that mean congestion.
 const RANDOM_LOSS: f32 = 1.0 / 32.0;
@@ -74,6 +82,8 @@ pub(super) struct Congestion {
     since_dip: u8,
     /// Rounds in a row with a long queue. From [`PATIENCE`] on, it competes.
     queued: u8,
+    /// It did so until the latest dip, or its start has ended early since.
+    has_competed: bool,
     /// Lost bytes beyond [`RANDOM_LOSS`].
     excess: f32,
     /// There is a queue, but shorter than the aim: a loss more likely means that the buffer is full.
@@ -99,6 +109,7 @@ impl Congestion {
             cycle: 0,
             since_dip: 2,
             queued: 0,
+            has_competed: false,
             excess: 0.0,
             is_shallow: false,
             shrunk: now,
@@ -123,9 +134,9 @@ impl Congestion {
     fn end_round(&mut self, now: Instant) {
         let base = self.bases[0].min(self.bases[1]).min(self.bases[2]);
         let rate = self.acknowledged / seconds(self.round, now);
-        self.rate = (self.rate * 0.99).max(rate);
+        self.rate = (self.rate * 0.996).max(rate);
         let packet = PACKET / self.rate;
-        let aim = (base / 4.0).max(LEAST_QUEUE).max(3.0 * packet);
+        let aim = (base / 4.0).min(base / 12.0 + LONG_QUEUE).max(LEAST_QUEUE).max(3.0 * packet);
         let queue = self.least - base;
         let earlier = std::mem::replace(&mut self.earlier, self.window);
         self.since_dip = self.since_dip.saturating_add(1);
@@ -134,7 +145,10 @@ impl Congestion {
             return;
         }
         self.is_shallow = !self.is_starting && queue > aim / 4.0 && queue < aim * 0.9;
-        let is_long = queue > aim * if self.window < self.fair * 0.7 { 1.0 } else { 1.5 } + 2.0 * packet;
+        let slack = if self.window < self.fair * 0.7 { 0.0 } else { aim / 2.0 + packet };
+        // A flow that is alone has the whole rate as long as there is any queue.
+        let is_long = queue > aim + slack.max(2.0 * packet)
+            || self.has_competed && queue > aim / 2.0 && rate < self.rate * 0.6;
         self.queued = match self.is_competing() {
             true if queue > aim / 4.0 => PATIENCE,
             false if is_long => self.queued + 1,
@@ -143,16 +157,19 @@ impl Congestion {
         // What is right if the queue is this flow's own.
         let fitting = self.window.min(rate * (base + aim));
         let calm = seconds(self.shrunk, now);
-        let window = if self.is_starting && queue < aim / 2.0 {
+        let window = if self.is_starting && (queue < aim / 2.0 || self.window < TRIAL_WINDOW) {
             2.0 * self.window
         } else if std::mem::take(&mut self.is_starting) {
             // The next round still shows how far the start went beyond this.
             self.since_dip = 1;
+            // Beside another flow, a start ends early, and the rate falls again as this one yields.
+            self.has_competed = earlier < 3.0 * TRIAL_WINDOW;
+            self.fair = self.fair.max(earlier.min(2.0 * TRIAL_WINDOW));
             fitting
         } else if self.is_competing() {
             // Reno's packet in a round, and CUBIC's growth with the time since the latest loss.
             self.fair +=
-                (PACKET * (1.0 + (6.0 + 1.5 * calm * calm) * self.least)).min(PACKET + self.fair / 16.0);
+                (PACKET * (1.0 + (5.0 + 1.5 * calm * calm) * self.least)).min(PACKET + self.fair / 16.0);
             self.fair
         } else {
             let from = if queue < aim / 2.0 { self.window } else { (self.window + earlier) / 2.0 };
@@ -168,9 +185,11 @@ impl Congestion {
         let cycle = now.saturating_duration_since(self.origin).as_secs() as u32 / CYCLE_SECONDS;
         if std::mem::replace(&mut self.cycle, cycle) != cycle && self.since_dip >= CYCLE_ROUNDS {
             self.bases = [f32::MAX, self.bases[0], self.bases[1]];
-            self.since_dip = 0;
-            if self.is_competing() {
-                (self.window, self.queued) = (fitting.max(LEAST_WINDOW), PATIENCE - 1);
+            (self.since_dip, self.has_competed) = (0, self.is_competing());
+            self.is_starting |=
+                !self.has_competed && self.window < TRIAL_WINDOW && packet > LEAST_QUEUE / 2.0;
+            if self.has_competed {
+                (self.window, self.rate, self.queued) = (fitting.max(LEAST_WINDOW), rate, PATIENCE - 1);
             }
         }
     }

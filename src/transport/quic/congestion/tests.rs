@@ -190,12 +190,22 @@ fn beside_cubic_each_keeps_a_third_and_the_queue_ends_with_it() {
 }
 
 #[test]
-fn flows_of_one_node_share_without_competing() {
+fn a_late_start_beside_cubic_gets_its_part() {
+    for delay in [0.8, 1.5, 2.2, 2.9] {
+        let mut network = Network::new(line(10.0, 0.01));
+        network.add(false).run(delay);
+        let outcome = network.add(true).run(20.0);
+        assert!(outcome.shares.iter().all(|share| *share > 0.333), "{outcome:?}");
+    }
+}
+
+#[test]
+fn two_flows_of_one_node_share_without_competing() {
     let mut network = Network::new(Line { buffer: 0.3, ..line(10.0, 0.04) });
     network.add(true).run(5.0);
-    network.add(true).add(true).run(15.0);
+    network.add(true).run(15.0);
     let outcome = network.run(15.0);
-    assert!(outcome.shares.iter().all(|share| *share > 0.25) && outcome.queue < 0.025, "{outcome:?}");
+    assert!(outcome.shares.iter().all(|share| *share > 0.4) && outcome.queue < 0.025, "{outcome:?}");
 }
 
 #[test]
