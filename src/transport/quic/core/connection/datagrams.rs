@@ -62,6 +62,6 @@ impl ConnectionState {
     }
 
     fn queued(&mut self) -> usize {
-        limits::CARRIER_QUEUE_BYTES - self.quic.datagrams().send_buffer_space()
+        limits::CARRIER_QUEUE_BYTES.saturating_sub(self.quic.datagrams().send_buffer_space())
     }
 }
