@@ -10,7 +10,7 @@ pub(crate) enum Part {
     /// Add bytes to it. The last ones publish it.
     Append(Vec<u8>),
     /// Return bytes of a value from an offset on. `pauses`: the client gets no events until it has read to the end.
-    Read { room: Room, large: Large, offset: u64, pauses: bool },
+    Read { room: Room, large: Box<Large>, offset: u64, pauses: bool },
 }
 
 /// A value that has not all its bytes yet.

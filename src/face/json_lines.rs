@@ -51,6 +51,7 @@ impl Progress {
 }
 
 /// What becomes of a line.
+#[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
 enum Step {
     /// The node gets its command.
     Give(Parsed),

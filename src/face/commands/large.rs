@@ -30,7 +30,7 @@ pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
     let bad = || BadLine::new("bad_value", "'reference' is not that of an event 'large'".into());
     Ok(Command::Part(Part::Read {
         pauses: fields.flag("pause")?,
-        large: large.ok_or_else(bad)?,
+        large: Box::new(large.ok_or_else(bad)?),
         room,
         offset,
     }))

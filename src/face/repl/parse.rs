@@ -9,6 +9,7 @@ use crate::{
 };
 
 /// A parsed line.
+#[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
 pub(super) enum ParsedLine {
     /// A command for the node.
     Order(Order),
