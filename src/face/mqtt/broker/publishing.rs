@@ -1,6 +1,6 @@
 //! A client's PUBLISH (3.3). A large payload is gathered, and becomes a body of the node. Then its message is as small as others.
 
-use std::{sync::Arc, task::Poll, time::Duration};
+use std::{task::Poll, time::Duration};
 
 use super::Broker;
 use crate::{
