@@ -10,7 +10,7 @@ pub const TUNNELS: usize = FLEET_NODES + 8;
 /// Those of them that control and metrics may begin. Unit: tunnels. The others are left for ports and requests.
 pub const FLEET_NODES: usize = CONNECTIONS_LOW;
 
-/// Channels of one tunnel. Unit: channels, each a file descriptor. A browser opens six to a server.
+/// Channels of a tunnel with a node that announces no number of its own, and calls that wait for a service. Unit: channels.
 pub const TUNNEL_CHANNELS: usize = 128;
 
 /// What all tunnels may hold: unacknowledged and unread data, and credit that peers have not used yet. Unit: bytes. Windows shrink
@@ -69,7 +69,7 @@ pub const SERVICE_NAME_BYTES: usize = 64;
 /// Values of each option that grants a right, and grantees of a service. Unit: grants, of about 150 bytes.
 pub const GRANTS: usize = 256;
 
-/// Senders to one forwarded UDP port. Unit: channels. The one that was silent longest makes way.
+/// Senders to one UDP port that a node of 0.2 forwards. Unit: channels.
 pub const UDP_FLOWS: usize = 48;
 
 /// A flow of datagrams ends after this without one. Unit: time. Source: RFC 4787, REQ-5.
