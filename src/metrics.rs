@@ -7,6 +7,7 @@ mod counts;
 #[cfg(not(feature = "metrics"))]
 mod inert;
 
+#[cfg(any(feature = "history", feature = "metrics"))]
 pub(crate) use self::bodies::BodyLoss;
 #[cfg(feature = "metrics")]
 pub use self::counts::{Histogram, Metrics, RoomCounts};
