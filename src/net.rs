@@ -2,6 +2,8 @@
 
 pub(crate) mod address;
 mod circuit_limit;
+#[cfg(any(feature = "dns", feature = "mdns"))]
+pub(crate) mod dns;
 pub mod own_addresses;
 pub mod scope;
 

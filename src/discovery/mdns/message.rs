@@ -4,18 +4,17 @@
 //! the TXT record of that name, whose strings are `dnsaddr=MULTIADDR`, each with the peer ID at its end.
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
-use simple_dns::{
-    CLASS, CharacterString, Name, Packet, PacketFlag, QTYPE, Question, ResourceRecord, TYPE,
-    rdata::{PTR, RData, TXT},
+
+use crate::{
+    limits,
+    net::dns::{self, Entry, Section, Writer, kind},
 };
 
-use crate::limits;
-
 /// The service name of libp2p.
-const SERVICE: &str = "_p2p._udp.local";
+const SERVICE: &[u8] = b"\x04_p2p\x04_udp\x05local";
 
 /// The name for queries that enumerate services (RFC 6763, section 9).
-const SERVICES: &str = "_services._dns-sd._udp.local";
+const SERVICES: &[u8] = b"\x09_services\x07_dns-sd\x04_udp\x05local";
 
 /// The prefix of an address in a TXT record.
 const KEY: &str = "dnsaddr=";
@@ -52,78 +51,64 @@ pub(super) struct PeerAnswer {
     pub(super) ttl: u32,
 }
 
-/// Offset and length of the counts in a message's header (RFC 1035, section 4.1.1).
-const COUNTS: usize = 4;
-const HEADER: usize = 12;
+/// Flags of the header (RFC 1035, section 4.1.1).
+const RESPONSE: u16 = 0x8000;
+const AUTHORITATIVE: u16 = 0x0400;
+
+/// In the class of a record: it replaces those that others have cached (RFC 6762, section 10.2).
+const CACHE_FLUSH: u16 = 0x8000;
 
 /// Parses a datagram. `None`: it is malformed, or for other services such as printers.
 pub(super) fn read(bytes: &[u8]) -> Option<Message> {
-    if !is_plausible(bytes) {
+    // Rejects most datagrams before the parser allocates.
+    let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
+    if !has(b"\x04_p2p\x04_udp") && !has(b"\x07_dns-sd\x04_udp") {
         return None;
     }
-    let packet = Packet::parse(bytes).ok()?;
-    match packet.has_flags(PacketFlag::RESPONSE) {
-        true => answer(&packet).map(Message::Answer),
-        false => query(&packet).map(Message::Query),
+    let (entries, head) = (dns::read(bytes, Section::Additional)?, u32::from_be_bytes(*bytes.first_chunk()?));
+    match head as u16 & RESPONSE {
+        0 => query((head >> 16) as u16, &entries).map(Message::Query),
+        _ => answer(&entries).map(Message::Answer),
     }
 }
 
-/// Cheap checks that reject most datagrams before the parser, which allocates as many records as the header announces.
-fn is_plausible(bytes: &[u8]) -> bool {
-    /// The shortest question has the root's name, type and class; a record also has its time to live and length.
-    const SHORTEST: [usize; 4] = [5, 11, 11, 11];
-
-    let Some((header, rest)) = bytes.split_first_chunk::<HEADER>() else { return false };
-    let counts =
-        header[COUNTS..].chunks_exact(2).map(|count| usize::from(u16::from_be_bytes([count[0], count[1]])));
-    let least: usize = counts.zip(SHORTEST).map(|(count, shortest)| count * shortest).sum();
-    let has = |part: &[u8]| rest.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
-    least <= rest.len() && (has(b"\x04_p2p\x04_udp") || has(b"\x07_dns-sd\x04_udp"))
-}
-
-fn query(packet: &Packet<'_>) -> Option<Query> {
-    let (service, services) = (name(SERVICE)?, name(SERVICES)?);
-    let asks = |name: &Name<'_>| {
-        let is_pointer = |kind| matches!(kind, QTYPE::TYPE(TYPE::PTR) | QTYPE::ANY);
-        packet.questions.iter().any(|question| question.qname == *name && is_pointer(question.qtype))
-    };
-    let (peers, services) = (asks(&service), asks(&services));
-    let known = packet.answers.iter().filter(|record| record.name == service);
-    let known = known.filter_map(|record| match &record.rdata {
-        RData::PTR(target) => Some((first_label(target)?, record.ttl)),
-        _ => None,
-    });
-    let known = known.collect();
-    (peers || services).then_some(Query { id: packet.id(), peers, services, known })
+fn query(id: u16, entries: &[Entry<'_>]) -> Option<Query> {
+    let mut query = Query { id, ..Query::default() };
+    for entry in entries {
+        if entry.section == Section::Question && matches!(entry.kind, kind::PTR | kind::ANY) {
+            query.peers |= entry.name == SERVICE;
+            query.services |= entry.name == SERVICES;
+        }
+        let label =
+            pointed_peer(entry).and_then(|name| String::from_utf8(dns::strings(&name).next()?.to_vec()).ok());
+        query.known.extend(label.map(|label| (label, entry.ttl)));
+    }
+    (query.peers || query.services).then_some(query)
 }
 
 /// An answer contains one peer, since each peer answers for itself.
-fn answer(packet: &Packet<'_>) -> Option<PeerAnswer> {
-    let service = name(SERVICE)?;
-    let mut pointers = packet.answers.iter().filter(|record| record.name == service);
-    let (target, ttl) = pointers.find_map(|record| match &record.rdata {
-        RData::PTR(target) => Some((&target.0, record.ttl)),
-        _ => None,
-    })?;
+fn answer(entries: &[Entry<'_>]) -> Option<PeerAnswer> {
+    let (target, ttl) = entries.iter().find_map(|entry| Some((pointed_peer(entry)?, entry.ttl)))?;
     // Addresses belong into the additional section; js-libp2p puts them into the answer section.
-    let records = packet.answers.iter().chain(&packet.additional_records);
-    let texts = records.filter(|record| record.name == *target).filter_map(|record| match &record.rdata {
-        RData::TXT(text) => Some(text),
-        _ => None,
-    });
+    let texts = entries.iter().filter(|entry| entry.kind == kind::TXT && entry.name == target);
     let mut found = None;
     let mut addrs = Vec::new();
-    for (key, value) in texts.flat_map(TXT::iter_raw) {
-        let Some((peer, addr)) = value.filter(|_| key.eq_ignore_ascii_case(b"dnsaddr")).and_then(dnsaddr)
-        else {
-            continue;
-        };
+    for string in texts.flat_map(Entry::strings) {
+        let pair =
+            string.split_at_checked(KEY.len()).filter(|(key, _)| key.eq_ignore_ascii_case(KEY.as_bytes()));
+        let Some((peer, addr)) = pair.and_then(|(_, value)| dnsaddr(value)) else { continue };
         let is_more = addrs.len() < limits::MDNS_PEER_ADDRESSES && !addrs.contains(&addr);
         if *found.get_or_insert(peer) == peer && is_more {
             addrs.push(addr);
         }
     }
     Some(PeerAnswer { peer: found?, addrs, ttl })
+}
+
+/// The name of a peer, if this is an answer that points to one.
+fn pointed_peer(entry: &Entry<'_>) -> Option<dns::Name> {
+    (entry.section == Section::Answer && entry.kind == kind::PTR && entry.name == SERVICE)
+        .then(|| entry.target())?
 }
 
 /// `/ip4/192.0.2.1/tcp/4001/p2p/PEER`, split into peer and address.
@@ -135,23 +120,11 @@ fn dnsaddr(value: &[u8]) -> Option<(PeerId, Multiaddr)> {
     }
 }
 
-fn name(text: &'static str) -> Option<Name<'static>> {
-    Name::new(text).ok()
-}
-
-fn first_label(name: &Name<'_>) -> Option<String> {
-    String::from_utf8(name.as_bytes().next()?.to_ascii_lowercase()).ok()
-}
-
 /// The query for peers. Its ID is zero (RFC 6762, section 18.1).
 pub(super) fn peer_query() -> Vec<u8> {
-    let mut packet = Packet::new_query(0);
-    packet.questions.extend(question(SERVICE));
-    packet.build_bytes_vec().unwrap_or_default()
-}
-
-fn question(text: &'static str) -> Option<Question<'static>> {
-    Some(Question::new(name(text)?, TYPE::PTR.into(), CLASS::IN.into(), false))
+    let mut message = Writer::new(0, 0);
+    message.question(SERVICE, kind::PTR);
+    message.0
 }
 
 /// This node's announcement, which can be written in several forms.
@@ -179,53 +152,35 @@ impl Announcement<'_> {
 
     /// As many addresses as fit [`limits::MDNS_DATAGRAM_BYTES`]. Empty without any address.
     fn write(&self, query: &Query, ttl: u32, flush: bool) -> Vec<u8> {
-        let own = format!("{}.{SERVICE}", self.name);
-        let string = |addr: &Multiaddr| format!("{KEY}{addr}/p2p/{}", self.peer);
-        let mut strings: Vec<String> = self.addrs.iter().map(string).collect();
-        strings.retain(|string| string.len() <= STRING_BYTES);
-        for count in (1..=strings.len().min(limits::MDNS_OWN_ADDRESSES)).rev() {
-            let Some((answers, text)) = records(&own, &strings[..count], query.services, ttl, flush) else {
-                break;
-            };
-            let mut packet = Packet::new_reply(query.id);
-            packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
-            if !flush {
-                packet.questions.extend(question(SERVICE).filter(|_| query.peers));
-                packet.questions.extend(question(SERVICES).filter(|_| query.services));
-            }
-            packet.answers = answers;
-            packet.additional_records.push(text);
-            // Names are not compressed: the code for that would be larger than the bytes that it saves.
-            match packet.build_bytes_vec() {
-                Ok(bytes) if bytes.len() <= limits::MDNS_DATAGRAM_BYTES => return bytes,
-                _ => {}
+        let own = [&dns::name(self.name), SERVICE].concat();
+        let mut message = Writer::new(query.id, RESPONSE | AUTHORITATIVE);
+        for (name, is_asked) in [(SERVICE, query.peers), (SERVICES, query.services)] {
+            if is_asked && !flush {
+                message.question(name, kind::PTR);
             }
         }
-        Vec::new()
+        let mut point = |name, target: &[u8]| {
+            message.record(Section::Answer, name, kind::PTR, dns::IN, ttl, &[target, &[0]].concat());
+        };
+        if query.services {
+            // First: js-libp2p reads only the last pointer.
+            point(SERVICES, SERVICE);
+        }
+        point(SERVICE, &own);
+        // The end of the name, type, class, lifetime and length.
+        let room = limits::MDNS_DATAGRAM_BYTES - message.0.len() - own.len() - 11;
+        let strings = self.addrs.iter().map(|addr| format!("{KEY}{addr}/p2p/{}", self.peer));
+        let mut text = Vec::new();
+        for string in strings.filter(|string| string.len() <= STRING_BYTES).take(limits::MDNS_OWN_ADDRESSES) {
+            if text.len() + string.len() < room {
+                text.push(string.len() as u8);
+                text.extend_from_slice(string.as_bytes());
+            }
+        }
+        let class = if flush { dns::IN | CACHE_FLUSH } else { dns::IN };
+        message.record(Section::Additional, &own, kind::TXT, class, ttl, &text);
+        if text.is_empty() { Vec::new() } else { message.0 }
     }
-}
-
-/// The pointers to a peer's name, and the addresses of that name.
-fn records<'a>(
-    own: &'a str,
-    strings: &'a [String],
-    services: bool,
-    ttl: u32,
-    flush: bool,
-) -> Option<(Vec<ResourceRecord<'a>>, ResourceRecord<'a>)> {
-    let record = |owner, data| ResourceRecord::new(owner, CLASS::IN, ttl, data);
-    let pointer = |owner, target| record(owner, RData::PTR(PTR(target)));
-    let mut answers = Vec::new();
-    if services {
-        // First: js-libp2p reads only the last pointer.
-        answers.push(pointer(name(SERVICES)?, name(SERVICE)?));
-    }
-    answers.push(pointer(name(SERVICE)?, Name::new(own).ok()?));
-    let mut text = TXT::new();
-    for string in strings {
-        text.add_char_string(CharacterString::new(string.as_bytes()).ok()?);
-    }
-    Some((answers, record(Name::new(own).ok()?, RData::TXT(text)).with_cache_flush(flush)))
 }
 
 /// A random name, which does not identify its owner. The specification requires at least 32 lower-case letters and
@@ -238,8 +193,24 @@ pub(super) fn peer_name(random: &mut fastrand::Rng) -> String {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use simple_dns::{
+        CLASS, Name, Packet, Question, ResourceRecord, TYPE,
+        rdata::{PTR, RData, TXT},
+    };
 
     use super::*;
+
+    /// The offset of the counts in a message's header.
+    const COUNTS: usize = 4;
+
+    fn question(name: &str) -> Question<'_> {
+        Question::new(Name::new_unchecked(name), TYPE::PTR.into(), CLASS::IN.into(), false)
+    }
+
+    fn pointer(own: &str, ttl: u32) -> ResourceRecord<'_> {
+        let target = RData::PTR(PTR(Name::new_unchecked(own)));
+        ResourceRecord::new(Name::new_unchecked("_p2p._udp.local"), CLASS::IN, ttl, target)
+    }
 
     const NAME: &str = "abcdefghijklmnopqrstuvwxyz012345";
 
@@ -294,7 +265,7 @@ mod tests {
     #[test]
     fn a_query_for_services_is_answered_with_libp2p() {
         let mut packet = Packet::new_query(0);
-        packet.questions.extend(question(SERVICES));
+        packet.questions.push(question("_services._dns-sd._udp.local"));
         let bytes = packet.build_bytes_vec().expect("a message");
         assert_eq!(read(&bytes), Some(Message::Query(Query { services: true, ..Query::default() })));
         let (peer, addrs) = (PeerId::random(), addrs(1));
@@ -313,22 +284,25 @@ mod tests {
             "dnsaddr=nonsense".into(),
             "something=else".into(),
         ];
-        let (answers, text) = records("x._p2p._udp.local", &strings, false, 9, true).expect("records");
+        let own = "x._p2p._udp.local";
+        let text = strings.iter().fold(TXT::new(), |text, string| text.with_string(string).expect("short"));
         let mut packet = Packet::new_reply(0);
-        packet.answers = answers;
         // Where js-libp2p puts it.
-        packet.answers.push(text);
+        packet.answers = vec![
+            pointer(own, 9),
+            ResourceRecord::new(Name::new_unchecked(own), CLASS::IN, 9, RData::TXT(text)),
+        ];
         let addrs = vec!["/ip4/192.0.2.1/tcp/1".parse().expect("an address")];
-        let bytes = packet.build_bytes_vec().expect("a message");
+        let bytes = packet.build_bytes_vec_compressed().expect("a message");
         assert_eq!(read(&bytes), Some(Message::Answer(PeerAnswer { peer, addrs, ttl: 9 })));
     }
 
     #[test]
     fn known_answers_are_read() {
-        let own = format!("{NAME}.{SERVICE}");
+        let own = format!("{NAME}._p2p._udp.local");
         let mut packet = Packet::new_query(0);
-        packet.questions.extend(question(SERVICE));
-        packet.answers = records(&own, &[], false, 200, true).expect("records").0;
+        packet.questions.push(question("_p2p._udp.local"));
+        packet.answers.push(pointer(&own, 200));
         let known = vec![(NAME.to_owned(), 200)];
         let read = read(&packet.build_bytes_vec().expect("a message"));
         assert_eq!(read, Some(Message::Query(Query { peers: true, known, ..Query::default() })));
@@ -337,9 +311,8 @@ mod tests {
     #[test]
     fn record_counts_beyond_the_length_are_malformed() {
         let mut bytes = peer_query();
-        bytes[COUNTS + 2..HEADER].fill(0xff);
-        assert!(!is_plausible(&bytes));
-        assert!(!is_plausible(&peer_query()[..HEADER - 1]));
+        bytes[COUNTS + 2..dns::HEADER].fill(0xff);
+        assert_eq!([read(&bytes), read(&peer_query()[..dns::HEADER - 1])], [None, None]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, TYPE, rdata::RData};
+use crate::net::dns::{self, Entry, HEADER, Section, Writer, kind};
 
 /// The record types that we query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,11 +21,11 @@ impl RecordType {
         }
     }
 
-    fn type_code(self) -> TYPE {
+    fn code(self) -> u16 {
         match self {
-            RecordType::A => TYPE::A,
-            RecordType::Aaaa => TYPE::AAAA,
-            RecordType::Txt => TYPE::TXT,
+            RecordType::A => kind::A,
+            RecordType::Aaaa => kind::AAAA,
+            RecordType::Txt => kind::TXT,
         }
     }
 }
@@ -69,7 +69,6 @@ pub(super) fn is_name(name: &str) -> bool {
 /// Offsets in the message header (RFC 1035, section 4.1.1).
 const FLAGS: usize = 2;
 const COUNTS: usize = 4;
-const HEADER: usize = 12;
 
 /// A query for one type of records of one name.
 pub(super) struct Query {
@@ -80,11 +79,11 @@ pub(super) struct Query {
 impl Query {
     /// `None` if the name is invalid.
     pub(super) fn new(id: u16, name: &str, kind: RecordType) -> Option<Self> {
-        let name = is_name(name).then(|| Name::new(name))?.ok()?;
-        let mut packet = Packet::new_query(id);
-        packet.set_flags(PacketFlag::RECURSION_DESIRED);
-        packet.questions.push(Question::new(name, kind.type_code().into(), CLASS::IN.into(), false));
-        Some(Query { kind, bytes: packet.build_bytes_vec().ok()? })
+        const RECURSION_DESIRED: u16 = 0x0100;
+
+        let mut message = is_name(name).then(|| Writer::new(id, RECURSION_DESIRED))?;
+        message.question(&dns::name(name), kind.code());
+        Some(Query { kind, bytes: message.0 })
     }
 
     pub(super) fn as_bytes(&self) -> &[u8] {
@@ -121,47 +120,36 @@ impl Query {
 
     /// The requested records, of the name or of what it is an alias of.
     fn records(&self, reply: &[u8]) -> Option<Vec<Record>> {
-        /// The root as owner (1 byte), type, class, time to live and length (10): no record is shorter.
-        const SHORTEST_RECORD: usize = 11;
-
-        // The parser allocates as many records as the header announces.
-        let count = usize::from(u16::from_be_bytes([reply[COUNTS + 2], reply[COUNTS + 3]]));
-        if count * SHORTEST_RECORD > reply.len() {
-            return None;
-        }
         // The sections after the answers are not needed, so errors in them are ignored.
-        let mut reply = reply.to_vec();
-        reply[COUNTS + 4..HEADER].fill(0);
-        let packet = Packet::parse(&reply).ok()?;
-
-        let mut owner = &packet.questions.first()?.qname;
+        let entries = dns::read(reply, Section::Answer)?;
+        let (question, answers) = entries.split_first()?;
+        let mut owner = question.name.clone();
         // Each alias is a record of its own, so a longer chain is a cycle.
-        for _ in 0..=packet.answers.len() {
-            let owned =
-                || packet.answers.iter().filter(|record| record.class == CLASS::IN && record.name == *owner);
-            let records: Vec<_> = owned().filter_map(|record| self.record(&record.rdata)).collect();
-            if !records.is_empty() {
-                return Some(records);
+        for _ in 0..=answers.len() {
+            let (mut records, mut alias) = (Vec::new(), None);
+            for answer in answers.iter().filter(|answer| answer.class == dns::IN && answer.name == owner) {
+                if answer.kind == self.kind.code() {
+                    records.extend(self.record(answer));
+                } else if answer.kind == kind::CNAME && alias.is_none() {
+                    alias = Some(answer.target()?);
+                }
             }
-            let alias = owned().find_map(|record| match &record.rdata {
-                RData::CNAME(target) => Some(&target.0),
-                _ => None,
-            });
             match alias {
-                Some(target) => owner = target,
-                None => return Some(Vec::new()),
+                Some(target) if records.is_empty() => owner = target,
+                _ => return Some(records),
             }
         }
         None
     }
 
-    fn record(&self, data: &RData<'_>) -> Option<Record> {
-        match (self.kind, data) {
-            (RecordType::A, RData::A(a)) => Some(Record::Ip(IpAddr::V4(a.address.into()))),
-            (RecordType::Aaaa, RData::AAAA(aaaa)) => Some(Record::Ip(IpAddr::V6(aaaa.address.into()))),
-            (RecordType::Txt, RData::TXT(txt)) => String::try_from(txt.clone()).ok().map(Record::Text),
-            _ => None,
-        }
+    fn record(&self, answer: &Entry<'_>) -> Option<Record> {
+        Some(match self.kind {
+            RecordType::A => Record::Ip(<[u8; 4]>::try_from(answer.data).ok()?.into()),
+            RecordType::Aaaa => Record::Ip(<[u8; 16]>::try_from(answer.data).ok()?.into()),
+            RecordType::Txt => {
+                Record::Text(String::from_utf8(answer.strings().flatten().copied().collect()).ok()?)
+            }
+        })
     }
 }
 
@@ -169,8 +157,8 @@ impl Query {
 mod tests {
     use proptest::prelude::*;
     use simple_dns::{
-        RCODE, ResourceRecord,
-        rdata::{A, CNAME, TXT},
+        CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord,
+        rdata::{A, CNAME, RData, TXT},
     };
 
     use super::*;
