@@ -3,6 +3,7 @@
 
 mod advice;
 mod body;
+mod broker;
 #[cfg(feature = "pairing")]
 mod contacts;
 pub(crate) mod current;

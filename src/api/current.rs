@@ -15,7 +15,8 @@ pub(crate) use super::part::{Part, Upload};
 pub(crate) use super::transfers::obstacle;
 pub(crate) use super::{
     body::{Body, BodyCommand},
-    event_bus::{Item, WholeEnvelope},
+    broker::WholeEnvelope,
+    event_bus::Item,
     mainline::MainlineStatus,
     requests::Request,
     transfers::UploadDetails,

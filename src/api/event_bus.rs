@@ -3,8 +3,6 @@
 //! Each reader has its own queue, limited by count and by bytes. Messages of rooms that do not fit are read from the history
 //! later: see [`Feed`]. Other events are dropped and counted, and the reader receives their number where they would have been.
 
-mod broker;
-
 use std::{
     collections::VecDeque,
     future::poll_fn,
@@ -12,9 +10,8 @@ use std::{
     task::{Poll, Waker},
 };
 
-use self::broker::Hold;
-pub(crate) use self::broker::WholeEnvelope;
 use super::{
+    broker::{Hold, WholeEnvelope},
     current::{Event, MailEvent},
     feed::{Delivery, Feed, event_of},
 };
@@ -39,13 +36,13 @@ struct Readers {
     /// The rooms of the node in their order, each with whether it is private. Events name a room without that.
     rooms: Vec<(Room, bool)>,
     /// What [`Queue::is_live`] is at first.
-    is_live: bool,
+    pub(super) is_live: bool,
     /// The node has ended.
     is_closed: bool,
 }
 
 /// A reader's side. Dropping it ends the subscription.
-pub struct EventReader(Arc<Mutex<Reader>>);
+pub struct EventReader(pub(super) Arc<Mutex<Reader>>);
 
 /// What a reader receives.
 #[derive(Clone, Debug)]
@@ -56,8 +53,8 @@ pub(crate) enum Item {
     Missed(usize),
 }
 
-struct Reader {
-    queue: Queue,
+pub(super) struct Reader {
+    pub(super) queue: Queue,
     /// The rooms that it follows, or in which it is behind.
     feeds: Vec<Feed>,
     /// The node waits until it wants more of the history.
@@ -69,20 +66,20 @@ pub(crate) struct Queue {
     /// The reader's client.
     client: u32,
     /// The reader shows messages to its user.
-    is_listening: bool,
+    pub(super) is_listening: bool,
     /// It shows those of one room only.
-    room: Option<Room>,
+    pub(super) room: Option<Room>,
     /// The reader receives the messages of its own client, too.
-    has_own: bool,
+    pub(super) has_own: bool,
     /// The reader wants no messages from before.
     is_live: bool,
     /// It wants each message from before, and not only the latest ones.
     has_all: bool,
     /// It belongs to the MQTT server.
-    is_broker: bool,
-    hold: Hold,
+    pub(super) is_broker: bool,
+    pub(super) hold: Hold,
     /// A message from before has had its turn in `room`, since the reader last asked.
-    has_earlier: bool,
+    pub(super) has_earlier: bool,
     /// It wants only these events, and no messages of rooms that it does not follow.
     filter: Option<fn(&Event) -> bool>,
     events: VecDeque<Arc<Event>>,
@@ -199,7 +196,7 @@ impl EventBus {
         missed + lock(&self.0).missed
     }
 
-    fn each(&self, visit: &mut dyn FnMut(&mut Reader)) {
+    pub(super) fn each(&self, visit: &mut dyn FnMut(&mut Reader)) {
         let Readers { queues, missed, .. } = &mut *lock(&self.0);
         queues.retain(|shared| {
             // Without another reference it has lost its reader.
@@ -436,7 +433,7 @@ impl Queue {
         (self.missed > 0).then(|| Item::Missed(std::mem::take(&mut self.missed)))
     }
 
-    fn wake(&mut self) {
+    pub(super) fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
@@ -468,7 +465,7 @@ fn size(event: &Event) -> usize {
 }
 
 /// No code under the lock can panic, so a poisoned one is still consistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

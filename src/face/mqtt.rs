@@ -9,6 +9,7 @@
 
 mod broker;
 mod connection;
+mod counts;
 mod ending;
 mod large;
 mod link;
@@ -39,11 +40,7 @@ use warren_timer::Delay;
 
 pub(crate) use self::stored::SessionFile;
 use self::{
-    broker::{Broker, Count},
-    connection::Connection,
-    link::Link,
-    packet::Reason,
-    room::RoomLink,
+    broker::Broker, connection::Connection, counts::Count, link::Link, packet::Reason, room::RoomLink,
 };
 use crate::{
     api::Handle,

@@ -64,9 +64,6 @@ pub const MQTT_NAME_BYTES: usize = 256;
 /// becomes a body.
 pub const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;
 
-/// Bytes of a PUBLISH that 0.2 skipped, at most. Now one of any length is skipped if it is too large.
-pub const MQTT_SKIPPED_BYTES: usize = 16 * 1024 * 1024;
-
 /// Bytes of the reference that takes the place of a large payload, at most.
 pub(crate) const MQTT_REFERENCE_BYTES: usize = 128;
 

@@ -15,3 +15,6 @@ pub const MQTT_GAP: Duration = limits::ORDER_PATIENCE;
 
 /// Bytes of the messages that may wait so, at least.
 pub const MQTT_HELD_BYTES: usize = limits::ORDER_BYTES;
+
+/// Bytes of a PUBLISH that is skipped without a disconnect, at least.
+pub const MQTT_SKIPPED_BYTES: usize = limits::LARGE_BYTES;

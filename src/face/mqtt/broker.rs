@@ -15,10 +15,10 @@ use libp2p::PeerId;
 pub(super) use self::mirroring::Mirror;
 use self::publishing::Uploads;
 use self::system::System;
-pub(super) use self::system::{Count, Counts};
 use super::{
     Uptime,
     connection::Connection,
+    counts::{Count, Counts},
     large::Bodies,
     losses::{Loss, Losses},
     outbox::Outbox,

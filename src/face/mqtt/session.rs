@@ -8,8 +8,8 @@ use std::{collections::VecDeque, sync::Arc};
 pub(super) use self::{choosing::Sources, record::put};
 use super::{
     Uptime,
-    broker::{Count, Counts},
     connection::Connection,
+    counts::{Count, Counts},
     large::{Download, Request},
     losses::Loss,
     packet::{self, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL},

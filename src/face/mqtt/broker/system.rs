@@ -8,8 +8,7 @@ use libp2p::PeerId;
 use super::Broker;
 use crate::{
     face::mqtt::{
-        Uptime,
-        packet::{self, DISCONNECT, PUBACK, PUBCOMP, PUBLISH},
+        Uptime, packet,
         publication::Publication,
         session::Terms,
         subscriptions::{CONNECTIONS, SYSTEM, Subscription},
@@ -19,27 +18,10 @@ use crate::{
     rooms::series::Value,
 };
 
-/// Below `$SYS/broker/`: those of [`Counts`] in their order, and then those that [`Broker::update_figures`] computes.
+/// Below `$SYS/broker/`: those of `Counts` in their order, and then those that [`Broker::update_figures`] computes.
 const FIGURES: &str = "messages/received,messages/sent,bytes/received,bytes/sent,publish/messages/received,\
     publish/messages/sent,publish/messages/dropped,publish/bytes/received,publish/bytes/sent,clients/connected,clients/active,\
     clients/disconnected,clients/inactive,clients/total,subscriptions/count,retained messages/count";
-
-/// What is counted since the start. mosquitto calls every packet a message.
-#[derive(Clone, Copy)]
-pub(in crate::face::mqtt) enum Count {
-    PacketsIn,
-    PacketsOut,
-    BytesIn,
-    BytesOut,
-    MessagesIn,
-    MessagesOut,
-    Dropped,
-    PayloadIn,
-    PayloadOut,
-}
-
-#[derive(Default)]
-pub(in crate::face::mqtt) struct Counts([u64; Count::PayloadOut as usize + 1]);
 
 #[derive(Default)]
 pub(super) struct System {
@@ -48,20 +30,6 @@ pub(super) struct System {
     homes: Vec<(PeerId, String)>,
     /// When the figures are computed again, if a connected client has subscribed to them.
     pub(super) due: Uptime,
-}
-
-impl Counts {
-    pub(in crate::face::mqtt) fn add(&mut self, count: Count, amount: usize) {
-        self.0[count as usize] += amount as u64;
-    }
-
-    /// A packet has arrived. Its answer counts, too.
-    pub(super) fn on_packet(&mut self, first: u8, length: usize) {
-        let is_answered = !matches!(first, PUBACK | PUBCOMP | DISCONNECT) && first & 0xf6 != PUBLISH;
-        self.add(Count::PacketsIn, 1);
-        self.add(Count::BytesIn, length);
-        self.add(Count::PacketsOut, is_answered.into());
-    }
 }
 
 impl System {

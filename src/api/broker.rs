@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use super::{EventBus, EventReader, Queue, lock};
+use super::event_bus::{EventBus, EventReader, Queue, lock};
 use crate::{
-    api::current::Message,
     features,
-    model::{Room, cursor::Position},
+    model::{Message, Room, cursor::Position},
 };
 
 /// A message whose values are not unpacked.
@@ -76,7 +75,7 @@ impl EventReader {
 
 impl Queue {
     /// The compiler sees where there is none.
-    pub(in crate::api) fn is_broker(&self) -> bool {
+    pub(super) fn is_broker(&self) -> bool {
         features::MQTT.is_built && self.is_broker
     }
 }
