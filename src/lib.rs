@@ -49,7 +49,7 @@
 //! # Messages
 //!
 //! A room is **public** unless it was [created as private](Warren::create_private): anybody who knows its name can read and
-//! write there. [`publish`](Room::publish) sends up to 16 KiB under a subject, and [`subscribe`](Room::subscribe) selects
+//! write there. [`publish`](Room::publish) sends up to 16 MiB under a subject, and [`subscribe`](Room::subscribe) selects
 //! subjects as MQTT does. A [`Subscription`] gets each author's messages once and in order, or a [`Gap`] that says how many
 //! are lost. A gap is an error that you can skip.
 //!
