@@ -36,7 +36,7 @@ struct Readers {
     /// The rooms of the node in their order, each with whether it is private. Events name a room without that.
     rooms: Vec<(Room, bool)>,
     /// What [`Queue::is_live`] is at first.
-    pub(super) is_live: bool,
+    is_live: bool,
     /// The node has ended.
     is_closed: bool,
 }
@@ -72,7 +72,7 @@ pub(crate) struct Queue {
     /// The reader receives the messages of its own client, too.
     pub(super) has_own: bool,
     /// The reader wants no messages from before.
-    is_live: bool,
+    pub(super) is_live: bool,
     /// It wants each message from before, and not only the latest ones.
     has_all: bool,
     /// It belongs to the MQTT server.
