@@ -161,7 +161,8 @@ fn wrong_input_has_a_kind_and_no_error_shows_a_secret() {
         let ada = builder("ada").spawn().await?;
         let home = ada.create_private("home").await?.with_patience(Duration::ZERO);
         assert_eq!(kind(home.say("anybody?").await), Some(ErrorKind::NoMembers));
-        assert_eq!(kind(home.publish("a", vec![0; 16 * 1024]).await), Some(ErrorKind::TooLarge));
+        assert_eq!(kind(home.say(&"a".repeat(16 * 1024 + 1)).await), Some(ErrorKind::TooLarge));
+        assert_eq!(kind(home.publish("a", vec![0; (16 << 20) + 1]).await), Some(ErrorKind::TooLarge));
         let invitation = home.invite().await?;
         let text = invitation.to_string();
         assert_eq!(text.parse::<Invitation>()?, invitation);
