@@ -183,8 +183,8 @@ fn wireguard(hosts: &Hosts) -> Result<Passage> {
     }
     let mut programs = Vec::new();
     for (number, (machine, other, there)) in (1..).zip(ends) {
-        // The sockets of all namespaces are in one directory.
-        let (name, public) = (format!("wg{}-{number}", std::process::id()), other.home.join("public"));
+        // The sockets of all namespaces are in one directory, where those of earlier runs may stay.
+        let (name, public) = (format!("wg{:08x}", fastrand::u32(..)), other.home.join("public"));
         let mut command = hosts.command(machine, "sh");
         // Debian calls it `wireguard`.
         command.args(["-c", "exec $(command -v wireguard-go || echo wireguard) -f $0 2>/dev/null", &name]);
