@@ -238,6 +238,12 @@ fn a_member_behind_a_slow_link_loses_nothing() -> Result {
     ada.members(1)?;
     ada.send("before")?;
     eve.wait("the first message", PATIENCE, has_text("before"))?;
+    // A member outside the mesh would be announced its first lines, and fetch them behind all later ones.
+    let deadline = Instant::now() + PATIENCE;
+    while bob.command(r#"{"cmd":"rooms"}"#.parse()?)?.body["rooms"][0]["mesh"] != 2 {
+        assert!(Instant::now() < deadline, "bob's mesh lacks a member");
+        thread::sleep(Duration::from_millis(50));
+    }
     // Only what bob sends to eve is slow.
     let tc = |line: &str| -> Result {
         let done = network.lab.command(&middle.host, Path::new("tc")).args(line.split(' ')).status()?;
