@@ -24,7 +24,7 @@ const KINDS: &[(&str, &str)] = &[
     ("queue_full", "dropped, because a client is away or too slow"),
     ("too_large", "dropped as too large for this node, or for a client's Maximum Packet Size"),
     ("no_body", "dropped, because no member has sent the large payload"),
-    ("gap", "missed, because no history has them; raise --keep-bytes"),
+    ("gap", "missed, because no history has them; raise --keep or --keep-bytes"),
     ("stale", "dropped, because they have QoS 0 and come late from another home"),
 ];
 
@@ -69,7 +69,7 @@ impl Losses {
                 due = Uptime::first(due, Some(tally.quiet));
                 continue;
             }
-            log::warn!("MQTT: {} messages, the first of {:?}, were {text}", tally.count, tally.example);
+            log::warn!("MQTT: {} messages, the first for {:?}, were {text}", tally.count, tally.example);
             *tally = Tally { quiet: now.after(limits::MQTT_REPORT), ..Tally::default() };
         }
         due

@@ -85,7 +85,7 @@ impl Reason {
         match self {
             Reason::Closed | Reason::Stopping => "has disconnected",
             Reason::Malformed | Reason::Protocol | Reason::Alias => {
-                "is disconnected: it violates the protocol"
+                "is disconnected: it violates the protocol, or speaks TLS without --mqtt-cert"
             }
             Reason::Version => "is refused: use MQTT 3.1, 3.1.1 or 5",
             Reason::ClientId => "is refused: its identifier is empty or too long",
@@ -94,7 +94,7 @@ impl Reason {
             Reason::Unavailable => "is refused: the room is not open",
             Reason::Silent => "is disconnected: it was silent for too long",
             Reason::TakenOver => "is disconnected: another connection has its identifier",
-            Reason::Topic => "is disconnected: its topic is no valid subject",
+            Reason::Topic => "is disconnected: a topic has 1 to 256 bytes, and no wildcards",
             Reason::TooLarge => "is disconnected: its packet is larger than 16 kB",
             Reason::InFlight => "is disconnected: too many messages in flight",
             Reason::Quota => "is disconnected: too many subscriptions, connections or incomplete packets",

@@ -22,6 +22,8 @@ pub(crate) struct SessionFile {
     pub(super) key: Keypair,
     /// Bytes of messages that it may hold.
     budget: usize,
+    /// Large payloads are on disk only beside a history.
+    has_bodies: bool,
 }
 
 impl SessionFile {
@@ -35,7 +37,13 @@ impl SessionFile {
             .or_else(|| Some(config.history.as_ref()?.join(name)));
         let budget = (config.keep.bytes / limits::MQTT_STORED_SHARE)
             .clamp(limits::MQTT_STORED_BYTES[0], limits::MQTT_STORED_BYTES[1]);
-        SessionFile { path, file: StateFile::default(), key: key.clone(), budget }
+        SessionFile {
+            path,
+            file: StateFile::default(),
+            key: key.clone(),
+            budget,
+            has_bodies: config.history.is_some(),
+        }
     }
 
     pub(super) fn is_on_disk(&self) -> bool {
@@ -65,6 +73,11 @@ impl SessionFile {
             && let Some(sealed) = sealed::seal(&self.key, &own, &record)
         {
             self.file.write_now([FIRST_LINE, &sealed].concat());
+            if let (false, count @ 1..) = (self.has_bodies, broker.queued_references()) {
+                log::warn!(
+                    "MQTT: {count} queued large payloads are lost unless another member has them; give --history"
+                );
+            }
         }
     }
 }

@@ -205,3 +205,23 @@ fn a_home_that_ends_sends_its_wills_and_shows_as_gone_until_it_is_back() {
         bob.watch("ada");
     }
 }
+
+#[test]
+fn a_queued_large_payload_outlasts_a_restart_beside_a_history_and_is_a_warning_otherwise() {
+    let payload = "x".repeat(20_000);
+    for has_history in [true, false] {
+        let mut home = Home::start("ada", has_history, &["--mqtt-public"]);
+        let mut away = home.connect("away", LASTING, &[]).0.subscribe("note").expect("a subscription");
+        away.send(&[0xe0, 0]).expect("a connection");
+        assert!(away.take(0).is_err(), "the broker closes the connection");
+        home.client().publish(0, "note", payload.as_bytes()).expect("a receipt");
+        home.stop(Signal::TERM);
+        if has_history {
+            assert!(!home.node.program.log().contains("queued large"));
+            home.resume();
+            assert_eq!(next(&mut home.connect("away", LASTING, &[]).0), format!("note {payload}"));
+        } else {
+            home.node.program.until_logged("1 queued large payloads are lost");
+        }
+    }
+}

@@ -163,7 +163,7 @@ fn a_message_beyond_the_budget_is_refused_without_a_disconnect_and_leaves_no_old
     // The zero is the length of its properties.
     new.send(&publish(QOS_1 | RETAIN, 0, "z/devices", &vec![0; 20 << 20])).expect("a connection");
     assert_eq!(new.take(0x40).expect("a receipt"), [0, 1, 0x97]);
-    ada.node.program.until_logged("1 messages, the first of \"z/devices\", were dropped as too large");
+    ada.node.program.until_logged("1 messages, the first for \"z/devices\", were dropped as too large");
     old.publish(RETAIN, "z/devices", &vec![0; 300_000]).expect("a receipt");
     new.publish(RETAIN, "z/state", b"\0online").expect("a receipt");
     assert_eq!(subscriber.message(0).expect("a message"), "z/state online");

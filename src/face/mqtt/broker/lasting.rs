@@ -38,6 +38,11 @@ impl Broker {
         (out.len() > head).then_some(out)
     }
 
+    /// The queued messages of all sessions that have a large payload.
+    pub(in crate::face::mqtt) fn queued_references(&self) -> usize {
+        self.sessions.iter().filter(|session| !session.name.is_empty()).map(Session::references).sum()
+    }
+
     /// Takes the sessions of a record, and returns their cursor. `None`: they belong to another room.
     pub(in crate::face::mqtt) fn restore(
         &mut self,

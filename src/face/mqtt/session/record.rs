@@ -57,6 +57,11 @@ impl<'a> Reader<'a> {
 }
 
 impl Session {
+    /// The queued messages whose payloads a record does not hold.
+    pub(in crate::face::mqtt) fn references(&self) -> usize {
+        self.queue.waiting.iter().filter(|next| reference_in(next.message.value().bytes).is_some()).count()
+    }
+
     /// Appends its record, with the times that are left. It has no connection, so nothing is in flight.
     pub(in crate::face::mqtt) fn write(&self, out: &mut Vec<u8>, now: Uptime) {
         let Session { name, user, queue, subscriptions, .. } = self;
