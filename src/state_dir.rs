@@ -50,7 +50,8 @@ pub(crate) fn open_directory(
         }
         Ok((_, Err(InUse))) if is_named => return Err(NoKey::InUse(path.display().to_string())),
         Ok((_, Err(InUse))) => log::warn!(
-            "another warren uses '{}'; this one uses a temporary identity (--state-dir sets a permanent one)",
+            "another warren uses '{}', perhaps a command such as 'warren ssh'; this one uses a temporary identity without \
+             your contacts and rooms (start it again when the other has ended, or give it its own --state-dir)",
             path.display()
         ),
         // A machine whose disk is full or read-only can still take part in rooms.

@@ -79,6 +79,9 @@ pub const TRANSFER_RETRY_FIRST: Duration = Duration::from_millis(100);
 /// The longest such pause.
 pub const TRANSFER_RETRY_MOST: Duration = Duration::from_secs(60);
 
+/// How long `send-file` waits for the peer before it says so in a pipe or a log. A dial through a relay takes less.
+pub(crate) const TRANSFER_SILENT_WAIT: Duration = Duration::from_secs(5);
+
 /// The least time between two reports of a transfer's progress: enough for a progress bar.
 pub const TRANSFER_REPORT: Duration = Duration::from_millis(500);
 

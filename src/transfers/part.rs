@@ -61,7 +61,10 @@ impl PartialFile {
         let (path, beside, size) = (record.beside("part"), record.beside("hashes"), record.transfer.size);
         let (data, contents) = if record.traits.kind.is_archive() {
             let mut unpacker = Unpacker::default();
-            unpacker.is_repeating = rustix::fs::mkdirat(CWD, path.as_bytes(), Mode::RWXU).is_err();
+            unpacker.is_repeating = match rustix::fs::mkdirat(CWD, path.as_bytes(), Mode::RWXU) {
+                Err(Errno::EXIST) => true,
+                made => made.map(|()| false)?,
+            };
             if !unpacker.is_repeating {
                 // A user may have removed the folder, and left its checkpoint.
                 let _ = fs::remove_file(&beside);

@@ -41,12 +41,19 @@ use crate::{
 /// Offers files, and waits until the peer has them. One that fails does not hold up the others.
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let (peer, paths) = (job.words("peer").concat(), job.words("file"));
-    peer.parse::<PeerName>()?;
     if paths.is_empty() || paths.len() > 1 && job.has("name") {
         return Err(CtlError::Usage(
             "name a file or folder, or - for standard input; with --name, only one".into(),
         ));
     }
+    if Path::new(&peer).exists()
+        && paths.last().is_some_and(|last| last.contains(':') && examine(last).is_err())
+    {
+        return Err(CtlError::Usage(
+            "the peer comes first, and chooses the directory: send-file PEER FILE".into(),
+        ));
+    }
+    peer.parse::<PeerName>()?;
     let (mut queue, mut small, mut failure) = (Vec::new(), Vec::new(), None);
     for path in paths.into_iter().rev() {
         match examine(path) {
@@ -63,8 +70,15 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     if !queue.is_empty() {
         let need = if job.has("no_wait") { Need::Running } else { Need::Contact(&peer) };
         let client = job.node.connect_for(need)?.0;
-        let mut sender =
-            Sender { job, peer: &peer, client, open: Vec::new(), failure, changed: Instant::now() };
+        let mut sender = Sender {
+            job,
+            peer: &peer,
+            client,
+            open: Vec::new(),
+            failure,
+            changed: Instant::now(),
+            has_explained: false,
+        };
         if small.len() > limits::TRANSFERS_PER_PEER && sender.send_bundle(small)? {
             queue.retain(|(_, is_small)| !is_small);
         }
@@ -96,6 +110,8 @@ struct Sender<'a> {
     failure: Option<CtlError>,
     /// When a transfer last began.
     changed: Instant,
+    /// A wait was reported where there is no terminal.
+    has_explained: bool,
 }
 
 impl Sender<'_> {
@@ -217,6 +233,7 @@ impl Sender<'_> {
             (self.changed.elapsed() / 32).clamp(limits::TRANSFER_REPORT / 50, limits::TRANSFER_REPORT),
         );
         let (answer, mut progress) = (self.client.ask(&Object::command("files"))?, None);
+        let mut is_running = false;
         show_progress("");
         for (number, given) in std::mem::take(&mut self.open) {
             let listed =
@@ -234,11 +251,21 @@ impl Sender<'_> {
                     progress.get_or_insert_with(|| match (state, transfer.text("cause")) {
                         ("running", "") => text::bar(count(transfer, "offset"), count(transfer, "size")),
                         ("offered", _) => "waiting for the peer to accept it".into(),
+                        ("waiting", "") => "waiting until the peer can be reached".into(),
                         _ => transfer_state(transfer),
                     });
+                    is_running |= state == "running";
                     self.open.push((number, given));
                 }
             }
+        }
+        let is_stuck = !is_running && self.changed.elapsed() > limits::TRANSFER_SILENT_WAIT;
+        if let Some(text) = &progress
+            && is_stuck
+            && !rustix::termios::isatty(io::stderr().as_fd())
+            && !std::mem::replace(&mut self.has_explained, true)
+        {
+            print_error(text);
         }
         show_progress(&progress.unwrap_or_default());
         Ok(())

@@ -122,6 +122,16 @@ fn many_files_are_one_transfer_or_go_one_by_one() {
 }
 
 #[test]
+fn a_sender_is_told_the_order_of_the_arguments_and_why_it_waits() {
+    let (dir, _ada, _bob) = pair("--allow-files", "");
+    let (file, socket) = (dir.file("map", "oak", 0o600), dir.path("ada.socket"));
+    let error = ctl(&dir, "ada", &["send-file", ".", "bob:"]).expect_err("the order of scp");
+    assert!(error.contains("the peer comes first"), "{error}");
+    let client = Program::start("client", &dir, &["ctl", "--control", &socket, "send-file", "bob", &file]);
+    client.until_logged("waiting for the peer to accept it");
+}
+
+#[test]
 fn a_pipe_and_a_file_without_a_size_are_read_to_their_end() {
     let (dir, _ada, _bob) = pair("--accept-files", "");
     let (socket, bytes) = (dir.path("ada.socket"), noise(PIECE_BYTES + 1));
