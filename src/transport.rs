@@ -82,6 +82,10 @@ use libp2p::{
 };
 
 use self::handshakes::{Endable, Handshakes};
+#[cfg_attr(
+    not(any(feature = "fleet", feature = "forward", feature = "requests")),
+    expect(unused_imports)
+)]
 pub(crate) use self::with_quic::{Carrier, Carriers, Route};
 use crate::{features, limits, net::scope, rate_limit::Rate, relay::client as circuit, unread::Budget};
 
