@@ -1,7 +1,7 @@
 //! The format of DNS messages (RFC 1035, section 4.1), for the resolver and for mDNS. Pure.
 //!
 //! It knows no types of records: their data is bytes. simple-dns, with which the tests compare it, parses forty types,
-//! and is 10 kB more of the packed armv7 binary.
+//! and has 18 kB of code on armv7.
 
 /// Types of records, and the type that asks for all.
 pub(crate) mod kind {
