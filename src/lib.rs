@@ -210,6 +210,7 @@ pub mod standard_streams;
 mod state_dir;
 mod store;
 mod task;
+mod text_input;
 mod timeout;
 mod transfers;
 pub mod transport;

@@ -347,6 +347,15 @@ pub const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);
 /// Bytes of one line of input: a command with the longest text, every byte escaped as `\u00xx`.
 pub const LINE_BYTES: usize = 6 * TEXT_BYTES + 4096;
 
+/// Bytes of a longer line that are dropped in search of its end. Then the input is given up, since `/dev/zero` has none.
+pub(crate) const LINE_SKIP_BYTES: usize = 1 << 31;
+
+/// Bytes of such a line between two pauses, if it comes from the node's own standard input: some milliseconds of work.
+pub(crate) const LINE_SKIP_BURST_BYTES: usize = 8 * 1024 * 1024;
+
+/// Bytes of lines that are read at once, at most: what a pipe holds.
+pub(crate) const LINES_READ_BYTES: usize = 64 * 1024;
+
 /// Nesting of arrays and objects in a JSON line: commands are flat, and the parser recurses.
 pub const JSON_DEPTH: usize = 16;
 

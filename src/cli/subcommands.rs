@@ -95,6 +95,9 @@ arguments! {
     /// report each line that cannot be sent, and go on with the next one
     keep_going: bool = switch();
 
+    /// read the lines as `warren sub --escape` prints them
+    escape: bool = switch();
+
     /// print the node's answers as JSON lines
     json: bool = switch();
 
@@ -146,6 +149,9 @@ arguments! {
 
     /// print only what was sent, byte for byte, without line ends
     raw: bool = switch();
+
+    /// print each message as a line that loses nothing, with the backslash escapes of `printf %b`
+    escape: bool = switch();
 
     /// print JSON lines, with the texts as their authors wrote them
     json: bool = switch();

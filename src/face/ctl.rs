@@ -6,6 +6,7 @@ mod client;
 #[cfg_attr(not(feature = "pairing"), path = "ctl/inert/contacts.rs")]
 mod contacts;
 mod cursor_file;
+mod escape;
 mod fleet;
 mod forward;
 mod input;

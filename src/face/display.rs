@@ -70,6 +70,14 @@ pub(super) fn message(message: &JsonValue, is_terminal: bool) -> String {
     message_in(message, is_terminal.then(|| message.has("private")))
 }
 
+/// What stands before the text of a message.
+#[cfg(feature = "control")]
+pub(super) fn heading(message: &JsonValue, is_terminal: bool) -> String {
+    let mut all = self::message(message, is_terminal);
+    all.truncate(all.len() - text::printable(words(message)).len());
+    all
+}
+
 /// Formats a gap.
 pub(super) fn gap(gap: &JsonValue) -> String {
     let author = gap.has("peerId").then(|| label(gap));

@@ -20,6 +20,7 @@ use super::{
 use crate::{
     api::current::{Answer, Command, Event, EventReader, Handle, Item, Refusal},
     features, limits,
+    text_input::NOT_TEXT,
 };
 
 /// An answer to write, in the order of the commands.
@@ -148,11 +149,11 @@ async fn read(
     while let Some(line) = parts.next_line(&mut input).await? {
         let parsed = match line {
             Line::Text(line) if line.trim().is_empty() => continue,
-            Line::Text(line) => commands::parse_line(&line),
+            Line::Text(line) => commands::parse_line(line.trim()),
             Line::TooLong => {
                 Err(bad_line("bad_json", format!("a line has more than {} bytes", limits::LINE_BYTES)))
             }
-            Line::NotText => Err(bad_line("bad_json", "a line is not UTF-8".into())),
+            Line::NotText => Err(bad_line("bad_json", format!("a line is {NOT_TEXT}"))),
         };
         if let Ok(Parsed { name: "follow", .. }) = parsed {
             progress.follows.fetch_add(1, Ordering::Relaxed);

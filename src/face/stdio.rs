@@ -17,23 +17,14 @@ use rustix::{
 };
 use warren_timer::Delay;
 
-use crate::limits;
+use crate::{limits, text_input::Splitter};
 
 /// Lines of an input, such as standard input.
 pub struct Lines {
     file: File,
-    /// Bytes that were read.
-    buffer: Vec<u8>,
-    /// The length of the lines at the start of `buffer` that were returned already.
-    taken: usize,
-    /// The length of the part of `buffer` that was searched for the end of a line.
-    searched: usize,
-    /// The rest of a line that is too long is skipped.
-    skipping: bool,
-    /// The end of the input is reached. The last line may have no newline.
-    ended: bool,
-    /// Bytes until the next pause.
-    until_pause: usize,
+    splitter: Splitter,
+    /// Bytes that count towards the next pause.
+    since_pause: usize,
     /// Whether every input is throttled, for one of several clients. Otherwise only input that contains no command is:
     /// blank lines, and the rest of a line that is too long.
     is_throttled: bool,
@@ -46,7 +37,7 @@ pub enum Line {
     Text(String),
     /// It had more than [`limits::LINE_BYTES`] bytes and was skipped.
     TooLong,
-    /// It was not UTF-8.
+    /// It was neither UTF-8 nor UTF-16.
     NotText,
 }
 
@@ -77,12 +68,8 @@ impl Lines {
     pub fn new(fd: OwnedFd) -> Self {
         Self {
             file: File::new(fd),
-            buffer: Vec::new(),
-            taken: 0,
-            searched: 0,
-            skipping: false,
-            ended: false,
-            until_pause: READ_BYTES,
+            splitter: Splitter::new(limits::LINE_BYTES),
+            since_pause: 0,
             is_throttled: false,
         }
     }
@@ -108,76 +95,32 @@ impl Lines {
     /// Returns the next line; `None` at the end. It can be dropped while it waits for a terminal, and called again.
     pub async fn next(&mut self) -> io::Result<Option<Line>> {
         loop {
-            if let Some(line) = self.take_line() {
-                return Ok(Some(line));
+            if let Some(line) = self.splitter.next() {
+                return Ok(Some(match line.map(|place| str::from_utf8(self.splitter.line(place))) {
+                    Ok(Ok(text)) => Line::Text(text.into()),
+                    Ok(Err(_)) => Line::NotText,
+                    Err(_) => Line::TooLong,
+                }));
             }
-            if self.ended {
+            if self.splitter.has_ended() {
                 return Ok(None);
             }
-            // A wait within the read would leave the zeros below in the buffer if it is dropped.
             self.file.wait(PollFlags::IN).await?;
-            let length = self.buffer.len();
-            self.buffer.resize(length + READ_BYTES, 0);
-            let read = self.file.read(&mut self.buffer[length..]).await;
-            self.buffer.truncate(length + *read.as_ref().unwrap_or(&0));
-            let read = read?;
-            self.ended = read == 0;
-            let is_blank = self.buffer[length..].trim_ascii().is_empty();
-            self.pause(read, is_blank).await;
-        }
-    }
-
-    /// Pauses after input that contains no command, since no answer slows the client down.
-    ///
-    /// Yielding is not enough: the executor runs a task that is always ready many times before the node runs again.
-    async fn pause(&mut self, read: usize, is_blank: bool) {
-        if !self.is_throttled && !self.skipping && !is_blank {
-            return;
-        }
-        self.until_pause = self.until_pause.saturating_sub(read);
-        if self.until_pause == 0 {
-            self.until_pause = READ_BYTES;
-            Delay::new(limits::READ_PAUSE).await;
-        }
-    }
-
-    /// Takes a line from the buffer.
-    fn take_line(&mut self) -> Option<Line> {
-        loop {
-            let end =
-                self.buffer[self.searched..].iter().position(|b| *b == b'\n').map(|i| self.searched + i);
-            let (end, next) = match end {
-                Some(end) => (end, end + 1),
-                // The last line, without a newline.
-                None if self.ended && self.taken < self.buffer.len() => {
-                    (self.buffer.len(), self.buffer.len())
-                }
-                None if self.buffer.len() - self.taken > limits::LINE_BYTES => {
-                    self.buffer.clear();
-                    (self.taken, self.searched) = (0, 0);
-                    if !std::mem::replace(&mut self.skipping, true) {
-                        return Some(Line::TooLong);
-                    }
-                    return None;
-                }
-                None => {
-                    // Remove all returned lines from the buffer at once.
-                    self.buffer.drain(..std::mem::take(&mut self.taken));
-                    self.searched = self.buffer.len();
-                    return None;
-                }
+            let is_hurried = self.splitter.is_skipping() && !self.is_throttled;
+            let (most, burst) = match is_hurried {
+                true => (limits::LINES_READ_BYTES, limits::LINE_SKIP_BURST_BYTES),
+                false => (READ_BYTES, READ_BYTES),
             };
-            let line = &self.buffer[self.taken..end];
-            (self.taken, self.searched) = (next, next);
-            if std::mem::take(&mut self.skipping) {
-                continue;
+            let (read, is_blank) = self.splitter.read(self.file.fd(), most)?;
+            // No answer slows a client down whose input contains no command. Yielding is not enough: the executor runs a
+            // task that is always ready many times before the node runs again.
+            if self.is_throttled || is_hurried || is_blank {
+                self.since_pause += read;
             }
-            let line = line.strip_suffix(b"\r").unwrap_or(line);
-            return Some(match std::str::from_utf8(line) {
-                _ if line.len() > limits::LINE_BYTES => Line::TooLong,
-                Ok(text) => Line::Text(text.into()),
-                Err(_) => Line::NotText,
-            });
+            if self.since_pause >= burst {
+                self.since_pause = 0;
+                Delay::new(limits::READ_PAUSE).await;
+            }
         }
     }
 }

@@ -66,7 +66,7 @@ pub(super) fn short(peer: &dyn Display) -> String {
 /// Makes received text safe for a terminal: continued lines are indented, so that none can pass for a message of
 /// another author, and characters that move the cursor or hide text are replaced.
 pub(super) fn printable(text: &str) -> String {
-    let lines: Vec<String> = text.trim_end_matches('\n').split('\n').map(one_line).collect();
+    let lines: Vec<String> = text.trim_end_matches(['\n', '\r']).lines().map(one_line).collect();
     lines.join("\n    ")
 }
 

@@ -19,7 +19,10 @@ const LAYERS: [(&str, &str); 9] = [
     ),
     ("interface", "api cli config"),
     ("transport", "protocols relay resolved transport unread"),
-    ("services", "files identity logs metrics named_hosts on_thread shares standard_streams store"),
+    (
+        "services",
+        "files identity logs metrics named_hosts on_thread shares standard_streams store text_input",
+    ),
     ("floor", "backoff base64 features flat limits model net rate_limit sort task timeout"),
 ];
 

@@ -162,11 +162,12 @@ fn send(job: &Job<'_>) -> Result<(), CtlError> {
     if job.has("text") {
         return send(&job.words("text").join(" "));
     }
-    let mut lines = InputLines::new()?;
-    while let Some(text) = lines.next() {
-        match send(&text?) {
+    let mut lines = InputLines::new(false, false)?;
+    while let Some(next) = lines.next() {
+        let (line, text) = next?;
+        match send(&String::from_utf8_lossy(text)) {
             Err(CtlError::Refused(refusal)) => {
-                return Err(CtlError::Line { line: lines.number, why: refusal.why });
+                return Err(CtlError::Line { line, why: refusal.why });
             }
             printed => printed?,
         }
@@ -203,7 +204,11 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
             "message" | "said" if is_wanted => match (json, has_names || is_terminal) {
                 (true, _) => print(&line)?,
                 (false, true) => print(&display::message(&value, is_terminal))?,
-                (false, false) => print(&one_line(value.text("text")))?,
+                (false, false) => {
+                    let mut text = Vec::new();
+                    super::escape::flatten(value.text("text"), &mut text);
+                    print(&String::from_utf8_lossy(&text))?;
+                }
             },
             "gap" if is_wanted && json => print(&line)?,
             "gap" if is_wanted => print_error(&display::gap(&value)),

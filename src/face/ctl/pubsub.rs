@@ -18,6 +18,7 @@ use crate::{
     limits,
     model::{Content, Data, Invitation, Room, Subject},
     standard_streams::{print_error, waiting},
+    text_input,
 };
 
 /// The node that a command needs if none runs.
@@ -44,6 +45,9 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     if args.retain && subject.is_none() {
         return Err(CtlError::NoSubject("retain"));
     }
+    if args.escape && (args.file.is_some() || !words.is_empty()) {
+        return Err(CtlError::Usage("--escape is for the lines of standard input; leave it out".into()));
+    }
     let file = args.file.map(|path| read(path, words.first(), subject.is_some())).transpose()?;
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(limits::PUBLISH_WAIT);
@@ -55,7 +59,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         Publisher { client, room, subject, is_retained, wait, is_json: args.json, sent: 0, has_large: false };
     let result = match file {
         Some(bytes) => publisher.send(bytes),
-        None if words.is_empty() => publisher.send_lines(args.keep_going),
+        None if words.is_empty() => publisher.send_lines(args.keep_going, args.escape),
         None => publisher.send(words.join(" ").into()),
     };
     let result = match result {
@@ -92,17 +96,15 @@ struct Publisher {
 }
 
 impl Publisher {
-    fn send_lines(&mut self, keeps_going: bool) -> Result<(), CtlError> {
-        let mut lines = InputLines::new()?;
-        if self.subject.is_some() {
-            lines.most = limits::LARGE_BYTES;
-        }
+    fn send_lines(&mut self, keeps_going: bool, is_escaped: bool) -> Result<(), CtlError> {
+        let mut lines = InputLines::new(self.subject.is_some(), is_escaped)?;
         let mut failed = 0;
-        while let Some(text) = lines.next() {
-            let line = lines.number;
-            let sent = text.and_then(|text| self.send(text.into())).map_err(|e| match e {
-                CtlError::Refused(refusal) => CtlError::Line { line, why: refusal.why },
-                e => e,
+        while let Some(next) = lines.next() {
+            let sent = next.and_then(|(line, bytes)| {
+                self.send(bytes.into()).map_err(|e| match e {
+                    CtlError::Refused(refusal) => CtlError::Line { line, why: refusal.why },
+                    e => e,
+                })
             });
             match sent {
                 Ok(()) => {}
@@ -225,7 +227,16 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
     }
     let (mut bytes, most) = (Vec::new(), if is_data { limits::LARGE_BYTES } else { limits::TEXT_BYTES });
     let file = if path == "-" { input::standard() } else { File::open(&path) };
-    let result = file.and_then(|file| file.take(most as u64 + 1).read_to_end(&mut bytes));
+    // A text in UTF-16 has up to twice the bytes, and a mark.
+    let stored = if is_data { most } else { 2 * most + 2 };
+    let result = file.and_then(|file| {
+        // To double the space would take 32 MB for a value of 16. What is never written costs no memory.
+        bytes.reserve_exact(stored + 1);
+        file.take(stored as u64 + 1).read_to_end(&mut bytes)
+    });
+    if !is_data && bytes.len() <= stored {
+        bytes = text_input::to_utf8(&bytes);
+    }
     let why = match result {
         Err(e) => e.to_string(),
         Ok(_) if bytes.len() > most => {
@@ -237,7 +248,7 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
             format!("at most {most} bytes fit in a message; {advice}")
         }
         Ok(_) if !is_data && std::str::from_utf8(&bytes).is_err() => {
-            "it is no text; name a subject, as in 'den/photo'".into()
+            format!("it is no text: {}, or name a subject, as in 'den/photo'", text_input::NOT_TEXT)
         }
         Ok(_) => return Ok(bytes),
     };

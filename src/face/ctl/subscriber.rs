@@ -13,6 +13,7 @@ use super::{
     CtlError,
     client::{Awaited, ControlClient, ReceivedLine},
     cursor_file::CursorFile,
+    escape,
     large::{Backlog, Fetched},
     pubsub::{self, OwnNode, Target},
 };
@@ -47,6 +48,9 @@ pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Resu
     if args.last && pattern.is_none() {
         return Err(CtlError::NoSubject("last"));
     }
+    if args.escape && (args.raw || args.json) {
+        return Err(CtlError::Usage("--escape, --raw and --json are three forms; give one of them".into()));
+    }
     let bootstrap = pubsub::peers(args.bootstrap, addrs)?;
     let own = OwnNode { is_user: false, bootstrap, identity: args.identity };
     let count = args.count.as_deref().map(|value| pubsub::number("count", value)).transpose()?;
@@ -70,10 +74,11 @@ pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Resu
         file,
         count,
         deadline,
-        has_names: args.names || is_terminal,
+        has_names: args.names || is_terminal && !args.escape,
         is_json: args.json && !args.raw,
         is_terminal,
         is_raw: args.raw,
+        is_escaped: args.escape,
         printed: 0,
     };
     let result = subscriber.run(visit, start, has_last);
@@ -106,6 +111,8 @@ struct Subscriber {
     is_terminal: bool,
     /// Only the bytes are printed, without line ends.
     is_raw: bool,
+    /// Each message is a line from which `warren pub --escape` gets it back.
+    is_escaped: bool,
     printed: usize,
 }
 
@@ -225,17 +232,28 @@ impl Subscriber {
         if message.text("event") == "large" {
             return self.print_large(message, line);
         }
-        let mut bytes: Vec<u8> = match (self.is_raw, self.is_json, self.has_names) {
-            (true, ..) if message.has("bytes") => base64::decode(message.text("bytes")).unwrap_or_default(),
-            (true, ..) => message.text("text").into(),
-            (_, true, _) => line.into(),
-            (.., true) => {
-                let time = message.number("timeMs").filter(|_| self.is_terminal);
-                let time = time.map(|time| local_time::date(time as u64)).unwrap_or_default();
-                (time + &one_line(&display::message(message, self.is_terminal))).into()
-            }
-            _ => one_line(display::words(message)).into(),
+        let payload = || match message.has("bytes") {
+            true => base64::decode(message.text("bytes")).unwrap_or_default(),
+            false => message.text("text").into(),
         };
+        let mut bytes = Vec::new();
+        if self.has_names && !self.is_raw && !self.is_json {
+            let time = message.number("timeMs").filter(|_| self.is_terminal);
+            let time = time.map(|time| local_time::date(time as u64)).unwrap_or_default();
+            bytes = (time + &one_line(&display::heading(message, self.is_terminal))).into();
+        }
+        if self.is_raw {
+            bytes = payload();
+        } else if self.is_json {
+            bytes = line.into();
+        } else if self.is_escaped {
+            escape::write(&payload(), &mut bytes);
+        } else {
+            escape::flatten(display::words(message), &mut bytes);
+            if self.is_terminal {
+                bytes = one_line(&String::from_utf8_lossy(&bytes)).into();
+            }
+        }
         if !self.is_raw {
             bytes.push(b'\n');
         }

@@ -9,6 +9,7 @@ use crate::{
     face::stdio::{Line, Lines},
     limits,
     model::{Collector, Room},
+    text_input::NOT_TEXT,
     timeout::timeout,
 };
 
@@ -59,7 +60,7 @@ impl Input {
                     "a line cannot have more than {} bytes",
                     limits::LINE_BYTES
                 ))),
-                Some(Line::NotText) => Some(ParsedLine::Bad("a line must be UTF-8".into())),
+                Some(Line::NotText) => Some(ParsedLine::Bad(format!("a line is {NOT_TEXT}"))),
             };
             if let Some(parsed) = parsed {
                 self.waiting.clear();

@@ -156,7 +156,7 @@ pub struct Page {
 twins! {
     struct Publish, current::Publish {
         room, retain, file, wait, keep_going, json, bootstrap, identity, control, words;
-        mainline: false, mainline_node: Vec::new()
+        escape: false, mainline: false, mainline_node: Vec::new()
     }
 }
 
@@ -171,6 +171,6 @@ twins! {
 twins! {
     struct Subscribe, current::Subscribe {
         room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
-        cursor: None, mainline: false, mainline_node: Vec::new()
+        cursor: None, escape: false, mainline: false, mainline_node: Vec::new()
     }
 }

@@ -1,0 +1,67 @@
+//! Tells UTF-16 from UTF-8, and converts it. Pure.
+
+/// The byte-order mark in UTF-8.
+pub(super) const MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// Reads a unit of UTF-16 in one of the two byte orders.
+pub(super) type Order = fn([u8; 2]) -> u16;
+
+/// A whole text as UTF-8, without its byte-order mark. Bytes that are no text remain none.
+pub(crate) fn to_utf8(bytes: &[u8]) -> Vec<u8> {
+    let mut text = Vec::new();
+    match order(bytes, true) {
+        Some(order) => _ = convert(bytes, order, true, &mut text),
+        None => text.extend_from_slice(bytes),
+    }
+    if text.starts_with(MARK) {
+        text.drain(..MARK.len());
+    }
+    text
+}
+
+/// The byte order of a text that begins so, if it is UTF-16. `may_guess`: it needs no mark, if it has digits, blanks or Latin
+/// letters, each with a zero byte, and no line end of UTF-8.
+pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {
+    let orders: [Order; 2] = [u16::from_le_bytes, u16::from_be_bytes];
+    let units = start.as_chunks().0;
+    orders.into_iter().find(|order| {
+        let (mut ascii, mut ends) = (0, 0);
+        match units {
+            // The mark of UTF-32 begins like that of UTF-16.
+            [first, rest @ ..] if order(*first) == 0xfeff => return rest.first() != Some(&[0, 0]),
+            _ if !may_guess || !start.contains(&0) => return false,
+            _ => {}
+        }
+        for unit in units {
+            match order(*unit) {
+                0 => return false,
+                0x0a => ends += 1,
+                1..0x80 => ascii += 1,
+                _ if unit.contains(&b'\n') => return false,
+                _ => {}
+            }
+        }
+        ascii + ends > 1 && (ends > 0 || 2 * ascii > units.len())
+    })
+}
+
+/// Adds UTF-16 to a text in UTF-8, and returns how many bytes it took: a character that is cut waits for its rest, unless the
+/// input has ended. For what is no character it adds a byte that is no UTF-8.
+pub(super) fn convert(bytes: &[u8], order: Order, is_last: bool, text: &mut Vec<u8>) -> usize {
+    let mut units = bytes.as_chunks().0;
+    if let [whole @ .., last] = units
+        && order(*last) & 0xfc00 == 0xd800
+    {
+        units = whole;
+    }
+    for c in char::decode_utf16(units.iter().map(|unit| order(*unit))) {
+        match c {
+            Ok(c) => text.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
+            Err(_) => text.push(0xff),
+        }
+    }
+    if is_last && 2 * units.len() < bytes.len() {
+        text.push(0xff);
+    }
+    2 * units.len()
+}
