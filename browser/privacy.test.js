@@ -37,6 +37,21 @@ test("an invitation is found however it was wrapped, and is never text", () => {
   }
 });
 
+test("an invitation is found in Markdown, quotes and escapes", () => {
+  for (const line of [invitationOf(2), `warren:den?a=${ADDRESS}&a=${ADDRESS}`]) {
+    for (const text of [
+      `**\`${line}\`**`, `[join us](${line})!`, `[${line}](${line})`, `„${line}“,`, encodeURIComponent(line),
+      line.replaceAll("&", "&#38;"), line.replaceAll("&", "\\u0026"), line.replace(/[_&-]/g, "\\$&"),
+      line.replace(/[&=]/g, encodeURIComponent), line.replaceAll("A", "\u200bA"),
+    ]) assert.equal(loneInvitation(text), line, text);
+  }
+});
+
+test("a name that looks like a plainer one gets a warning", () => {
+  for (const name of ["#büro", "“büro”", "bu\u0308ro", "büro."]) assert.match(lookAlikeWarning(name, []), /room 'büro'/);
+  for (const name of ["büro", "c#", "#"]) assert.equal(lookAlikeWarning(name, []), "");
+});
+
 test("a wrapped invitation to a public room joins, and may be said", () => {
   const line = `warren:den?a=${ADDRESS}`;
   for (const lines of wrappings(line)) assert.equal(loneInvitation(lines.join("\n")), line);

@@ -6,6 +6,7 @@ pub(crate) mod current;
 mod grammar;
 mod help;
 mod options;
+pub(crate) mod path;
 mod spec;
 mod subcommands;
 mod table;

@@ -21,6 +21,9 @@ mod reload;
 mod server_name;
 mod service;
 mod state;
+#[cfg(test)]
+#[cfg(feature = "default")]
+mod tests;
 mod transports;
 mod tunnels;
 
@@ -64,7 +67,7 @@ use crate::{
     cli::{self, current::NodeOptions},
     features, files, identity, limits,
     logs::LogConfig,
-    model::{Invitation, Room, Secret},
+    model::{Invitation, Room, Secret, spelling},
     net::scope::Prefix,
     transport::TransportSet,
 };
@@ -296,7 +299,7 @@ fn identity_source(
 fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
     let mut servers = Vec::new();
     for value in values {
-        if features::STUN.is_built && value == "public" {
+        if features::STUN.is_built && spelling::keyword(value) == "public" {
             servers.extend(PUBLIC_STUN.map(|(host, port)| ServerName { host: host.into(), port }));
         } else {
             servers.push(value.parse()?);
@@ -361,7 +364,7 @@ fn rooms(values: &[String], default: &[&str]) -> Result<Named, ConfigError> {
                 named.secrets.extend(invitation.secret.map(|secret| (invitation.room.clone(), secret)));
                 invitation.room
             }
-            false => name.parse()?,
+            false => Room::read(name)?,
         };
         if !named.rooms.contains(&room) {
             named.rooms.push(room);
@@ -391,7 +394,7 @@ fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {
 
 fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
     at_most("lan", values.len(), limits::ADDRESSES)?;
-    values.iter().map(|value| Ok(value.parse()?)).collect()
+    values.iter().map(|value| Ok(spelling::bare(value).parse()?)).collect()
 }
 
 fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {
@@ -411,7 +414,7 @@ fn path(option: &'static str, value: Option<String>) -> Result<Option<PathBuf>, 
 }
 
 fn number(option: &'static str, value: &str, least: u64, most: u64) -> Result<u64, ConfigError> {
-    let number = value.parse().ok().filter(|n| (least..=most).contains(n));
+    let number = spelling::bare(value).parse().ok().filter(|n| (least..=most).contains(n));
     number.ok_or_else(|| ConfigError::Number { option, value: value.into(), least, most })
 }
 

@@ -369,6 +369,12 @@ const _: () = assert!(GRANTS <= COMMAND_COMMAS, "the peers of an upgrade are kep
 /// Bytes of a room, a nickname, a peer ID or an address in a JSON command. An address through a relay has some 300.
 pub const COMMAND_WORD_BYTES: usize = 1024;
 
+/// Bytes of the value of an option, except a text to send: the longest path of Linux.
+pub(crate) const OPTION_BYTES: usize = 4096;
+
+/// Bytes of a DNS name, RFC 1035, section 2.3.4.
+pub(crate) const HOST_NAME_BYTES: usize = 253;
+
 /// A count, a size or a time in a command is below this. Numbers are parsed as `f64`, which lacks some integers from
 /// 2^53 on.
 pub const ID_NUMBER: f64 = (1_u64 << 53) as f64;

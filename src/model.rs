@@ -12,6 +12,7 @@ pub(crate) mod names;
 pub(crate) mod post;
 pub(crate) mod relation;
 mod role;
+pub(crate) mod spelling;
 pub(crate) mod timestamp;
 
 use std::{fmt, str::FromStr, sync::Arc};
@@ -77,6 +78,11 @@ impl FromStr for Nick {
 }
 
 impl Room {
+    /// A name as a user gives it. What no name can have is left out at its ends.
+    pub(crate) fn read(text: &str) -> Result<Self, NameError> {
+        text.trim_matches(|c: char| c.is_whitespace() || unprintable(c) && !c.is_control()).parse()
+    }
+
     /// The name.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -117,7 +123,8 @@ impl fmt::Display for NameError {
         match self {
             Self::Empty { what } => write!(f, "a {what} cannot be empty"),
             Self::Long { what, word, most } => {
-                write!(f, "the {what} '{word}' has {} bytes; at most {most} fit", word.len())
+                let start = spelling::shortened(word);
+                write!(f, "the {what} '{start}' has {} bytes; at most {most} fit", word.len())
             }
             Self::Character { what, word, bad } => {
                 write!(f, "the {what} '{}' contains {bad:?}; leave it out", word.escape_debug())
@@ -142,7 +149,7 @@ fn check(what: &'static str, word: &str, most: usize, bad: impl Fn(char) -> bool
     if word.is_empty() {
         return Err(NameError::Empty { what });
     }
-    if let Some(bad) = word.chars().find(|c| bad(*c)) {
+    if let Some(bad) = word.chars().find(|c| bad(*c)).filter(|_| word.len() <= limits::COMMAND_WORD_BYTES) {
         return Err(NameError::Character { what, word: word.into(), bad });
     }
     if word.len() > most {

@@ -42,6 +42,7 @@ use crate::{
     identity::{self, IdentityError},
     limits,
     logs::{self, LogConfig},
+    model::spelling,
     nat_report,
     node::{Node, StartFault},
     on_thread, ports,
@@ -107,6 +108,13 @@ impl From<NoKey> for Fault {
 pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
     let config = configure(args)?;
+    // A node warns of a room when it joins it.
+    for room in config.rooms.iter().filter(|_| is_check) {
+        spelling::doubt("room", room.as_str()).inspect(|doubt| print_error(doubt));
+    }
+    if let Some(nick) = config.nick.as_ref().filter(|nick| nick.as_str().starts_with(spelling::is_quote)) {
+        spelling::doubt("nickname", nick.as_str()).inspect(|doubt| print_error(doubt));
+    }
     if is_check { Ok(()) } else { node(config, trim, None) }
 }
 

@@ -5,7 +5,7 @@
  * runs warren after it has looked into the ACL as rpcd does, `form` records options. CONTROL is the socket of a node. */
 
 const assert = require('node:assert');
-const { execFile } = require('node:child_process');
+const { execFile, execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
 
@@ -92,17 +92,24 @@ async function settings() {
 		assert.strictEqual(options[name].mode || 'both', mode, `${name} shows in the mode that has it`);
 	const address = '/ip4/192.0.2.7/udp/4001/quic-v1/p2p/16Uiu2HAm';
 	assert.strictEqual(options.bootstrap.validate('main', address), true);
-	assert.notStrictEqual(options.bootstrap.validate('main', '192.0.2.7:4001'), true);
-	assert.strictEqual(options.listen.validate('main', '/ip4/0.0.0.0/udp/4001/quic-v1'), true);
-	assert.notStrictEqual(options.listen.validate('main', '0.0.0.0:4001'), true);
+	/* The form takes what warren takes. */
+	const peer = '16Uiu2HAmGHAcZdJTbyAoZARkTDFKZbzuEqFnfqX6nNpvJZoFuBmd';
+	for (const [ name, value ] of [ [ 'bootstrap', '192.0.2.7:4001' ], [ 'bootstrap', 'pi.example.org' ], [ 'listen', ':4001' ],
+		[ 'listen', '/IP4/0.0.0.0/TCP/4001/' ], [ 'metrics', '9464' ], [ 'metrics', 'localhost:9464' ], [ 'lan', ' 10.0.0.0/8' ],
+		[ 'mailbox_for', ` /p2p/${peer}.` ], [ 'relay', `192.0.2.7:4001/p2p/${peer}` ] ]) {
+		assert.strictEqual(options[name].validate('main', value), true, value);
+		execFileSync(warren, [ 'run', '--check', `--${name.replace('_', '-')}`, value ]);
+	}
+	assert.notStrictEqual(options.bootstrap.validate('main', 'nowhere'), true);
+	assert.notStrictEqual(options.relay.validate('main', '192.0.2.7:4001'), true);
 	assert.strictEqual(options.metrics.validate('main', '[::1]:9464'), true);
 	assert.notStrictEqual(options.metrics.validate('main', 'localhost'), true);
 	assert.strictEqual(options.deny.validate('main', '16Uiu2HAmGHAcZdJTbyAoZARkTDFKZbzuEqFnfqX6nNpvJZoFuBmd'), true);
-	assert.notStrictEqual(options.deny.validate('main', 'mallory'), true);
+	assert.notStrictEqual(options.deny.validate('main', '?'), true);
 	assert.notStrictEqual(options.room.validate('main', 'ä'.repeat(33)), true);
 	const invitation = `warren:den?p&a=${'x'.repeat(50)}#${'y'.repeat(72)}`;
 	assert.strictEqual(options.room.validate('main', invitation), true);
-	assert.notStrictEqual(options.room.validate('main', invitation.replace('#', '# ')), true);
+	assert.strictEqual(options.room.validate('main', `<${invitation.replace('#', '# ')}>`), true);
 }
 
 function paths() {

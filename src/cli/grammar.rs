@@ -1,10 +1,10 @@
-//! What a subcommand takes, and the one parser of all of them. Pure.
+//! What a subcommand takes, and the one parser of all of them.
 
 use super::{
     Exit, help,
     spec::{Field, Mode, Spec, Times},
 };
-use crate::features::Feature;
+use crate::{features::Feature, limits, model::spelling::shortened};
 
 /// A subcommand, or the program itself.
 #[derive(Clone, Copy)]
@@ -87,7 +87,17 @@ impl Grammar {
             _ if walk.wants_help && walk.grammar.missing.is_none() => {
                 Err(Exit::Help(help::text(&walk.name(), &walk.grammar)))
             }
-            Ok(()) => Ok(walk.given),
+            Ok(()) => {
+                let (Given { own, shared, .. }, grammar) = (&mut walk.given, walk.grammar);
+                for (values, specs) in [(own, grammar.specs), (shared, grammar.shared)] {
+                    for (at, value) in values {
+                        if let Some(spec) = specs.get(*at) {
+                            *value = spec.read(value);
+                        }
+                    }
+                }
+                Ok(walk.given)
+            }
             Err(why) => Err(Exit::Usage(format!("{why}; see '{} --help'", walk.name()))),
         }
     }
@@ -125,7 +135,16 @@ impl Walk {
     }
 
     pub(super) fn step(&mut self, word: &str) -> Result<(), String> {
+        let is_oversized = word.len() > limits::OPTION_BYTES
+            && self.awaited().is_some_and(|spec| spec.value != Some("text"));
         if let Some((at, option)) = self.option.take() {
+            if is_oversized {
+                let (start, most) = (shortened(word), limits::OPTION_BYTES);
+                return Err(format!(
+                    "{option} '{start}' has {} bytes; at most {most} fit in an option",
+                    word.len()
+                ));
+            }
             return match self.add(at, word) {
                 true => Ok(()),
                 false => Err(format!(
@@ -202,7 +221,7 @@ impl Walk {
     }
 
     fn unknown(&self, word: &str) -> String {
-        let mut known = Vec::new();
+        let (word, mut known) = (&shortened(word), Vec::new());
         match word.starts_with('-') {
             true => self.grammar.options().for_each(|option| known.push(option.field)),
             false => (self.grammar.commands)().iter().for_each(|command| known.push(command.name)),

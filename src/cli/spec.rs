@@ -1,6 +1,7 @@
 //! What a row of a table of options and operands can say.
 
-use crate::features::Feature;
+use super::path::path;
+use crate::{features::Feature, model::spelling};
 
 /// The subcommand that runs a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -157,6 +158,19 @@ impl Spec {
     /// The name on the command line, without the dashes.
     pub(super) fn name(&self) -> String {
         self.field.replace('_', "-")
+    }
+
+    /// What a value stands for, if it is a path or one of a few words.
+    pub(super) fn read(&self, value: &str) -> String {
+        if matches!(self.value.unwrap_or(self.field), "path" | "dir" | "file") {
+            return path(value);
+        }
+        let word = spelling::keyword(value);
+        if !word.is_empty() && self.choices.split(' ').any(|choice| choice == word) {
+            word
+        } else {
+            value.into()
+        }
     }
 
     pub(super) fn matches(&self, arg: &str) -> bool {

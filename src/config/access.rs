@@ -3,7 +3,7 @@
 use libp2p::PeerId;
 
 use super::{ConfigError, at_most};
-use crate::{features, limits};
+use crate::{features, limits, model::spelling};
 
 /// From `--allow` and `--deny`.
 pub(super) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, Vec<PeerId>), ConfigError> {
@@ -21,12 +21,8 @@ pub(super) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, V
 pub(super) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
     at_most(option, values.len(), limits::LISTED_PEERS)?;
     let peer = |value: &String| {
-        // The time to decode base58 grows with the square of the length.
-        let found = Some(value)
-            .filter(|value| value.len() <= limits::PEER_ID_CHARS)
-            .and_then(|value| value.parse().ok());
         let quoted = || value.chars().take(limits::PEER_ID_CHARS).collect();
-        found.ok_or_else(|| ConfigError::Peer { option, value: quoted() })
+        spelling::peer(value).ok_or_else(|| ConfigError::Peer { option, value: quoted() })
     };
     values.iter().map(peer).collect()
 }

@@ -1,13 +1,13 @@
-//! The addresses among the options: what each option takes, and what was probably meant instead.
+//! The addresses among the options: what each option takes.
 
 use std::{fmt, net::IpAddr};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
-use super::{ConfigError, ServerName, at_most};
+use super::{ConfigError, at_most};
 use crate::{
     features, limits,
-    model::Invitation,
+    model::{Invitation, spelling},
     net::{address::Host, is_for_browsers, scope},
     transport::TransportSet,
 };
@@ -19,10 +19,10 @@ pub(super) fn addresses(
 ) -> Result<Vec<Multiaddr>, ConfigError> {
     at_most(option, values.len(), limits::ADDRESSES)?;
     let parse = |value: &String| {
-        let addr: Multiaddr = value.parse().map_err(|e| ConfigError::Address {
+        let addr = spelling::multiaddr(value).map_err(|why| ConfigError::Address {
             option,
             value: value.clone(),
-            why: format!("{e}"),
+            why,
         })?;
         check(&addr).map_err(|why| ConfigError::Unusable { option, value: value.clone(), why })?;
         Ok(addr)
@@ -30,7 +30,7 @@ pub(super) fn addresses(
     values.iter().map(parse).collect()
 }
 
-/// Why a word is not an address, with what was probably meant.
+/// Why a word is not an address.
 #[derive(Debug)]
 pub struct AddressError {
     value: String,
@@ -41,32 +41,16 @@ impl AddressError {
     pub fn new(value: &str, why: &impl ToString) -> Self {
         AddressError { value: value.into(), why: why.to_string() }
     }
-
-    /// `192.0.2.1:4001` as a multiaddr.
-    fn meant(&self) -> Option<String> {
-        let (host, port) = self.value.rsplit_once(':')?;
-        let port: u16 = port.parse().ok()?;
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let kind = match host.parse() {
-            Ok(IpAddr::V4(_)) => "ip4",
-            Ok(IpAddr::V6(_)) => "ip6",
-            Err(_) if host.parse::<ServerName>().is_ok() => "dns",
-            Err(_) => return None,
-        };
-        Some(format!("/{kind}/{host}/tcp/{port}"))
-    }
 }
 
 impl fmt::Display for AddressError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { value, why } = self;
-        match self.meant() {
-            _ if Invitation::is_meant(value) => {
-                f.write_str("an invitation is for --room or /join, not for an address")
-            }
-            Some(meant) => write!(f, "'{value}' is not a multiaddr; write {meant}"),
-            None => write!(f, "'{value}' is not a multiaddr ({why}); write it like /ip4/192.0.2.1/tcp/4001"),
+        if Invitation::is_meant(value) {
+            return f.write_str("an invitation is for --room or /join, not for an address");
         }
+        let value = spelling::shortened(value);
+        write!(f, "'{value}' is not a multiaddr ({why}); write it like /ip4/192.0.2.1/tcp/4001 or HOST:PORT")
     }
 }
 

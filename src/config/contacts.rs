@@ -14,7 +14,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::{Grantee, Port};
 use crate::{
     base64, limits,
-    model::{Nick, PeerName, names::look_of},
+    model::{Nick, PeerName, names::look_of, spelling},
 };
 
 const HEAD: &str = "warren contacts 1\n";
@@ -133,7 +133,7 @@ impl FromStr for Right {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text {
+        match &*spelling::keyword(text) {
             "files" => Ok(Right::Files),
             "operator" => Ok(Right::Operator),
             _ => match text.parse::<Port>() {

@@ -8,7 +8,7 @@ use super::{AddressError, ServerNameError};
 use crate::{
     cli::NotBuilt,
     limits,
-    model::{InvitationError, NameError},
+    model::{InvitationError, NameError, spelling},
     net::scope::PrefixError,
 };
 
@@ -33,7 +33,9 @@ pub enum ConfigError {
     Lan(#[from] PrefixError),
     #[error("--dht '{value}' is not known; use {known}")]
     Dht { value: String, known: &'static str },
-    #[error("--{option} '{value}' is not an IP address and a port; write it like 127.0.0.1:{example}")]
+    #[error(
+        "--{option} '{value}' is not a port, or an IP address and a port; write it like {example} or 127.0.0.1:{example}"
+    )]
     Socket { option: &'static str, value: String, example: u16 },
     #[error("--web and --metrics cannot both be at '{0}'; give one of them another port")]
     OneAddress(SocketAddr),
@@ -58,12 +60,13 @@ pub enum ConfigError {
     #[error("--{0} '' is empty; leave it out or give it a value")]
     Empty(&'static str),
     #[error(
-        "--{option} '{value}' is not a rule; write it like '100M from PEER to /srv/inbox', with a peer ID or 'room NAME'; size and directory may be left out"
+        "--{option} '{value}' is not a rule; write it like '100M from PEER to /srv/inbox', with a peer ID or 'room NAME'; size and directory may be left out{}",
+        spelling::ambiguity(value)
     )]
     FileRule { option: &'static str, value: String },
-    #[error("--keep '{0}' is not a time up to 30 days, as 72h, 3d or 30m, and not off")]
+    #[error("--keep '{0}' is not a time up to 30 days, as 72h, 3d or 30m, and not off{more}", more = spelling::ambiguity_of_time(.0))]
     Keep(String),
-    #[error("--keep-bytes '{0}' is not a size up to 256M, as 4M or 512K")]
+    #[error("--keep-bytes '{0}' is not a size up to 256M, as 4M or 512K{more}", more = spelling::ambiguity(.0))]
     KeepBytes(String),
     #[error("--log-format '{0}' is not known; use full, timed, plain or journal")]
     LogFormat(String),

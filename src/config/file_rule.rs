@@ -1,9 +1,9 @@
 //! Which peers may send files, how large, and where to.
 
-use super::{ConfigError, Grantee, at_most, keep::quantity};
-use crate::{features, limits};
+use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
+use crate::{cli::path::expanded, features, limits, model::spelling};
 
-/// Written as `[SIZE] from GRANTEE [to DIR]`.
+/// Written as `[SIZE from] GRANTEE [to DIR]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileRule {
     pub from: Grantee,
@@ -32,12 +32,14 @@ pub(super) fn rules(accept: &[String], allow: &[String]) -> Result<Vec<FileRule>
 }
 
 fn rule(value: &str, is_automatic: bool) -> Option<FileRule> {
-    let (size, rest) = value.split_once("from ")?;
-    let most_bytes = match size.trim() {
+    let (size, from, dir) = rule_parts(value);
+    let most_bytes = match size {
         "" => limits::FILE_BYTES,
-        size => quantity(size, &[('K', 1 << 10), ('M', 1 << 20), ('G', 1 << 30)])?.min(limits::FILE_BYTES),
+        size => spelling::size(size, 0)?.min(limits::FILE_BYTES),
     };
-    let (from, dir) =
-        rest.split_once(" to /").map_or((rest, None), |(from, dir)| (from, Some(format!("/{dir}"))));
+    let dir = dir.map(expanded);
+    if dir.as_ref().is_some_and(|dir| !dir.starts_with('/')) {
+        return None;
+    }
     Some(FileRule { from: from.parse().ok()?, most_bytes, dir, is_automatic })
 }

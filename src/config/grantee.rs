@@ -6,7 +6,7 @@ use libp2p::PeerId;
 
 use crate::{
     limits,
-    model::{PeerName, Room},
+    model::{PeerName, Room, spelling},
 };
 
 /// Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it cannot have a right.
@@ -24,12 +24,31 @@ pub enum Grantee {
 )]
 pub struct GranteeError(String);
 
+/// The parts of `[WHAT from] GRANTEE [to DIR]`, as slices of it. A directory begins at the root or at home.
+pub(super) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
+    let (mut what, mut from, mut at) = ("", 0, 0);
+    for piece in rule.split_inclusive(char::is_whitespace) {
+        let (word, before) = (piece.trim_end().to_ascii_lowercase(), at);
+        at += piece.len();
+        let rest = rule[at..].trim_start();
+        if word == "to" && rest.trim_start_matches(spelling::is_quote).starts_with(['/', '~', '$']) {
+            return (what, rule[from..before].trim(), Some(rest));
+        }
+        if from == 0 && word.ends_with("from") && !rest.is_empty() {
+            (what, from) = (rule[..before + word.len() - "from".len()].trim(), at);
+        }
+    }
+    (what, rule[from..].trim(), None)
+}
+
 impl FromStr for Grantee {
     type Err = GranteeError;
 
     fn from_str(text: &str) -> Result<Self, GranteeError> {
-        let grantee = match (text.trim().strip_prefix("room "), text.parse()) {
-            (Some(room), _) => room.trim().parse().ok().map(Grantee::Room),
+        let room =
+            text.trim().split_once(char::is_whitespace).filter(|(word, _)| spelling::keyword(word) == "room");
+        let grantee = match (room, text.parse()) {
+            (Some((_, room)), _) => Room::read(room).ok().map(Grantee::Room),
             (None, Ok(PeerName::Id(peer))) => Some(Grantee::Peer(peer)),
             (None, _) => None,
         };

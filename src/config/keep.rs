@@ -3,18 +3,21 @@
 use std::time::Duration;
 
 use super::ConfigError;
-use crate::{files, limits, model::Keep};
+use crate::{
+    files, limits,
+    model::{Keep, spelling},
+};
 
 /// From `--keep` and `--keep-bytes`.
 pub(super) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
     let age = match age {
         None => limits::HISTORY_AGE,
-        Some("off") => limits::HISTORY_AGE_LEAST,
+        Some(value) if spelling::keyword(value) == "off" => limits::HISTORY_AGE_LEAST,
         Some(value) => time(value).ok_or_else(|| ConfigError::Keep(value.into()))?,
     };
     let bytes = match bytes {
         None => default_bytes(&files::system_text),
-        Some(value) => quantity(value, &[('K', 1 << 10), ('M', 1 << 20)])
+        Some(value) => spelling::size(value, 0)
             .filter(|bytes| *bytes <= limits::HISTORY_BYTES_MOST)
             .ok_or_else(|| ConfigError::KeepBytes(value.into()))? as usize,
     };
@@ -50,18 +53,7 @@ fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
 
 /// A time as 72h, 3d or 30m, of 30 days at most.
 pub(crate) fn time(value: &str) -> Option<Duration> {
-    let seconds = quantity(value, &[('m', 60), ('h', 3600), ('d', 86_400)])?;
-    Some(Duration::from_secs(seconds)).filter(|time| *time <= limits::HISTORY_AGE_MOST)
-}
-
-/// A whole number with one of the units.
-pub(super) fn quantity(value: &str, units: &[(char, u64)]) -> Option<u64> {
-    let (number, (_, factor)) = units.iter().find_map(|unit| Some((value.strip_suffix(unit.0)?, unit)))?;
-    // Also refuses a sign.
-    number
-        .bytes()
-        .all(|byte| byte.is_ascii_digit())
-        .then(|| number.parse::<u64>().ok()?.checked_mul(*factor))?
+    spelling::time(value, 0).filter(|time| *time <= limits::HISTORY_AGE_MOST)
 }
 
 #[cfg(test)]
@@ -121,7 +113,7 @@ mod tests {
         assert_eq!(parsed(None, Some("4M")), Keep { age: hours(72), bytes: 4 << 20 });
         assert_eq!(parsed(Some("2d"), Some("512K")), Keep { age: hours(48), bytes: 512 << 10 });
         assert_eq!(parsed(Some("off"), Some("0M")), Keep { age: limits::HISTORY_AGE_LEAST, bytes: 0 });
-        for wrong in ["", "h", "72", "3 d", "-1h", "+1h", "3w", "99999999999999999999d", "9999d", "1.5h"] {
+        for wrong in ["", "h", "72", "-1h", "5w", "99999999999999999999d", "9999d", "1,500h"] {
             assert!(matches!(keep(Some(wrong), None), Err(ConfigError::Keep(word)) if word == wrong));
         }
         assert!(keep(None, Some("4")).is_err() && keep(None, Some("9999M")).is_err());

@@ -1,7 +1,7 @@
 //! Whether a node uses BitTorrent's mainline DHT, and by which hosts it enters.
 
 use super::{ConfigError, ServerName, at_most};
-use crate::{cli::current::NodeOptions, features, limits};
+use crate::{cli::current::NodeOptions, features, limits, model::spelling};
 
 /// Public hosts that introduce newcomers to the DHT.
 const BUILT_IN: [(&str, u16); 3] =
@@ -49,7 +49,7 @@ impl MainlineConfig {
 /// The DHT has no usual port, so the port has to be there.
 fn host(value: &str) -> Result<ServerName, ConfigError> {
     match value.parse::<ServerName>() {
-        Ok(name) if name.to_string() == value => Ok(name),
+        Ok(name) if spelling::host_and_port(value).is_some_and(|(_, port)| port.is_some()) => Ok(name),
         _ => Err(ConfigError::Grant {
             option: "mainline-node",
             why: format!("'{value}' is not HOST:PORT or [IPv6]:PORT; write it like dht.example.org:6881"),

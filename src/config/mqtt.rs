@@ -71,5 +71,5 @@ pub(super) fn check(
         return Err(ConfigError::Mqtt("TLS needs --mqtt-cert and --mqtt-key; give both".into()));
     }
     let (files, users) = MqttFiles::read(options).map_err(ConfigError::Mqtt)?;
-    Ok((Some(MqttConfig { addr, room: room.parse()?, is_public: *mqtt_public, users }), files))
+    Ok((Some(MqttConfig { addr, room: Room::read(room)?, is_public: *mqtt_public, users }), files))
 }

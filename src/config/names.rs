@@ -8,13 +8,11 @@ use super::{
     ConfigError, ForwardRule, Kept, TunnelConfig, access,
     contacts::{self, ContactList},
     current::Config,
-    file_rule, identity_source,
+    file_rule,
+    grantee::rule_parts,
+    identity_source,
 };
-use crate::{cli::current::NodeOptions, limits, store};
-
-/// What stands before and behind the name in a value.
-const AFTER_FROM: [&str; 2] = ["from ", " to /"];
-const WHOLE: [&str; 2] = ["", " to /"];
+use crate::{cli::current::NodeOptions, limits, model::spelling, store};
 
 /// Looks the names up in the file of the identity that the options name. A name that no contact ever had is an error.
 pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, ConfigError> {
@@ -73,29 +71,32 @@ fn read(kept: Option<&Kept>) -> ContactList {
 /// right, but stays denied.
 fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError> {
     let mut error = None;
-    for (option, values, [opening, closing]) in [
-        ("allow-forward", &mut options.allow_forward, AFTER_FROM),
-        ("allow-files", &mut options.allow_files, AFTER_FROM),
-        ("accept-files", &mut options.accept_files, AFTER_FROM),
-        ("forward", &mut options.forward, [" ", ":"]),
-        ("operator", &mut options.operator, WHOLE),
-        ("fleet", &mut options.fleet, WHOLE),
-        ("allow", &mut options.allow, WHOLE),
-        ("deny", &mut options.deny, WHOLE),
-        ("mailbox-for", &mut options.mailbox_for, WHOLE),
+    for (option, values) in [
+        ("allow-forward", &mut options.allow_forward),
+        ("allow-files", &mut options.allow_files),
+        ("accept-files", &mut options.accept_files),
+        ("forward", &mut options.forward),
+        ("operator", &mut options.operator),
+        ("fleet", &mut options.fleet),
+        ("allow", &mut options.allow),
+        ("deny", &mut options.deny),
+        ("mailbox-for", &mut options.mailbox_for),
     ] {
         for value in std::mem::take(values) {
-            let (before, rest) =
-                value.split_at(value.find(opening).map_or(value.len(), |at| at + opening.len()));
-            let (word, after) = rest.split_at(rest.find(closing).unwrap_or(rest.len()));
-            let Some(name) = contacts::name(word.trim()).ok().filter(|_| word.parse::<PeerId>().is_err())
-            else {
+            let word = match option {
+                "forward" => ForwardRule::parts(&value).map_or(&value[..0], |[_, peer, _]| peer),
+                _ => rule_parts(&value).1,
+            };
+            let (before, rest) = value.split_at(word.as_ptr().addr() - value.as_ptr().addr());
+            let after = &rest[word.len()..];
+            let name = contacts::name(word).or_else(|_| contacts::name(&spelling::bare(word)));
+            let Some(name) = name.ok().filter(|_| spelling::peer(word).is_none()) else {
                 values.push(value);
                 continue;
             };
             let (now, once) = (list.called(&name).map(|contact| contact.peer), list.once_called(&name));
             if now.or(once).is_none() && error.is_none() {
-                let place = if opening.is_empty() { String::new() } else { format!("'{value}': ") };
+                let place = if word == value.trim() { String::new() } else { format!("'{value}': ") };
                 let why = format!(
                     "{place}'{name}' is not a peer ID or the name of a contact; 'warren contacts' lists those"
                 );

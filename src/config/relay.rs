@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{ConfigError, check_node, current::Config, number};
-use crate::{cli, limits, relay::RelayLimits};
+use crate::{cli, limits, model::spelling, relay::RelayLimits};
 
 /// The default port of `warren relay`, as of most libp2p programs.
-pub const RELAY_PORT: u16 = 4001;
+pub const RELAY_PORT: u16 = spelling::PEER_PORT;
 
 pub(super) fn check_relay(options: cli::current::NodeOptions) -> Result<Config, ConfigError> {
     if options.port.is_some() && !options.listen.is_empty() {
@@ -26,8 +26,16 @@ pub(super) fn check_relay(options: cli::current::NodeOptions) -> Result<Config, 
 }
 
 fn relay_limits(options: &cli::current::NodeOptions) -> Result<RelayLimits, ConfigError> {
-    let given = |option, value: &Option<String>, default: u64, most: u64| {
-        value.as_ref().map_or(Ok(default), |value| number(option, value, 1, most))
+    let given = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
+        let Some(value) = value else { return Ok(default) };
+        // The name of an option has its unit, and the value may have another one.
+        let (amount, unit) = match option.rsplit('-').next() {
+            Some("mib") => (spelling::size(value, 1 << 20), 1 << 20),
+            Some("minutes") => (spelling::time(value, 60_000).map(|time| time.as_secs()), 60),
+            _ => (None, 1),
+        };
+        let whole = amount.filter(|amount| amount % unit == 0).map(|amount| amount / unit);
+        whole.filter(|whole| (1..=most).contains(whole)).map_or_else(|| number(option, value, 1, most), Ok)
     };
     let reservations = given(
         "max-reservations",

@@ -1,16 +1,13 @@
 //! Names of STUN servers, as in the configuration.
 
-use std::{fmt, net::IpAddr, str::FromStr};
+use std::{fmt, str::FromStr};
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
-use crate::net::scope;
+use crate::{model::spelling, net::scope};
 
 /// RFC 8489, section 18.6.
 const PORT: u16 = 3478;
-
-/// Bytes of a DNS name, RFC 1035, section 2.3.4.
-const NAME_BYTES: usize = 253;
 
 /// A STUN server: `stun.example.org`, `stun.example.org:19302`, `192.0.2.1`, `[2001:db8::1]:3478`, or the address of a relay.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -55,30 +52,15 @@ impl FromStr for ServerName {
 
     fn from_str(text: &str) -> Result<Self, NameError> {
         let bad_host = || NameError::Host(text.into());
-        if text.starts_with('/') {
-            return text.parse().ok().as_ref().and_then(ServerName::at).ok_or_else(bad_host);
+        let plain = spelling::bare(text);
+        if plain.starts_with('/') {
+            return spelling::multiaddr(text).ok().as_ref().and_then(ServerName::at).ok_or_else(bad_host);
         }
-        let (host, port) = match text.strip_prefix('[') {
-            Some(rest) => {
-                let (host, port) = rest.split_once(']').ok_or_else(bad_host)?;
-                if host.parse::<std::net::Ipv6Addr>().is_err() {
-                    return Err(bad_host());
-                }
-                match port {
-                    "" => (host, None),
-                    _ => (host, Some(port.strip_prefix(':').ok_or_else(bad_host)?)),
-                }
-            }
-            None if text.parse::<IpAddr>().is_ok() => (text, None),
-            None => match text.split_once(':') {
-                Some((host, port)) => (host, Some(port)),
-                None => (text, None),
-            },
-        };
-        let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
-        if host.is_empty() || host.len() > NAME_BYTES || !host.chars().all(is_host) {
-            return Err(bad_host());
-        }
+        // The URI of RFC 7064, unless the host is called so.
+        let named = plain.strip_prefix("stun:").filter(|rest| rest.contains('.') && !rest.starts_with('/'));
+        let is_one = |(host, _): &(String, _)| !host.is_empty() && !host.contains(['*', '%']);
+        let (host, port) =
+            spelling::host_and_port(named.unwrap_or(text)).filter(is_one).ok_or_else(bad_host)?;
         let port = match port {
             None => PORT,
             Some(port) => match port.parse() {
@@ -86,7 +68,7 @@ impl FromStr for ServerName {
                 Ok(port) => port,
             },
         };
-        Ok(ServerName { host: host.into(), port })
+        Ok(ServerName { host, port })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use super::{ConfigError, IdentitySource, path, state::usual_state_dir};
-use crate::{features, logs::Format};
+use crate::{features, logs::Format, model::spelling};
 
 /// Where the control socket is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,9 @@ pub(super) fn address(
     value: Option<String>,
     example: u16,
 ) -> Result<Option<SocketAddr>, ConfigError> {
-    value.map(|value| value.parse().map_err(|_| ConfigError::Socket { option, value, example })).transpose()
+    value
+        .map(|value| spelling::socket(&value).ok_or(ConfigError::Socket { option, value, example }))
+        .transpose()
 }
 
 /// The web page and the metrics have different readers, so each has a port of its own.

@@ -3,7 +3,7 @@
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
 use super::ConfigError;
-use crate::{features, transport::TransportSet};
+use crate::{features, model::spelling, transport::TransportSet};
 
 pub(super) fn transports(
     tcp_only: bool,
@@ -45,7 +45,8 @@ pub(super) fn everywhere(
 pub(super) fn web_origins(values: &[String]) -> Result<Vec<String>, ConfigError> {
     let mut origins = Vec::new();
     for value in if features::WEBSOCKET.is_built { values } else { &[] } {
-        let origin = value.strip_suffix('/').unwrap_or(value).to_ascii_lowercase();
+        let origin = spelling::keyword(value);
+        let origin = origin.strip_suffix('/').unwrap_or(&origin);
         let host = origin.strip_prefix("https://").or(origin.strip_prefix("http://")).unwrap_or_default();
         if host.is_empty()
             || !host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte))
@@ -54,7 +55,7 @@ pub(super) fn web_origins(values: &[String]) -> Result<Vec<String>, ConfigError>
             return Err(ConfigError::Grant { option: "allow-origin", why });
         }
         let default_port = if origin.starts_with("https") { ":443" } else { ":80" };
-        origins.push(origin.strip_suffix(default_port).unwrap_or(&origin).into());
+        origins.push(origin.strip_suffix(default_port).unwrap_or(origin).into());
     }
     Ok(origins)
 }

@@ -1,15 +1,11 @@
 //! What peers may use of this node through tunnels, and which nodes are its fleet.
 
-use std::{
-    fmt,
-    net::{Ipv4Addr, SocketAddr},
-    str::FromStr,
-};
+use std::{fmt, net::SocketAddr, str::FromStr};
 
 use libp2p::PeerId;
 
-use super::{ConfigError, Grantee, at_most};
-use crate::{cli, features, limits};
+use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
+use crate::{cli, features, limits, model::spelling};
 
 /// From `--allow-forward`, `--operator` and `--fleet`.
 #[derive(Clone, Debug, Default)]
@@ -53,10 +49,11 @@ impl TunnelConfig {
         // Otherwise the options were refused before.
         if features::HAS_TUNNELS {
             each("allow-forward", &options.allow_forward, &mut |value| {
-                let (port, peer) = value
-                    .split_once(" from ")
-                    .ok_or_else(|| format!("'{value}' is not like '22 from PEER'"))?;
-                config.grants.push((Service::Port(port.trim().parse()?), grantee(peer)?));
+                let (port, peer, dir) = rule_parts(value);
+                if port.is_empty() || dir.is_some() {
+                    return Err(format!("'{value}' is not like '22 from PEER'"));
+                }
+                config.grants.push((Service::Port(port.parse()?), grantee(peer)?));
                 Ok(())
             })?;
             each("operator", &options.operator, &mut |value| {
@@ -70,13 +67,18 @@ impl TunnelConfig {
 }
 
 impl ForwardRule {
+    /// The parts of `LOCAL PEER:PORT`, as slices of it.
+    pub(super) fn parts(value: &str) -> Option<[&str; 3]> {
+        let (local, target) = value.trim().split_once(char::is_whitespace)?;
+        target.split_once(':').map(|(peer, port)| [local, peer.trim(), port])
+    }
+
     pub(super) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
         let mut rules: Vec<Self> = Vec::new();
         if features::FORWARD.is_built {
             each("forward", values, &mut |value| {
                 let wrong = || format!("'{value}' is not like '2222 PEER:22', with a contact or a peer ID");
-                let (local, target) = value.trim().split_once(' ').ok_or_else(wrong)?;
-                let (peer, port) = target.trim().split_once(':').ok_or_else(wrong)?;
+                let [local, peer, port] = Self::parts(value).ok_or_else(wrong)?;
                 let ([listen, port], is_localhost) = Port::ends(local, port)?;
                 if listen.addr.port() == 0 || rules.iter().any(|rule| rule.listen == listen) {
                     return Err(format!("'{value}' needs a local port of its own"));
@@ -84,7 +86,7 @@ impl ForwardRule {
                 rules.push(ForwardRule {
                     listen,
                     is_localhost,
-                    peer: peer.parse().map_err(|_| wrong())?,
+                    peer: spelling::peer(peer).ok_or_else(wrong)?,
                     port,
                 });
                 Ok(())
@@ -99,7 +101,7 @@ impl Port {
     pub(crate) fn ends(local: &str, remote: &str) -> Result<([Port; 2], bool), String> {
         let ends: [Port; 2] = [local.parse()?, remote.parse()?];
         let is_udp = ends[0].is_udp || ends[1].is_udp;
-        Ok((ends.map(|end| Port { is_udp, ..end }), !local.contains(['.', '['])))
+        Ok((ends.map(|end| Port { is_udp, ..end }), !spelling::bare(local).contains(['.', '[', '*'])))
     }
 }
 
@@ -120,14 +122,13 @@ impl FromStr for Port {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let udp = text.strip_suffix("/udp");
-        let addr = udp.or(text.strip_suffix("/tcp")).unwrap_or(text);
-        let addr = match addr.strip_prefix("localhost:").unwrap_or(addr).parse() {
-            Ok(port) => Some(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)),
-            Err(_) => addr.parse().ok(),
-        };
-        let port = addr.map(|addr| Port { addr, is_udp: udp.is_some() });
-        port.ok_or_else(|| format!("'{text}' is not a port, as 22, 53/udp or 192.168.1.9:80"))
+        let word = spelling::keyword(text);
+        let udp = word.strip_suffix("/udp");
+        let addr = spelling::socket(udp.or(word.strip_suffix("/tcp")).unwrap_or(&word));
+        let port = addr.map(|addr| Port { addr, is_udp: udp.is_some() || word.starts_with("udp:") });
+        port.ok_or_else(|| {
+            format!("'{}' is not a port, as 22, 53/udp or 192.168.1.9:80", spelling::shortened(text))
+        })
     }
 }
 

@@ -75,7 +75,7 @@ impl Warren {
         let text = room.as_ref();
         let answer = match model::Invitation::is_meant(text) {
             true => self.ask(Command::Accept(text.parse().map_err(Error::invalid)?)).await?,
-            false => self.client(text.parse().map_err(Error::invalid)?).join().await?,
+            false => self.client(model::Room::read(text).map_err(Error::invalid)?).join().await?,
         };
         self.joined(answer)
     }
@@ -96,7 +96,7 @@ impl Warren {
         if model::Invitation::is_meant(name) {
             return Err(Error::invalid("an invitation is not the name of a new room; give it to join"));
         }
-        let name = name.parse().map_err(Error::invalid)?;
+        let name = model::Room::read(name).map_err(Error::invalid)?;
         self.joined(self.errands().found(name).await?)
     }
 
@@ -119,7 +119,8 @@ impl Warren {
     /// connected to a peer, use [`Builder::bootstrap`].
     pub async fn dial(&self, addr: impl ToString) -> Result<()> {
         let text = addr.to_string();
-        let addr = text.parse().map_err(|why| Error::invalid(AddressError::new(&text, &why)))?;
+        let addr = model::spelling::multiaddr(&text)
+            .map_err(|why| Error::invalid(AddressError::new(&text, &why)))?;
         self.ask(Command::Connect(addr)).await.map(drop)
     }
 

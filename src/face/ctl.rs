@@ -58,7 +58,7 @@ use crate::{
         qr,
     },
     features,
-    model::{InvitationError, NameError, PeerNameError, Role, Room},
+    model::{InvitationError, NameError, PeerNameError, Role, Room, spelling},
     standard_streams::{print_error, write},
 };
 
@@ -119,9 +119,12 @@ pub enum CtlError {
     File { path: String, why: String },
     #[error("'{0}' follows the name of the room; name one room only")]
     Word(String),
-    #[error("--{option} '{value}' is not a whole number")]
+    #[error("--{option} '{value}' is not a {}", match *option {
+        "wait" | "timeout" => ["time, as 30 for seconds, 90s or 2m", spelling::ambiguity_of_time(value)].concat(),
+        _ => "whole number".into(),
+    })]
     Number { option: &'static str, value: String },
-    #[error("--since '{0}' is not a time, as 2h, 3d or 30m")]
+    #[error("--since '{0}' is not a time up to 30 days, as 2h, 3d or 30m{more}", more = spelling::ambiguity_of_time(.0))]
     Since(String),
     #[error("cannot run a node: {0}")]
     Start(String),
@@ -191,7 +194,7 @@ pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
 
 /// Prints an invitation to a room, at a terminal with a QR code.
 pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
-    let room: Option<Room> = args.room.map(|room| room.parse()).transpose()?;
+    let room: Option<Room> = args.room.as_deref().map(Room::read).transpose()?;
     let mut client = connect(args.control)?;
     let given = [args.owner, args.keeper, args.revoke, args.private];
     let role = match given {
@@ -240,7 +243,7 @@ pub fn advice() -> Option<String> {
 }
 
 fn address(word: String) -> Result<Multiaddr, CtlError> {
-    word.parse().map_err(|e| CtlError::Address(AddressError::new(&word, &e)))
+    spelling::multiaddr(&word).map_err(|e| CtlError::Address(AddressError::new(&word, &e)))
 }
 
 /// Connects with the node at the given path, or else with the first one that runs.

@@ -181,6 +181,7 @@ impl Invitation {
         let (public, secret) = split_secret(rest);
         let secret: Option<Secret> = secret.map(str::parse).transpose()?;
         let (room, parameters) = public.split_once('?').unwrap_or((public, ""));
+        let parameters = decode_percent(parameters).unwrap_or_else(|| parameters.into());
         // Its end is lost: it must not become an invitation to a public room of that name.
         if secret.is_none() && parameters.split('&').any(|parameter| parameter == "p") {
             return Err(InvitationError::Damaged);

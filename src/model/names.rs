@@ -8,7 +8,7 @@ use std::{
 
 use libp2p::PeerId;
 
-use super::{Nick, unprintable};
+use super::{Nick, spelling, unprintable};
 use crate::limits;
 
 /// A peer as a user names it.
@@ -50,10 +50,8 @@ impl FromStr for PeerName {
     fn from_str(word: &str) -> Result<Self, PeerNameError> {
         let word = word.trim();
         let malformed = || PeerNameError::Malformed(word.chars().take(limits::PEER_ID_CHARS).collect());
-        // Short words can be peer IDs, too, but not of honest peers. The time to decode base58 grows with the square of the length.
-        if (limits::NICK_BYTES + 1..=limits::PEER_ID_CHARS).contains(&word.len())
-            && let Ok(peer) = word.parse()
-        {
+        // Short words can be peer IDs, too, but not of honest peers.
+        if let Some(peer) = spelling::peer(word).filter(|peer| peer.to_base58().len() > limits::NICK_BYTES) {
             return Ok(PeerName::Id(peer));
         }
         // Faces show a peer as "ada (…RzfL4S)".

@@ -2,8 +2,6 @@
 
 use std::os::unix::net::UnixStream;
 
-use libp2p::{Multiaddr, PeerId};
-
 use super::cli::{Ask, Ctl, CtlCommand, Forward, Invite, Page, Publish, Serve, Ssh, Subscribe};
 use crate::{
     cli::{Exit, current},
@@ -12,7 +10,7 @@ use crate::{
         commands,
         ctl::{self, CtlError, OwnNode, Spawn},
     },
-    model::{Invitation, Nick, PeerName, Room},
+    model::{Invitation, Nick, PeerName, Room, spelling},
 };
 
 type Start = fn(OwnNode) -> Result<UnixStream, String>;
@@ -39,7 +37,7 @@ pub fn run(args: Ctl) -> Result<(), CtlError> {
 
 /// Fails with the variants that 0.2 had for invalid words. Its successor has `Usage` for all of them.
 fn check(command: &CtlCommand) -> Result<(), CtlError> {
-    let room = |word: &Option<String>| word.as_deref().map(str::parse::<Room>).transpose().map(drop);
+    let room = |word: &Option<String>| word.as_deref().map(Room::read).transpose().map(drop);
     let peer = |word: &Option<String>| word.as_deref().map(str::parse::<PeerName>).transpose().map(drop);
     let number = |option, word: &Option<String>| match word {
         Some(value) if value.parse::<u32>().is_err() => {
@@ -51,20 +49,20 @@ fn check(command: &CtlCommand) -> Result<(), CtlError> {
         CtlCommand::History(args) => number("count", &args.count).and(Ok(room(&args.room)?))?,
         CtlCommand::Files(args) => number("accept", &args.accept).and(number("cancel", &args.cancel))?,
         CtlCommand::Join(args) if Invitation::is_meant(&args.room) => _ = args.room.parse::<Invitation>()?,
-        CtlCommand::Join(args) => _ = args.room.parse::<Room>()?,
-        CtlCommand::Leave(args) => _ = args.room.parse::<Room>()?,
+        CtlCommand::Join(args) => _ = Room::read(&args.room)?,
+        CtlCommand::Leave(args) => _ = Room::read(&args.room)?,
         CtlCommand::Remove(args) => _ = (room(&args.room)?, args.peer.parse::<PeerName>()?),
         CtlCommand::Nick(args) => _ = args.nick.parse::<Nick>()?,
         CtlCommand::Mute(args) => peer(&args.peer)?,
         CtlCommand::Inbox(args) => peer(&args.peer)?,
         CtlCommand::Connect(args) => {
-            args.addr
-                .parse::<Multiaddr>()
+            spelling::multiaddr(&args.addr)
                 .map_err(|e| CtlError::Address(AddressError::new(&args.addr, &e)))?;
         }
         CtlCommand::Disconnect(args) => {
             let word = args.peer.clone();
-            args.peer.parse::<PeerId>().map_err(|e| CtlError::Peer { word, why: e.to_string() })?;
+            spelling::peer(&args.peer)
+                .ok_or_else(|| CtlError::Peer { word, why: "as 16Uiu2HAm...".into() })?;
         }
         _ => {}
     }

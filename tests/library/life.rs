@@ -19,10 +19,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_warren");
 fn a_wrong_setting_is_quoted() {
     let wrong: [(Builder, &str); 7] = [
         (builder("a\nb"), "nickname"),
-        (
-            builder("ada").bootstrap("127.0.0.1:4001"),
-            "bootstrap '127.0.0.1:4001' is not a multiaddr; write /ip4/",
-        ),
+        (builder("ada").bootstrap("nowhere"), "bootstrap 'nowhere' is not a multiaddr"),
         (builder("ada").relay("/ip4/127.0.0.1/tcp/4001"), "must end with /p2p/PEER"),
         (builder("ada").mailbox("/ip4/127.0.0.1/tcp/4001"), "must end with /p2p/PEER"),
         (builder("ada").state_dir(""), "state_dir '' is empty"),

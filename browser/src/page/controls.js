@@ -6,6 +6,9 @@ import { isInvitation, readInvitation } from "../rooms/invitation.js";
 import { attempt } from "../tasks.js";
 import { $, sentence, setText } from "./dom.js";
 
+/** Blanks and invisible marks around a name, which no room has: `Room::read` in src/model.rs. */
+const EDGES = /^[\s\u200b-\u200f\u202a-\u202e\u2060-\u206f]+|[\s\u200b-\u200f\u202a-\u202e\u2060-\u206f]+$/g;
+
 /** Does some work, and shows its error at a field. */
 async function report(field, work) {
   setText(`${field}-error`, "");
@@ -51,7 +54,7 @@ function commandsOf(client, view) {
   return {
     say,
     me: (text) => say(text, ACTION),
-    join: (line) => view.show(client.join(findInvitation(line) ?? harmless(line))),
+    join: (line) => view.show(client.join(findInvitation(line) ?? harmless(line).replace(EDGES, ""))),
     nick: (nick) => client.rename(harmless(nick)),
     connect: (addr) => client.connect(harmless(addr)),
     leave() {

@@ -12,6 +12,7 @@ use crate::{
         json::{BadLine, Fields, Object, Reading, quote},
     },
     limits,
+    model::spelling,
 };
 
 /// The command of a program.
@@ -63,8 +64,8 @@ pub(super) fn typed(fields: &Fields) -> Result<Command, BadLine> {
 
 /// The JSON of a command line, and the command that a node makes of it.
 pub(in crate::face) fn call(args: &Pair) -> Result<(Object, Command), BadLine> {
-    let wait =
-        args.wait.as_deref().map(|word| word.parse::<u32>().map_err(|_| bad_wait(word))).transpose()?;
+    let seconds = |word| spelling::time(word, 1000).and_then(|time| u32::try_from(time.as_secs()).ok());
+    let wait = args.wait.as_deref().map(|word| seconds(word).ok_or_else(|| bad_wait(word))).transpose()?;
     let call = Object::command("pair")
         .maybe("code", Some(args.code.concat()).filter(|_| !args.code.is_empty()).as_ref())
         .maybe("name", args.name.as_ref())

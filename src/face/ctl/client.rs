@@ -26,7 +26,7 @@ use crate::{
         json::{self, Object, Reading, Upgrade},
     },
     limits,
-    model::Room,
+    model::{Room, spelling},
     standard_streams::{print_error, waiting},
 };
 
@@ -97,6 +97,10 @@ impl ControlClient {
     /// The client is about to enter this room.
     pub(super) fn warn_of(&mut self, room: &Room) {
         self.room = Some(format!("'{room}'"));
+        // The log of a node in this process has it.
+        if let Some(doubt) = spelling::doubt("room", room.as_str()).filter(|_| self.path.is_some()) {
+            print_error(&doubt);
+        }
     }
 
     /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.

@@ -1,14 +1,10 @@
 //! `warren msg`.
 
-use std::{
-    io,
-    os::fd::AsFd,
-    time::{Duration, Instant},
-};
+use std::{io, os::fd::AsFd, time::Instant};
 
 use super::{
     CtlError, RefusedCommand, client::ReceivedLine, fleet::Need, orders::Job, print, print_json,
-    pubsub::number,
+    pubsub::seconds,
 };
 use crate::{
     face::json::{Object, Reading},
@@ -20,22 +16,22 @@ use crate::{
 /// Sends a message, and prints its state; with `--wait` also the next one.
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let (json, peer) = (job.is_json, job.words("peer").concat());
-    let wait = job.words("wait").pop().map(|seconds| number("wait", seconds)).transpose()?;
+    let wait = seconds("wait", job.words("wait").pop())?;
     peer.parse::<PeerName>()?;
     let command = Object::command("direct").text("nick", &peer).text("text", &job.words("text").join(" "));
     let show =
         |received: &ReceivedLine| print(if json { &received.line } else { received.value.text("state") });
     let (mut client, is_own) = job.node.connect_for(Need::Contact(&peer))?;
     // The node of this process ends with it.
-    let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK.as_secs() as usize));
+    let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK));
     let sent = match client.ask(&command) {
         refused @ Err(_) if json => return print_json(refused),
         answer => answer?,
     };
     show(&sent)?;
     let Some(wait) = wait else { return Ok(()) };
+    let (deadline, wait) = (Instant::now().checked_add(wait), wait.as_secs());
     let _waiting = waiting(&format_args!("{peer} to receive it, for up to {wait} s"));
-    let deadline = Instant::now().checked_add(Duration::from_secs(wait as u64));
     while let Some(next) = client.next_event(io::stdout().as_fd(), deadline)? {
         let is_it = next.value.text("messageId") == sent.value.text("messageId");
         if is_it && matches!(next.value.text("state"), "held" | "delivered") {

@@ -153,7 +153,7 @@ fn overview(job: &Job<'_>) -> Result<(), CtlError> {
 
 /// Sends the given words, or each non-empty line of standard input, each after the node has accepted the last one.
 fn send(job: &Job<'_>) -> Result<(), CtlError> {
-    let room: Option<Room> = job.words("room").pop().map(str::parse).transpose()?;
+    let room: Option<Room> = job.words("room").pop().map(Room::read).transpose()?;
     let mut client = job.node.connect()?;
     let mut send = |text: &str| {
         let answer = client.ask(&Object::command("send").maybe("room", room.as_ref()).text("text", text));
@@ -179,7 +179,7 @@ fn send(job: &Job<'_>) -> Result<(), CtlError> {
 fn listen(job: &Job<'_>) -> Result<(), CtlError> {
     let mut rooms: Vec<Room> = Vec::new();
     for room in job.words("room") {
-        rooms.push(room.parse()?);
+        rooms.push(Room::read(room)?);
     }
     let (json, has_own, has_names) = (job.is_json, job.has("own"), job.has("names"));
     let mut client = job.node.connect()?;

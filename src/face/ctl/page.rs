@@ -13,7 +13,7 @@ use crate::{
 
 /// Prints the client for browsers, with the node's addresses and an invitation.
 pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
-    let room = args.room.map(|room| room.parse()).transpose()?;
+    let room = args.room.as_deref().map(crate::model::Room::read).transpose()?;
     let page = PeerPage::load().map_err(CtlError::Failed)?;
     let mut client = connect(args.control)?;
     let status = client.ask(&Object::command("status"))?.value;

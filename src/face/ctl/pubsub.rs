@@ -16,7 +16,7 @@ use crate::{
     cli::current::Publish,
     face::json::{self, Object},
     limits,
-    model::{Content, Data, Invitation, Room, Subject},
+    model::{Content, Data, Invitation, Room, Subject, spelling},
     standard_streams::{print_error, waiting},
     text_input,
 };
@@ -197,7 +197,7 @@ pub(super) struct Target {
 
 pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
     if let Some(room) = named {
-        return Ok(Target { room: room.parse()?, path: None, words, addrs: Vec::new() });
+        return Ok(Target { room: Room::read(&room)?, path: None, words, addrs: Vec::new() });
     }
     let mut words = words.into_iter();
     let word = words.next().ok_or(CtlError::NoRoom)?;
@@ -212,7 +212,7 @@ pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target
         Some((room, path)) => (room, Some(path.into())),
         None => (word.as_str(), None),
     };
-    Ok(Target { room: room.parse()?, path, words: words.collect(), addrs: Vec::new() })
+    Ok(Target { room: Room::read(room)?, path, words: words.collect(), addrs: Vec::new() })
 }
 
 /// The command that enters a room. It takes the mark from the addresses of an invitation.
@@ -287,14 +287,13 @@ pub(super) fn open(
 }
 
 pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Option<Duration>, CtlError> {
-    Ok(value
-        .map(|value| number(option, value))
-        .transpose()?
-        .map(|seconds| Duration::from_secs(seconds as u64)))
+    let Some(value) = value else { return Ok(None) };
+    // More than enough, and no time overflows.
+    let time = spelling::time(value, 1000).filter(|time| time.as_secs() <= i32::MAX as u64);
+    time.map(Some).ok_or_else(|| CtlError::Number { option, value: value.into() })
 }
 
 pub(super) fn number(option: &'static str, value: &str) -> Result<usize, CtlError> {
-    // More than enough, and no time overflows.
-    let number = value.parse().ok().filter(|number| *number <= i32::MAX as usize);
+    let number = spelling::bare(value).parse().ok().filter(|number| *number <= i32::MAX as usize);
     number.ok_or_else(|| CtlError::Number { option, value: value.into() })
 }

@@ -286,7 +286,10 @@ fn check_length(length: usize) -> io::Result<usize> {
 }
 
 pub(super) fn seconds(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
-    positive("timeout", value, default, 86_400).map(|seconds| Duration::from_secs(seconds as u64))
+    let Some(value) = value else { return Ok(Duration::from_secs(default as u64)) };
+    let time = super::pubsub::seconds("timeout", Some(&value))?;
+    time.filter(|time| !time.is_zero() && time.as_secs() <= 86_400)
+        .ok_or_else(|| CtlError::Usage(format!("--timeout '{value}' is not a time from 1 ms to 86400 s")))
 }
 
 fn positive(

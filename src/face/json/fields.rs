@@ -10,9 +10,12 @@ use super::{
 use crate::{
     api::current::{Command, Earlier, Start},
     base64,
+    cli::path,
     config::{AddressError, Grantee, Port, Service},
     limits,
-    model::{Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject},
+    model::{
+        Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject, spelling,
+    },
 };
 
 /// The fields of a command.
@@ -78,14 +81,11 @@ impl Fields {
     pub(in crate::face) fn path(&self) -> Result<String, BadLine> {
         let path = self.text("path")?;
         if !self.is_typed {
-            return Ok(path.into());
+            return Ok(path::path(path));
         }
         // A terminal quotes a file that is dropped on it.
         let path = path.strip_prefix('\'').and_then(|path| path.strip_suffix('\'')).unwrap_or(path);
-        Ok(match (path.strip_prefix("~/"), std::env::var_os("HOME")) {
-            (Some(path), Some(home)) => format!("{}/{path}", home.to_string_lossy()),
-            _ => path.into(),
-        })
+        Ok(path::expanded(path))
     }
 
     /// A cursor outranks a time, so that a client can resume by adding it to its first command.
@@ -228,20 +228,26 @@ macro_rules! value_by_from_str {
         })*
     };
 }
-value_by_from_str!(Room, Nick, Subject, Pattern, PeerName, Grantee, Port, Service);
+value_by_from_str!(Nick, Subject, Pattern, PeerName, Grantee, Port, Service);
+
+impl FromWord for Room {
+    fn parse(word: &str, _: bool) -> Result<Self, String> {
+        Room::read(word).map_err(|e| format!("{e}"))
+    }
+}
 
 impl FromWord for Multiaddr {
     fn parse(word: &str, is_typed: bool) -> Result<Self, String> {
-        word.parse()
-            .map_err(|e| if is_typed { AddressError::new(word, &e).to_string() } else { format!("{e}") })
+        spelling::multiaddr(word)
+            .map_err(|why| if is_typed { AddressError::new(word, &why).to_string() } else { why })
     }
 }
 
 impl FromWord for PeerId {
     fn parse(word: &str, is_typed: bool) -> Result<Self, String> {
-        word.parse().map_err(|e| match is_typed {
-            true => format!("'{word}' is not a peer ID ({e}); 'warren peers' lists those connected"),
-            false => format!("{e}"),
+        spelling::peer(word).ok_or_else(|| match is_typed {
+            true => format!("'{word}' is not a peer ID; 'warren peers' lists those connected"),
+            false => "it is not a peer ID, as 'warren id' prints it".into(),
         })
     }
 }

@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use sha2::{Digest, Sha256};
 
-use super::{Invitation, SCHEME, letters};
-use crate::{base64::decode_url, limits};
+use super::{Invitation, SCHEME, decode_percent, letters};
+use crate::{base64::decode_url, limits, model::unprintable};
 
 /// Letters of a secret.
 const LETTERS: usize = 72;
@@ -86,6 +86,12 @@ impl Collector {
 pub(super) fn find(text: &str) -> Option<(String, bool)> {
     let mut found = String::new();
     squeeze(text, &mut found);
+    // A link within a link is percent-encoded as a whole. It ends where the next parameter of the outer one begins.
+    if let Some(at) = found.to_ascii_lowercase().find("warren%3a")
+        && let Some(inner) = found[at..].split('&').next().and_then(decode_percent)
+    {
+        found.replace_range(at.., &inner);
+    }
     let (start, is_public) = match secret_end(&found, 0) {
         Some(end) => {
             found.truncate(end);
@@ -94,7 +100,12 @@ pub(super) fn find(text: &str) -> Option<(String, bool)> {
         None => beginning(&found, 0)?,
     };
     let end = found.floor_char_boundary(start + limits::INVITATION_BYTES);
-    Some((found[start..end].replace("&amp;", "&"), is_public))
+    // What HTML, twice too, and JSON make of an ampersand.
+    let escapes = ["&amp;", "&amp;", "&#38;", "&#x26;", "\\u0026"];
+    Some((
+        escapes.iter().fold(found[start..end].into(), |line: String, escape| line.replace(escape, "&")),
+        is_public,
+    ))
 }
 
 /// Whether a text has a whole secret.
@@ -154,13 +165,17 @@ fn capitals(text: &str) -> Option<usize> {
     Some(capitals)
 }
 
-/// What mail programs put around the lines of a text.
+/// What mail programs put around the lines of a text, and the invisible marks at which others break a long word.
 pub(crate) fn is_filler(c: char) -> bool {
-    c.is_whitespace() || matches!(c, '>' | '|')
+    c.is_whitespace() || matches!(c, '>' | '|' | '\u{ad}') || !c.is_ascii() && unprintable(c)
 }
 
 fn squeeze(text: &str, squeezed: &mut String) {
     for c in text.chars() {
+        // Markdown escapes these.
+        if matches!(c, '_' | '-' | '&' | '#') && squeezed.ends_with('\\') {
+            squeezed.pop();
+        }
         if !is_filler(c) {
             squeezed.push(c);
         }

@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use super::{Context, RoomEvent, Rooms, joined::JoinedRoom};
 use crate::{
     api::current::{Event, Refusal},
-    model::Room,
+    model::{Room, spelling},
     rooms::members::Members,
 };
 
@@ -23,6 +23,9 @@ impl Rooms {
         }
         if let Some(warning) = self.privacy.twin_warning(&room, self.joined.order()) {
             self.outlet.report(warning);
+        }
+        if let Some(doubt) = spelling::doubt("room", room.as_str()).filter(|_| !is_private) {
+            log::warn!("{doubt}");
         }
         Ok(())
     }

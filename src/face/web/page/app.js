@@ -845,8 +845,8 @@ function pair(words = "") {
 // ---- commands of the user; each returns the error, if there is one ----
 
 function join(text) {
-  const invitation = findInvitation(text);
-  return (!invitation && refusal(text)) || want("join", { room: invitation || text }, async (answer) => {
+  // The node reads it.
+  return (!findInvitation(text) && refusal(text)) || want("join", { room: text }, async (answer) => {
     await look();
     enter(answer.room);
   });

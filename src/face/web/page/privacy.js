@@ -3,14 +3,16 @@
 
 const PRIVATE = /warren:[^?#:]+\?[\w&=-]*(?:#|%23)[\w-]{72}/i;
 const PUBLIC = /warren:[^?#:]+\?[am]=[\w&=-]{40,}/i;
-const ALONE = RegExp(`^[<("']*(?:https?:[^#]*#)?(${PRIVATE.source}|${PUBLIC.source})[.)"']*$`, "i");
+const ALONE = RegExp(`^(?:\\[[^\\]]*\\])?[\\p{P}<\`]*(?:https?:[^#]*#)?(${PRIVATE.source}|${PUBLIC.source})[\\p{P}\`]*$`, "iu");
 const PEER_ID = /\b(12D3KooW|Qm|16Uiu2\w{3})\w{44}\b/g;
 
 /**
  * A text without what mail adds to an invitation. A field of one line has turned line breaks into spaces, so those go too.
  * @param {string} text
  */
-const squeezed = (text) => text.replace(/[\s>|\p{Cf}]/gu, "").replace(/&(amp;)+/g, "&");
+const squeezed = (text) => text.replace(/[\s>|\p{Cf}]|\\(?=[_&#-])/gu, "")
+  .replace(/warren%3a[^&]*/i, (link) => link.replace(/%[2-7][\da-f]/gi, decodeURIComponent))
+  .replace(/(%26|[?&])[am](%3d|=)(?=[\w-]{40})/gi, decodeURIComponent).replace(/&(amp;)+|&#(38|x26);|\\u0026/g, "&");
 
 /**
  * The invitation, on one line, if the text is nothing else.
@@ -88,11 +90,13 @@ export const lookOf = (name) => [...name.normalize("NFKD").toLowerCase().replace
   .map((c) => TWINS[c] || c).join("").replace(/rn/g, "m").replace(/vv/g, "w");
 
 /**
- * The warning for a public room whose name looks like that of a private one, or "".
+ * The warning for a public room whose name looks like that of a private one or like a plainer name, or "".
  * @param {string} name
  * @param {string[]} privateNames
  */
 export function lookAlikeWarning(name, privateNames) {
   const twin = privateNames.find((other) => lookOf(other) === lookOf(name));
-  return twin ? `'${name}' is a public room that anybody can read. It is not the private room '${twin}'.` : "";
+  if (twin) return `'${name}' is a public room that anybody can read. It is not the private room '${twin}'.`;
+  const meant = name.normalize().replace(/^[#"'`\p{Pi}„]+|["'`\p{Pi}\p{Pf}.,;]+$|\xad/gu, "");
+  return meant && meant !== name ? `'${name}' is used as written. It is not the room '${meant}'.` : "";
 }

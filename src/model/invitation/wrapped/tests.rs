@@ -65,9 +65,36 @@ fn what_people_and_programs_put_around_an_invitation_is_left_out() {
         format!("http://192.168.1.1:8080/peer#{line}"),
         line.replace('&', "&amp;"),
         line.replace('#', "%23"),
+        line.replace('&', "&amp;amp;"),
+        line.replace('&', "&#38;"),
+        line.replace('&', "\\u0026"),
+        line.replace('&', "%26").replace('=', "%3D").replace('#', "%23"),
+        line.replace('_', "\\_").replace('-', "\\-").replace('&', "\\&"),
+        line.replace('A', "\u{200b}A").replace('B', "B\u{ad}"),
+        format!("**`{line}`**"),
+        format!("[join us]({line})!"),
+        format!("„{line}“"),
+        format!("https://mail.example/?url=pi%2Fpeer%23{}&data=1", escaped(&line)),
     ] {
         assert!(Invitation::is_meant(&text), "{text}");
         assert_eq!(text.parse(), Ok(invitation.clone()), "{text}");
+    }
+}
+
+fn escaped(line: &str) -> String {
+    line.chars().map(|c| if ":?&=#".contains(c) { format!("%{:02X}", c as u8) } else { c.into() }).collect()
+}
+
+#[test]
+fn the_same_holds_for_an_invitation_to_a_public_room() {
+    let line = format!("warren:family?{ADDRESSES}");
+    let invitation: Invitation = line.parse().expect("valid");
+    for around in ["<@>.", "“@”", "**@**", "[@](@)", "http://pi:8080/peer#@", "\u{feff}@\u{200b}"] {
+        for inside in [line.clone(), line.replace('&', "&amp;"), escaped(&line)] {
+            let text = around.replace('@', &inside);
+            assert!(Invitation::is_meant(&text), "{text}");
+            assert_eq!(text.parse().as_ref(), Ok(&invitation), "{text}");
+        }
     }
 }
 

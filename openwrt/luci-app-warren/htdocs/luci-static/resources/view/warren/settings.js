@@ -2,30 +2,24 @@
 'require view';
 'require form';
 
-/* /etc/config/warren as a form. Here is only what a browser can check; what warren refuses is named in the log. */
+/* /etc/config/warren as a form. warren alone reads the values, in all their spellings, and the log names what it refuses.
+ * So the form refuses only what lacks the core of its kind. */
 
-/* A multiaddr that names a peer. */
-function isPeerAddress(section, value) {
-	return !value || /^\/(ip4|ip6|dns|dns4|dns6|dnsaddr)\/\S+\/p2p\/\w+$/.test(value) ||
-		_('Write it like %s').format('/ip4/192.0.2.7/udp/4001/quic-v1/p2p/PEER');
+function needs(core, example) {
+	return (section, value) => !value || core.test(value.replace(/[\p{Cf}]/gu, '')) || _('Write it like %s').format(example);
 }
 
-function isAddress(section, value) {
-	return !value || /^\/(ip4|ip6|dns|dns4|dns6)\/\S+\/(tcp|udp)\/\d+(\/quic-v1)?$/.test(value) ||
-		_('Write it like %s').format('/ip4/0.0.0.0/tcp/4001');
-}
+const isPeerAddress = needs(/\/p2p\/\w+/i, '192.0.2.7:4001/p2p/PEER');
+const isAddress = needs(/[\d.:]|localhost|dnsaddr/i, '192.0.2.7:4001');
+const isSocket = needs(/\d/, '127.0.0.1:9464');
+const isNumber = needs(/\d/, '64');
 
-function isSocket(section, value) {
-	return !value || /^([\d.]+|\[[\da-fA-F:]+\]):\d+$/.test(value) || _('Write it like %s').format('127.0.0.1:9464');
-}
-
-function isPeer(section, value) {
-	return !value || /^(12D3KooW|16Uiu2HA|Qm)\w{38,46}$/.test(value) || _('Write it like %s').format('16Uiu2HAm...');
-}
+/* A peer ID, or the name of a contact. */
+const isPeer = needs(/[\p{L}\d]/u, '16Uiu2HAm...');
 
 /* The name of a room, or an invitation. */
 function isRoom(section, value) {
-	return !value || /^\s*warren:\S+\s*$/i.test(value) || new TextEncoder().encode(value).length <= 64 ||
+	return !value || /warren(:|%3a)\S/i.test(value) || new TextEncoder().encode(value.trim()).length <= 64 ||
 		_('At most 64 bytes, or an invitation without spaces');
 }
 
@@ -43,7 +37,7 @@ const GENERAL = [
 
 const PEERS = [
 	[ form.DynamicList, 'bootstrap', _('Bootstrap peers'), _('Addresses that the node connects and reconnects to.'),
-		{ validate: isPeerAddress } ],
+		{ validate: isAddress } ],
 	[ form.DynamicList, 'relay', _('Relays'),
 		_('Peers reach the node through these. Without one, through those that it finds.'),
 		{ validate: isPeerAddress, depends: { mode: 'run' } } ],
@@ -54,9 +48,9 @@ const PEERS = [
 	[ form.Flag, 'mainline', _('Mainline DHT'),
 		_('Find peers through the DHT of BitTorrent, so that two homes need no relay. Its nodes see the IP address of this router.'), {} ],
 	[ form.DynamicList, 'mainline_node', _('Nodes of the mainline DHT'), _('They replace the built-in hosts, and turn the DHT on.'),
-		{ datatype: 'or(hostport, ipaddrport(1))' } ],
+		{ validate: isAddress } ],
 	[ form.Flag, 'mdns', _('Local network'), _('Find peers on the local network by mDNS, and be found.'), { 'default': '1' } ],
-	[ form.DynamicList, 'lan', _('Own networks'), _('Besides those of the interfaces.'), { datatype: 'cidr' } ],
+	[ form.DynamicList, 'lan', _('Own networks'), _('Besides those of the interfaces.'), { validate: needs(/[.:]/, '10.42.0.0/16') } ],
 	[ form.DynamicList, 'allow_origin', _('Allowed sites'), _('Their pages may connect by WebSocket.'), { placeholder: 'https://example.org' } ],
 	[ form.DynamicList, 'allow', _('Allowed peers'),
 		_('Peer IDs. If there are some, only these connect, and bootstrap peers and relays.'), { validate: isPeer } ],
@@ -91,7 +85,7 @@ const NETWORK = [
 	[ form.DynamicList, 'external', _('External addresses'), _('Where peers reach the node, besides its own addresses.'),
 		{ validate: isAddress } ],
 	[ form.DynamicList, 'stun_server', _('STUN servers'), _('Besides relays and bootstrap peers.'),
-		{ datatype: 'or(host, hostport)', depends: { mode: 'run' } } ],
+		{ depends: { mode: 'run' } } ],
 	[ form.DynamicList, 'interface', _('Interfaces'),
 		_('When one of these changes, the node checks its connections. Without one, wan and wan6.'), {} ]
 ];
@@ -135,11 +129,11 @@ const LIMITS = [
 	[ form.Value, 'max_circuits_per_peer', _('Circuits of one peer'), '',
 		{ datatype: 'min(1)', placeholder: '16', depends: { mode: 'relay' } } ],
 	[ form.Value, 'circuit_minutes', _('Minutes of one circuit'), '',
-		{ datatype: 'min(1)', placeholder: '360', depends: { mode: 'relay' } } ],
+		{ validate: isNumber, placeholder: '360', depends: { mode: 'relay' } } ],
 	[ form.Value, 'circuit_mib', _('MiB of one circuit'), '',
-		{ datatype: 'min(1)', placeholder: '64', depends: { mode: 'relay' } } ],
+		{ validate: isNumber, placeholder: '64', depends: { mode: 'relay' } } ],
 	[ form.Value, 'network_mib', _('MiB of one network in an hour'), _('Circuits are slow after that.'),
-		{ datatype: 'min(1)', placeholder: '128', depends: { mode: 'relay' } } ]
+		{ validate: isNumber, placeholder: '128', depends: { mode: 'relay' } } ]
 ];
 
 const TABS = [
