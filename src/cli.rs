@@ -5,6 +5,7 @@ mod completions;
 pub(crate) mod current;
 mod grammar;
 mod help;
+mod line;
 mod options;
 pub(crate) mod path;
 mod spec;

@@ -49,7 +49,7 @@ pub(crate) use self::{
     keep::time, mainline::MainlineConfig, mqtt::MqttFiles, state::user_file, tunnels::ForwardRule,
 };
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
@@ -65,7 +65,7 @@ pub use crate::relay::settings::RelayLimits;
 pub use crate::v0_2::config::Config;
 use crate::{
     cli::{self, current::NodeOptions},
-    features, files, identity, limits,
+    features, identity, limits,
     logs::LogConfig,
     model::{Invitation, Room, Secret, spelling},
     net::scope::Prefix,
@@ -196,7 +196,7 @@ fn check_node(
     let (mqtt, mqtt_files) = mqtt::check(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     let listen = listen(&options, relay_port.unwrap_or(0), udp_port, transports)?;
-    let listed = options.room_file.as_deref().map(room_file).transpose()?.unwrap_or_default();
+    let listed = options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default();
     let Named { rooms, invited, inviters, secrets } = rooms(&[options.room, listed].concat(), default_rooms)?;
     check_publish(&options.publish)?;
     let (allow, deny) = access::lists(&options.allow, &options.deny)?;
@@ -329,22 +329,6 @@ struct Named {
     /// The peers of their marks.
     inviters: Vec<(Room, PeerId)>,
     secrets: Vec<(Room, Secret)>,
-}
-
-/// The lines of a file with rooms.
-fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
-    let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
-    let bytes =
-        files::read_any(Path::new(path), limits::CONFIG_FILE_BYTES).map_err(|e| error(e.to_string()))?;
-    let text = String::from_utf8(bytes).map_err(|_| error("it is not UTF-8 text".into()))?;
-    let mut lines = Vec::new();
-    for (number, line) in text.lines().map(str::trim).enumerate() {
-        if !line.is_empty() && !line.starts_with('#') {
-            rooms(&[line.to_owned()], &[]).map_err(|e| error(format!("line {}: {e}", number + 1)))?;
-            lines.push(line.to_owned());
-        }
-    }
-    Ok(lines)
 }
 
 fn rooms(values: &[String], default: &[&str]) -> Result<Named, ConfigError> {

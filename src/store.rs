@@ -22,7 +22,10 @@ use std::{
 use rustix::{fs::FlockOperation, io::Errno};
 
 pub(crate) use self::file::StateFile;
-use crate::{files, limits};
+use crate::{files, limits, text_input};
+
+/// Bytes in which the first line of a file has ended if it names a version, even in UTF-16.
+const VERSION_LINE_BYTES: usize = 256;
 
 /// Another process holds a lock.
 pub(crate) struct InUse;
@@ -62,7 +65,8 @@ pub(crate) fn exists(path: &Path) -> bool {
 
 /// Whether the first line of a file names a version after 1.
 pub(crate) fn is_later(bytes: &[u8]) -> bool {
-    let line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii_end();
+    let start = text_input::decode(&bytes[..bytes.len().min(VERSION_LINE_BYTES)]);
+    let line = start.as_bytes().split(|byte| *byte == b'\n').next().unwrap_or_default();
     let version = line.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
     line.strip_prefix(b"# ").unwrap_or(line).starts_with(b"warren ")
         && version.iter().all(u8::is_ascii_digit)

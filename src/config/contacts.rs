@@ -53,9 +53,17 @@ impl ContactList {
     /// Also returns whether a line was left out.
     pub(crate) fn parse(bytes: &[u8]) -> (Self, bool) {
         let (mut list, mut is_damaged) = (ContactList::default(), false);
-        for line in String::from_utf8_lossy(bytes).split_inclusive('\n').filter(|line| *line != HEAD) {
+        let text = crate::text_input::decode(bytes);
+        let last = text.split('\n').count();
+        for (number, line) in crate::text_input::entries(&text).filter(|(_, line)| *line != HEAD.trim_end()) {
             // A line that was cut short may name another room.
-            is_damaged |= line.strip_suffix('\n').and_then(|line| list.add_line(line)).is_none();
+            let why = match number == last {
+                true => "it has no line end",
+                false if list.add_line(line).is_some() => continue,
+                false => "it is no contact, former name or right",
+            };
+            log::warn!("line {number} of the file of contacts is left out: {why}");
+            is_damaged = true;
         }
         (list, is_damaged)
     }
@@ -89,6 +97,8 @@ impl ContactList {
     }
 
     fn add_line(&mut self, line: &str) -> Option<()> {
+        // A room's name may begin with `#`.
+        let line = line.split_once(" # ").map_or(line, |(before, _)| before.trim_end());
         let (kind, rest) = line.split_once(' ')?;
         let (word, rest) = rest.split_once(' ')?;
         if kind == "allow" && self.rights.len() < limits::GRANTS {

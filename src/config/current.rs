@@ -1,10 +1,7 @@
 //! The configuration as the program uses it. [`Config`] may grow, because no other crate sees it. It hides its namesake
 //! of 0.2 among the other items of [`config`](super), which this module has, too.
 
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-};
+use std::{net::SocketAddr, path::PathBuf};
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -123,15 +120,12 @@ pub(crate) struct Config {
 impl Config {
     /// Checks the options of a command line, and those of the configuration file that it names.
     pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
-        let mut all = match &given.config {
-            Some(path) => file::read(given.mode, Path::new(path))?,
-            None => NodeOptions::new(given.mode),
-        };
+        let (file, mut all) = file::ConfigFile::read(&given)?;
         all.merge(&given);
         let options = all.clone();
         #[cfg(feature = "pairing")]
-        let options = names::with_stored(options)?;
-        let config = check(options)?;
+        let options = names::with_stored(options).map_err(|e| file.blame(e, &given))?;
+        let config = check(options).map_err(|e| file.blame(e, &given))?;
         Ok(Config { source: ConfigSource::new(given, all), ..config })
     }
 

@@ -1,51 +1,96 @@
-//! A configuration file has the options of the command line, one per line. The command line takes precedence.
+//! The configuration file, which has the options of the command line, one per line; and the file with rooms.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use super::{ConfigError, check};
+use super::{ConfigError, check, rooms};
 use crate::{
-    cli::current::{Mode, NodeOptions, parse_line},
-    files, limits,
+    cli::current::{Line, NodeOptions, Values},
+    limits,
+    standard_streams::print_error,
+    text_input::{self, entries, without_comment},
 };
 
-/// Returns the options of a configuration file. Each line is checked by itself, so that an error has a line number.
-pub(super) fn read(mode: Mode, file: &Path) -> Result<NodeOptions, ConfigError> {
-    let error = |why: String| ConfigError::File { file: file.into(), why };
-    let text = files::read_any(file, limits::CONFIG_FILE_BYTES).map_err(|e| error(e.to_string()))?;
-    let text = String::from_utf8(text).map_err(|_| error("it is not UTF-8 text".into()))?;
-    if text.len() as u64 > limits::CONFIG_FILE_BYTES {
-        return Err(error(format!("it has more than {} bytes", limits::CONFIG_FILE_BYTES)));
-    }
-    let mut from_file = NodeOptions::new(mode);
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    for (number, line) in text.lines().enumerate() {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
+/// The text of a configuration file. The default is no file.
+#[derive(Default)]
+pub(super) struct ConfigFile {
+    path: PathBuf,
+    text: String,
+}
+
+impl ConfigFile {
+    /// Reads the file that a command line names, and returns its options, too. Each line is checked by itself, so that an error
+    /// has a line number.
+    pub(super) fn read(given: &NodeOptions) -> Result<(Self, NodeOptions), ConfigError> {
+        let (mut file, mut values) = (ConfigFile::default(), Values::new());
+        if let Some(path) = &given.config {
+            file.path = path.into();
+            file.text = text_input::read(&file.path, limits::CONFIG_FILE_BYTES)
+                .map_err(|why| ConfigError::File { file: path.into(), why })?;
         }
-        let at = |why| ConfigError::Line { file: file.into(), line: number + 1, why };
-        match line.trim_start_matches("--").split(|c: char| c.is_whitespace() || c == '=').next() {
-            Some("config") => {
-                return Err(at("'config' cannot be in a file; put all options into one file".into()));
+        // Comments as other formats have them, and the start of a document in YAML.
+        let is_option = |line: &str| !line.starts_with(';') && !line.starts_with("//") && line != "---";
+        for (number, line) in entries(&file.text).filter(|(_, line)| is_option(line)) {
+            let line = Line::new(line);
+            let added = match line.name.as_str() {
+                "config" => Err("'config' cannot be in a file; put all options into one file".into()),
+                "check" => Err("'check' cannot be in a file; use it on the command line".into()),
+                _ => line.add(given.mode, &mut values, &check_alone),
+            };
+            if let Some(value) = added.map_err(|why| file.at(number, why))? {
+                let why = format!(
+                    "all of '{value}' is one value; if that is meant, put it in quotes. A comment begins with ' # ', and \
+                     several values take a line each"
+                );
+                // There is no log yet.
+                print_error(&file.at(number, why).to_string());
             }
-            Some("check") => {
-                return Err(at("'check' cannot be in a file; use it on the command line".into()));
-            }
-            _ => {}
         }
-        let options = parse_line(mode, line).map_err(at)?;
-        // A later line takes precedence, as a later argument does.
-        let verbose = from_file.verbose.saturating_add(options.verbose);
-        from_file.merge(&options);
-        from_file.verbose = verbose;
-        let options = *options;
-        #[cfg(feature = "pairing")]
-        let options = super::names::without(options);
-        match check(options) {
-            // It needs other lines, and is checked with all of them.
-            Ok(_) | Err(ConfigError::Mqtt(_)) => {}
-            Err(e) => return Err(at(e.to_string())),
+        Ok((file, NodeOptions::given(given.mode, &values)))
+    }
+
+    /// Gives an error of all options together the last line with an option that it names, unless the command line has that.
+    pub(super) fn blame(&self, error: ConfigError, given: &NodeOptions) -> ConfigError {
+        let why = error.to_string();
+        let is_named = |name: &str| {
+            let mut words = why.split([' ', ',', ';', ':']);
+            words.any(|word| word.strip_prefix("--") == Some(name)) && !given.has(name)
+        };
+        // A message that begins with an option and its value is about that one.
+        let subject = why
+            .split_once(" '")
+            .and_then(|(word, _)| word.strip_prefix("--"))
+            .filter(|word| !word.contains(' '));
+        let is_meant = |name: &str| subject.is_none_or(|subject| subject == name) && is_named(name);
+        match entries(&self.text).filter(|(_, line)| is_meant(&Line::new(line).name)).last() {
+            Some((number, _)) => self.at(number, why),
+            None => error,
         }
     }
-    Ok(from_file)
+
+    fn at(&self, line: usize, why: String) -> ConfigError {
+        ConfigError::Line { file: self.path.clone(), line, why }
+    }
+}
+
+/// The rooms and invitations in a file.
+pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
+    let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
+    let text = text_input::read(Path::new(path), limits::CONFIG_FILE_BYTES).map_err(error)?;
+    let mut lines = Vec::new();
+    for (number, line) in entries(&text) {
+        let room = [without_comment(line).to_owned()];
+        rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;
+        lines.extend(room);
+    }
+    Ok(lines)
+}
+
+fn check_alone(options: NodeOptions) -> Result<(), String> {
+    #[cfg(feature = "pairing")]
+    let options = super::names::without(options);
+    match check(options) {
+        // It needs other lines, and is checked with all of them.
+        Ok(_) | Err(ConfigError::Mqtt(_)) => Ok(()),
+        Err(e) => Err(e.to_string()),
+    }
 }

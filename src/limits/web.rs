@@ -37,6 +37,10 @@ pub const WEB_CLOSE: Duration = Duration::from_secs(2);
 /// Bytes of the token that clients need. 16 would do.
 pub const WEB_TOKEN_BYTES: usize = 20;
 
+/// Bytes of its file, to which an editor may have added a comment.
+#[cfg(feature = "web")]
+pub(crate) const WEB_TOKEN_FILE_BYTES: u64 = 1024;
+
 /// URLs with the token that are printed for a page that listens at all interfaces.
 pub const WEB_URLS: usize = 4;
 

@@ -50,7 +50,7 @@ impl Remembered {
         let path = config.kept.as_ref().map(|kept| kept.named("remembered"));
         path.iter().for_each(|path| files::remove_leftovers(path));
         let (file, bytes) = StateFile::open(path.as_deref(), limits::REMEMBERED_FILE_BYTES);
-        this.text = bytes.as_ref().map_or(HEADER.into(), |bytes| String::from_utf8_lossy(bytes).into());
+        this.text = bytes.as_ref().map_or(HEADER.into(), |bytes| crate::text_input::decode(bytes));
         if !this.read() {
             file.set_damaged();
         }

@@ -36,7 +36,7 @@ impl KnownNames {
             file = StateFile::default();
         }
         let bytes = bytes.unwrap_or_default();
-        let (names, is_whole) = parse(&String::from_utf8_lossy(&bytes));
+        let (names, is_whole) = parse(&crate::text_input::decode(&bytes));
         let is_changed = !is_whole && !bytes.is_empty();
         if is_changed {
             file.set_damaged();

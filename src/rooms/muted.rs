@@ -5,7 +5,7 @@ use std::path::Path;
 
 use libp2p::PeerId;
 
-use crate::{features, flat::FlatSet, limits, model::MuteError, store::StateFile};
+use crate::{features, flat::FlatSet, limits, model::MuteError, store::StateFile, text_input};
 
 /// A list of peers, and its file.
 #[derive(Default)]
@@ -19,10 +19,13 @@ impl Muted {
     pub(super) fn open(path: Option<&Path>) -> Self {
         let Some(path) = path.filter(|_| features::MODERATION.is_built) else { return Muted::default() };
         let (file, bytes) = StateFile::open(Some(path), limits::MUTED_FILE_BYTES);
-        let (peers, damaged) = parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()));
-        for line in damaged {
+        let (peers, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
+        for (number, line) in damaged {
             file.set_damaged();
-            log::warn!("'{}' has a damaged line, which is left out: '{line}'", path.display());
+            log::warn!(
+                "'{}' has a damaged line, which is left out: '{line}' in line {number} is no peer ID, or one too many",
+                path.display()
+            );
         }
         Muted { peers, file }
     }
@@ -63,16 +66,17 @@ impl Muted {
     }
 }
 
-/// The peers in a text, and the beginnings of the lines that are none, or too many.
-fn parse(text: &str) -> (FlatSet<PeerId>, Vec<String>) {
+/// The peers in a text, and the numbers and beginnings of the lines that are none, or too many.
+fn parse(text: &str) -> (FlatSet<PeerId>, Vec<(usize, String)>) {
     let (mut peers, mut damaged) = (FlatSet::default(), Vec::new());
-    for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
+    for (number, line) in text_input::entries(text) {
+        let line = text_input::without_comment(line);
         // The time to decode base58 grows with the square of the length.
         let peer =
             Some(line).filter(|line| line.len() <= limits::PEER_ID_CHARS).and_then(|line| line.parse().ok());
         match peer.filter(|_| peers.len() < limits::MUTED) {
             Some(peer) => _ = peers.insert(peer),
-            None => damaged.push(line.chars().take(limits::PEER_ID_CHARS).collect()),
+            None => damaged.push((number, line.chars().take(limits::PEER_ID_CHARS).collect())),
         }
     }
     (peers, damaged)
@@ -110,10 +114,10 @@ mod tests {
     fn a_damaged_line_costs_only_itself() {
         let (ada, bob) = (PeerId::random(), PeerId::random());
         let text = format!("{ada}\n\n16Uiu2HAm\u{fffd}\n{}\n  {bob}\r\n{ada}\n", "1".repeat(9000));
-        let (peers, damaged) = parse(&text);
+        let (peers, damaged) = parse(&text_input::decode(text.as_bytes()));
         assert!(peers.len() == 2 && peers.contains(&ada) && peers.contains(&bob));
-        assert_eq!((damaged.len(), damaged[0].as_str()), (2, "16Uiu2HAm\u{fffd}"));
-        assert_eq!(damaged[1].len(), limits::PEER_ID_CHARS, "it is quoted in part");
+        assert_eq!((damaged.len(), damaged[0].0, damaged[0].1.as_str()), (2, 3, "16Uiu2HAm\u{fffd}"));
+        assert_eq!(damaged[1].1.len(), limits::PEER_ID_CHARS, "it is quoted in part");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::{stream::TooLong, *};
 use crate::files::TestDir;
 
 /// A text as an editor saves it. `encoding`: UTF-8, UTF-16 LE or UTF-16 BE.
-pub(crate) fn saved(text: &str, end: &str, has_mark: bool, encoding: usize) -> Vec<u8> {
+fn saved(text: &str, end: &str, has_mark: bool, encoding: usize) -> Vec<u8> {
     let text = if has_mark { "\u{feff}" } else { "" }.to_owned() + &text.replace('\n', end);
     match encoding {
         0 => text.into(),

@@ -67,6 +67,8 @@ mod remembering;
 mod repl;
 mod rpcs;
 #[cfg(feature = "default")]
+mod saved;
+#[cfg(feature = "default")]
 mod spellings;
 #[cfg(feature = "default")]
 mod store;

@@ -200,7 +200,7 @@ fn an_invalid_line_of_a_file_is_named_by_its_number() {
         ("check\n", &["line 1", "check"]),
         ("--config other\n", &["line 1", "config"]),
         ("nick a\nhelp\n", &["line 2", "help"]),
-        ("json yes\n", &["line 1", "yes"]),
+        ("json maybe\n", &["line 1", "maybe"]),
         ("tcp-only\nport 5\n", &["line 2", "port"]),
         ("room two words\n", &["two words"]),
         ("listen nowhere\n", &["--listen", "nowhere"]),

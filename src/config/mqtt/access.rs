@@ -13,7 +13,13 @@ use sha2::{Digest, Sha256};
 use super::MqttUser;
 #[cfg(feature = "quic")]
 use crate::transport::quic::tls::operator::Chain;
-use crate::{base64, cli::current::NodeOptions, files, limits, model::Pattern};
+use crate::{
+    base64,
+    cli::current::NodeOptions,
+    limits,
+    model::Pattern,
+    text_input::{self, entries, without_comment},
+};
 
 /// What the files say.
 #[derive(Default)]
@@ -77,14 +83,9 @@ impl MqttFiles {
         for (option, path, parse) in kinds {
             let Some(path) = path else { continue };
             let mut read = || {
-                let bytes = files::read_any(Path::new(path), limits::MQTT_USERS_BYTES);
-                let bytes = bytes.map_err(|e| e.to_string())?;
-                if bytes.len() as u64 > limits::MQTT_USERS_BYTES {
-                    return Err(format!("it has more than {} bytes", limits::MQTT_USERS_BYTES));
-                }
-                all.hashes.push((option, Sha256::digest(&bytes).into()));
-                let text = String::from_utf8_lossy(&bytes);
-                parse(&mut access, path, text.strip_prefix('\u{feff}').unwrap_or(&text))
+                let text = text_input::read(Path::new(path), limits::MQTT_USERS_BYTES)?;
+                all.hashes.push((option, Sha256::digest(&text).into()));
+                parse(&mut access, path, &text)
             };
             read().map_err(|why| format!("--{option} '{path}' cannot be used: {why}"))?;
         }
@@ -117,10 +118,15 @@ impl MqttFiles {
 }
 
 fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> {
-    for (line, number) in text.lines().zip(1_usize..) {
-        let line = line.trim();
-        // mosquitto skips a line without a colon, too.
-        let Some((name, hash)) = line.split_once(':').filter(|_| !line.starts_with('#')) else { continue };
+    for (number, line) in entries(text) {
+        let (name, hash) = match line.split_once(':') {
+            Some((name, hash)) => (name, without_comment(hash)),
+            None if line.contains('$') => {
+                return Err(format!("line {number} has no colon between the name and the hash"));
+            }
+            // mosquitto skips such a line, too.
+            None => continue,
+        };
         let name = name.trim();
         // The hash is not quoted: it may be a password.
         access.users.push(user(name, hash.split(':').next().unwrap_or(hash).trim()).ok_or_else(|| {
@@ -149,11 +155,12 @@ fn user(name: &str, hash: &str) -> Option<MqttUser> {
 
 fn acl(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
     let (lines, mut user) = (access.acl.insert(Vec::new()), "");
-    for (line, number) in text.lines().zip(1_usize..) {
-        match first_word(line.trim()) {
-            (word, _) if word.is_empty() || word.starts_with('#') => {}
-            ("user", name) if !name.is_empty() => user = name,
-            (word, rest) => lines.push(acl_line(word, rest, user).ok_or_else(|| {
+    for (number, line) in entries(text) {
+        let (word, rest) = first_word(line);
+        match word.to_ascii_lowercase().as_str() {
+            "user" if access.users.iter().any(|user| user.name == rest) => user = rest,
+            "user" if !rest.is_empty() => user = without_comment(rest),
+            word => lines.push(acl_line(word, rest, user).ok_or_else(|| {
                 format!(
                     "line {number}, '{line}', is not 'user NAME', nor 'topic' or 'pattern' with \
                      [read|write|readwrite|deny] and a topic filter"
@@ -165,11 +172,15 @@ fn acl(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
 }
 
 fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
-    let (rights, filter) = match first_word(rest) {
-        (filter, "") | ("readwrite", filter) => (AclLine::READ | AclLine::WRITE, filter),
-        ("read", filter) => (AclLine::READ, filter),
-        ("write", filter) => (AclLine::WRITE, filter),
-        ("deny", filter) => (0, filter),
+    let (first, filter) = first_word(rest);
+    let (rights, filter) = match first.to_ascii_lowercase().as_str() {
+        _ if filter.is_empty() => (AclLine::READ | AclLine::WRITE, first),
+        "readwrite" => (AclLine::READ | AclLine::WRITE, filter),
+        "read" => (AclLine::READ, filter),
+        "write" => (AclLine::WRITE, filter),
+        "deny" => (0, filter),
+        // A mistyped right before the filter `#` is no topic with a comment.
+        _ if first.contains('/') && filter.starts_with('#') => (AclLine::READ | AclLine::WRITE, first),
         _ => return None,
     };
     let user = match word {
@@ -177,7 +188,7 @@ fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
         "pattern" => None,
         _ => return None,
     };
-    Some(AclLine { user, rights, filter: filter.parse().ok()? })
+    Some(AclLine { user, rights, filter: without_comment(filter).parse().ok()? })
 }
 
 #[cfg(feature = "quic")]

@@ -131,7 +131,7 @@ pub fn from_text(text: &str) -> Contents {
 pub fn load(path: &Path) -> io::Result<Contents> {
     match store::read(path, limits::SAVED_FILE_BYTES) {
         // Bytes that are not UTF-8 affect only their line.
-        Ok(bytes) => Ok(from_text(&String::from_utf8_lossy(&bytes))),
+        Ok(bytes) => Ok(from_text(&crate::text_input::decode(&bytes))),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Contents::default()),
         Err(e) => Err(e),
     }

@@ -23,7 +23,7 @@ impl Store {
     pub(crate) fn load(path: Option<&Path>, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
         let (file, bytes) = StateFile::open(path, limits::SAVED_FILE_BYTES);
         // Bytes that are not UTF-8 affect only their line.
-        let contents = file::from_text(&String::from_utf8_lossy(&bytes.unwrap_or_default()));
+        let contents = file::from_text(&crate::text_input::decode(&bytes.unwrap_or_default()));
         if contents.skipped > 0 {
             file.set_damaged();
             log::warn!("skipped {} malformed lines of the address book", contents.skipped);

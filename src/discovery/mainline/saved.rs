@@ -46,7 +46,7 @@ impl Saved {
         let (file, bytes) = StateFile::open(Some(&path), limits::MAINLINE_FILE_BYTES);
         self.file = file;
         let Some(bytes) = bytes else { return };
-        let text = String::from_utf8_lossy(&bytes);
+        let text = crate::text_input::decode(&bytes);
         if !text.starts_with(VERSION) {
             self.file.set_damaged();
         }

@@ -68,10 +68,12 @@ impl CursorFile {
     fn read(&mut self) -> io::Result<Option<Cursor>> {
         let (mut bytes, most) = (Vec::new(), 2 * limits::CURSOR_FILE_BYTES);
         self.file.try_clone()?.take(most as u64).read_to_end(&mut bytes)?;
-        let text = String::from_utf8_lossy(&bytes);
+        let text = crate::text_input::decode(&bytes);
         match text.strip_prefix(self.head.as_str()) {
             _ if bytes.is_empty() => Ok(None),
-            Some(_) if bytes.len() == most => Err(io::ErrorKind::FileTooLarge.into()),
+            Some(_) if bytes.len() == most => {
+                Err(io::Error::other(format!("it has more than {} bytes", most - 1)))
+            }
             // A last line without an end is torn.
             Some(words) => parse(words.rsplit_once('\n').unwrap_or_default().0).map(Some),
             None => {

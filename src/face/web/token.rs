@@ -5,7 +5,7 @@ use std::{fmt, fs, io, os::unix::fs::MetadataExt, path::Path};
 use rustix::rand::{GetRandomFlags, getrandom};
 use subtle::ConstantTimeEq;
 
-use crate::{face::json::hex, limits, store::StateFile};
+use crate::{face::json::hex, limits, store::StateFile, text_input};
 
 /// Random bytes in hexadecimal.
 #[derive(PartialEq)]
@@ -15,9 +15,11 @@ impl Token {
     /// The token in a file, which is created if it is missing. Without a file each start has a new token.
     pub(super) fn load(path: Option<&Path>) -> io::Result<Self> {
         // A longer file is no token.
-        let (file, bytes) = StateFile::open(path, 4 * limits::WEB_TOKEN_BYTES as u64);
+        let (file, bytes) = StateFile::open(path, limits::WEB_TOKEN_FILE_BYTES);
         if let (Some(path), Some(bytes)) = (path, bytes) {
-            let word = String::from_utf8_lossy(bytes.trim_ascii());
+            let text = text_input::decode(&bytes);
+            let word =
+                text_input::entries(&text).next().map_or("", |(_, line)| text_input::without_comment(line));
             let is_token =
                 word.len() == 2 * limits::WEB_TOKEN_BYTES && word.bytes().all(|b| b.is_ascii_hexdigit());
             if is_token && fs::metadata(path).is_ok_and(|file| file.mode() & 0o077 == 0) {

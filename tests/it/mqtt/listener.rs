@@ -177,6 +177,21 @@ fn a_password_file_is_read_as_mosquitto_reads_it() {
     assert_eq!(site.login(Some(["bob", "guess"])).err().as_deref(), Some("refused with code 4"));
 }
 
+#[cfg(feature = "default")]
+#[test]
+fn passwords_and_rights_hold_however_their_files_are_saved() {
+    let users = crate::saved::ways(&format!("{BOB} # the boiler\u{a0}\n  \n{ADA}"));
+    let rules = crate::saved::ways("User bob # the boiler\nTopic READ open/# # all of it\n");
+    for (users, rules) in users.iter().zip(&rules) {
+        let dir = Dir::new();
+        let (users, acl) = (dir.file("users", users, 0o600), dir.file("acl", rules, 0o600));
+        let site = Site::start("ada", &["--mqtt-public", "--mqtt-users", &users, "--mqtt-acl", &acl]);
+        assert_eq!(site.login(Some(["ada", "secret"])).err(), None);
+        let mut bob = Wire::session(&site, "b", "bob", false);
+        bob.talk(&subscribe("open/a"), &GRANTED);
+    }
+}
+
 #[test]
 fn a_bad_line_is_refused_with_its_place_and_a_remedy() {
     let dir = Dir::new();
