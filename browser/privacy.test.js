@@ -48,7 +48,9 @@ test("an invitation is found in Markdown, quotes and escapes", () => {
 });
 
 test("a name that looks like a plainer one gets a warning", () => {
-  for (const name of ["#büro", "“büro”", "bu\u0308ro", "büro."]) assert.match(lookAlikeWarning(name, []), /room 'büro'/);
+  for (const name of ["#büro", "“büro”", "bu\u0308ro", "büro."]) {
+    assert.match(lookAlikeWarning(name, []), /room 'büro'/);
+  }
   for (const name of ["büro", "c#", "#"]) assert.equal(lookAlikeWarning(name, []), "");
 });
 

@@ -3,7 +3,9 @@
 
 const PRIVATE = /warren:[^?#:]+\?[\w&=-]*(?:#|%23)[\w-]{72}/i;
 const PUBLIC = /warren:[^?#:]+\?[am]=[\w&=-]{40,}/i;
-const ALONE = RegExp(`^(?:\\[[^\\]]*\\])?[\\p{P}<\`]*(?:https?:[^#]*#)?(${PRIVATE.source}|${PUBLIC.source})[\\p{P}\`]*$`, "iu");
+/** The text of a Markdown link, punctuation, and the address of the page in a link. */
+const BEFORE = /(?:\[[^\]]*\])?[\p{P}<`]*(?:https?:[^#]*#)?/u;
+const ALONE = RegExp(`^${BEFORE.source}(${PRIVATE.source}|${PUBLIC.source})[\\p{P}\`]*$`, "iu");
 const PEER_ID = /\b(12D3KooW|Qm|16Uiu2\w{3})\w{44}\b/g;
 
 /**
