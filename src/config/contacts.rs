@@ -56,13 +56,15 @@ impl ContactList {
         let text = crate::text_input::decode(bytes);
         let last = text.split('\n').count();
         for (number, line) in crate::text_input::entries(&text).filter(|(_, line)| *line != HEAD.trim_end()) {
-            // A line that was cut short may name another room.
-            let why = match number == last {
-                true => "it has no line end",
-                false if list.add_line(line).is_some() => continue,
-                false => "it is no contact, former name or right",
+            // A line that was cut short may name another room. Any other line is whole if it can be read.
+            let is_read = !(number == last && line.contains(" room ")) && list.add_line(line).is_some();
+            let why = match (is_read, number == last) {
+                (true, false) => continue,
+                (true, true) => "has no line end, so the file may be cut short",
+                (false, true) => "has no line end, and is left out",
+                (false, false) => "is no contact, former name or right, and is left out",
             };
-            log::warn!("line {number} of the file of contacts is left out: {why}");
+            log::warn!("line {number} of the file of contacts {why}");
             is_damaged = true;
         }
         (list, is_damaged)
@@ -188,6 +190,19 @@ mod tests {
         ] {
             let (list, found) = ContactList::parse((text.clone() + &damage).as_bytes());
             assert_eq!((list.text(), found), (text.clone(), is_damaged), "{damage}");
+        }
+    }
+
+    #[test]
+    fn the_file_may_be_saved_by_any_editor() {
+        let text = format!("{HEAD}allow files room #den\nallow 22 {}\n", PeerId::random());
+        let edited = format!("\u{feff}{}", text.replace('\n', " \r\n\r\n# a note\r\n"));
+        let wide: Vec<u8> = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (bytes, is_doubted) in
+            [(edited.as_bytes(), false), (&wide, false), (text.trim_end().as_bytes(), true)]
+        {
+            let (list, is_damaged) = ContactList::parse(bytes);
+            assert_eq!((list.text(), is_damaged), (text.clone(), is_doubted));
         }
     }
 

@@ -27,8 +27,9 @@ impl ConfigFile {
             file.text = text_input::read(&file.path, limits::CONFIG_FILE_BYTES)
                 .map_err(|why| ConfigError::File { file: path.into(), why })?;
         }
-        // Comments as other formats have them, and the start of a document in YAML.
-        let is_option = |line: &str| !line.starts_with(';') && !line.starts_with("//") && line != "---";
+        // Comments as other formats have them, the start of a document in YAML, and the fences of a copied example.
+        let is_option =
+            |line: &str| ![";", "//", "```"].iter().any(|mark| line.starts_with(mark)) && line != "---";
         for (number, line) in entries(&file.text).filter(|(_, line)| is_option(line)) {
             let line = Line::new(line);
             let added = match line.name.as_str() {

@@ -39,7 +39,8 @@ fn follower(dir: &Dir, room: &str, options: &[&str]) -> Program {
 #[test]
 fn the_files_of_a_node_mean_the_same_however_they_are_saved() {
     let peers = [(); 2].map(|()| Keypair::generate_ed25519().public().to_peer_id().to_string());
-    let config = "# mine\nNick: Zoë\u{a0}\n\nroom attic #upstairs\nroom = shed, yard\nno_stdin = false\n";
+    let config =
+        "```\n; mine\nNick: Zoë\u{a0}\n\nroom attic #upstairs\nroom = shed, yard\nno_stdin = false\n";
     let muted = format!("{} # loud\n\n{} \n", peers[0], peers[1]);
     for way in 0..4 {
         let dir = Arc::new(Dir::new());

@@ -74,8 +74,8 @@ impl CursorFile {
             Some(_) if bytes.len() == most => {
                 Err(io::Error::other(format!("it has more than {} bytes", most - 1)))
             }
-            // A last line without an end is torn.
-            Some(words) => parse(words.rsplit_once('\n').unwrap_or_default().0).map(Some),
+            // A last line without an end is torn, unless it is the cursor: that is not appended.
+            Some(words) => parse(words.rsplit_once('\n').map_or(words, |(whole, _)| whole)).map(Some),
             None => {
                 let first: String =
                     text.chars().take_while(|c| *c != '\n').take(limits::CURSOR_WORD_CHARS).collect();
@@ -156,6 +156,8 @@ mod tests {
         let dir = TestDir::new();
         fs::write(dir.0.join("cursor"), "warren cursor 1 den\n7\n4.9.1.1f\n4.9.1.2").expect("writes");
         assert_eq!(open(&dir).expect("valid").1.as_deref(), Some("7 4.9.1.1f"));
+        fs::write(dir.0.join("cursor"), "\u{feff}warren cursor 1 den\r\n7 4.9.1.2").expect("writes");
+        assert_eq!(open(&dir).expect("as an editor saves it").1.as_deref(), Some("7 4.9.1.2"));
     }
 
     #[test]
