@@ -116,7 +116,7 @@ impl<'a> Line<'a> {
             matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
         let is_list = list.is_some() || repeats && bare.contains(',') && !bare.contains("warren:");
         if !is_word && add(value).is_ok() {
-            return Ok(Some(value).filter(|_| is_list || bare != value && !bare.ends_with(" room")));
+            return Ok(Some(value).filter(|_| is_list || bare != value && !bare.ends_with("room")));
         }
         for item in list.unwrap_or(bare).split(|c| c == ',' && is_list).map(str::trim) {
             add(quoted(item).unwrap_or(item)).map_err(|why| match repeats && item.contains(' ') {
