@@ -71,7 +71,6 @@ pub(super) fn message(message: &JsonValue, is_terminal: bool) -> String {
 }
 
 /// What stands before the text of a message.
-#[cfg(feature = "control")]
 pub(super) fn heading(message: &JsonValue, is_terminal: bool) -> String {
     let mut all = self::message(message, is_terminal);
     all.truncate(all.len() - text::printable(words(message)).len());
