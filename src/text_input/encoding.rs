@@ -35,7 +35,7 @@ pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {
         for unit in units {
             match order(*unit) {
                 0 => return false,
-                0x0a => ends += 1,
+                0x0a | 0x0d => ends += 1,
                 1..0x80 => ascii += 1,
                 _ if unit.contains(&b'\n') => return false,
                 _ => {}
