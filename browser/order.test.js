@@ -233,3 +233,9 @@ test("a member that has restarted is answered as a newcomer is", async (t) => {
   }
   assert.deepEqual(counts, [1, 1, 2]);
 });
+
+test("texts that share an envelope are lines of their own, and take a number each", () => {
+  const value = concat(...["one", "two"].map((word) => concat([1, 0, 0, 0, 0, 0, 3], word)));
+  const reader = new Reader().take([line(0), batch(1, value, { series: Uint8Array.of(1) }), line(3)]);
+  assert.deepEqual(reader.final, ["line 0", "one", "two", "line 3"]);
+});

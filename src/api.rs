@@ -217,7 +217,7 @@ pub struct Inbox {
 impl Handle {
     /// Returns a handle, and the node's side of it.
     pub fn new(event_bus: EventBus) -> (Self, Inbox) {
-        let (requests, requests_in) = requests::queue(limits::COMMANDS);
+        let (requests, requests_in) = requests::queue(limits::SENDS);
         let (stop, stop_in) = async_channel::bounded(1);
         let (snapshots, snapshots_in) = snapshot_channel();
         let inbox = Inbox { requests: requests_in, stop: stop_in, snapshots: snapshots_in };

@@ -227,6 +227,7 @@ fn check_node(
         tunnels,
         forwards: ForwardRule::all(&options.forward)?,
         author_rate: author_rate(options.author_rate.as_deref())?,
+        batch_texts: self::rooms(&options.batch_texts, &[])?.rooms,
         mail,
         file_rules: file_rule::rules(&options.accept_files, &options.allow_files)?,
         is_relay: relay_port.is_some(),

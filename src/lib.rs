@@ -203,6 +203,7 @@ pub mod relay;
 mod resolved;
 #[doc(hidden)]
 pub mod rooms;
+mod scan;
 mod shares;
 mod sort;
 #[doc(hidden)]

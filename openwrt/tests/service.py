@@ -38,6 +38,7 @@ RUN = {
     "allow": ([PEER], [f"allow {PEER}"]),
     "deny": ([OTHER], [f"deny {OTHER}"]),
     "author_rate": ("05", ["author-rate 5"]),
+    "batch_texts": (["den"], ["batch-texts den"]),
     "forward": ([f"2222 {PEER}:22"], [f"forward 2222 {PEER}:22"]),
     "allow_forward": ([f"22 from {PEER}"], [f"allow-forward 22 from {PEER}"]),
     "operator": ([PEER], [f"operator {PEER}"]),

@@ -160,7 +160,10 @@ impl Command {
 
     /// Whether it publishes something in a room.
     pub(super) fn is_message(&self) -> bool {
-        matches!(self, Command::Send { .. } | Command::Body(BodyCommand::Send(..)))
+        matches!(
+            self,
+            Command::Send { .. } | Command::SendLines { .. } | Command::Body(BodyCommand::Send(..))
+        )
     }
 }
 

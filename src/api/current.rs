@@ -18,8 +18,9 @@ pub(crate) use super::{
     broker::WholeEnvelope,
     event_bus::Item,
     mainline::MainlineStatus,
-    requests::Request,
+    requests::{Line, Request},
     transfers::UploadDetails,
+    values::line_id,
     *,
 };
 use crate::{
@@ -36,6 +37,8 @@ use crate::{
 pub(crate) enum Command {
     /// Send a message to a room, or to the first room joined. Data that does not fit an envelope becomes a large value.
     Send { room: Option<Room>, content: Content },
+    /// Send messages that each fit an envelope, up to the first one that is refused. After [`limits::SEND_LINES_TIME`] it ends early.
+    SendLines { room: Option<Room>, lines: Vec<Content> },
     /// Send data of any size as a large value, with a media type and a file name, which may be empty.
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
     /// What a [`Handle`] makes of large values.
@@ -98,7 +101,8 @@ pub(crate) enum Command {
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier },
     /// Receive the messages and gaps of a room, or of the first one joined, as [`Event::At`], at the client's own pace.
     /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
-    Follow { room: Option<Room>, start: Start, has_last: bool },
+    /// `is_joined`: in JSON, the lines of an envelope may be one event.
+    Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
     /// Return the next retained values and deletions of a walk, or without one the subjects of all.
     #[cfg(feature = "mqtt")]
     Retained(Room, Option<Box<feed::Walk>>),
@@ -142,6 +146,7 @@ impl Command {
         matches!(
             self,
             Command::Send { .. }
+                | Command::SendLines { .. }
                 | Command::SendLarge { .. }
                 | Command::Body(_)
                 | Command::Join(_)
@@ -205,6 +210,8 @@ pub(crate) enum Answer {
     /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
     /// of the gossip data.
     Sent { room: Room, id: MessageId },
+    /// To [`Command::SendLines`]: the IDs of those that were sent, and why the next one was not.
+    SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>> },
     /// To [`Command::Body`].
     Body(Body),
     /// To [`Command::Peers`].
@@ -400,7 +407,7 @@ pub(crate) enum Event {
     /// the history is long. Without a peer: lines of authors that do not number them.
     Gap { room: Room, peer: Option<PeerId>, nick: Option<Nick>, count: u32 },
     /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
-    /// late for its turn has none.
+    /// late for its turn has none. A reader that [wants batches](EventReader::want_batches) gets them in place of a line.
     At(Box<Event>, Option<Position>),
     /// For a client that follows a room with its retained values: it has got all that the node had then.
     RetainedEnd(Room),

@@ -75,6 +75,10 @@ pub(crate) struct Queue {
     pub(super) is_live: bool,
     /// It wants each message from before, and not only the latest ones.
     has_all: bool,
+    /// It unpacks batches itself. Other readers get an event for each line.
+    pub(super) has_batches: bool,
+    /// It has no use for data.
+    is_for_chat: bool,
     /// It belongs to the MQTT server.
     pub(super) is_broker: bool,
     pub(super) hold: Hold,
@@ -326,6 +330,16 @@ impl EventReader {
         lock(&self.0).queue.has_all = true;
     }
 
+    /// This reader receives lines that share an envelope as one event, and [unpacks](super::Message::unpack) it.
+    pub(crate) fn want_batches(&self) {
+        lock(&self.0).queue.has_batches = true;
+    }
+
+    /// This reader receives no data.
+    pub(crate) fn want_chat(&self) {
+        lock(&self.0).queue.is_for_chat = true;
+    }
+
     /// Returns the next event; `None` when the node has ended and all events are read.
     pub(crate) async fn recv(&self) -> Option<Item> {
         poll_fn(|cx| {
@@ -361,7 +375,7 @@ impl Reader {
 impl Queue {
     /// Whether it gets a post, unless it follows the room.
     pub(super) fn wants(&self, post: &Post) -> bool {
-        post.message.is_some()
+        post.message.as_ref().is_some_and(|message| !self.is_for_chat || message.content.is_chat())
             && self.filter.is_none()
             && !self.is_broker()
             && match post.origin {
@@ -375,10 +389,11 @@ impl Queue {
     /// Whether a post fits, and leaves room for events that the history does not have.
     pub(super) fn has_room(&self, post: &Post) -> bool {
         let size = post.message.as_ref().map_or(0, |message| message.content.size());
-        let (count, bytes) = (self.events.len() + post.lines as usize, self.bytes + size);
+        let events = if self.has_batches { 1 } else { post.lines as usize };
+        let (count, bytes) = (self.events.len() + events, self.bytes + size);
         self.missed == 0
             && count <= limits::EVENTS / 8 * 7
-            && bytes + post.lines as usize * 2 * size_of::<Event>() <= self.limit / 8 * 7
+            && bytes + events * 2 * size_of::<Event>() <= self.limit / 8 * 7
             || self.missed == 0 && self.events.is_empty()
     }
 
@@ -393,9 +408,11 @@ impl Queue {
 
     pub(super) fn push_post(&mut self, delivery: &mut Delivery<'_>) {
         let post = &delivery.turn.post;
-        if let Some(message) = post.message.as_ref().filter(|_| self.wants(post)) {
-            self.push(delivery.event.get_or_insert_with(|| Arc::new(event_of(message, post.origin))));
+        let Some(message) = post.message.as_ref().filter(|_| self.wants(post)) else { return };
+        if !self.has_batches && message.content.batch().is_some() {
+            return message.unpack(&mut |line| self.push(&Arc::new(event_of(line, post.origin))));
         }
+        self.push(delivery.event.get_or_insert_with(|| Arc::new(event_of(message, post.origin))));
     }
 
     pub(super) fn push_at(&mut self, event: Event, position: Option<Position>) {

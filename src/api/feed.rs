@@ -263,13 +263,19 @@ impl Feed {
             delivery.push_whole(Some(end_of(post, post.lines)), queue);
         } else if self.is_follower() {
             self.give_gap(post, now, queue);
-            each_line(post, &mut |line, end| {
-                let is_partly_read =
-                    self.cursor.position(end.author).is_some_and(|read| read.time == post.time);
-                if is_new && !is_partly_read || !self.cursor.has(&end) {
-                    queue.push_at(event_of(line, post.origin), Some(end));
-                }
-            });
+            let first = end_of(post, 1);
+            let is_partly_read =
+                self.cursor.position(first.author).is_some_and(|read| read.time == post.time);
+            let is_unread = |end: &Position| is_new && !is_partly_read || !self.cursor.has(end);
+            if let Some(message) = post.message.as_ref().filter(|_| queue.has_batches && is_unread(&first)) {
+                queue.push_at(event_of(message, post.origin), Some(end_of(post, post.lines)));
+            } else {
+                each_line(post, &mut |line, end| {
+                    if is_unread(&end) {
+                        queue.push_at(event_of(line, post.origin), Some(end));
+                    }
+                });
+            }
         } else {
             queue.push_post(delivery);
         }
@@ -334,7 +340,7 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     let message = message.clone();
     match origin {
         Origin::Earlier => Event::History(vec![message]),
-        _ if message.content.data().is_some() => Event::Data(message),
+        _ if !message.content.is_chat() => Event::Data(message),
         Origin::Client(_) | Origin::Configuration => Event::Said(message),
         Origin::Gossip | Origin::Recovered => Event::Message(message),
     }
@@ -348,13 +354,10 @@ fn end_of(post: &Post, lines: u32) -> Position {
 /// Visits the lines of a post as faces show them, each with the position behind it.
 fn each_line(post: &Post, visit: &mut dyn FnMut(&Message, Position)) {
     let Some(message) = &post.message else { return };
-    if !(message.content.is_of_series() && message.content.data().is_some_and(|data| data.is_batch())) {
-        return visit(message, end_of(post, post.lines));
-    }
     let mut count = 0;
     message.unpack(&mut |line| {
         count += 1;
         // A batch without a valid value is shown whole.
-        visit(line, end_of(post, if line.content.is_of_series() { post.lines } else { count }));
+        visit(line, end_of(post, if line.content.batch().is_some() { post.lines } else { count }));
     });
 }

@@ -12,6 +12,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 
 use super::current::{Answer, Command, Refusal};
+use crate::model::{Content, Room};
 
 /// A command with the channel for its answer.
 #[derive(Debug)]
@@ -23,6 +24,9 @@ pub(crate) struct Request {
     /// From the page or an operator. These can neither name a path of this machine nor grant a right.
     pub(crate) is_remote: bool,
 }
+
+/// A message, with the channel for its answer if it has one of its own.
+pub(crate) type Line = (Content, Option<Sender<Result<Answer, Refusal>>>);
 
 /// The client's side of the queue. A clone is another client.
 pub(super) struct RequestSender {
@@ -93,6 +97,21 @@ impl Requests {
         }
     }
 
+    /// The next request, if it is there already, and is a further message of the latest sender for the same room.
+    pub(crate) fn next_line(&mut self, to: &Option<Room>) -> Option<Line> {
+        match self.waiting.pop_front().or_else(|| self.requests.try_recv().ok())? {
+            Request { command: Command::Send { room, content }, answer, client, .. }
+                if client == self.sender && room == *to =>
+            {
+                Some((content, Some(answer)))
+            }
+            other => {
+                self.waiting.push_front(other);
+                None
+            }
+        }
+    }
+
     fn note(&mut self, request: Request) -> Request {
         if request.command.is_message() {
             self.sender = request.client;
@@ -130,6 +149,26 @@ mod tests {
             Command::Send { content, .. } => content.text().0.to_owned(),
             other => format!("{other:?}"),
         })
+    }
+
+    #[test]
+    fn messages_that_follow_each_other_are_taken_together_and_overtake_nothing() {
+        let (ada, mut requests) = queue(16);
+        for (client, command) in [
+            (&ada, text("1")),
+            (&ada, text("2")),
+            (&ada, Command::Rooms),
+            (&ada, text("3")),
+            (&ada.clone(), text("4")),
+        ] {
+            send(client, command);
+        }
+        for together in [&["1", "2"][..], &["Rooms", "3"], &["4"]] {
+            let first = next(&mut requests, false);
+            let rest =
+                std::iter::from_fn(|| requests.next_line(&None)).map(|line| line.0.text().0.to_owned());
+            assert_eq!(first.into_iter().chain(rest).collect::<Vec<_>>(), together);
+        }
     }
 
     #[test]

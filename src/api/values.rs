@@ -1,24 +1,38 @@
 //! Messages with several values, for faces that show one value at a time.
 
-use super::Message;
+use super::{Message, MessageId};
 use crate::model::{Content, Data};
 
 impl Message {
     /// Calls `each` with a message for each value of a [batch](crate::rooms::series), or else with this one. The ID of a value is
     /// that of the envelope, with its index XORed into the last two bytes.
     pub fn unpack(&self, each: &mut dyn FnMut(&Message)) {
-        let Some(batch) = self.content.data().filter(|data| data.is_batch()) else { return each(self) };
-        let mut single = self.clone();
+        let Some(batch) = self.content.batch() else { return each(self) };
+        let (mut single, is_chat) = (self.clone(), self.content.is_chat());
         for (index, value) in batch.values().enumerate() {
-            let Ok(subject) = value.subject.parse() else { break };
-            single.content = Content::Data(Data::new(subject, value.bytes.to_vec(), false));
-            single.id[30] = self.id[30] ^ (index >> 8) as u8;
-            single.id[31] = self.id[31] ^ index as u8;
+            match &mut single.content {
+                _ if is_chat => single.content = Content::Text(String::from_utf8_lossy(value.bytes).into()),
+                Content::Data(data) if index > 0 && data.subject.as_str() == value.subject => {
+                    value.bytes.clone_into(&mut data.bytes);
+                }
+                content => {
+                    let Ok(subject) = value.subject.parse() else { break };
+                    *content = Content::Data(Data::new(subject, value.bytes.to_vec(), false));
+                }
+            }
+            single.id = line_id(self.id, index);
             each(&single);
         }
         // It has no valid value.
-        if single.content.is_of_series() {
+        if single.content.batch().is_some() {
             each(self);
         }
     }
+}
+
+/// The ID of a line, from that of its envelope.
+pub(crate) fn line_id(mut id: MessageId, index: usize) -> MessageId {
+    id[30] ^= (index >> 8) as u8;
+    id[31] ^= index as u8;
+    id
 }

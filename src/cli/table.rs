@@ -81,6 +81,10 @@ options! {
     /// directory in which the history of rooms outlasts a restart of all members (default: in memory only)
     history: Option<String> = value("dir").needs(features::HISTORY);
 
+    /// room in which texts that are ready together share a signature, as data does; warren 0.1 and 0.2 cannot read
+    /// those; may be repeated
+    batch_texts: Vec<String> = value("name").only(Mode::Run);
+
     /// multiaddr with /p2p/PEER of your own node that holds direct messages while this one is away; see --mailbox-for
     mailbox: Option<String> = value("multiaddr").only(Mode::Run).needs(features::MAIL);
 

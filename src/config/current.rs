@@ -59,6 +59,8 @@ pub(crate) struct Config {
     pub(crate) deny: Vec<PeerId>,
     /// Messages a second that are accepted from each author.
     pub(crate) author_rate: Option<u32>,
+    /// The rooms in which texts share envelopes.
+    pub(crate) batch_texts: Vec<Room>,
     /// Messages to one peer.
     pub(crate) mail: MailConfig,
     /// The peers that may send files.

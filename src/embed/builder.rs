@@ -136,6 +136,13 @@ impl Builder {
         self
     }
 
+    /// Lets chat that is ready together share a signature in a room, as data always does. Nodes of warren 0.1 and 0.2 cannot
+    /// read such lines. Call it once for each room.
+    pub fn batch_texts(mut self, room: impl Into<String>) -> Self {
+        self.options.batch_texts.push(room.into());
+        self
+    }
+
     /// How long the node remembers the messages of its rooms, up to 30 days, and in how many bytes, up to 256 MiB.
     /// Slow readers and members that were away catch up from this history. The default is 72 hours and a 32nd of the
     /// machine's memory.

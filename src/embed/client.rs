@@ -40,7 +40,7 @@ impl RoomClient {
 
     /// The reader of [`Self::envelopes`] gets the room's messages from here on.
     pub(crate) fn follow(&self, start: Start) -> Reply {
-        self.ask(Command::Follow { room: Some(self.room.clone()), start, has_last: false })
+        self.ask(Command::Follow { room: Some(self.room.clone()), start, has_last: false, is_joined: false })
     }
 
     pub(crate) fn is_public(&self) -> bool {

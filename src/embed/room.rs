@@ -72,6 +72,28 @@ impl Room {
         self.send(data(subject.as_ref(), payload.into(), false)?).await
     }
 
+    /// Sends many payloads under one subject, in their order. They share signatures, so this is many times as fast as a loop
+    /// around [`publish`](Self::publish), which waits for each. Calls that run at the same time share them, too.
+    ///
+    /// # Errors
+    /// Those of [`publish`](Self::publish). The payloads before the one that fails are sent, and no later one.
+    pub async fn publish_all(
+        &self,
+        subject: impl AsRef<str>,
+        payloads: impl IntoIterator<Item = impl Into<Vec<u8>>>,
+    ) -> Result<()> {
+        let subject: model::Subject = subject.as_ref().parse().map_err(Error::invalid)?;
+        self.send_all(
+            payloads.into_iter().map(|bytes| Content::Data(Data::new(subject.clone(), bytes.into(), false))),
+        )
+        .await
+    }
+
+    /// The same for chat, which shares signatures in the rooms of [`batch_texts`](crate::Builder::batch_texts).
+    pub async fn say_all(&self, texts: impl IntoIterator<Item = impl Into<String>>) -> Result<()> {
+        self.send_all(texts.into_iter().map(|text| Content::Text(text.into()))).await
+    }
+
     /// The same as [`publish`](Self::publish), but members keep the value as the last one of its subject, for
     /// [`Start::Retained`]. An empty payload deletes it.
     ///
@@ -215,6 +237,36 @@ impl Room {
         }
     }
 
+    async fn send_all(&self, all: impl Iterator<Item = Content>) -> Result<()> {
+        let mut all = all.peekable();
+        // The first one waits for a member, and may be large.
+        while let Some(first) = all.next() {
+            self.send(first).await?;
+            let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= limits::SEND_BYTES));
+            let lines: Vec<_> = short.take(limits::BATCH_LINES).collect();
+            let Answer::SentLines { ids, refusal, .. } =
+                self.ask(Command::SendLines { room: Some(self.id()), lines: lines.clone() }).await?
+            else {
+                return Err(Error::unexpected());
+            };
+            self.count(ids.len() as u32);
+            if let Some(refusal) =
+                refusal.filter(|refusal| !matches!(**refusal, Refusal::NoPeers(_) | Refusal::Closed(_)))
+            {
+                return Err((*refusal).into());
+            }
+            for line in lines.into_iter().skip(ids.len()) {
+                self.send(line).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&self, sent: u32) {
+        // It cannot fail.
+        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(sent)));
+    }
+
     async fn send(&self, content: Content) -> Result<()> {
         let began = Instant::now();
         loop {
@@ -229,8 +281,7 @@ impl Room {
                 Err(refusal) => return Err(refusal.into()),
             }
         }
-        // It cannot fail.
-        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(1)));
+        self.count(1);
         Ok(())
     }
 

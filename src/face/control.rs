@@ -204,6 +204,10 @@ impl LineSource for Commands<'_> {
         }
         Ok(line)
     }
+
+    fn on_message(&mut self) {
+        self.lines.excuse();
+    }
 }
 
 impl Upgraded {
@@ -258,7 +262,14 @@ async fn serve_lines(
         stream.set_nonblocking(true)?;
         let lines = Lines::throttled(stream.try_clone()?.into());
         let input = Commands { lines, upgrade: (carrier == Carrier::Socket).then_some(&mut upgrade) };
-        json_lines::run(&handle, events, Some(input), Output::new(stream.try_clone()?.into()), carrier).await
+        json_lines::run(
+            &handle,
+            events,
+            Some(input),
+            Output::non_blocking(stream.try_clone()?.into()),
+            carrier,
+        )
+        .await
     };
     let result = match time {
         Some(time) => timeout(time, run).await,

@@ -8,6 +8,7 @@
 mod contacts;
 mod fields;
 mod large;
+mod lines;
 mod mail;
 mod object;
 mod reading;
@@ -15,11 +16,10 @@ mod transfers;
 mod upgrade;
 mod value;
 
-use std::fmt::Write as _;
-
 use libp2p::{Multiaddr, PeerId};
 
 pub(super) use self::fields::{Fields, quote, value};
+pub(super) use self::lines::joined;
 pub(crate) use self::object::Object;
 pub(crate) use self::upgrade::upgrade_answer;
 use self::value::string;
@@ -94,24 +94,15 @@ pub(crate) fn event_line(event: &Event) -> String {
             .text("verdict", verdict.word())
             .array("addrs", addrs.iter().map(|addr| string(&addr.to_string())))
             .line(),
-        Event::Message(message) => self::message(Object::event("message"), message).line(),
-        Event::Said(message) => self::message(Object::event("said"), message).line(),
-        Event::Data(message) if message.content.is_of_series() => values(message, false),
-        Event::Data(message) => self::message(Object::event(large::event_name(message)), message).line(),
-        Event::History(messages) => {
-            let line = |message: &Message| {
-                if message.content.is_of_series() {
-                    return values(message, true);
-                }
-                let name =
-                    if message.content.data().is_some() { large::event_name(message) } else { "message" };
-                self::message(Object::event(name), message).flag("history", true).line()
-            };
-            messages.iter().map(line).collect::<Vec<_>>().join("\n")
+        Event::Message(_) | Event::Said(_) | Event::Data(_) | Event::History(_) => {
+            lines::of(event, None, false)
         }
         Event::Gap { room, peer, nick, count } => {
             let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
             nicknamed(gap, nick.as_ref()).number("count", count).line()
+        }
+        Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
+            lines::of(event, Some(end), false)
         }
         Event::At(event, position) => {
             let line = Object::continued(event_line(event));
@@ -157,6 +148,16 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         #[cfg(feature = "mqtt")]
         Answer::Retained(..) | Answer::Subjects(_) => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
+        Answer::SentLines { room, ids, refusal } => {
+            let refused =
+                |why: &Refusal| Object::continued(error(Some(name), id, code(why), &why.to_string()));
+            let ids: Vec<String> = ids.iter().map(|id| hex(id)).collect();
+            refusal
+                .as_deref()
+                .map_or(ok, refused)
+                .show("room", room)
+                .raw("messageIds", &["\"", &ids.join(" "), "\""].concat())
+        }
         Answer::Peers(peers) => ok.array("peers", peers.iter().map(peer_info)),
         Answer::Rooms(rooms) => ok.array("rooms", rooms.iter().map(room_info)),
         Answer::History(room, messages) if features::HAS_LARGE => {
@@ -268,29 +269,20 @@ fn router(report: &RouterReport) -> String {
 
 /// Bytes in lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut hex, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut hex = vec![0; 2 * bytes.len()];
+    let (mut bytes, mut rest) = (bytes, &mut hex[..]);
+    while let ([byte, more @ ..], [high, low, later @ ..]) = (bytes, rest) {
+        (*high, *low) = (DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]);
+        (bytes, rest) = (more, later);
+    }
+    String::from_utf8(hex).unwrap_or_default()
 }
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A line for each value of a message.
-fn values(batch: &Message, is_history: bool) -> String {
-    let mut lines = Vec::new();
-    batch.unpack(&mut |value| {
-        let object = message(Object::event(large::event_name(value)), value);
-        lines.push(object.flag_if("history", is_history).line());
-    });
-    lines.join("\n")
-}
-
 fn message(object: Object, message: &Message) -> Object {
-    let line = object.show("room", &message.room);
-    let line = nicknamed(line.maybe("peerId", message.author.as_ref()), message.nick.as_ref());
-    content(line, &message.content).number("timeMs", message.time_ms).text("messageId", &hex(&message.id))
+    lines::body(lines::head(object, message), message)
 }
 
 pub(crate) fn content(object: Object, content: &Content) -> Object {

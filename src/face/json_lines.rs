@@ -43,6 +43,8 @@ struct Progress {
     follows: AtomicUsize,
     /// The client reads a large value, and wants no events meanwhile. An answer ends that, and so wakes the writer.
     is_paused: AtomicBool,
+    /// Its latest `follow` takes the lines of an envelope as one event.
+    is_joined: AtomicBool,
 }
 
 impl Progress {
@@ -67,6 +69,10 @@ enum Step {
 pub trait LineSource {
     /// The next line; `None` at the end.
     fn next(&mut self) -> impl Future<Output = io::Result<Option<Line>>> + Send;
+
+    /// The node has taken a message, and will slow its sender down itself.
+    #[doc(hidden)]
+    fn on_message(&mut self) {}
 }
 
 /// A destination of answers and events.
@@ -123,15 +129,17 @@ pub async fn run(
     } else {
         events.want_all_history();
     }
-    let (answers, queued) = async_channel::bounded(carrier.answers());
+    events.want_batches();
+    let (answers, queued) = async_channel::bounded(limits::SENDS);
+    let (taken, room) = async_channel::bounded(1);
     let progress = Progress::default();
     let read = async {
         match input {
-            Some(input) => read(handle, input, answers, &progress, carrier).await,
+            Some(input) => read(handle, input, (answers, room), &progress, carrier).await,
             None => future::pending().await,
         }
     };
-    let write = write(handle, events, queued, &progress, output, carrier);
+    let write = write(handle, events, (queued, taken), &progress, output, carrier);
     // `read` never completes successfully: after the last line it asks the node to end, or drops `answers`, and either
     // ends `write`.
     future::or(write, read).await
@@ -140,13 +148,14 @@ pub async fn run(
 async fn read(
     handle: &Handle,
     mut input: impl LineSource,
-    answers: Sender<QueuedAnswer>,
+    (answers, room): (Sender<QueuedAnswer>, Receiver<()>),
     progress: &Progress,
     carrier: Carrier,
 ) -> io::Result<()> {
     let is_remote = carrier == Carrier::Remote;
     let mut parts = Parts::default();
     while let Some(line) = parts.next_line(&mut input).await? {
+        let is_short = matches!(&line, Line::Text(line) if line.len() <= limits::SEND_BYTES);
         let parsed = match line {
             Line::Text(line) if line.trim().is_empty() => continue,
             Line::Text(line) => commands::parse_line(line.trim()),
@@ -155,8 +164,16 @@ async fn read(
             }
             Line::NotText => Err(bad_line("bad_json", format!("a line is {NOT_TEXT}"))),
         };
-        if let Ok(Parsed { name: "follow", .. }) = parsed {
+        let command = parsed.as_ref().map(|parsed| &parsed.command);
+        if let Ok(Command::Send { .. } | Command::SendLines { .. }) = command {
+            input.on_message();
+        }
+        // Short messages and their answers take little memory, so enough of them may wait to share an envelope.
+        let is_small = is_short && matches!(command, Ok(Command::Send { .. }));
+        while !is_small && answers.len() > carrier.answers() && room.recv().await.is_ok() {}
+        if let Ok(Command::Follow { is_joined, .. }) = command {
             progress.follows.fetch_add(1, Ordering::Relaxed);
+            progress.is_joined.store(*is_joined, Ordering::Relaxed);
         }
         let step = match parsed {
             Ok(parsed) => parts.take(parsed, handle, &answers, &progress.is_paused),
@@ -193,12 +210,12 @@ async fn read(
 async fn write(
     handle: &Handle,
     events: EventReader,
-    answers: Receiver<QueuedAnswer>,
+    (incoming, taken): (Receiver<QueuedAnswer>, Sender<()>),
     progress: &Progress,
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
-    let mut answers = QueuedAnswers { handle, incoming: answers, first: None, follows: 0 };
+    let mut answers = QueuedAnswers { handle, incoming, taken, first: None, follows: 0 };
     let mut lines = String::new();
     // An event with a position waits here for the answers to so many `follow` commands: one of them has the cursor
     // from which it goes on.
@@ -230,7 +247,7 @@ async fn write(
                 Next::Answer(line) => push_line(&mut lines, &line),
             }
             if let Some((item, _)) = held.take_if(|(_, follows)| *follows <= answers.follows) {
-                push(&mut lines, &item, handle);
+                push(&mut lines, &item, handle, progress.is_joined.load(Ordering::Relaxed));
             }
             if lines.len() >= WRITE_TOGETHER {
                 break;
@@ -264,6 +281,8 @@ enum Next {
 struct QueuedAnswers<'a> {
     handle: &'a Handle,
     incoming: Receiver<QueuedAnswer>,
+    /// Tells the reader that there are fewer.
+    taken: Sender<()>,
     /// The next answer, if it has been taken from `incoming`.
     first: Option<QueuedAnswer>,
     /// How many `follow` commands are answered.
@@ -301,6 +320,8 @@ impl QueuedAnswers<'_> {
 
     /// The line of the first answer. `result`: what the node has answered, unless it has ended.
     fn take(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<String> {
+        // A full channel has told it.
+        let _ = self.taken.try_send(());
         Some(match self.first.take()? {
             QueuedAnswer::Awaited { name, id, typed, .. } => {
                 self.follows += usize::from(name == "follow");
@@ -324,9 +345,12 @@ fn push_line(lines: &mut String, line: &str) {
     lines.push('\n');
 }
 
-fn push(lines: &mut String, item: &Item, handle: &Handle) {
+fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
     let line = match item {
-        Item::Event(event) => privacy::of_event(json::event_line(event), event, handle),
+        Item::Event(event) => {
+            let joined = is_joined.then(|| json::joined(event)).flatten();
+            privacy::of_event(joined.unwrap_or_else(|| json::event_line(event)), event, handle)
+        }
         Item::Missed(missed) => json::lagged(*missed),
     };
     push_line(lines, &line);

@@ -28,9 +28,12 @@ pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
 pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &Handle) -> String {
     match answer {
         Ok(Answer::WhoAmI(me) | Answer::Status(me, ..)) => with_list(&line, &me.rooms, node),
-        Ok(Answer::History(room, _) | Answer::Following(room, _) | Answer::Sent { room, .. }) => {
-            with_flag(line, room, node)
-        }
+        Ok(
+            Answer::History(room, _)
+            | Answer::Following(room, _)
+            | Answer::Sent { room, .. }
+            | Answer::SentLines { room, .. },
+        ) => with_flag(line, room, node),
         _ => line,
     }
 }
@@ -53,7 +56,10 @@ fn with_list(line: &str, rooms: &[Room], node: &Handle) -> String {
 
 /// Each line is an object, and a line break within a string is escaped.
 fn with_field(lines: &str, field: &str) -> String {
-    let mut all = format!("{lines}\n").replace("}\n", &format!(",{field}}}\n"));
+    let mut all = String::with_capacity(lines.len() + field.len() + 2);
+    for line in lines.split('\n') {
+        all.extend([line.strip_suffix('}').unwrap_or(line), ",", field, "}\n"]);
+    }
     all.pop();
     all
 }

@@ -116,6 +116,7 @@ pub(crate) async fn serve(
     history: Option<PathBuf>,
     is_calm: bool,
 ) -> io::Result<()> {
+    events.want_chat();
     let terminal = output.is_terminal();
     let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let (is_log, is_calm) = (input.is_none() && !terminal, is_calm && terminal);
@@ -140,10 +141,13 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
     let mut question = Question::new(matches!(source, Source::Editor(_)));
     let (handle, mut input) = (style.node, Input::new(source));
     let mut current: Option<Room> = None;
-    let mut shown = Vec::new();
+    let (mut shown, mut sent) = (Vec::new(), Vec::new());
     // An order that has succeeded. The inner `None` is the start of the node.
     let mut done = Some(None);
     loop {
+        if sent.len() >= limits::SENDS || !input.is_ready() {
+            await_sent(&mut sent, handle, &mut shown).await;
+        }
         // An `if` would leave the future in a build without the feature.
         #[cfg(feature = "mainline")]
         if let Some(order) = done.take() {
@@ -173,6 +177,11 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
         {
             style.is_dialling.store(true, Ordering::Relaxed);
         }
+        if let ParsedLine::Order(Order { command: command @ Command::Send { .. }, .. }) = parsed {
+            sent.extend(handle.enqueue(command).await);
+            continue;
+        }
+        await_sent(&mut sent, handle, &mut shown).await;
         let before = current.clone();
         shown.push(Shown::Text(match parsed {
             ParsedLine::Nothing => continue,
@@ -182,10 +191,6 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
                     let text = answered(&order.command, &order.asked, answer, style, &mut current);
                     done = features::MAINLINE.is_built.then_some(Some(order));
                     text
-                }
-                Err(refusal @ Refusal::NoPeers(_)) => {
-                    let advice = advice(handle).await.map(|advice| format!("\n* {advice}"));
-                    format!("! {refusal}{}", advice.unwrap_or_default())
                 }
                 Err(refusal) => refused(&order.command, &refusal, &mut current),
             },
@@ -197,6 +202,20 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
     // End of input. Nothing waits for the answer.
     let _ = handle.enqueue(Command::Quit).await;
     future::pending().await
+}
+
+/// Waits for the answers to lines that were sent one behind the other, and shows the refusals.
+async fn await_sent(
+    sent: &mut Vec<Receiver<Result<Answer, Refusal>>>,
+    handle: &Handle,
+    shown: &mut Vec<Shown>,
+) {
+    for answer in sent.drain(..) {
+        let Ok(Err(refusal)) = answer.recv().await else { continue };
+        let advice = if matches!(refusal, Refusal::NoPeers(_)) { advice(handle).await } else { None };
+        let advice = advice.map(|advice| format!("\n* {advice}"));
+        shown.push(Shown::Text(format!("! {refusal}{}", advice.unwrap_or_default())));
+    }
 }
 
 /// Whether a line may be written to a file: nothing that is typed in a private room, and no direct message. An invalid line
@@ -286,11 +305,17 @@ async fn write(
     output: Output,
 ) -> io::Result<()> {
     while let Some(next) = next(&events, &replies, style).await {
-        if let Shown::Text(text) = next
-            && !text.is_empty()
-        {
-            output.write_all(style.line(&text).as_bytes()).await?;
+        let Shown::Text(first) = next else { continue };
+        // Events that are ready are written together.
+        let (mut lines, mut next) = (String::new(), Some(first));
+        while let Some(text) = next {
+            if !text.is_empty() {
+                lines += &style.line(&text);
+            }
+            let goes_on = lines.len() < limits::TEXT_BYTES && replies.is_empty();
+            next = goes_on.then(|| events.try_recv()).flatten().map(|item| shown(&item, style));
         }
+        output.write_all(lines.as_bytes()).await?;
     }
     Ok(())
 }

@@ -23,8 +23,8 @@ use crate::{limits, text_input::Splitter};
 pub struct Lines {
     file: File,
     splitter: Splitter,
-    /// Bytes that count towards the next pause.
-    since_pause: usize,
+    /// Bytes that count towards the next pause. Less than 0 after a message.
+    since_pause: isize,
     /// Whether every input is throttled, for one of several clients. Otherwise only input that contains no command is:
     /// blank lines, and the rest of a line that is too long.
     is_throttled: bool,
@@ -44,6 +44,8 @@ pub enum Line {
 /// Standard output.
 pub struct Output {
     file: File,
+    /// Bytes that it takes without blocking, once it is ready.
+    most: usize,
 }
 
 /// A file with or without support for polling.
@@ -77,6 +79,16 @@ impl Lines {
     /// Lines of one of several clients: one that writes without end is slowed down by pauses.
     pub fn throttled(fd: OwnedFd) -> Self {
         Self { is_throttled: true, ..Self::new(fd) }
+    }
+
+    /// Neither what was read so far nor one more line brings a pause nearer.
+    pub(super) fn excuse(&mut self) {
+        self.since_pause = -limits::LINE_BYTES.cast_signed();
+    }
+
+    /// Whether the next line has been read already.
+    pub(super) fn has_line(&self) -> bool {
+        self.splitter.has_line()
     }
 
     /// Whether the input is a terminal.
@@ -115,9 +127,9 @@ impl Lines {
             // No answer slows a client down whose input contains no command. Yielding is not enough: the executor runs a
             // task that is always ready many times before the node runs again.
             if self.is_throttled || is_hurried || is_blank {
-                self.since_pause += read;
+                self.since_pause += read.cast_signed();
             }
-            if self.since_pause >= burst {
+            if self.since_pause >= burst.cast_signed() {
                 self.since_pause = 0;
                 Delay::new(limits::READ_PAUSE).await;
             }
@@ -128,12 +140,18 @@ impl Lines {
 impl Output {
     /// This process's standard output.
     pub fn stdout() -> io::Result<Self> {
-        Ok(Self { file: File::new(io::stdout().as_fd().try_clone_to_owned()?) })
+        Ok(Self::new(io::stdout().as_fd().try_clone_to_owned()?))
     }
 
     /// Any open file.
     pub fn new(fd: OwnedFd) -> Self {
-        Self { file: File::new(fd) }
+        let file = File::new(fd);
+        Self { most: if matches!(file, File::Direct(_)) { usize::MAX } else { WRITE_BYTES }, file }
+    }
+
+    /// One whose writes never block.
+    pub(super) fn non_blocking(fd: OwnedFd) -> Self {
+        Self { most: usize::MAX, ..Self::new(fd) }
     }
 
     /// Whether the output is a terminal.
@@ -144,7 +162,7 @@ impl Output {
     /// Writes all bytes, and waits while the reader is slow.
     pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            let chunk = &bytes[..bytes.len().min(WRITE_BYTES)];
+            let chunk = &bytes[..bytes.len().min(self.most)];
             let written = self.file.write(chunk).await?;
             bytes = &bytes[written..];
         }

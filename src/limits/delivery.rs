@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use super::{CONTROL_EVENT_BYTES, DELIVERY, HISTORY_PACE, HISTORY_SYNC_BYTES, LINE_BYTES, MEMBERS};
+use super::{
+    CONTROL_EVENT_BYTES, CONTROL_TIMEOUT, DELIVERY, HISTORY_PACE, HISTORY_SYNC_BYTES, LINE_BYTES, MEMBERS,
+    PUBLISH_PATIENCE,
+};
 
 /// Authors of a room of which a cursor has a position, at 40 bytes each.
 pub(crate) const CURSOR_AUTHORS: usize = MEMBERS;
@@ -69,3 +72,24 @@ pub(crate) const CONFIRM_PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) const LAGGING: usize = 16;
 
 const _: () = assert!(CONFIRM_PATIENCE.as_secs() < DELIVERY.as_secs());
+
+/// Lines that share an envelope at most. As events they take a quarter of a reader's queue.
+pub(crate) const BATCH_LINES: usize = 512;
+
+/// The same while a member is of 0.1 or 0.2. Its readers lose what they cannot take at once, and only the checks of signatures
+/// keep its node from outrunning them.
+pub(crate) const BATCH_LINES_OLDER: usize = 4;
+
+/// How long a neighbour that has not announced itself may be such a member. Other libp2p programs never do.
+pub(crate) const BATCH_UNSURE: Duration = Duration::from_secs(3);
+
+/// Messages that a face gives the node before it waits for an answer, and commands that are queued for the node.
+pub(crate) const SENDS: usize = 128;
+
+/// Bytes of the longest line that counts among them. A few longer ones fill an envelope.
+pub(crate) const SEND_BYTES: usize = 1024;
+
+/// After so long, a command with several lines is answered with those that are sent, so that its client hears of the node.
+pub(crate) const SEND_LINES_TIME: Duration = Duration::from_secs(5);
+
+const _: () = assert!(SEND_LINES_TIME.as_secs() + PUBLISH_PATIENCE.as_secs() < CONTROL_TIMEOUT.as_secs());

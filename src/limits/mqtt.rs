@@ -144,7 +144,7 @@ pub const MQTT_TURN_BYTES: usize = 512 * 1024;
 /// Envelopes that wait for the room, of up to 16 kB. Publishers are slowed down while there are more.
 pub const MQTT_OUTBOX: usize = 8;
 
-/// The least time between two envelopes that are not full and that no client waits for: 50 signatures a second.
+/// Unused: an envelope never waits for further messages.
 pub const MQTT_LINGER: Duration = Duration::from_millis(20);
 
 /// The pause after the room refused an envelope, after a failed accept, and for an address after a wrong password.

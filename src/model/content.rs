@@ -62,7 +62,7 @@ impl Content {
 
     /// Whether it belongs to a [`series`](crate::rooms::series), and this build knows those.
     pub fn is_of_series(&self) -> bool {
-        features::MQTT.is_built && self.data().is_some_and(|data| !data.series.is_empty())
+        features::MQTT.is_built && self.data().is_some_and(|data| data.series.len() > 1)
     }
 }
 

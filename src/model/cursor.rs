@@ -65,6 +65,11 @@ impl Place {
         Place { number: self.number.saturating_add(lines), ..self }
     }
 
+    /// The place so many lines earlier.
+    pub(crate) fn before(self, lines: u32) -> Place {
+        Place { number: self.number.saturating_sub(lines), ..self }
+    }
+
     /// Whether both have numbers of one run.
     pub(crate) fn shares_run(self, other: Place) -> bool {
         self.run != 0 && self.run == other.run

@@ -9,7 +9,7 @@ use crate::{
     api::current::{Answer, Command, Refusal, Request},
     config,
     directory::Directory,
-    features,
+    features, limits,
 };
 
 impl Node {
@@ -28,7 +28,17 @@ impl Node {
             Command::Mainline(is_on) => return self.choose_mainline(is_on, answer),
             Command::MainlineChoice => Ok(self.mainline_answer()),
             Command::Send { room, content } => {
-                return self.in_rooms(|rooms, cx| rooms.send_message(room, content, (client, answer), cx));
+                let mut lines = vec![(content, Some(answer))];
+                while lines.len() < limits::BATCH_LINES
+                    && let Some(line) = self.api.inbox.requests.next_line(&room)
+                {
+                    lines.push(line);
+                }
+                return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, (client, None), cx));
+            }
+            Command::SendLines { room, lines } => {
+                let lines = lines.into_iter().map(|line| (line, None)).collect();
+                return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, (client, Some(answer)), cx));
             }
             Command::Body(command) if features::HAS_LARGE => {
                 return self.on_body_command(command, client, answer);
@@ -89,7 +99,7 @@ impl Node {
             Command::History { room, before, limit, wanted } => {
                 self.rooms.list_history(room, before, limit, &wanted)
             }
-            Command::Follow { room, start, has_last } => self.rooms.follow(room, start, has_last, client),
+            Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
             #[cfg(feature = "mqtt")]
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
             Command::Confirm { room, lines } => return self.confirm(room, lines, answer),

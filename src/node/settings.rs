@@ -52,5 +52,6 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| &mqtt.room),
         mqtt_room: config.mqtt.as_ref().map(|mqtt| &mqtt.room),
         publish: &config.publish,
+        batch_texts: &config.batch_texts,
     }
 }

@@ -46,10 +46,10 @@ impl Authors {
         features::MODERATION.is_built && self.denied.contains(author)
     }
 
-    /// Whether the author of a new message may send it now.
-    pub(super) fn take(&mut self, author: &PeerId, now: Instant) -> bool {
+    /// Whether the author of a new envelope may send its lines now: all of them, or none.
+    pub(super) fn take(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         !features::MODERATION.is_built
-            || self.rate.as_ref().is_none_or(|rate| self.paces.take(rate, author, now))
+            || self.rate.as_ref().is_none_or(|rate| self.paces.take(rate, author, lines, now))
     }
 
     /// The same for one from before. `paces`: of the messages that came with it, the oldest first. What counts is when the authors say
@@ -57,17 +57,18 @@ impl Authors {
     pub(super) fn take_old(
         &self,
         author: &PeerId,
-        time: Timestamp,
+        (time, lines): (Timestamp, u32),
         paces: &mut AuthorRates,
         begin: Instant,
     ) -> bool {
         let sent = begin + Duration::from_millis(time.ms());
-        !features::MODERATION.is_built || self.rate.as_ref().is_none_or(|rate| paces.take(rate, author, sent))
+        !features::MODERATION.is_built
+            || self.rate.as_ref().is_none_or(|rate| paces.take(rate, author, lines, sent))
     }
 
-    /// A message was above the rate. Returns how many were since the last report, if another one is due.
-    pub(super) fn report(&mut self, now: Instant) -> Option<u32> {
-        self.excess = self.excess.saturating_add(1);
+    /// Lines were above the rate. Returns how many were since the last report, if another one is due.
+    pub(super) fn report(&mut self, lines: u32, now: Instant) -> Option<u32> {
+        self.excess = self.excess.saturating_add(lines);
         if self.reported.is_some_and(|reported| now < reported + limits::AUTHOR_REPORT) {
             return None;
         }
@@ -77,8 +78,8 @@ impl Authors {
 }
 
 impl AuthorRates {
-    fn take(&mut self, rate: &Rate, author: &PeerId, now: Instant) -> bool {
-        let Some(bucket) = rate.take(self.0.get(author).copied(), now) else { return false };
+    fn take(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
+        let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines, now) else { return false };
         rate_limit::store(&mut self.0, limits::PACED_AUTHORS, *author, bucket);
         true
     }
@@ -94,7 +95,7 @@ mod tests {
     fn each_author_has_a_burst_and_then_its_rate() {
         let (mut authors, now) = (Authors::new(&[], Some(2)), Instant::now());
         let (ada, eve) = (PeerId::random(), PeerId::random());
-        let mut taken = |author, now| (0..1000).filter(|_| authors.take(author, now)).count();
+        let mut taken = |author, now| (0..1000).filter(|_| authors.take(author, 1, now)).count();
         let burst = 2 * limits::AUTHOR_BURST_SECONDS as usize;
         assert_eq!((taken(&eve, now), taken(&ada, now)), (burst, burst));
         assert_eq!((taken(&eve, now + SECOND), taken(&eve, now + 2 * SECOND)), (2, 2));
@@ -102,17 +103,27 @@ mod tests {
     }
 
     #[test]
+    fn each_line_of_an_envelope_counts() {
+        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        let burst = limits::AUTHOR_BURST_SECONDS;
+        assert_eq!(
+            [burst + 1, burst - 1, 2, 1, 1].map(|lines| authors.take(&eve, lines, now)),
+            [false, true, false, true, false]
+        );
+    }
+
+    #[test]
     fn without_a_rate_all_is_taken() {
         let (mut authors, eve, now) = (Authors::new(&[], None), PeerId::random(), Instant::now());
-        assert!((0..10_000).all(|_| authors.take(&eve, now)) && authors.paces.0.is_empty());
+        assert!((0..10_000).all(|_| authors.take(&eve, 1, now)) && authors.paces.0.is_empty());
     }
 
     #[test]
     fn made_up_authors_do_not_make_a_node_forget_who_sends_most() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
-        while authors.take(&eve, now) {}
-        (0..2 * limits::PACED_AUTHORS).for_each(|_| assert!(authors.take(&PeerId::random(), now)));
-        assert!(!authors.take(&eve, now));
+        while authors.take(&eve, 1, now) {}
+        (0..2 * limits::PACED_AUTHORS).for_each(|_| assert!(authors.take(&PeerId::random(), 1, now)));
+        assert!(!authors.take(&eve, 1, now));
         assert!(authors.paces.0.len() <= limits::PACED_AUTHORS);
     }
 
@@ -123,7 +134,7 @@ mod tests {
         let taken = |interval_ms: u64| {
             let mut paces = AuthorRates::default();
             let at = |n| Timestamp::from_ms(noon + n * interval_ms);
-            (0..1000).filter(|n| authors.take_old(&ada, at(*n), &mut paces, begin)).count()
+            (0..1000).filter(|n| authors.take_old(&ada, (at(*n), 1), &mut paces, begin)).count()
         };
         assert_eq!(taken(1000), 1000, "however fast they come now");
         assert_eq!(taken(1), limits::AUTHOR_BURST_SECONDS as usize);
@@ -132,8 +143,8 @@ mod tests {
     #[test]
     fn the_log_has_one_line_a_minute() {
         let (mut authors, now) = (Authors::new(&[], Some(1)), Instant::now());
-        assert_eq!(authors.report(now), Some(1));
-        assert!((0..9).all(|_| authors.report(now + SECOND).is_none()));
-        assert_eq!(authors.report(now + limits::AUTHOR_REPORT), Some(10));
+        assert_eq!(authors.report(1, now), Some(1));
+        assert!((0..9).all(|_| authors.report(1, now + SECOND).is_none()));
+        assert_eq!(authors.report(1, now + limits::AUTHOR_REPORT), Some(10));
     }
 }

@@ -111,11 +111,16 @@ impl Body {
         matches!(self, Body::Said(_))
     }
 
+    /// As how many messages it counts.
+    pub(crate) fn lines(&self) -> u32 {
+        if let Body::Said(said) = self { said.lines() } else { 1 }
+    }
+
     /// In which of its author's shares of the history it counts.
     pub fn class(&self) -> Class {
         match self {
             Body::Said(Said::Data(data)) if data.is_retained && data.bytes.is_empty() => Class::Deletion,
-            Body::Said(Said::Data(_)) => Class::Data,
+            Body::Said(said) if !said.is_chat() => Class::Data,
             _ => Class::Chat,
         }
     }
@@ -135,17 +140,12 @@ impl Post {
         let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
         let mut post = Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye };
         if let Body::Said(content) = body {
-            post.lines = lines_of(&content);
+            post.lines = content.lines();
             let (author, nick) = (Some(author), post.nick.clone());
             post.message = Some(Box::new(Message { room, author, nick, content, time_ms: time.ms(), id }));
         }
         post
     }
-}
-
-/// How many numbers it takes.
-fn lines_of(content: &Said) -> u32 {
-    content.data().map_or(1, |data| data.values().count().max(1) as u32)
 }
 
 /// Why data is not a valid envelope.

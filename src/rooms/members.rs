@@ -53,6 +53,8 @@ pub struct Member {
     from: Option<IpAddr>,
     /// Whether it is a neighbour. Then its subscription or its connection shows when it leaves.
     neighbour: bool,
+    /// It numbers no lines, as 0.1 and 0.2 do not.
+    is_older: bool,
 }
 
 /// What a message shows of its author.
@@ -111,6 +113,16 @@ impl Members {
         self.renamings = order.wrapping_add(u32::from(renamed));
         let is_known = change == MemberChange::None && self.all.contains_key(&peer);
         if is_known && renamed { MemberChange::Renamed } else { change }
+    }
+
+    pub(super) fn set_older(&mut self, peer: &PeerId, is_older: bool) {
+        self.all.get_mut(peer).into_iter().for_each(|member| member.is_older = is_older);
+    }
+
+    /// Whether a member is of 0.1 or 0.2, or is too new to tell.
+    pub(super) fn has_older(&self, now: Instant) -> bool {
+        let is_new = |member: &Member| member.nick.is_none() && now < member.joined + limits::BATCH_UNSURE;
+        self.all.values().any(|member| member.is_older || is_new(member))
     }
 
     /// Whether another member used a nickname before a peer did, or one that looks like it.
@@ -211,6 +223,7 @@ impl Members {
             last_chat: None,
             from: None,
             neighbour: false,
+            is_older: false,
         };
         update(&mut member);
         self.neighbours += usize::from(member.neighbour);

@@ -7,8 +7,14 @@
 //! ```
 //! A single value is ordinary data under its subject, and a retained or large one is always single. Several values are records in the bytes
 //! of the subject [`BATCH`]. A node that knows no series forwards, remembers and shows both as any data.
+//!
+//! Lines of other faces than MQTT share an envelope without being numbered. Then `Data::series` is one byte: 0 for values, which
+//! 0.2 unpacks, too, and 1 for texts, whose records have no subject.
 
-use crate::model::Data;
+use crate::{
+    limits,
+    model::{Content, Data},
+};
 
 /// The subject of an envelope with several values.
 pub const BATCH: &str = "$batch";
@@ -80,6 +86,47 @@ impl<'a> Iterator for Values<'a> {
     }
 }
 
+impl Content {
+    /// The envelope for the first of some lines, at most `most`, and how many it has. `None`: the first one has to go alone.
+    pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, most: usize) -> Option<(Self, usize)> {
+        let (mut bytes, mut count, mut kind) = (Vec::new(), 0, None);
+        for line in lines {
+            let (subject, value) = match line {
+                Content::Text(text) => ("", text.as_bytes()),
+                Content::Data(data) if !data.is_retained && data.series.is_empty() && !data.is_large() => {
+                    (data.subject.as_str(), &data.bytes[..])
+                }
+                _ => break,
+            };
+            let (value, is_text) =
+                (Value { subject, qos: 1, properties: &[], bytes: value }, subject.is_empty());
+            let fits = BATCH.len() + bytes.len() + value.size() < limits::TEXT_BYTES;
+            if count == most || !fits || *kind.get_or_insert(is_text) != is_text {
+                break;
+            }
+            value.write(&mut bytes);
+            count += 1;
+        }
+        let (series, subject) = (vec![kind.filter(|_| count > 1)?.into()], BATCH.parse().ok()?);
+        Some((Content::Data(Data { subject, bytes, is_retained: false, series }), count))
+    }
+
+    /// Its records, if it has several lines.
+    pub(crate) fn batch(&self) -> Option<&Data> {
+        self.data().filter(|data| data.is_batch())
+    }
+
+    /// Whether it is for people: a text, an action, or a batch of texts.
+    pub(crate) fn is_chat(&self) -> bool {
+        self.data().is_none_or(|data| data.series == [1] && data.is_batch())
+    }
+
+    /// How many numbers it takes.
+    pub(crate) fn lines(&self) -> u32 {
+        self.batch().map_or(1, |data| data.values().count().max(1) as u32)
+    }
+}
+
 impl Data {
     /// The envelope for some records. `None`: there are none, or a single one has no valid subject.
     pub fn of_records(position: Position, records: &[u8], is_retained: bool) -> Option<Self> {
@@ -118,6 +165,27 @@ impl Data {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_lines_of_one_kind_that_fit_share_an_envelope() {
+        let value = |size, is_retained| {
+            Content::Data(Data::new("a".parse().expect("valid"), vec![7; size], is_retained))
+        };
+        let (small, text) = (value(1, false), Content::Text("hi".into()));
+        let batch = |lines: &[&Content], most| Content::batch_of(&mut lines.iter().copied(), most);
+        let (values, count) = batch(&[&small, &small, &text, &small], 9).expect("a batch");
+        assert_eq!((count, values.lines(), values.is_chat(), values.is_of_series()), (2, 2, false, false));
+        assert_eq!(values.data().expect("data").bytes, b"\x01\0\x01\0\0\0\x01a\x07".repeat(2));
+        let (texts, count) = batch(&[&text; 5], 3).expect("a batch");
+        assert_eq!((count, texts.lines(), texts.is_chat()), (3, 3, true));
+        for alone in
+            [value(1, true), value(limits::TEXT_BYTES - 20, false), Content::Action("waves".into()), values]
+        {
+            assert!(batch(&[&small, &alone], 9).is_none() && batch(&[&alone, &small], 9).is_none());
+        }
+        let (full, _) = batch(&[&value(100, false); 500], 500).expect("a batch");
+        assert!((limits::TEXT_BYTES - 108..=limits::TEXT_BYTES).contains(&full.size()));
+    }
 
     #[test]
     fn one_value_is_ordinary_data_and_two_are_a_batch() {

@@ -174,7 +174,7 @@ impl Rooms {
 
     /// Whether a message waits for a slow peer.
     pub fn is_blocked(&self) -> bool {
-        self.publisher.next_timeout().is_some()
+        self.publisher.sending.is_some()
     }
 
     pub fn set_nick(&mut self, nick: Nick) {
@@ -232,7 +232,7 @@ impl Rooms {
         let announcements =
             self.joined.values().filter(|_| !self.publisher.is_plain()).map(|state| state.announcer.due());
         let others = [
-            self.publisher.next_timeout(),
+            self.publisher.next_timeout(now),
             self.memory.next_timeout(now),
             self.privacy.keys.next_timeout(now),
             self.next_turn(),
@@ -252,7 +252,7 @@ impl Rooms {
         self.remember(cx);
         self.poll_order(cx);
         self.poll_readers();
-        if self.publisher.next_timeout().is_some_and(|due| due <= now) {
+        if self.publisher.next_timeout(now).is_some_and(|due| due <= now) {
             self.retry(cx);
         }
         if !self.publisher.is_plain() {

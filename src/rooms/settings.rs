@@ -33,6 +33,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) mqtt_room: Option<&'a Room>,
     /// Texts to send to the first room as soon as another member is there.
     pub(crate) publish: &'a [String],
+    /// The rooms in which texts share envelopes.
+    pub(crate) batch_texts: &'a [Room],
 }
 
 #[cfg(test)]
@@ -54,6 +56,7 @@ impl Settings<'_> {
             never_public: None,
             mqtt_room: None,
             publish: &[],
+            batch_texts: &[],
         }
     }
 }

@@ -131,6 +131,11 @@ impl Splitter {
         }
     }
 
+    /// Whether the end of another line has been read.
+    pub(crate) fn has_line(&self) -> bool {
+        self.buffer[self.searched..].contains(&b'\n')
+    }
+
     /// The bytes of a line, until the next read.
     pub(crate) fn line(&self, place: Range<usize>) -> &[u8] {
         &self.buffer[place]

@@ -5,6 +5,8 @@ mod access;
 #[cfg(feature = "autonat")]
 mod autonat;
 #[cfg(feature = "default")]
+mod batches;
+#[cfg(feature = "default")]
 mod bodies;
 #[cfg(feature = "default")]
 mod browsers;

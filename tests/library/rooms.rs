@@ -186,3 +186,32 @@ fn wrong_input_has_a_kind_and_no_error_shows_a_secret() {
         Ok(())
     });
 }
+
+#[test]
+fn lines_that_are_ready_together_share_envelopes_and_keep_their_order() {
+    run(async {
+        let [(_ada, home), (_bob, room)] = family().await?;
+        let (mut data, mut chat) = (home.subscribe("#").await?, home.chat().await?);
+        let texts = |count: usize| {
+            (0..count).map(|number| "x".repeat(if number == 7 { 2000 } else { 1 }) + &number.to_string())
+        };
+        room.publish_all("log", texts(1200)).await?;
+        futures::future::try_join_all(texts(30).map(|text| room.publish("each", text))).await?;
+        assert_eq!(kind(room.say_all(["1", "2", "", "4"]).await), Some(ErrorKind::Invalid));
+        room.say("5").await?;
+        room.flush().await?;
+
+        let mut envelopes = Vec::new();
+        for text in texts(1200).chain(texts(30)) {
+            let message = data.next().await.expect("a message")?;
+            assert_eq!(message.text(), text);
+            envelopes.push(message.id()[..30].to_vec());
+        }
+        envelopes.dedup();
+        assert!(envelopes.len() < 400, "{}", envelopes.len());
+        for text in ["1", "2", "5"] {
+            assert_eq!(next_text(&mut chat).await?, text);
+        }
+        Ok(())
+    });
+}

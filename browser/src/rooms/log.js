@@ -2,8 +2,8 @@
 import { compare, hex, utf8 } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";
-import { DATA, msOf } from "./envelope.js";
-import { shownAt } from "./order.js";
+import { DATA, TEXT, msOf } from "./envelope.js";
+import { shownAt, textsOf } from "./order.js";
 
 export class Log {
   /** By time and ID. Those of plain rooms have no `data`, and are not handed on. */
@@ -24,14 +24,17 @@ export class Log {
   }
 
   /** Returns whether a verified message is new. A member of a private room can wrap another one's in many frames. */
-  add({ author, nick, time, kind, text, seqno }, data, now = Date.now()) {
+  add(message, data, now = Date.now()) {
+    const { author, nick, time, text, seqno } = message;
+    const parts = textsOf(message)?.map((text) => ({ author, nick, time, kind: TEXT, text }));
+    const kind = parts ? TEXT : message.kind;
     const name = `${author} ${seqno ?? time}`, id = hash(data ?? name);
     if (this.#known.has(name)) return false;
     this.#known.add(name).add(hex(id));
     while (this.#known.size > 8 * limits.HISTORY_ENTRIES) this.#known.delete(this.#known.values().next().value);
     const share = kind === DATA ? `${author} data` : author, size = (data ?? utf8(text)).length;
     const before = this.entries.findLastIndex((other) => (Number(other.time - time) || compare(other.id, id)) < 0);
-    this.entries.splice(before + 1, 0, { author, nick, time, shownAt: shownAt(time, now), kind, text, id, share, size, data: data?.slice() });
+    this.entries.splice(before + 1, 0, { author, nick, time, shownAt: shownAt(time, now), kind, text, parts, id, share, size, data: data?.slice() });
     this.#count(share, size);
     while (this.entries.length > limits.HISTORY_ENTRIES || this.#bytes > limits.LOG_BYTES) this.#evict();
     return true;

@@ -29,7 +29,8 @@ import { DATA, GONE, HERE, msOf } from "./envelope.js";
  * @property {Dated} next The message after it.
  *
  * @typedef {{ author: string, nick: string, time: bigint, shownAt: number }} Dated
- * @typedef {Dated & { kind?: number, missing?: number, hole?: Hole }} Line A message, or a notice of `missing` ones.
+ * @typedef {Dated & { kind?: number, missing?: number, hole?: Hole, parts?: Line[] }} Line A message, the `parts` that
+ *   share an envelope, or a notice of `missing` ones.
  */
 
 const RUN_BYTES = 8, PLACE_BYTES = 12;
@@ -143,7 +144,7 @@ export class Order {
       if (line.missing && last?.missing && last.author === line.author) last.missing += line.missing;
       else lines.push(line);
     }
-    return lines.slice(-limits.LINES);
+    return lines.slice(-limits.LINES).flatMap((line) => line.parts ?? line).slice(-limits.LINES);
   }
 
   /** @param {boolean} isTold */
@@ -153,20 +154,41 @@ export class Order {
 }
 
 /**
- * How many numbers a message takes. A batch counts up to its first malformed record, as in src/rooms/series.rs.
+ * The values of a batch, up to its first malformed record, as in src/rooms/series.rs.
  * @param {Numbered} message
+ * @returns {Uint8Array[]}
  */
-function linesOf({ kind, subject, value, retain, series }) {
-  if (kind === HERE || kind === GONE) return 0;
-  let records = 0;
+function valuesOf({ kind, subject, value, retain, series }) {
+  /** @type {Uint8Array[]} */
+  const values = [];
   if (kind === DATA && subject === "$batch" && series.length && !retain) {
     attempt(() => {
-      for (const cursor = new Cursor(value); cursor.rest.length; records++) {
+      for (const cursor = new Cursor(value); cursor.rest.length; ) {
         const [, name, properties, bytes] = [1, 2, 2, 2].map((size) => number(cursor.take(size)));
         text(cursor.take(name));
-        cursor.take(properties + bytes);
+        cursor.take(properties);
+        values.push(cursor.take(bytes));
       }
     });
   }
-  return records || 1;
+  return values;
+}
+
+/**
+ * How many numbers a message takes.
+ * @param {Numbered} message
+ * @returns {number}
+ */
+function linesOf(message) {
+  return message.kind === HERE || message.kind === GONE ? 0 : valuesOf(message).length || 1;
+}
+
+/**
+ * The texts that share an envelope, if it is a batch of texts.
+ * @param {Numbered} message
+ * @returns {string[] | undefined}
+ */
+export function textsOf(message) {
+  const values = message.series?.length === 1 && message.series[0] === 1 ? valuesOf(message) : [];
+  return values.length ? values.map((bytes) => attempt(() => text(bytes)) ?? "\ufffd") : undefined;
 }

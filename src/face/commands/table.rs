@@ -130,7 +130,10 @@ pub(super) static TABLE: &[Row] = &[
             author, otherwise the texts alone.",
         ),
     HISTORY,
-    command("follow", |f| Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start: f.start()? })),
+    command("follow", |f| {
+        Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start: f.start()?, is_joined: f.flag("joined")? })
+    }),
+    command("send_lines", |f| Ok(Command::SendLines { room: f.room()?, lines: f.lines()? })),
     command("confirm", |f| {
         let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
         Ok(Command::Confirm { room: f.room()?, lines })

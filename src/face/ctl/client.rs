@@ -34,7 +34,7 @@ use crate::{
 pub(super) struct ControlClient {
     stream: BufReader<UnixStream>,
     /// The number of commands so far, which are their IDs.
-    asked: u32,
+    pub(super) asked: u32,
     /// Where the node listens, unless it runs in this process.
     path: Option<PathBuf>,
     /// The room that this client has joined, in quotes. The node's warnings about it go to standard error.

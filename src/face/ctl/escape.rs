@@ -3,7 +3,7 @@
 //! The form of `--escape` is that of `printf %b`: `\\`, `\n`, `\r` and `\t`, `\xHH` for each other byte that is no printable text,
 //! and `\c` for an empty message, since an empty line is none.
 
-use crate::model::unprintable;
+use crate::{model::unprintable, scan};
 
 /// The bytes that have a letter, and their letters.
 const LETTERS: [(u8, u8); 4] = [(b'\\', b'\\'), (b'\n', b'n'), (b'\r', b'r'), (b'\t', b't')];
@@ -14,7 +14,7 @@ const EMPTY: &[u8] = br"\c";
 /// become U+FFFD, since the pipe may lead to a terminal.
 pub(super) fn flatten(text: &str, line: &mut Vec<u8>) {
     // All control characters begin with one of these bytes.
-    if !text.bytes().any(|byte| matches!(byte, ..0x20 | 0x7f | 0xc2)) {
+    if scan::plain_length(text.as_bytes(), [0x7f, 0xc2, 0xc2], false) == text.len() {
         return line.extend_from_slice(text.as_bytes());
     }
     for c in text.trim_end_matches(['\n', '\r']).replace("\r\n", "\n").chars() {

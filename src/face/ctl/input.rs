@@ -64,7 +64,6 @@ impl InputLines {
     }
 
     /// Whether [`next`](Self::next) has a whole line, or an error, without waiting for the writer.
-    #[allow(dead_code, reason = "for senders that gather lines")]
     pub(super) fn is_ready(&mut self) -> bool {
         self.look_ahead(Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))
     }

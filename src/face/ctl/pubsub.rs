@@ -1,6 +1,7 @@
 //! `warren pub`, and what it shares with `warren sub`: both use a running node, or else one in this process.
 
 use std::{
+    collections::VecDeque,
     fs::File,
     io::Read as _,
     os::unix::net::UnixStream,
@@ -8,16 +9,19 @@ use std::{
 };
 
 use libp2p::Multiaddr;
+use tinyjson::JsonValue;
 
 use super::{
     CtlError, InputLines, address, client::ControlClient, existing_sockets, input, large, print_json,
 };
 use crate::{
     cli::current::Publish,
-    face::json::{self, Object},
+    face::json::{self, Object, Reading},
     limits,
     model::{Content, Data, Invitation, Room, Subject, spelling},
-    standard_streams::{print_error, waiting},
+    rooms::series,
+    scan,
+    standard_streams::{print_error, waiting, write},
     text_input,
 };
 
@@ -55,8 +59,17 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     client.warn_of(&room);
     client.ask(&visit)?;
     let is_retained = args.retain;
-    let mut publisher =
-        Publisher { client, room, subject, is_retained, wait, is_json: args.json, sent: 0, has_large: false };
+    let mut publisher = Publisher {
+        client,
+        room,
+        subject,
+        is_retained,
+        wait,
+        is_json: args.json,
+        sent: 0,
+        has_large: false,
+        is_older: false,
+    };
     let result = match file {
         Some(bytes) => publisher.send(bytes),
         None if words.is_empty() => publisher.send_lines(args.keep_going, args.escape),
@@ -93,15 +106,35 @@ struct Publisher {
     sent: usize,
     /// It has sent a large value, which a neighbour may take minutes to fetch.
     has_large: bool,
+    /// The node is of 0.2, and takes one line at a time.
+    is_older: bool,
 }
+
+/// Lines that are read and not sent yet, with their numbers.
+type ReadyLines = VecDeque<Result<(usize, Vec<u8>), CtlError>>;
 
 impl Publisher {
     fn send_lines(&mut self, keeps_going: bool, is_escaped: bool) -> Result<(), CtlError> {
         let mut lines = InputLines::new(self.subject.is_some(), is_escaped)?;
-        let mut failed = 0;
-        while let Some(next) = lines.next() {
+        let (mut ready, mut failed) = (ReadyLines::new(), 0);
+        loop {
+            let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
+            while (ready.is_empty()
+                || ready.len() < limits::BATCH_LINES && bytes < limits::LINES_READ_BYTES && lines.is_ready())
+                && let Some(next) = lines.next()
+            {
+                bytes += next.as_ref().map_or(0, |(_, line)| line.len());
+                ready.push_back(next.map(|(number, line)| (number, line.into())));
+            }
+            let refused = match self.send_together(&mut ready) {
+                Ok(true) => continue,
+                Ok(false) => None,
+                Err(e @ CtlError::Refused(_)) => Some(e),
+                Err(e) => return Err(e),
+            };
+            let Some(next) = ready.pop_front() else { break };
             let sent = next.and_then(|(line, bytes)| {
-                self.send(bytes.into()).map_err(|e| match e {
+                refused.map_or_else(|| self.send(bytes), Err).map_err(|e| match e {
                     CtlError::Refused(refusal) => CtlError::Line { line, why: refusal.why },
                     e => e,
                 })
@@ -110,7 +143,7 @@ impl Publisher {
                 Ok(()) => {}
                 Err(CtlError::Alone { room, wait, .. }) => {
                     let (rest, has_more) = lines.count_rest();
-                    return Err(CtlError::Alone { room, wait, unsent: 1 + rest, has_more });
+                    return Err(CtlError::Alone { room, wait, unsent: 1 + ready.len() + rest, has_more });
                 }
                 Err(e @ CtlError::Line { .. }) if keeps_going => {
                     print_error(&e.to_string());
@@ -120,6 +153,76 @@ impl Publisher {
             }
         }
         if failed > 0 { Err(CtlError::Unsent { failed, sent: self.sent }) } else { Ok(()) }
+    }
+
+    /// Sends as many of the first lines as fit a command, and removes those that the node takes. `false`: the first one has to
+    /// go alone. A refusal is that of the first line that is left.
+    fn send_together(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
+        let subject = self.subject.as_ref().map_or("", Subject::as_str);
+        let (mut texts, mut filled, mut json_bytes) = (Vec::new(), 0, 0);
+        // The lines of the envelopes that are full.
+        let mut whole = 0;
+        for (_, line) in ready.iter().map_while(|line| line.as_ref().ok()) {
+            let size = series::Value { subject, bytes: line, ..Default::default() }.size();
+            let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
+            if series::BATCH.len() + filled + size >= limits::TEXT_BYTES {
+                (whole, filled) = (texts.len(), 0);
+            }
+            (filled, json_bytes) = (filled + size, json_bytes + if is_plain { size } else { 6 * size });
+            match str::from_utf8(line) {
+                Ok(text)
+                    if filled <= limits::TEXT_BYTES
+                        && json_bytes <= 6 * limits::TEXT_BYTES
+                        && (is_plain || !text.contains('\n')) =>
+                {
+                    texts.push(text)
+                }
+                _ => break,
+            }
+        }
+        // The others may fill an envelope with those that are read next.
+        if whole > 0 {
+            texts.truncate(whole);
+        }
+        if texts.len() < 2 || self.is_retained || self.is_older {
+            return Ok(false);
+        }
+        let command =
+            Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
+        let (answer, refusal) = match self.client.ask(&command.text("text", &texts.join("\n"))) {
+            Ok(answer) => (answer.value, None),
+            Err(CtlError::Refused(refusal)) => {
+                (refusal.line.as_deref().and_then(json::read).unwrap_or(JsonValue::Null), Some(refusal))
+            }
+            Err(e) => return Err(e),
+        };
+        // It prints what the node would have answered to each line.
+        let mut printed = String::new();
+        for id in answer.text("messageIds").split_terminator(' ') {
+            if self.is_json {
+                let ok = Object::event("ok")
+                    .text("cmd", "send")
+                    .number("id", self.client.asked)
+                    .show("room", &self.room);
+                printed +=
+                    &(ok.text("messageId", id).flag_if("private", answer.has("private")).line() + "\n");
+                self.client.asked += 1;
+            }
+            ready.pop_front();
+            self.sent += 1;
+        }
+        write(printed).map_err(CtlError::Stdio)?;
+        let (Some(mut refusal), code) = (refusal, answer.text("error")) else {
+            return Ok(answer.has("messageIds"));
+        };
+        self.is_older = code == "bad_command";
+        if self.is_older || code == "no_peers" {
+            return Ok(false);
+        }
+        refusal.line =
+            Some(json::error(Some("send"), Some(&self.client.asked.to_string()), code, &refusal.why));
+        let refused = CtlError::Refused(refusal);
+        if self.is_json { print_json(Err(refused)).map(|()| false) } else { Err(refused) }
     }
 
     /// Waits until the node's neighbours have what was sent.

@@ -123,7 +123,9 @@ impl Subscriber {
         self.client.warn_of(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
         let mut commands = vec![visit];
-        let follow = in_room("follow").flag("last", has_last);
+        // A cursor moves on behind each line.
+        let is_joined = !self.is_json && !self.is_terminal && self.file.is_none();
+        let follow = in_room("follow").flag("last", has_last).flag_if("joined", is_joined);
         commands.push(match start {
             Start::Now => follow,
             Start::Since(time) => follow.number("since", time),
@@ -232,39 +234,44 @@ impl Subscriber {
         if message.text("event") == "large" {
             return self.print_large(message, line);
         }
-        let payload = || match message.has("bytes") {
-            true => base64::decode(message.text("bytes")).unwrap_or_default(),
-            false => message.text("text").into(),
-        };
-        let mut bytes = Vec::new();
+        let mut heading = String::new();
         if self.has_names && !self.is_raw && !self.is_json {
             let time = message.number("timeMs").filter(|_| self.is_terminal);
             let time = time.map(|time| local_time::date(time as u64)).unwrap_or_default();
-            bytes = (time + &one_line(&display::heading(message, self.is_terminal))).into();
+            heading = time + &one_line(&display::heading(message, self.is_terminal));
         }
-        if self.is_raw {
-            bytes = payload();
-        } else if self.is_json {
-            bytes = line.into();
-        } else if self.is_escaped {
-            escape::write(&payload(), &mut bytes);
-        } else {
-            escape::flatten(display::words(message), &mut bytes);
-            if self.is_terminal {
-                bytes = one_line(&String::from_utf8_lossy(&bytes)).into();
+        let binary = message.has("bytes").then(|| base64::decode(message.text("bytes")).unwrap_or_default());
+        // Each line of a joined event is a message.
+        let most = message.number("lines").map_or(1, |lines| lines as usize);
+        let wanted = self.count.map_or(most, |count| count - self.printed);
+        let (mut bytes, mut count) = (Vec::new(), 0);
+        for words in display::words(message).splitn(most, '\n').take(wanted) {
+            let payload = binary.as_deref().unwrap_or(words.as_bytes());
+            bytes.extend_from_slice(heading.as_bytes());
+            if self.is_raw {
+                bytes.extend_from_slice(payload);
+            } else if self.is_json {
+                bytes = line.into();
+            } else if self.is_escaped {
+                escape::write(payload, &mut bytes);
+            } else {
+                escape::flatten(words, &mut bytes);
             }
+            bytes.extend((!self.is_raw).then_some(b'\n'));
+            count += 1;
         }
-        if !self.is_raw {
-            bytes.push(b'\n');
+        if self.is_terminal && !(self.is_raw || self.is_json || self.is_escaped) {
+            bytes.pop();
+            bytes = (one_line(&String::from_utf8_lossy(&bytes)) + "\n").into();
         }
-        self.write_message(&bytes)
+        self.write_messages(&bytes, count)
     }
 
     /// Prints a large value as the data that it is, or a gap in its place.
     fn print_large(&mut self, event: &JsonValue, line: &str) -> Result<bool, CtlError> {
         let renamed = |name| Object::continued(line.replacen(r#""event":"large""#, name, 1));
         let why = match self.backlog.fetch(&mut self.client, event, self.deadline)? {
-            Fetched::Whole(bytes) if self.is_raw => return self.write_message(&bytes),
+            Fetched::Whole(bytes) if self.is_raw => return self.write_messages(&bytes, 1),
             Fetched::Whole(bytes) => {
                 let line = json::payload(renamed(r#""event":"data""#), &bytes).line();
                 return self.print(&json::read(&line).unwrap_or(JsonValue::Null), &line);
@@ -283,10 +290,10 @@ impl Subscriber {
     }
 
     /// Returns whether all was written.
-    fn write_message(&mut self, bytes: &[u8]) -> Result<bool, CtlError> {
+    fn write_messages(&mut self, bytes: &[u8], count: usize) -> Result<bool, CtlError> {
         self.waiting = None;
         let is_printed = self.write(bytes)?;
-        self.printed += usize::from(is_printed);
+        self.printed += if is_printed { count } else { 0 };
         Ok(is_printed)
     }
 

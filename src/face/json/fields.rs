@@ -132,6 +132,27 @@ impl Fields {
         Ok(Content::Data(Data::new(subject, self.payload()?, self.flag("retain")?)))
     }
 
+    /// Each line of the text as a message, under the subject if there is one.
+    pub(in crate::face) fn lines(&self) -> Result<Vec<Content>, BadLine> {
+        let subject: Option<Subject> =
+            self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
+        let (text, mut lines) = (self.text("text")?, Vec::new());
+        for line in text.split('\n') {
+            if lines.len() == limits::BATCH_LINES {
+                return Err(bad_value(
+                    "text",
+                    text,
+                    &format!("it has more than {} lines", limits::BATCH_LINES),
+                ));
+            }
+            lines.push(match subject.clone() {
+                Some(subject) => Content::Data(Data::new(subject, line.into(), false)),
+                None => Content::Text(line.into()),
+            });
+        }
+        Ok(lines)
+    }
+
     /// The bytes of data, or else its text.
     pub(in crate::face) fn payload(&self) -> Result<Vec<u8>, BadLine> {
         match self.optional("bytes")? {

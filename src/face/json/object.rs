@@ -1,8 +1,6 @@
 //! Writes JSON objects.
 
-use std::fmt::Write as _;
-
-use super::value::string;
+use super::value::push_string;
 
 /// A JSON object under construction, its fields in the order they are given.
 #[derive(Clone)]
@@ -13,7 +11,7 @@ impl Object {
         Self("{".into())
     }
 
-    pub(super) fn event(name: &str) -> Self {
+    pub(crate) fn event(name: &str) -> Self {
         Self::new().text("event", name)
     }
 
@@ -28,7 +26,9 @@ impl Object {
     }
 
     pub(crate) fn text(self, name: &str, value: &str) -> Self {
-        self.raw(name, &string(value))
+        let mut object = self.raw(name, "");
+        push_string(&mut object.0, value);
+        object
     }
 
     pub(crate) fn show(self, name: &str, value: &impl ToString) -> Self {
@@ -80,7 +80,9 @@ impl Object {
         if self.0.len() > 1 {
             self.0.push(',');
         }
-        let _ = write!(self.0, "\"{name}\":{value}");
+        for part in ["\"", name, "\":", value] {
+            self.0 += part;
+        }
         self
     }
 

@@ -1,19 +1,22 @@
 //! JSON values (RFC 8259): tinyjson parses them after a check of their shape; strings are encoded here. Pure.
 
-use std::fmt::Write as _;
+use std::{collections::HashMap, fmt::Write as _};
 
 use tinyjson::{JsonParseError, JsonValue};
 
-use crate::limits;
+use crate::{limits, scan};
 
 /// Parses a text that is one value. The error is a sentence whose subject is the text, and may quote much of it.
 pub(super) fn parse(text: &str) -> Result<JsonValue, String> {
-    Shape::of(text).parse(text)
+    flat(text).map_or_else(|| Shape::of(text).parse(text), Ok)
 }
 
 /// Parses a command within bounds on time and memory. An array or an object in it may come out empty, if they have more
 /// values than any command reads.
 pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
+    if let Some(value) = flat(text) {
+        return Ok(value);
+    }
     let shape = Shape::of(text);
     let most = limits::COMMAND_COMMAS;
     if shape.commas > most {
@@ -28,6 +31,11 @@ pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
 
 /// The number in a field of an object, as it is written there: an `f64` would lose digits. The text must be valid JSON.
 pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
+    // Clients put it last, behind a long text.
+    let rest = object.strip_suffix('}').unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit());
+    if name == "id" && rest.ends_with(",\"id\":") {
+        return &object[rest.len()..object.len() - 1];
+    }
     let (mut depth, mut start, mut is_meant, mut number) = (0, 0, false, "");
     for (at, byte) in Syntax::of(object) {
         match byte {
@@ -173,21 +181,80 @@ pub(super) fn brief(value: &JsonValue) -> String {
 
 /// A string as JSON, on one line.
 pub(super) fn string(text: &str) -> String {
-    let mut json = String::with_capacity(text.len() + 2);
-    json.push('"');
-    for c in text.chars() {
-        // Writing to a string cannot fail.
-        let _ = match c {
-            '"' | '\\' => write!(json, "\\{c}"),
-            '\n' => json.write_str("\\n"),
-            '\r' => json.write_str("\\r"),
-            '\t' => json.write_str("\\t"),
-            '\0'..='\x1f' | '\x7f' => write!(json, "\\u{:04x}", u32::from(c)),
-            _ => json.write_char(c),
-        };
-    }
-    json.push('"');
+    let mut json = String::new();
+    push_string(&mut json, text);
     json
+}
+
+pub(super) fn push_string(json: &mut String, mut text: &str) {
+    json.reserve(text.len() + 2);
+    json.push('"');
+    loop {
+        let (plain, rest) = text.split_at(plain_length(text));
+        *json += plain;
+        // Writing to a string cannot fail.
+        let _ = match rest.as_bytes() {
+            [] => return json.push('"'),
+            [b'"', ..] => json.write_str("\\\""),
+            [b'\\', ..] => json.write_str("\\\\"),
+            [b'\n', ..] => json.write_str("\\n"),
+            [b'\r', ..] => json.write_str("\\r"),
+            [b'\t', ..] => json.write_str("\\t"),
+            [byte, ..] => write!(json, "\\u{byte:04x}"),
+        };
+        text = &rest[1..];
+    }
+}
+
+/// Bytes up to the first one that a string escapes.
+fn plain_length(text: &str) -> usize {
+    scan::plain_length(text.as_bytes(), *b"\"\\\x7f", false)
+}
+
+/// Parses what nearly all lines are, several times as fast as tinyjson: an object of strings, flags and small numbers, without
+/// white space or rare escapes. `None` says nothing about the text.
+fn flat(text: &str) -> Option<JsonValue> {
+    let (mut rest, mut fields) = (text.strip_prefix('{')?, HashMap::with_capacity(14));
+    for _ in 0..limits::COMMAND_COMMAS {
+        let name = take_string(&mut rest)?;
+        rest = rest.strip_prefix(':')?;
+        let value = if rest.starts_with('"') {
+            JsonValue::String(take_string(&mut rest)?)
+        } else {
+            let word;
+            (word, rest) = rest.split_at(rest.bytes().position(|byte| !byte.is_ascii_alphanumeric())?);
+            match word.as_bytes() {
+                b"true" | b"false" => JsonValue::Boolean(word == "true"),
+                [b'0', _, ..] => return None,
+                _ => JsonValue::Number(word.parse::<u64>().ok()? as f64),
+            }
+        };
+        fields.insert(name, value);
+        if rest == "}" {
+            return Some(JsonValue::Object(fields));
+        }
+        rest = rest.strip_prefix(',')?;
+    }
+    None
+}
+
+fn take_string(text: &mut &str) -> Option<String> {
+    let (mut rest, mut string) = (text.strip_prefix('"')?, String::new());
+    loop {
+        let plain;
+        (plain, rest) = rest.split_at(plain_length(rest));
+        string += plain;
+        string.push(match rest.as_bytes() {
+            [b'"', ..] => break,
+            [b'\\', b'n', ..] => '\n',
+            [b'\\', b't', ..] => '\t',
+            [b'\\', byte @ (b'"' | b'\\'), ..] => char::from(*byte),
+            _ => return None,
+        });
+        rest = &rest[2..];
+    }
+    *text = &rest[1..];
+    Some(string)
 }
 
 #[cfg(test)]
@@ -298,6 +365,21 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_flat_object_is_what_tinyjson_makes_of_it(
+            text in r#"\{("[ab]":("([aé"\\\n\x7f]|\\[ntu"\\/]){0,3}"|true|false|null|[-+]?[0-9]{1,20}(e1|\.5)?)[,,,} ]){1,3}\}?"#,
+        ) {
+            for text in [text.clone(), text.trim_end_matches([',', '}']).to_owned() + "}"] {
+                prop_assert_eq!(parse(&text).ok(), text.parse().ok(), "{}", text);
+            }
+        }
+
+        #[test]
+        fn any_string_is_read_as_it_was_written(text: String, end in r#"["\\\x00-\x20\x7f]{0,4}"#) {
+            let text = text + &end;
+            prop_assert_eq!(string(&text).parse().ok(), Some(JsonValue::String(text)));
+        }
+
         #[test]
         fn emptying_does_not_change_what_is_json(
             inner in r#"([\[\]{},]|"a":|"\]"|-?[0-9]{1,4}(\.[0-9]{0,3})?(e[0-9]{0,3})?|null| ){0,7}"#,

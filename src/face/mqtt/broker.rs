@@ -152,7 +152,7 @@ impl Broker {
 
     /// Whether the room has all envelopes, and connected clients have acknowledged all messages.
     pub(super) fn is_drained(&self) -> bool {
-        self.outbox.due().is_none()
+        self.outbox.is_empty()
             && self.uploads.is_empty()
             && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
     }
@@ -262,7 +262,7 @@ impl Broker {
     /// Handles a message of the room that has its turn.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, position, age, is_earlier } = envelope;
-        let Some(data) = message.content.data() else { return };
+        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
         // What the clients of this node sent before the restart is in the queues already.
         let is_queued = message.author == self.local && data.position().is_some();
         self.work += 1;
@@ -349,7 +349,8 @@ impl Broker {
         for value in data.values() {
             let has_properties = Properties::new(value.properties, packet::OF_PUBLISH).is_ok();
             if !has_properties || value.qos > 2 || !packet::is_topic(value.subject) {
-                return self.report(format_args!("a message of a member is not valid in MQTT"));
+                self.report(format_args!("a message of a member is not valid in MQTT"));
+                continue;
             }
             if value.qos == 0 && !data.is_retained && age >= limits::MQTT_STALE {
                 self.losses.add(Loss::Stale, usize::from(arrival != Provenance::Missed), value.subject);

@@ -18,7 +18,7 @@ impl Server {
             Some((_, number)) if number != next.1 => broker.stop = Some(next),
             Some((until, _)) if broker.now < until && (broker.work > 0 || !broker.is_drained()) => {}
             Some(_) => {
-                if broker.outbox.due().is_some() {
+                if !broker.outbox.is_empty() {
                     log::warn!("MQTT: the room takes no messages; the last ones reach no other home");
                 }
                 while !self.clients.is_empty() {

@@ -1,6 +1,6 @@
 //! Messages on their way into the room. Those that arrive while the node signs one envelope share the next one. Pure.
 
-use super::{Uptime, publication::Publication};
+use super::publication::Publication;
 use crate::{
     api::current::Body,
     limits,
@@ -12,8 +12,6 @@ pub(super) struct Outbox {
     /// That of the first batch. The room has all earlier ones.
     pub(super) position: Position,
     batches: Vec<Batch>,
-    /// A batch that is not urgent waits until then.
-    linger: Uptime,
 }
 
 #[derive(Default)]
@@ -22,15 +20,13 @@ struct Batch {
     is_retained: bool,
     /// It takes more records.
     is_open: bool,
-    /// A client waits for its receipt.
-    is_awaited: bool,
     /// That of its large value, which the node must not drop before it has the reference.
     body: Option<Body>,
 }
 
 impl Outbox {
     pub(super) fn new(series: u32) -> Self {
-        Outbox { position: Position { series, number: 0 }, batches: Vec::new(), linger: Uptime(0) }
+        Outbox { position: Position { series, number: 0 }, batches: Vec::new() }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -47,7 +43,6 @@ impl Outbox {
         }
         if let Some(batch) = self.batches.last_mut() {
             value.write(&mut batch.records);
-            batch.is_awaited |= value.qos > 0;
             // At a response topic that is longer than a subject, 0.2 skips the rest of the envelope.
             batch.is_open &= value.properties.len() <= limits::SUBJECT_BYTES;
         }
@@ -70,19 +65,12 @@ impl Outbox {
         number.wrapping_sub(self.position.number) as usize >= self.batches.len()
     }
 
-    /// When the next envelope is to be sent.
-    pub(super) fn due(&self) -> Option<Uptime> {
-        match &self.batches[..] {
-            [] => None,
-            [Batch { is_open: true, is_awaited: false, .. }] => Some(self.linger),
-            _ => Some(Uptime(0)),
-        }
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
     }
 
-    /// The next envelope, if it is due: the same one until [`Self::on_stored`].
-    pub(super) fn next(&mut self, now: Uptime) -> Option<Data> {
-        self.due().filter(|due| *due <= now)?;
-        self.linger = now.after(limits::MQTT_LINGER);
+    /// The next envelope: the same one until [`Self::on_stored`].
+    pub(super) fn next(&mut self) -> Option<Data> {
         let batch = self.batches.first_mut()?;
         batch.is_open = false;
         Data::of_records(self.position, &batch.records, batch.is_retained)

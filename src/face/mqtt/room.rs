@@ -133,10 +133,10 @@ impl RoomLink {
 
     /// When [`Self::poll_requests`] has something to do.
     pub(super) fn due(&self, broker: &Broker) -> Option<Uptime> {
-        let due = broker.outbox.due().filter(|_| self.request.is_none())?;
+        let is_ready = !broker.outbox.is_empty() && self.request.is_none();
         match broker.room {
-            RoomState::Closed => Some(due.max(self.retry)),
-            _ => Some(due).filter(|_| self.step != NextCommand::LoadRetained),
+            RoomState::Closed => is_ready.then_some(self.retry),
+            _ => (is_ready && self.step != NextCommand::LoadRetained).then_some(Uptime(0)),
         }
     }
 
@@ -152,7 +152,7 @@ impl RoomLink {
             NextCommand::Join => self.client.join(),
             NextCommand::Follow => self.client.follow(self.cursor.clone().map_or(Start::Now, Start::Cursor)),
             NextCommand::LoadRetained => return None,
-            NextCommand::Send => self.client.send(Content::Data(broker.outbox.next(broker.now)?)),
+            NextCommand::Send => self.client.send(Content::Data(broker.outbox.next()?)),
         })
     }
 

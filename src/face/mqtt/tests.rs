@@ -66,8 +66,7 @@ fn connect(broker: &mut Broker, packets: &[Vec<u8>]) -> Connection {
 
 /// The room takes the next envelope.
 fn store(broker: &mut Broker, time_ms: u64) -> Message {
-    broker.now = broker.now.after(limits::MQTT_LINGER);
-    let content = Content::Data(broker.outbox.next(broker.now).expect("an envelope"));
+    let content = Content::Data(broker.outbox.next().expect("an envelope"));
     broker.outbox.on_stored();
     Message { room: "den".parse().expect("a room"), author: None, nick: None, content, time_ms, id: [0; 32] }
 }
@@ -272,7 +271,7 @@ proptest! {
         let honest = &mut connect(broker, &[hello("honest"), subscribe("#")]);
         let end = bytes.chunks(chunk).find_map(|bytes| talk(broker, client, bytes).err());
         prop_assert!(!damage.is_empty() || end == Some(Reason::Closed));
-        while broker.outbox.due().is_some() {
+        while !broker.outbox.is_empty() {
             store(broker, 0);
         }
         let own = publish(0, "t", b"still");

@@ -39,6 +39,11 @@ impl Input {
         Input { source, is_typed, invitations: Collector::default(), waiting: Vec::new(), ahead: None }
     }
 
+    /// Whether a program has written the next line already.
+    pub(super) fn is_ready(&self) -> bool {
+        !self.is_typed && matches!(&self.source, Source::Stdin(lines) if lines.has_line())
+    }
+
     /// The next line, with its text unless that is of an invitation; `None` at the end. `current`: the room that typed
     /// lines go to.
     pub(super) async fn next(&mut self, current: Option<&Room>) -> io::Result<Option<(ParsedLine, String)>> {

@@ -8,7 +8,7 @@ use std::time::Instant;
 use sha2::{Digest, Sha256};
 
 use super::{Invitation, SCHEME, decode_percent, letters};
-use crate::{base64::decode_url, limits, model::unprintable};
+use crate::{base64::decode_url, limits, model::unprintable, scan};
 
 /// Letters of a secret.
 const LETTERS: usize = 72;
@@ -47,6 +47,11 @@ impl Collector {
         let (before, was_open) = (self.text.len(), self.until.is_some());
         squeeze(text, &mut self.text);
         if self.text.len() == before {
+            return None;
+        }
+        // Most lines of a pipe end here.
+        let end = &self.text.as_bytes()[before.saturating_sub(LETTERS)..];
+        if !was_open && !end.contains(&b'A') && !end.contains(&b'?') {
             return None;
         }
         // A line may end within `?a=` or `#AW`.
@@ -170,15 +175,20 @@ pub(crate) fn is_filler(c: char) -> bool {
     c.is_whitespace() || matches!(c, '>' | '|' | '\u{ad}') || !c.is_ascii() && unprintable(c)
 }
 
-fn squeeze(text: &str, squeezed: &mut String) {
-    for c in text.chars() {
+fn squeeze(mut text: &str, squeezed: &mut String) {
+    loop {
         // Markdown escapes these.
-        if matches!(c, '_' | '-' | '&' | '#') && squeezed.ends_with('\\') {
+        if squeezed.ends_with('\\') && text.starts_with(['_', '-', '&', '#']) {
             squeezed.pop();
         }
+        let (plain, rest) = text.split_at(scan::plain_length(text.as_bytes(), *b">|\\", true));
+        *squeezed += plain;
+        let mut rest = rest.chars();
+        let Some(c) = rest.next() else { return };
         if !is_filler(c) {
             squeezed.push(c);
         }
+        text = rest.as_str();
     }
 }
 

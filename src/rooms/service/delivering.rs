@@ -137,8 +137,13 @@ impl Rooms {
         }
         let now = self.clock.time();
         match (&post.message, self.joined.get_mut(room)) {
-            (Some(message), Some(state)) if post.is_earlier() => state.backlog.push(message, now),
-            (Some(_), _) if !post.is_own() => cx.stats.delivered = cx.stats.delivered.wrapping_add(1),
+            (Some(message), Some(state)) if post.is_earlier() => {
+                message.unpack(&mut |line| state.backlog.push(line, now));
+            }
+            (Some(_), _) if !post.is_own() => {
+                cx.stats.delivered =
+                    cx.stats.delivered.wrapping_add(if post.is_of_series() { 1 } else { post.lines })
+            }
             _ => {}
         }
         let author_now = self.author_time(room, post);

@@ -61,9 +61,9 @@ impl Moderation {
     }
 
     /// Whether the author of a new message may send it now.
-    pub(super) fn take(&mut self, author: &PeerId, now: Instant) -> bool {
-        let is_taken = self.authors.take(author, now);
-        if !is_taken && let Some(count) = self.authors.report(now) {
+    pub(super) fn take(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
+        let is_taken = self.authors.take(author, lines, now);
+        if !is_taken && let Some(count) = self.authors.report(lines, now) {
             log::warn!("ignored {count} messages above --author-rate, the last one of {author}");
         }
         is_taken
@@ -73,11 +73,11 @@ impl Moderation {
     pub(super) fn take_old(
         &self,
         author: &PeerId,
-        time: Timestamp,
+        sent: (Timestamp, u32),
         paces: &mut AuthorRates,
         began: Instant,
     ) -> bool {
-        self.authors.take_old(author, time, paces, began)
+        self.authors.take_old(author, sent, paces, began)
     }
 
     pub(super) fn is_muted(&self, peer: &PeerId) -> bool {

@@ -1,6 +1,6 @@
-//! This node as an author: its key and its name, sealing a message, and the one message that waits.
+//! This node as an author: its key and its name, sealing a message, and the messages that wait.
 
-use std::time::Instant;
+use std::{collections::VecDeque, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{
@@ -10,7 +10,7 @@ use libp2p::{
 
 use super::{Context, joined::JoinedRoom, privacy::Privacy};
 use crate::{
-    api::current::{Answer, MessageId, Refusal},
+    api::current::{Answer, Line, MessageId, Refusal},
     limits,
     mesh::{PublishError, RawMessage, Router, TopicId},
     model::{Collector, Content, Nick, Room, Timestamp, cursor::Place},
@@ -31,7 +31,9 @@ pub(super) struct Publisher {
     /// For rooms of bare text, without envelopes.
     plain: Option<Signer>,
     /// While a message waits, others wait, too: that is the back-pressure on clients.
-    outgoing: Option<Outgoing>,
+    pub(super) sending: Option<Box<Sending>>,
+    /// The rooms in which texts share envelopes.
+    batch_texts: Vec<Room>,
     /// When a client of this node sent the latest message.
     latest_sent: Option<Instant>,
     /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one for each line.
@@ -50,15 +52,28 @@ pub(super) struct Target<'a> {
     pub(super) now: Instant,
 }
 
-/// A message that waits until a peer has taken earlier ones, or until the only peer is back.
-pub(super) struct Outgoing {
+/// Messages of one client that were ready together.
+pub(super) struct Sending {
     pub(super) room: Room,
-    pub(super) body: Body,
-    /// The client that sends it.
     pub(super) client: u32,
+    /// Those that are not sent yet.
+    pub(super) lines: VecDeque<Line>,
+    /// The envelope of the first of them.
+    pub(super) outgoing: Option<Outgoing>,
+    pub(super) began: Instant,
+    /// For all, unless each has its own answer. It has the next two.
+    pub(super) answer: Option<Sender<Result<Answer, Refusal>>>,
+    pub(super) ids: Vec<MessageId>,
+    pub(super) refusal: Option<Box<Refusal>>,
+}
+
+/// An envelope that waits until a peer has taken earlier ones, or until the only peer is back.
+pub(super) struct Outgoing {
+    pub(super) body: Body,
+    /// How many of the client's messages it has.
+    pub(super) count: usize,
     /// The same at each try.
     pub(super) sealed: SealedMessage,
-    pub(super) answer: Sender<Result<Answer, Refusal>>,
     pub(super) give_up: Instant,
 }
 
@@ -110,7 +125,8 @@ impl Publisher {
             nick,
             card: Vec::new(),
             plain: settings.plain.then(|| Signer::new(key)),
-            outgoing: None,
+            sending: None,
+            batch_texts: settings.batch_texts.to_vec(),
             latest_sent: None,
             invitations: Collector::default(),
             first_texts: settings.publish.to_vec(),
@@ -148,18 +164,11 @@ impl Publisher {
         std::mem::take(&mut self.first_texts)
     }
 
-    /// Keeps a message for another try.
-    pub(super) fn keep(&mut self, outgoing: Outgoing) {
-        self.outgoing = Some(outgoing);
-    }
-
-    /// When the message that waits has its last try. `None`: none waits.
-    pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.outgoing.as_ref().map(|outgoing| outgoing.give_up)
-    }
-
-    pub(super) fn take_outgoing(&mut self) -> Option<Outgoing> {
-        self.outgoing.take()
+    /// When the envelope that waits has its last try; `now` if the next one is to be sealed. `None`: no message waits.
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        self.sending
+            .as_ref()
+            .map(|sending| sending.outgoing.as_ref().map_or(now, |outgoing| outgoing.give_up))
     }
 
     /// A message of a client is on its way.
@@ -171,7 +180,7 @@ impl Publisher {
         self.latest_sent.is_some_and(|sent| now < sent + limits::DELIVERY)
     }
 
-    pub(super) fn check(&mut self, target: &Target<'_>, content: Content) -> Result<Body, Refusal> {
+    pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let size = content.size();
         if size == 0 {
             return Err(Refusal::EmptyText);
@@ -189,8 +198,22 @@ impl Publisher {
             }
             _ => content.text().0,
         };
-        self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))?;
-        Ok(Body::Said(content))
+        self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
+    }
+
+    /// The next envelope for some lines, and how many it has.
+    pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>) -> (Body, usize) {
+        let first = &lines[0].0;
+        let has_older = lines.len() > 1 && target.state.members.has_older(target.now);
+        let most = match first.is_chat() {
+            true if has_older || self.is_plain() || !self.batch_texts.contains(target.room) => 1,
+            _ if has_older => limits::BATCH_LINES_OLDER,
+            _ => limits::BATCH_LINES,
+        };
+        let batch = (most.min(lines.len()) > 1)
+            .then(|| Content::batch_of(&mut lines.iter().map(|line| &line.0), most));
+        let (content, count) = batch.flatten().unwrap_or_else(|| (first.clone(), 1));
+        (Body::Said(content), count)
     }
 
     /// Refuses a text for a public room that has an invitation to a private one, or a line of it.
@@ -225,13 +248,13 @@ impl Publisher {
 
     /// Seals again what waits for a room.
     pub(super) fn reseal(&mut self, target: &mut Target<'_>) {
-        let Some(mut outgoing) = self.outgoing.take_if(|outgoing| outgoing.room == *target.room) else {
-            return;
-        };
-        if let Ok(Some(sealed)) = self.seal(target, &outgoing.body) {
+        let Some(mut sending) = self.sending.take_if(|sending| sending.room == *target.room) else { return };
+        if let Some(outgoing) = &mut sending.outgoing
+            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body)
+        {
             outgoing.sealed = sealed;
         }
-        self.outgoing = Some(outgoing);
+        self.sending = Some(sending);
     }
 
     pub(super) fn hand_over(

@@ -1,13 +1,15 @@
 //! Publishing: what a user sends, and what the node itself publishes.
 
+use std::collections::VecDeque;
+
 use async_channel::Sender;
 
 use super::{
     Context, Rooms,
-    publisher::{Outgoing, Publisher, SealedMessage, SendError, Target},
+    publisher::{Outgoing, Publisher, SealedMessage, SendError, Sending, Target},
 };
 use crate::{
-    api::current::{Answer, Event, MessageId, Refusal},
+    api::current::{Answer, Event, Line, MessageId, Refusal, line_id},
     limits,
     mesh::message_id,
     model::{
@@ -29,21 +31,48 @@ impl Rooms {
         (client, answer): (u32, Sender<Result<Answer, Refusal>>),
         cx: &mut Context<'_>,
     ) {
-        let sealed = self.joined.named(room).and_then(|room| {
-            let (publisher, mut target) = self.target(&room).ok_or(Refusal::NoRoom)?;
-            let body = publisher.check(&target, content)?;
-            let sealed = publisher.seal(&mut target, &body).map_err(|e| Refusal::Publish(e.to_string()))?;
-            let sealed = sealed.ok_or_else(|| self.privacy.why_closed(&room))?;
-            Ok((room, body, sealed))
-        });
-        match sealed {
-            Ok((room, body, sealed)) => {
-                let give_up = self.now + limits::PUBLISH_PATIENCE;
-                self.try_send(Outgoing { room, body, client, sealed, answer, give_up }, cx);
+        self.send_lines(room, vec![(content, Some(answer))], (client, None), cx);
+    }
+
+    /// The same for messages that are ready together. With one `answer` for all, none is sent after one that is refused.
+    pub(crate) fn send_lines(
+        &mut self,
+        room: Option<Room>,
+        lines: Vec<Line>,
+        (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
+        cx: &mut Context<'_>,
+    ) {
+        let room = match self.joined.named(room) {
+            Ok(room) => room,
+            Err(refusal) => {
+                let own = lines.into_iter().map(|line| line.1);
+                return own.chain([answer]).for_each(|to| reply(to, Err(refusal.clone())));
             }
-            // Nothing may wait for the answer any more.
-            Err(refusal) => drop(answer.try_send(Err(refusal))),
+        };
+        let (mut checked, mut refusal) = (VecDeque::with_capacity(lines.len()), None);
+        let Some((publisher, target)) = self.target(&room) else { return };
+        for line in lines {
+            match publisher.check(&target, &line.0) {
+                Ok(()) => checked.push_back(line),
+                Err(why) if answer.is_none() => reply(line.1, Err(why)),
+                Err(why) => {
+                    refusal = Some(Box::new(why));
+                    break;
+                }
+            }
         }
+        let sending = Sending {
+            room,
+            client,
+            began: self.now,
+            lines: checked,
+            outgoing: None,
+            answer,
+            ids: Vec::new(),
+            refusal,
+        };
+        self.publisher.sending = Some(Box::new(sending));
+        self.retry(cx);
     }
 
     /// Whether a message was sent a moment ago, and may still be on its way.
@@ -51,57 +80,93 @@ impl Rooms {
         self.publisher.has_just_sent(self.now)
     }
 
-    /// A message that waits may be published now.
+    /// Publishes the next envelope of the messages that wait: one, so that other events have their turn.
     pub(super) fn retry(&mut self, cx: &mut Context<'_>) {
-        if let Some(outgoing) = self.publisher.take_outgoing() {
-            self.try_send(outgoing, cx);
+        let Some(mut sending) = self.publisher.sending.take() else { return };
+        if let Err(refusal) = self.try_send(&mut sending, cx) {
+            sending.lines.drain(..).for_each(|line| reply(line.1, Err(refusal.clone())));
+            sending.refusal = Some(Box::new(refusal));
         }
+        let is_overdue = sending.outgoing.is_none() && self.now > sending.began + limits::SEND_LINES_TIME;
+        if is_overdue && !sending.ids.is_empty() && !sending.lines.is_empty() {
+            (sending.lines, sending.refusal) = Default::default();
+        }
+        if sending.lines.is_empty() {
+            let Sending { room, answer, ids, refusal, .. } = *sending;
+            return reply(answer, Ok(Answer::SentLines { room, ids, refusal }));
+        }
+        self.publisher.sending = Some(sending);
     }
 
-    /// Publishes a message, or keeps it for later if a peer has to take earlier ones first or is to come back.
-    fn try_send(&mut self, outgoing: Outgoing, cx: &mut Context<'_>) {
-        let handed = match self.target(&outgoing.room) {
-            Some((publisher, target)) => publisher.hand_over(&target, &outgoing.sealed, &outgoing.body, cx),
-            None => Err(SendError::NoPeers),
+    /// Publishes an envelope, or keeps it for later if a peer has to take earlier ones first or is to come back.
+    fn try_send(&mut self, sending: &mut Sending, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        let Sending { room, client, lines, outgoing: kept, ids, .. } = sending;
+        let give_up = self.now + limits::PUBLISH_PATIENCE;
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let (publisher, mut target) = self.target(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
+        let outgoing = match kept.take() {
+            Some(outgoing) => outgoing,
+            None => {
+                let (body, count) = publisher.pack(&target, lines);
+                match publisher.seal(&mut target, &body).map_err(|e| Refusal::Publish(e.to_string()))? {
+                    Some(sealed) => Outgoing { body, count, sealed, give_up },
+                    None => return Err(self.privacy.why_closed(room)),
+                }
+            }
         };
-        let result = match handed {
-            Ok(id) => Ok(id),
+        let Outgoing { body, sealed, .. } = &outgoing;
+        let id = match publisher.hand_over(&target, sealed, body, cx) {
+            Ok(id) => id,
             // A series goes on while no peer takes messages: they get it from the history, and put it in order.
-            Err(error) if self.is_for_later(&outgoing, &error, cx) => {
-                self.compare_room(&outgoing.room, self.now + limits::HISTORY_PACE);
-                Ok(message_id(&outgoing.sealed.data))
+            Err(error) if self.is_for_later(room, body, &error, cx) => {
+                self.compare_room(room, self.now + limits::HISTORY_PACE);
+                message_id(&sealed.data)
             }
             Err(SendError::Busy | SendError::Away) if self.now < outgoing.give_up => {
-                return self.publisher.keep(outgoing);
+                *kept = Some(outgoing);
+                return Ok(());
             }
             // Members that come later get it, too.
-            Err(SendError::NoPeers | SendError::Away) if self.is_wanted_here(&outgoing) => {
-                Ok(message_id(&outgoing.sealed.data))
+            Err(SendError::NoPeers | SendError::Away) if self.is_wanted_here(*client, room, body) => {
+                message_id(&sealed.data)
             }
-            Err(SendError::NoPeers | SendError::Away) => Err(Refusal::NoPeers(outgoing.room.clone())),
-            Err(e) => Err(Refusal::Publish(e.to_string())),
+            Err(error) => {
+                let refusal = match error {
+                    SendError::NoPeers | SendError::Away => Refusal::NoPeers(room.clone()),
+                    error => Refusal::Publish(error.to_string()),
+                };
+                if sending.answer.is_some() {
+                    return Err(refusal);
+                }
+                // The next one may need no peer, or be no repeat.
+                lines.drain(..outgoing.count).for_each(|line| reply(line.1, Err(refusal.clone())));
+                return Ok(());
+            }
         };
-        let Outgoing { room, body, client, answer, sealed, .. } = outgoing;
-        let answered = result.map(|id| {
-            self.publisher.on_sent(self.now);
-            self.on_sent(&room, body, &sealed, (id, Origin::Client(client)), cx);
-            Answer::Sent { room, id }
-        });
-        // Nothing may wait for the answer any more.
-        let _ = answer.try_send(answered);
+        self.publisher.on_sent(self.now);
+        self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), cx);
+        for (index, line) in lines.drain(..outgoing.count).enumerate() {
+            match line.1 {
+                None => ids.push(line_id(id, index)),
+                own => reply(own, Ok(Answer::Sent { room: room.clone(), id: line_id(id, index) })),
+            }
+        }
+        Ok(())
     }
 
     /// Whether a message needs no peer: another client of this node reads it, or the node stays and retains it.
-    fn is_wanted_here(&self, Outgoing { client, room, body, .. }: &Outgoing) -> bool {
+    fn is_wanted_here(&self, client: u32, room: &Room, body: &Body) -> bool {
         let is_visited = self.joined.is_visited(room);
-        self.outlet.faces().has_other_listener(*client, room, is_visited)
+        self.outlet.faces().has_other_listener(client, room, is_visited)
             || body.retained() != 0 && !is_visited
     }
 
     /// Whether a message that was not published is only remembered.
-    fn is_for_later(&self, outgoing: &Outgoing, error: &SendError, cx: &Context<'_>) -> bool {
-        matches!(&outgoing.body, Body::Said(content) if content.is_of_series())
-            && self.subscription(&outgoing.room).is_some_and(|topic| match error {
+    fn is_for_later(&self, room: &Room, body: &Body, error: &SendError, cx: &Context<'_>) -> bool {
+        matches!(body, Body::Said(content) if content.is_of_series())
+            && self.subscription(room).is_some_and(|topic| match error {
                 SendError::Busy => cx.mesh.is_stalled(topic),
                 error => matches!(error, SendError::NoPeers | SendError::Away),
             })
@@ -116,7 +181,9 @@ impl Rooms {
         (id, origin): (MessageId, Origin),
         cx: &mut Context<'_>,
     ) {
-        cx.stats.sent = cx.stats.sent.wrapping_add(1);
+        // As in 0.2, an envelope of the MQTT server counts once.
+        let is_of_series = matches!(&body, Body::Said(content) if content.is_of_series());
+        cx.stats.sent = cx.stats.sent.wrapping_add(if is_of_series { 1 } else { body.lines() });
         if self.publisher.is_plain()
             && let Body::Said(content) = &body
         {
@@ -186,4 +253,9 @@ impl Rooms {
         let Rooms { publisher, joined, privacy, clock, now, .. } = self;
         Some((publisher, Target { room, state: joined.get_mut(room)?, privacy, clock, now: *now }))
     }
+}
+
+/// Nothing may wait for the answer any more.
+fn reply(to: Option<Sender<Result<Answer, Refusal>>>, answer: Result<Answer, Refusal>) {
+    drop(to.map(|to| to.try_send(answer)));
 }

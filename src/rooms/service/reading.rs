@@ -224,16 +224,12 @@ impl Rooms {
             };
             self.present(room, &mut post);
             let Some(message) = post.message else { continue };
-            if message.content.is_of_series() && matches!(wanted, Earlier::Data(_)) {
-                message.unpack(&mut |value| {
-                    if wanted.includes(&value.content) {
-                        messages.push(value.clone());
-                    }
+            if message.content.is_chat() == matches!(wanted, Earlier::Conversation) {
+                message.unpack(&mut |line| {
+                    messages.extend(wanted.includes(&line.content).then(|| line.clone()))
                 });
                 messages[count..].reverse();
                 messages.truncate(limit);
-            } else if wanted.includes(&message.content) {
-                messages.push(*message);
             }
         }
         messages.reverse();

@@ -303,7 +303,8 @@ impl Rooms {
             }
         };
         let (author, time) = (&envelope.author, envelope.time);
-        let may_send = *author == self.local || self.moderation.take_old(author, time, paces, *began);
+        let may_send = *author == self.local
+            || self.moderation.take_old(author, (time, envelope.body.lines()), paces, *began);
         if self.moderation.denies(author) || !may_send {
             self.ignore(Post::new(envelope, place, id, Origin::Earlier), room, cx);
             return Ok(false);

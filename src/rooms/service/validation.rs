@@ -113,7 +113,7 @@ impl Rooms {
         let (counter, validation) = match self.check_time(&envelope, from, is_live) {
             Freshness::Fresh => {
                 let (author, id) = (envelope.author, delivery.id);
-                if !self.moderation.take(&author, self.now) {
+                if !self.moderation.take(&author, envelope.body.lines(), self.now) {
                     self.ignore(Post::new(envelope, place, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
                 }
@@ -128,6 +128,9 @@ impl Rooms {
                     self.joined.answer_newcomer(room, self.now);
                 }
                 if self.note(room, &envelope, from, cx) {
+                    if let Some(state) = self.joined.get_mut(room) {
+                        state.members.set_older(&author, place.run == 0);
+                    }
                     self.note_broker(&envelope, place, is_broker);
                     self.post(room, Post::new(envelope, place, id, Origin::Gossip), is_new, cx);
                 }
@@ -237,7 +240,7 @@ impl Rooms {
             Ok((author, _)) if self.moderation.denies(&author) => (&mut stats.ignored, Validation::Ignored),
             Ok((author, number)) => match std::str::from_utf8(raw.data) {
                 Ok(text) if self.plain_seen.insert(author, number) => {
-                    if !self.moderation.take(&author, self.now) {
+                    if !self.moderation.take(&author, 1, self.now) {
                         stats.ignored = stats.ignored.wrapping_add(1);
                         return Err(Validation::Ignored);
                     }

@@ -217,5 +217,5 @@ fn under_sys_a_client_publishes_nothing_but_the_state_of_a_bridge() {
     broker.close(bridge, Reason::Closed);
     broker.on_presence(&peer, false);
     assert_eq!(talk(broker, reader, &[]), Ok([publish(0, &own, b"0"), publish(0, &home, b"0")].concat()));
-    assert!(broker.outbox.due().is_none() && broker.rest().is_none());
+    assert!(broker.outbox.is_empty() && broker.rest().is_none());
 }

@@ -107,7 +107,7 @@ fn what_is_not_kept_gets_a_reason_code_and_is_counted() {
                     broker.receive(client).expect("a connection");
                 }
                 assert!(broker.losses.count(loss) > 0);
-                while broker.outbox.due().is_some() {
+                while !broker.outbox.is_empty() {
                     store(broker, 0);
                 }
                 assert_eq!(talk(broker, client, &[]), Ok(packet(receipt, &[&[0, 1], code])));

@@ -65,6 +65,8 @@ const PEERS = [
 	[ form.Value, 'mailbox', _('Own mailbox'), _('Address of the node that does the same for this one.'),
 		{ validate: isPeerAddress, depends: { mode: 'run' } } ],
 	[ form.Flag, 'typing', _('Typing marks'), '', { 'default': '1', depends: { mode: 'run' } } ],
+	[ form.DynamicList, 'batch_texts', _('Rooms with fast texts'),
+		_('Texts share a signature there. warren 0.1 and 0.2 cannot read those.'), { depends: { mode: 'run' } } ],
 	[ form.Value, 'author_rate', _('Messages of one author'),
 		_('As many a second are accepted on average. Without a number, all.'), { datatype: 'range(1,1000)' } ]
 ];

@@ -1,0 +1,39 @@
+//! Finds the next special byte of a text, eight bytes at a time. A build for size makes no vectors of a loop.
+
+/// The bytes before the first one that is below a space, is one of `stops`, or with `is_word` is a space or not ASCII.
+pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> usize {
+    const EACH: u64 = u64::MAX / 255;
+    let (a, b, c) = (EACH * u64::from(a), EACH * u64::from(b), EACH * u64::from(c));
+    let (mut rest, high) = (bytes, if is_word { u64::MAX } else { 0 });
+    loop {
+        let word = u64::from_le_bytes(match rest {
+            [a, b, c, d, e, f, g, h, ..] => [*a, *b, *c, *d, *e, *f, *g, *h],
+            _ => std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0)),
+        });
+        // The highest bit of the first byte that is below a bound is set, and that of no earlier one.
+        let below = |word: u64, bound: u64| word.wrapping_sub(EACH * bound) & !word;
+        let found = below(word, 0x20 + u64::from(is_word))
+            | below(word ^ a, 1)
+            | below(word ^ b, 1)
+            | below(word ^ c, 1)
+            | word & high;
+        if found & EACH << 7 != 0 {
+            return bytes.len() - rest.len() + (found & EACH << 7).trailing_zeros() as usize / 8;
+        }
+        rest = &rest[8..];
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn it_finds_what_a_loop_finds(start in "[!-~]{0,20}", end: Vec<u8>, stops: [u8; 3], is_word: bool) {
+            let bytes = [start.as_bytes(), &end].concat();
+            let is_plain = |byte: &&u8| **byte >= b' ' && !stops.contains(byte) && ((b'!'..0x80).contains(*byte) || !is_word);
+            prop_assert_eq!(super::plain_length(&bytes, stops, is_word), bytes.iter().take_while(is_plain).count());
+        }
+    }
+}
