@@ -34,14 +34,24 @@ use crate::{
     base64, features, limits, task, transport,
 };
 
+/// The rows of [`FILES`], with one for each of these modules of the page.
+macro_rules! with_scripts {
+    ($($name:literal)*) => {
+        &[
+            ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
+            ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
+            ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
+            $((
+                concat!("/", $name, ".js"),
+                "text/javascript; charset=utf-8",
+                include_compact!(concat!("web/page/", $name, ".js")),
+            )),*
+        ]
+    };
+}
+
 /// The page's files: path, media type, content.
-const FILES: [(&str, &str, &[u8]); 5] = [
-    ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
-    ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
-    ("/app.js", "text/javascript; charset=utf-8", include_compact!("web/page/app.js")),
-    ("/privacy.js", "text/javascript; charset=utf-8", include_compact!("web/page/privacy.js")),
-    ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
-];
+const FILES: &[(&str, &str, &[u8])] = with_scripts!("app" "bytes" "dom" "node" "privacy");
 
 /// The subprotocol of the page's WebSocket. The token follows it as `token.HEX`, because a page can add nothing else to
 /// the handshake.
@@ -55,8 +65,8 @@ pub struct WebServer {
 
 /// What the responses depend on.
 struct Site {
-    /// The port that the `Host` of a request must have.
-    port: u16,
+    /// Where the server listens. The `Host` of a request must have this port.
+    addr: SocketAddr,
     /// The token that clients must have.
     token: Token,
 }
@@ -77,7 +87,7 @@ impl WebServer {
             // A browser does not send the part after '#'. Nothing follows the URL, so that it can be copied to the end.
             log::warn!("whoever has this URL controls the node; the page is at http://{addr}/#token={token}");
         }
-        Ok(Self { server, site: Site { port: addr.port(), token } })
+        Ok(Self { server, site: Site { addr, token } })
     }
 
     /// Serves requests until the node has ended and all pages have received the last events.
@@ -112,7 +122,7 @@ impl Site {
         features::HAS_BROWSERS
             && request.path() == "/peer"
             && matches!(request.method(), "GET" | "HEAD")
-            && authority(request, self.port).is_some()
+            && authority(request, self.addr.port()).is_some()
     }
 
     fn answer(
@@ -123,7 +133,7 @@ impl Site {
         executor: &Arc<Executor<'static>>,
     ) -> Outcome {
         let is_program = self.is_program(request);
-        let host = match authority(request, self.port) {
+        let host = match authority(request, self.addr.port()) {
             Some(host) => host,
             None if is_program => "",
             None => {
@@ -138,6 +148,11 @@ impl Site {
                 Response::text(405, "only GET and HEAD are supported\n").with("allow", "GET, HEAD"),
                 host,
             ));
+        }
+        // For the links that the page gives to phones, also when it was opened as localhost.
+        if is_program && request.path() == "/hosts" {
+            let hosts: String = external_addrs(self.addr).iter().map(|addr| addr.to_string() + " ").collect();
+            return Outcome::Response(secured(Response::text(200, &hosts), ""));
         }
         if request.path() != "/ws" {
             let file = FILES.iter().find(|(path, ..)| *path == request.path());
@@ -249,9 +264,9 @@ fn refuse(status: u16, why: &str) -> Outcome {
 /// embed it, and no cache keep it.
 fn secured(response: Response, host: &str) -> Response {
     let policy = format!(
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self' ws://{host}; \
-         base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
-         trusted-types 'none'"
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; \
+         connect-src 'self' ws://{host}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+         require-trusted-types-for 'script'; trusted-types 'none'"
     );
     let policy = if host.is_empty() { "default-src 'none'; frame-ancestors 'none'".into() } else { policy };
     with_policy(response, policy)

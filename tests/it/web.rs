@@ -184,13 +184,33 @@ fn a_page_on_loopback_pairs_until_it_is_closed() {
     node.program.until_logged("a pairing is withdrawn");
 }
 
+/// The content of all files that the page loads. Each module that another one imports must be served.
+fn files_of_page(at: &str) -> String {
+    let mut names = ["", "style.css", "icon.svg", "node.js"].map(String::from).to_vec();
+    let (mut all, mut next) = (String::new(), 0);
+    while let Some(name) = names.get(next) {
+        let said = get(at, &format!("/{name}"), "");
+        assert!(said.starts_with("HTTP/1.1 200 "), "{name}: {said}");
+        let (_, file) = said.split_once("\r\n\r\n").expect("a head");
+        for import in file.split(" from \"./").skip(1).filter_map(|rest| rest.split('"').next()) {
+            if !names.iter().any(|name| name == import) {
+                names.push(import.into());
+            }
+        }
+        all += file;
+        next += 1;
+    }
+    all
+}
+
 #[test]
 fn the_page_is_served_with_a_strict_policy() {
     let (_node, Page { at, token }) = served("node", &[]);
     for (path, media_type, part) in [
         ("/", "text/html", "<title>warren</title>"),
         ("/style.css", "text/css", "prefers-color-scheme"),
-        ("/app.js", "text/javascript", "WebSocket"),
+        ("/node.js", "text/javascript", "WebSocket"),
+        ("/app.js", "text/javascript", "export function start"),
         ("/privacy.js", "text/javascript", "findInvitation"),
         ("/icon.svg", "image/svg+xml", "<svg"),
     ] {
@@ -211,21 +231,19 @@ fn the_page_is_served_with_a_strict_policy() {
             "{path}: nothing comes from elsewhere"
         );
     }
-    let bytes: usize = ["/", "/style.css", "/app.js", "/privacy.js", "/icon.svg"]
-        .iter()
-        .filter_map(|path| get(&at, path, "").split_once("\r\n\r\n").map(|(_, file)| file.len()))
-        .sum();
-    assert!(bytes < 55_000, "the page is for a router's flash: {bytes}");
+    let files = files_of_page(&at);
+    assert!(files.len() < 90_000, "the page is for a router's flash: {}", files.len());
     let page = get(&at, "/", "");
     for inline in ["<style", "style=\"", "onclick=", "javascript:"] {
         assert!(!page.contains(inline), "the policy would stop {inline}");
     }
     for never in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
-        let scripts = get(&at, "/app.js", "") + &get(&at, "/privacy.js", "");
-        assert!(!scripts.contains(never), "{never} takes text for HTML");
+        assert!(!files.contains(never), "{never} takes text for HTML");
     }
     assert!(get(&at, "/../Cargo.toml", "").starts_with("HTTP/1.1 404 "));
     assert!(get(&at, "/ws", "").starts_with("HTTP/1.1 401 "));
+    assert!(get(&at, "/hosts", "").starts_with("HTTP/1.1 404 "), "addresses need the token");
+    assert!(get(&at, "/hosts", &format!("Authorization: Bearer {token}\r\n")).ends_with(&format!("{at} ")));
     assert!(get(&at, "/ws", &format!("Authorization: Bearer {token}\r\n")).starts_with("HTTP/1.1 426 "));
     let posted = ask(&at, &format!("POST / HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n"));
     assert!(posted.starts_with("HTTP/1.1 405 "), "{posted}");

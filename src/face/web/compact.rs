@@ -5,7 +5,7 @@
 
 /// The compacted bytes of a file, which is named as for `include_bytes!`.
 macro_rules! include_compact {
-    ($path:literal) => {{
+    ($path:expr) => {{
         const SOURCE: &[u8] = include_bytes!($path);
         const KEPT: [u8; compact::copy(SOURCE, &mut [])] = {
             let mut kept = [0; _];
@@ -85,7 +85,9 @@ mod tests {
 
     #[test]
     fn no_string_of_the_scripts_is_changed() {
-        for script in [include_str!("page/app.js"), include_str!("page/privacy.js")] {
+        for (path, ..) in super::super::FILES.iter().filter(|(path, ..)| path.ends_with(".js")) {
+            let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/face/web/page");
+            let script = std::fs::read_to_string(format!("{folder}{path}")).expect("a served file");
             let mut is_in_template = false;
             for line in script.split_inclusive('\n') {
                 assert!(!is_in_template || compacted(line) == line, "a string would change at: {line}");

@@ -1,5 +1,5 @@
-// The web page of a node: receives events and sends commands over a WebSocket, in the JSON of docs/json.md. Received text is
-// inserted by textContent only, and the constants below limit how much of it is kept.
+// The interface of both pages. It speaks to a back end (backend.js) in the JSON of docs/json.md.
+import { $, complain } from "./dom.js";
 import { findInvitation, hasLines, loneInvitation, lookAlikeWarning, lookOf, refusal, watchPastes } from "./privacy.js";
 
 const LINES = 400; // messages and notes kept per room
@@ -13,9 +13,7 @@ const GROUP = 180_000; // ms within which messages of one author are grouped
 const TYPING = 7_000; // ms for which a typing mark is shown; the next one comes after 5 s
 const TALKS = 64; // conversations with single peers
 const UPLOAD = 72 * 1024; // bytes of a file in one command
-const WAIT = [1_000, 30_000]; // first and longest delay of a reconnection, in ms
 
-const $ = (id) => document.getElementById(id);
 const el = (tag, text, name) => {
   const node = document.createElement(tag);
   if (text !== undefined) node.textContent = text;
@@ -43,111 +41,12 @@ let me = { peerId: "", nick: "", rooms: [] };
 let peers = [];
 let localInvite = null; // [room, role] of an invitation that works in this network only, until the user answers
 
-let socket = null;
-let tries = 0;
-let retry = 0;
-let asked = 0;
-const asks = new Map(); // id -> callback for the answer
-
-// ---- connection to the node ----
-
-let token = "";
-const findToken = (text) => (/[0-9a-f]{40}/i.exec(text) || [""])[0];
-function takeToken(text) {
-  const found = findToken(text);
-  if (found) token = found;
-  try {
-    if (found) localStorage.setItem("token", found);
-    token = localStorage.getItem("token") || token;
-  } catch {
-    // Without storage the token is kept until the page is closed.
-  }
-  // Keeps the token off the screen and out of bookmarks.
-  if (found) history.replaceState(null, "", location.pathname);
-}
-
-function open() {
-  clearTimeout(retry);
-  if (!token) return needToken("");
-  $("now").hidden = true;
-  state("Connecting …");
-  const ws = new WebSocket(`ws://${location.host}/ws`, ["warren", "token." + token]);
-  let isOpen = false;
-  socket = ws;
-  ws.onopen = async () => {
-    isOpen = true;
-    tries = 0;
-    $("ask").hidden = true;
-    state("Connected", true);
-    // This page shows what it sends when the node reports it, so that all pages have the same order.
-    ask("listen", { own: true });
-    for (const room of rooms.values()) remember(room);
-    await look();
-    await loadDirect();
-    if (!isPhone() && document.activeElement === document.body) $("text").focus();
-  };
-  ws.onmessage = ({ data }) => {
-    let event;
-    try {
-      event = JSON.parse(data);
-    } catch {
-      return;
-    }
-    const done = asks.get(event.id);
-    if (done && (event.event === "ok" || event.event === "error")) {
-      asks.delete(event.id);
-      done(event);
-    } else {
-      (handlers[event.event] || (() => {}))(event);
-    }
-  };
-  ws.onclose = () => lost(ws, isOpen);
-}
-
-async function lost(ws, wasUp) {
-  if (ws !== socket) return;
-  socket = null;
-  for (const done of asks.values()) done({ event: "error", message: "the connection to the node is lost" });
-  asks.clear();
-  if (pairing) drawPairing("The pairing has ended with the connection to the node.");
-  let why = "The node does not answer";
-  if (!wasUp) {
-    // Browsers do not report why a WebSocket was refused, but the response to a plain request shows it.
-    const answer = await fetch("/ws", { headers: { authorization: "Bearer " + token }, cache: "no-store" }).catch(() => 0);
-    if (answer.status === 401) return needToken("This is not the token of this node.");
-    if (answer.status === 503) why = "The page is open in too many browsers";
-  }
-  if (socket) return;
-  const wait = Math.min(WAIT[0] * 2 ** tries++, WAIT[1]) * (0.75 + Math.random() / 2);
-  state(`${why}; trying again in ${Math.ceil(wait / 1000)} s`);
-  $("now").hidden = false;
-  retry = setTimeout(open, wait);
-}
-
-function needToken(why) {
-  state("No access");
-  $("ask").hidden = false;
-  $("trouble").hidden = true;
-  complain("token", why);
-  $("token").focus();
-}
-
-function state(text, isOn = false) {
-  $("state").textContent = text;
-  $("link").dataset.state = isOn ? "on" : "off";
-}
+/** @type {import("./backend.js").Backend} */
+let backend;
 
 // Sends a command, and returns its `ok` or `error`.
-function ask(cmd, fields = {}) {
-  return new Promise((done) => {
-    if (!socket || socket.readyState !== WebSocket.OPEN) {
-      return done({ event: "error", message: "not connected to the node" });
-    }
-    const id = ++asked;
-    asks.set(id, done);
-    socket.send(JSON.stringify({ cmd, id, ...fields }));
-  });
-}
+const ask = (cmd, fields = {}) => (backend.can(cmd || "slash") ? backend.ask({ cmd, ...fields }) : Promise.reject({ message: "this page cannot do that" }))
+  .then((answer) => ({ ...answer, event: "ok" }), ({ message }) => ({ event: "error", message }));
 
 // The same for a command of the user. Returns the error, if there is one.
 async function want(cmd, fields, then = () => {}) {
@@ -167,6 +66,19 @@ const here = (event, text) => {
   soon();
 };
 const handlers = {
+  async started() {
+    for (const room of rooms.values()) remember(room);
+    await look();
+    await loadDirect();
+    if (!isPhone() && document.activeElement === document.body) $("text").focus();
+  },
+  link({ state, text, retry }) {
+    $("state").textContent = text;
+    $("link").dataset.state = state;
+    $("now").hidden = !retry;
+    $("now").onclick = retry;
+    if (pairing && state !== "on") drawPairing("The pairing has ended with the connection to the node.");
+  },
   message: onMessage,
   gap: onGap,
   said: (event) => addMessage(event, true),
@@ -959,12 +871,6 @@ function say(text) {
 
 // ---- input of the user ----
 
-// Shows an error beside its field.
-function complain(id, why = "") {
-  $(id + "-error").textContent = why;
-  $(id).setAttribute("aria-invalid", Boolean(why));
-}
-
 // Has a form do something with the text of its field, which stays there if that fails.
 function submit(id, field, act) {
   $(field).addEventListener("input", () => complain(field));
@@ -995,11 +901,6 @@ submit("say", "text", say);
 submit("join", "room", (room) => join(room.trim()));
 submit("connect", "addr", (addr) => refusal(addr) || connect(addr.trim()));
 submit("rename", "nick", (nick) => refusal(nick) || rename(nick.trim()));
-submit("ask", "token", (text) => {
-  if (!findToken(text)) return "A token has 40 digits and letters from a to f. Copy the whole URL.";
-  takeToken(text);
-  open();
-});
 
 const press = (id, act) => ($(id).onclick = async () => toast((await act()) || ""));
 press("leave", () => leave(current));
@@ -1019,7 +920,6 @@ $("down").onclick = () => {
   $("text").focus();
 };
 $("log").onscroll = () => isAtEnd() && ($("down").hidden = true);
-$("now").onclick = open;
 $("views").onclick = (event) => {
   const button = event.target.closest("button");
   if (button) view(button.dataset.to);
@@ -1041,17 +941,15 @@ $("text").addEventListener("input", () => {
   if (peer && /^[^/]/.test($("text").value)) ask("typing", { peerId: peer.peerId });
 });
 
-addEventListener("hashchange", () => {
-  takeToken(location.hash);
-  if (!socket) open();
-});
-addEventListener("online", () => socket || open());
 document.addEventListener("visibilitychange", () => {
   if (document.hidden) return;
   seen();
   look();
 });
-setInterval(() => document.hidden || look(), LOOK);
 
-takeToken(location.hash);
-open();
+/** @param {import("./backend.js").Backend} chosen */
+export function start(chosen) {
+  backend = chosen;
+  backend.listen((event) => handlers[event.event]?.(event));
+  setInterval(() => document.hidden || look(), LOOK);
+}

@@ -1,0 +1,129 @@
+// The node's page: the interface, with the node's WebSocket as its back end.
+import { start } from "./app.js";
+import { readParts, writeParts } from "./bytes.js";
+import { $, complain, stored, submit } from "./dom.js";
+
+/** @import { Fields } from "./backend.js" */
+
+/** First and longest delay of a reconnection, in ms. */
+const WAIT = [1_000, 30_000];
+
+/** @type {WebSocket | null} */
+let socket = null;
+/** @type {(event: Fields) => void} */
+let emit;
+let retry;
+let tries = 0;
+let asked = 0;
+let token = "";
+/** @type {Promise<unknown>} A client of the node sends one large value at a time. */
+let sending = Promise.resolve();
+/** @type {Map<number, (answer: Fields) => void>} */
+const asks = new Map();
+
+/**
+ * Keeps the token in a text, and returns whether there was one.
+ * @param {string} text
+ */
+function takeToken(text) {
+  const found = /[0-9a-f]{40}/i.exec(text)?.[0];
+  token = stored("token", found) || found || token;
+  // Keeps the token off the screen and out of bookmarks.
+  if (found) history.replaceState(null, "", location.pathname);
+  return found;
+}
+
+const withToken = () => ({ headers: { authorization: "Bearer " + token } });
+
+function open() {
+  clearTimeout(retry);
+  if (!token) return needToken("");
+  emit({ event: "link", state: "trying", text: "Connecting …" });
+  const ws = (socket = new WebSocket(`ws://${location.host}/ws`, ["warren", "token." + token]));
+  let wasUp = false;
+  ws.onopen = () => {
+    wasUp = $("ask").hidden = true;
+    tries = 0;
+    emit({ event: "link", state: "on", text: "Connected" });
+    // This page shows what it sends when the node reports it, so that all pages have the same order.
+    ws.send('{"cmd":"listen","own":true}');
+    emit({ event: "started" });
+  };
+  ws.onmessage = ({ data }) => {
+    const event = JSON.parse(data);
+    (asks.get(event.id) || emit)(event);
+    asks.delete(event.id);
+  };
+  ws.onclose = () => ws === socket && lost(wasUp);
+}
+
+/** @param {boolean} wasUp */
+async function lost(wasUp) {
+  socket = null;
+  for (const done of asks.values()) done({ message: "the connection to the node is lost" });
+  asks.clear();
+  let why = "The node does not answer";
+  if (!wasUp) {
+    // Browsers do not report why a WebSocket was refused, but the response to a plain request shows it.
+    const answer = await fetch("/ws", withToken()).catch(() => null);
+    if (answer?.status === 401) return needToken("This is not the token of this node.");
+    if (answer?.status === 503) why = "The page is open in too many browsers";
+  }
+  if (socket) return;
+  const wait = Math.min(WAIT[0] * 2 ** tries++, WAIT[1]) * (0.75 + Math.random() / 2);
+  emit({ event: "link", state: "off", text: `${why}; trying again in ${Math.ceil(wait / 1000)} s`, retry: open });
+  retry = setTimeout(open, wait);
+}
+
+/** @param {string} why */
+function needToken(why) {
+  emit({ event: "link", state: "off", text: "No access" });
+  $("ask").hidden = false;
+  complain("token", why);
+}
+
+/**
+ * @param {Fields} command
+ * @returns {Promise<Fields>}
+ */
+const ask = (command) => new Promise((done, fail) => {
+  if (socket?.readyState !== WebSocket.OPEN) return fail({ message: "not connected to the node" });
+  asks.set(++asked, (answer) => (answer.event === "ok" ? done : fail)(answer));
+  socket.send(JSON.stringify({ ...command, id: asked }));
+});
+
+start({
+  kind: "node",
+  can: () => true,
+  ask,
+  listen: (onEvent) => (emit = onEvent),
+  upload({ blob, ...labels }, onProgress) {
+    const send = async () => {
+      await ask({ cmd: "send_large", subject: "attachment", size: blob.size, ...labels });
+      await writeParts(blob, (bytes) => ask({ cmd: "append", bytes }), onProgress);
+    };
+    return (sending = sending.then(send, send));
+  },
+  download: ({ room, reference, size }, onProgress) =>
+    readParts(size, (offset) => ask({ cmd: "read", room, reference, offset }), onProgress),
+  async memberPage() {
+    if (!(await fetch("/peer", { method: "HEAD" })).ok) throw Error("this node has no member page installed");
+    const hosts = await (await fetch("/hosts", withToken())).text();
+    const host = [location.host, ...hosts.split(" ")].find((host) => !/^(localhost|127\.|0\.|\[::1?]|$)/.test(host));
+    const remedy = "Start the node with --web 0.0.0.0:" + location.port;
+    if (!host) throw Error("this page listens on loopback only, which no phone reaches. " + remedy);
+    return `http://${host}/peer`;
+  },
+});
+
+submit("ask", "token", (text) => {
+  if (!takeToken(text)) return "A token has 40 digits and letters from a to f. Copy the whole URL.";
+  open();
+});
+addEventListener("hashchange", () => {
+  takeToken(location.hash);
+  if (!socket) open();
+});
+addEventListener("online", () => socket || open());
+takeToken(location.hash);
+open();
