@@ -205,6 +205,7 @@ mod resolved;
 pub mod rooms;
 mod scan;
 mod shares;
+mod signals;
 mod sort;
 #[doc(hidden)]
 pub mod standard_streams;

@@ -30,7 +30,12 @@ fn start(work: Box<dyn FnOnce() + Send>, stack_bytes: usize) -> io::Result<threa
     thread::Builder::new().name("on_thread".into()).stack_size(stack_bytes).spawn(work)
 }
 
-/// Starts the thread of `async_io`, which waits for all files and sockets. That crate starts it when it is first used, and
+/// Finds out at the start whether the system allows a thread for [`on_thread`].
+pub(crate) fn try_thread() -> io::Result<()> {
+    detach(Box::new(|| ()))
+}
+
+/// Starts the thread of `async_io`, which waits for the library's streams. That crate starts it when it is first used, and
 /// panics if the system refuses it, so two threads are tried before: that one, and one for [`on_thread`].
 ///
 /// # Errors

@@ -12,8 +12,6 @@ use std::{
     sync::Arc,
 };
 
-use async_signal::{Signal, Signals};
-use futures::StreamExt;
 use smol::{Executor, Task, future};
 use warren_timer::Delay;
 
@@ -46,10 +44,12 @@ use crate::{
     nat_report,
     node::{Node, StartFault},
     on_thread, ports,
+    signals::Signals,
     standard_streams::{print, print_error, waiting},
     state_dir::NoKey,
     task,
     timeout::timeout,
+    transport::readiness::WhenWoken,
 };
 
 /// Why the program ends without success.
@@ -172,7 +172,7 @@ pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
 pub(crate) fn show_nat(args: cli::current::Nat) -> Result<(), Fault> {
     let config = NatConfig::check(args)?;
     logs::set(LogConfig::default());
-    on_thread::start_reactor().map_err(Fault::Threads)?;
+    on_thread::try_thread().map_err(Fault::Threads)?;
     let _waiting = waiting(&"answers of the router and of STUN servers");
     let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
     let running = features::CONTROL.is_built.then(ctl::advice).flatten();
@@ -191,7 +191,7 @@ type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
 
 fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
     logs::set(config.log);
-    on_thread::start_reactor().map_err(Fault::Threads)?;
+    on_thread::try_thread().map_err(Fault::Threads)?;
     if features::HAS_TUNNELS {
         ports::raise_file_limit();
     }
@@ -214,8 +214,9 @@ fn run_node(
 ) -> Result<(), Fault> {
     let executor = &host.executor;
     // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
-    let hup = (config.source.is_reloadable() || io::stdin().is_terminal()).then_some(Signal::Hup);
-    let signals = Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup)).map_err(Fault::Signals)?;
+    let is_reloadable = config.source.is_reloadable();
+    let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
+    let hangups = is_reloadable.then(|| Signals::new(&[libc::SIGHUP])).transpose().map_err(Fault::Signals)?;
     let control = open_control(&config.control)?;
     let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
     let output = Output::stdout().map_err(Fault::Stdio)?;
@@ -245,7 +246,10 @@ fn run_node(
         .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
     let page = || handle.clone().granting(config.source.has_web_grants());
     let web = web.map(|web| when_open(executor, &page(), web, WebServer::run));
-    let stop = handle_signals(signals, config.source.is_reloadable(), handle.clone(), executor.clone());
+    if let Some(hangups) = hangups {
+        task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
+    }
+    let stop = handle_signals(signals, handle.clone());
     let ending = handle.clone();
     // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.
     let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
@@ -362,7 +366,9 @@ async fn run_to_end(
     face: impl Future<Output = io::Result<()>>,
     stop: impl Future<Output = ()>,
 ) -> Result<bool, Fault> {
-    let mut face = std::pin::pin!(face);
+    let face = std::pin::pin!(face);
+    // Face and node share a task, and each would be polled for the wake-ups of the other.
+    let mut face = WhenWoken::new(face);
     let (ended, has_node_ended) = {
         let node = async {
             node.run().await;
@@ -373,7 +379,8 @@ async fn run_to_end(
             stop.await;
             None
         };
-        let mut node = std::pin::pin!(future::or(node, stop));
+        let node = std::pin::pin!(future::or(node, stop));
+        let mut node = WhenWoken::new(node);
         match future::or(closed, &mut node).await {
             Some(result) => {
                 handle.stop();
@@ -388,28 +395,20 @@ async fn run_to_end(
     }
 }
 
-/// The first signal stops the node in an orderly way, the second one at once. SIGHUP reloads the files of the
-/// configuration, if there are any.
-async fn handle_signals(
-    mut signals: Signals,
-    has_file: bool,
-    handle: Handle,
-    executor: Arc<Executor<'static>>,
-) {
-    let (mut is_stopping, mut reload) = (false, None);
-    while let Some(signal) = signals.next().await {
-        match signal {
-            Ok(Signal::Hup) if has_file => {
-                let handle = handle.clone();
-                // The node logs the result. A newer request replaces one that still waits: both read the same file.
-                let request = async move { drop(handle.request(Command::Reload).await) };
-                reload.replace(task::spawn(&executor, request));
-            }
-            _ if is_stopping => break,
-            _ => {
-                handle.stop();
-                is_stopping = true;
-            }
-        }
+/// The first signal stops the node in an orderly way, the second one at once.
+async fn handle_signals(signals: Signals, handle: Handle) {
+    signals.next().await;
+    handle.stop();
+    signals.next().await;
+}
+
+/// SIGHUP reloads the files of the configuration.
+async fn keep_reloading(hangups: Signals, handle: Handle) {
+    loop {
+        hangups.next().await;
+        // All that have come so far would read the same files.
+        while hangups.take() {}
+        // The node logs the result.
+        drop(handle.request(Command::Reload).await);
     }
 }

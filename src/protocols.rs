@@ -17,6 +17,7 @@ use std::{
     io,
     marker::PhantomData,
     sync::Arc,
+    task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
 
@@ -34,7 +35,7 @@ use self::{
     streams::{Control, StreamTarget},
 };
 pub(crate) use crate::unread::bulk::mark_bulk;
-use crate::{limits, task};
+use crate::{limits, task, transport::readiness::Bell};
 
 /// Opens streams, and runs the tasks that handle them.
 #[derive(Clone)]
@@ -87,8 +88,9 @@ type Erased = Box<dyn Any + Send>;
 struct Runner {
     name: StreamProtocol,
     streams: Streams,
-    /// `None` while this node does not offer the protocol.
-    inbound: Option<Receiver<()>>,
+    is_offered: bool,
+    /// Rings for a result and for an inbound stream. The node asks all protocols at each turn, so that has to be cheap.
+    bell: Bell,
     sender: Sender<(Option<SlotId>, Erased)>,
     results: Receiver<(Option<SlotId>, Erased)>,
     /// Tasks that this node began itself.
@@ -174,14 +176,16 @@ impl<T: Send + 'static> Protocol<T> {
     }
 
     /// Waits for the next event. Results come first, since they make room for more tasks.
-    pub(crate) async fn next(&mut self) -> StreamEvent<T> {
-        match self.0.next().await {
-            StreamEvent::Inbound(caller, stream) => StreamEvent::Inbound(caller, stream),
-            StreamEvent::Done(result) => match result.downcast() {
-                Ok(result) => StreamEvent::Done(*result),
-                Err(_) => unreachable!("the runner has only the tasks of this protocol"),
-            },
-        }
+    pub(crate) fn next(&mut self) -> impl Future<Output = StreamEvent<T>> {
+        future::poll_fn(|cx| {
+            self.0.poll(cx).map(|event| match event {
+                StreamEvent::Inbound(caller, stream) => StreamEvent::Inbound(caller, stream),
+                StreamEvent::Done(result) => match result.downcast() {
+                    Ok(result) => StreamEvent::Done(*result),
+                    Err(_) => unreachable!("the runner has only the tasks of this protocol"),
+                },
+            })
+        })
     }
 }
 
@@ -192,27 +196,33 @@ fn erase<T: Send + 'static>(result: T) -> Erased {
 impl Runner {
     fn new(streams: &Streams, name: StreamProtocol, limit: usize, is_offered: bool) -> Self {
         let (sender, results) = async_channel::bounded(limit);
-        let (streams, serving) = (streams.clone(), Slots::new(limit));
-        let mut runner = Runner { name, streams, inbound: None, sender, results, running: 0, limit, serving };
+        let (streams, serving, bell) = (streams.clone(), Slots::new(limit), Bell::new());
+        let mut runner =
+            Runner { name, streams, is_offered: false, bell, sender, results, running: 0, limit, serving };
         runner.offer(is_offered);
         runner
     }
 
     fn offer(&mut self, is_offered: bool) {
-        if is_offered && self.inbound.is_none() {
-            self.inbound = Some(self.streams.control.offer(self.name.clone()));
-        } else if !is_offered && self.inbound.take().is_some() {
-            self.streams.control.withdraw(&self.name);
+        match (std::mem::replace(&mut self.is_offered, is_offered), is_offered) {
+            (false, true) => self.streams.control.offer(self.name.clone(), self.bell.waker.clone()),
+            (true, false) => self.streams.control.withdraw(&self.name),
+            _ => {}
         }
     }
 
     fn spawn(&mut self, task: BoxFuture<'static, Erased>) {
         self.running += 1;
-        let sender = self.sender.clone();
+        self.start(None, task);
+    }
+
+    fn start(&self, slot: Option<SlotId>, task: BoxFuture<'static, Erased>) {
+        let (sender, bell) = (self.sender.clone(), self.bell.waker.clone());
         self.streams.spawn(async move {
-            let result = (None, task.await);
+            let result = (slot, task.await);
             // The node may have ended.
             let _ = sender.send(result).await;
+            bell.wake();
         });
     }
 
@@ -227,43 +237,32 @@ impl Runner {
         let Some(id) = self.serving.take(caller, slot, patience, Instant::now()) else {
             return log::debug!("too many streams of {} are served to serve {}", self.name, caller.peer);
         };
-        let sender = self.sender.clone();
-        self.streams.spawn(async move {
-            let end = async {
-                // Nothing is ever sent.
-                let _ = end.recv().await;
-                displaced
-            };
-            let result = (Some(id), future::or(task, end).await);
-            let _ = sender.send(result).await;
-        });
+        let end = async move {
+            // Nothing is ever sent.
+            let _ = end.recv().await;
+            displaced
+        };
+        self.start(Some(id), Box::pin(future::or(task, end)));
     }
 
-    async fn next(&mut self) -> StreamEvent<Erased> {
-        let Self { name, streams, inbound, results, running, serving, .. } = self;
-        let result = async {
-            match results.recv().await {
-                Ok((id, result)) => {
-                    match id {
-                        // A displaced task has none any more.
-                        Some(id) => drop(serving.free(id)),
-                        None => *running -= 1,
-                    }
-                    StreamEvent::Done(result)
-                }
-                // This struct holds a sender itself.
-                Err(_) => future::pending().await,
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<StreamEvent<Erased>> {
+        ready!(self.bell.poll(cx));
+        let event = if let Ok((id, result)) = self.results.try_recv() {
+            match id {
+                // A displaced task has none any more.
+                Some(id) => drop(self.serving.free(id)),
+                None => self.running -= 1,
             }
+            StreamEvent::Done(result)
+        } else if self.is_offered
+            && let Some((caller, stream)) = self.streams.control.accept(&self.name)
+        {
+            StreamEvent::Inbound(caller, Box::new(stream))
+        } else {
+            return Poll::Pending;
         };
-        let inbound = async {
-            match inbound {
-                Some(signals) => {
-                    let (caller, stream) = streams.control.accept(name, signals).await;
-                    StreamEvent::Inbound(caller, Box::new(stream))
-                }
-                None => future::pending().await,
-            }
-        };
-        future::or(result, inbound).await
+        // There may be more.
+        self.bell.waker.wake_by_ref();
+        Poll::Ready(event)
     }
 }

@@ -1,4 +1,4 @@
-//! libp2p's [mDNS discovery](https://github.com/libp2p/specs/blob/master/discovery/mdns.md) on [`async_io`]: nodes on
+//! libp2p's [mDNS discovery](https://github.com/libp2p/specs/blob/master/discovery/mdns.md) on [`warren_timer`]: nodes on
 //! one link find each other by multicast DNS (RFC 6762), without any configuration.
 //!
 //! - It runs on every interface with a network of more than one machine, in IPv4 and IPv6, as interfaces change. Not on

@@ -53,8 +53,8 @@ impl Host {
 
     /// Runs `work` and all tasks on this thread. It is on the heap, since a move of a node over the stack would touch half
     /// a megabyte of that, which stays resident.
-    pub(crate) fn run(&self, work: Pin<Box<dyn Future<Output = ()> + '_>>) {
-        warren_timer::block_on(self.executor.run(WhenWoken::new(work)));
+    pub(crate) fn run(&self, mut work: Pin<Box<dyn Future<Output = ()> + '_>>) {
+        warren_timer::block_on(self.executor.run(WhenWoken::new(work.as_mut())));
     }
 
     /// Lets the tasks of a node that has ended close their sockets, for a process that goes on.

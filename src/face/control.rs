@@ -22,11 +22,11 @@ use std::{
     time::Duration,
 };
 
-use async_io::Async;
 use futures::{StreamExt, stream::FuturesUnordered};
 use rustix::fs::Mode;
 use smol::future;
 use socket2::{Domain, SockAddr, Socket, Type};
+use warren_timer::{Direction, Watched};
 
 use super::{
     json::{self, BadLine, Upgrade},
@@ -41,7 +41,7 @@ use crate::{
 
 /// A listening control socket. Dropping it removes its file.
 pub struct Control {
-    listener: Async<UnixListener>,
+    listener: Watched<UnixListener>,
     path: PathBuf,
     /// Device and inode of the file: another node may have replaced it since.
     file: (u64, u64),
@@ -95,7 +95,7 @@ impl Control {
         socket.bind(&SockAddr::unix(path).map_err(error)?).map_err(error)?;
         let file = fs::symlink_metadata(path).map(|file| (file.dev(), file.ino())).map_err(error)?;
         socket.listen(limits::CONTROL_BACKLOG).map_err(error)?;
-        let listener = Async::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
+        let listener = Watched::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
         Ok(Self { listener, path: path.into(), file })
     }
 
@@ -103,29 +103,21 @@ impl Control {
     pub async fn serve(self, handle: Handle) {
         let mut clients = Clients::default();
         loop {
-            let accepted = async { Some(self.listener.accept().await) };
+            let accepted = async { Some(self.listener.call(Direction::Read, accept).await) };
             let ended = async {
                 handle.ended().await;
                 None
             };
             // Serving the clients never completes, but goes on while the other two wait.
             match future::or(ended, future::race(accepted, serve_clients(&mut clients))).await {
-                Some(Ok((stream, _)))
+                Some(Ok(stream))
                     if clients.lines.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
                 {
                     let is_brief = clients.lines.len() >= limits::CONTROL_CLIENTS;
                     let time = is_brief.then_some(limits::CONTROL_VISIT);
-                    match stream.into_inner() {
-                        Ok(stream) => clients.lines.push(Box::pin(serve_lines(
-                            stream,
-                            handle.clone(),
-                            time,
-                            Carrier::Socket,
-                        ))),
-                        Err(e) => log::debug!("a client of the control socket is lost: {e}"),
-                    }
+                    clients.lines.push(Box::pin(serve_lines(stream, handle.clone(), time, Carrier::Socket)));
                 }
-                Some(Ok((stream, _))) => refuse(stream.get_ref()),
+                Some(Ok(stream)) => refuse(&stream),
                 Some(Err(e)) => {
                     log::warn!("the control socket accepts no clients for a while: {e}");
                     timeout(limits::CONTROL_PAUSE, serve_clients::<()>(&mut clients)).await;
@@ -137,6 +129,11 @@ impl Control {
         }
         while clients.lines.next().await.is_some() {}
     }
+}
+
+fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
+    let (stream, _) = listener.accept()?;
+    stream.set_nonblocking(true).map(|()| stream)
 }
 
 impl Drop for Control {

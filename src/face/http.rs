@@ -11,7 +11,7 @@ mod tests;
 use std::{
     cmp::Reverse,
     io,
-    net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream},
+    net::{IpAddr, Shutdown, SocketAddr, TcpListener},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -19,17 +19,17 @@ use std::{
     time::Duration,
 };
 
-use async_io::Async;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use smol::{Executor, Task, future};
 use warren_timer::Delay;
+use warren_timer::{Direction, Watched};
 
 pub use self::message::{Request, Response, take_request};
-use crate::{limits, task, timeout::timeout_or};
+use crate::{limits, task, timeout::timeout_or, transport::tcp};
 
 /// A listening server.
 pub struct HttpServer {
-    listener: Async<TcpListener>,
+    listener: Watched<TcpListener>,
 }
 
 /// The result of a request.
@@ -42,12 +42,12 @@ pub enum Outcome {
 
 /// Takes over a connection, with the bytes that followed the request. It has to spawn its work and to limit it: the
 /// connection no longer counts for the server.
-pub type Upgrade = Box<dyn FnOnce(Async<TcpStream>, Vec<u8>) + Send>;
+pub type Upgrade = Box<dyn FnOnce(tcp::Stream, Vec<u8>) + Send>;
 
 impl HttpServer {
     /// Listens at this address.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
-        Ok(Self { listener: Async::<TcpListener>::bind(addr)? })
+        Ok(Self { listener: Watched::new(TcpListener::bind(addr)?)? })
     }
 
     /// The listen address, with the port that the system assigned.
@@ -63,7 +63,8 @@ impl HttpServer {
     {
         let mut connections = Connections::default();
         loop {
-            match self.listener.accept().await {
+            let accepted = self.listener.call(Direction::Read, TcpListener::accept).await;
+            match accepted.and_then(|(socket, from)| Ok((tcp::Stream::new(socket)?, from))) {
                 Ok((stream, from)) => {
                     let handler = handler.clone();
                     let is_answered = Arc::new(AtomicBool::new(false));
@@ -118,7 +119,7 @@ impl Connections {
 }
 
 /// Serves one connection until it is closed or upgraded. `is_answered` is true while a response is under way.
-async fn serve<H, F>(mut stream: Async<TcpStream>, handler: H, is_answered: &AtomicBool) -> io::Result<()>
+async fn serve<H, F>(mut stream: tcp::Stream, handler: H, is_answered: &AtomicBool) -> io::Result<()>
 where
     H: Fn(Request) -> F,
     F: Future<Output = Outcome>,
@@ -162,7 +163,7 @@ where
 /// Returns the next request, or the error response to an invalid one; `None` at the end. The bytes after the request
 /// stay in `buffer`.
 async fn next_request(
-    stream: &mut Async<TcpStream>,
+    stream: &mut tcp::Stream,
     buffer: &mut Vec<u8>,
 ) -> io::Result<Option<Result<Request, Response>>> {
     if buffer.is_empty() {
@@ -192,7 +193,7 @@ async fn next_request(
 }
 
 /// Reads more bytes, at most [`limits::HTTP_HEAD_BYTES`] in all; returns 0 at the end.
-async fn read(stream: &mut Async<TcpStream>, buffer: &mut Vec<u8>) -> io::Result<usize> {
+async fn read(stream: &mut tcp::Stream, buffer: &mut Vec<u8>) -> io::Result<usize> {
     let mut bytes = [0; 1024];
     let room = limits::HTTP_HEAD_BYTES.saturating_sub(buffer.len()).clamp(1, bytes.len());
     let length = stream.read(&mut bytes[..room]).await?;
@@ -200,13 +201,13 @@ async fn read(stream: &mut Async<TcpStream>, buffer: &mut Vec<u8>) -> io::Result
     Ok(length)
 }
 
-async fn write(stream: &mut Async<TcpStream>, bytes: Vec<u8>) -> io::Result<()> {
+async fn write(stream: &mut tcp::Stream, bytes: Vec<u8>) -> io::Result<()> {
     stream.write_all(&bytes).await
 }
 
 /// Closes the connection for writing, and waits until the client closes it, too. If it were closed with unread bytes,
 /// it would be reset, and the response might be lost.
-async fn shut_down(mut stream: Async<TcpStream>) -> io::Result<()> {
+async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
     stream.get_ref().shutdown(Shutdown::Write)?;
     let rest = async {
         let (mut bytes, mut length) = ([0; 1024], 0);

@@ -9,13 +9,12 @@ use std::{
     os::fd::{AsFd, BorrowedFd, OwnedFd},
 };
 
-use async_io::Async;
 use rustix::{
     event::{PollFd, PollFlags, Timespec},
     fs::FileType,
     io::Errno,
 };
-use warren_timer::Delay;
+use warren_timer::{Delay, Direction, Watched};
 
 use crate::{limits, text_input::Splitter};
 
@@ -50,7 +49,7 @@ pub struct Output {
 
 /// A file with or without support for polling.
 enum File {
-    Polled(Async<OwnedFd>),
+    Polled(Watched<OwnedFd>),
     Direct(OwnedFd),
 }
 
@@ -175,7 +174,7 @@ impl File {
         // epoll refuses regular files. It also fails if the system is out of memory, and then blocking I/O still works.
         let polled = match rustix::fs::fstat(&fd).map(|stat| FileType::from_raw_mode(stat.st_mode)) {
             Ok(FileType::RegularFile) | Err(_) => None,
-            Ok(_) => fd.try_clone().ok().and_then(|fd| Async::new_nonblocking(fd).ok()),
+            Ok(_) => fd.try_clone().ok().and_then(|fd| Watched::unchanged(fd).ok()),
         };
         polled.map_or(Self::Direct(fd), Self::Polled)
     }
@@ -207,28 +206,19 @@ impl File {
         }
     }
 
-    /// Waits until a read or a write does not block. The kernel is asked each time, because the reactor's state may be
-    /// out of date, and a blocking call would stop the whole node.
+    /// Waits until a read or a write does not block. The kernel is asked after each event, because another program may
+    /// share the file, and a blocking call would stop the whole node.
     async fn wait(&self, flags: PollFlags) -> io::Result<()> {
         let Self::Polled(file) = self else { return Ok(()) };
-        while !self.is_ready(flags)? {
-            match flags.contains(PollFlags::IN) {
-                true => file.readable().await?,
-                false => file.writable().await?,
-            }
-        }
-        Ok(())
+        let direction = if flags.contains(PollFlags::IN) { Direction::Read } else { Direction::Write };
+        file.call(direction, |_| self.is_ready(flags)?.then_some(()).ok_or(Errno::AGAIN.into())).await
     }
 
     /// Polls the file without waiting.
     fn is_ready(&self, flags: PollFlags) -> io::Result<bool> {
         let fd = self.fd();
         let mut fds = [PollFd::new(&fd, flags)];
-        match rustix::event::poll(&mut fds, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) {
-            Ok(ready) => Ok(ready > 0),
-            Err(Errno::INTR) => Ok(false),
-            Err(e) => Err(e.into()),
-        }
+        Ok(rustix::event::poll(&mut fds, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))? > 0)
     }
 }
 

@@ -4,7 +4,6 @@ use std::{
     env, io, net::Shutdown, os::unix::net::UnixStream, sync::Mutex, thread::JoinHandle, time::Instant,
 };
 
-use async_signal::{Signal, Signals};
 use smol::future;
 
 pub(crate) use super::shared::SPAWN;
@@ -23,6 +22,7 @@ use crate::{
     },
     features::{self, Feature},
     identity, limits, logs, on_thread, ports,
+    signals::Signals,
     standard_streams::print,
     state_dir::NoKey,
 };
@@ -169,12 +169,10 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
     // So that an interrupted command says goodbye, too. ssh ends its ProxyCommand by SIGHUP.
-    let hup = is_user.then_some(Signal::Hup);
-    let signals =
-        Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup)).map_err(|e| e.to_string())?;
+    let signals = Signals::stop(is_user).map_err(|e| e.to_string())?;
     let ending = handle.clone();
     let run = move || {
-        let stop = handle_signals(signals, false, handle.clone(), host.executor.clone());
+        let stop = handle_signals(signals, handle.clone());
         let served = async {
             future::zip(node.run(), control::serve_client(theirs, handle)).await;
         };
@@ -221,7 +219,7 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
         }
     };
     ports::raise_file_limit();
-    let signals = Signals::new([Signal::Int, Signal::Term, Signal::Hup]).map_err(|e| e.to_string())?;
+    let signals = Signals::stop(true).map_err(|e| e.to_string())?;
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let Ok(control) = Control::new(&place.socket) else { return Ok(()) };
     let ending = handle.clone();
@@ -231,7 +229,7 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     }))
     .map_err(|e| e.to_string())?;
     socket2::SockRef::from(&io::stdout()).shutdown(Shutdown::Write).map_err(|e| e.to_string())?;
-    let stop = handle_signals(signals, false, handle.clone(), host.executor.clone());
+    let stop = handle_signals(signals, handle.clone());
     let served = async {
         future::zip(node.run(), control.serve(handle)).await;
     };

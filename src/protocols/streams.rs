@@ -13,7 +13,6 @@ use std::{
     time::Instant,
 };
 
-use async_channel::{Receiver, Sender};
 use futures::{
     StreamExt,
     channel::{mpsc, oneshot},
@@ -76,8 +75,8 @@ struct Offered {
 struct OfferedProtocol {
     name: StreamProtocol,
     waiting: Slots<Stream>,
-    /// Has room for one message, which says that a stream waits.
-    signal: Sender<()>,
+    /// Says that a stream waits.
+    signal: Waker,
 }
 
 impl Offers {
@@ -102,30 +101,20 @@ impl Control {
         result.await.unwrap_or(Err(io::ErrorKind::NotConnected.into()))
     }
 
-    /// Offers a protocol until [`Self::withdraw`]. The result is for [`Self::accept`].
-    pub(super) fn offer(&self, name: StreamProtocol) -> Receiver<()> {
-        let (signal, signals) = async_channel::bounded(1);
+    /// Offers a protocol until [`Self::withdraw`]. `signal` is woken when [`Self::accept`] has a stream.
+    pub(super) fn offer(&self, name: StreamProtocol, signal: Waker) {
         self.withdraw(&name);
         let offer = OfferedProtocol { name, waiting: Slots::new(limits::INBOUND_STREAMS), signal };
         self.offers.lock().protocols.push(offer);
-        signals
     }
 
     pub(super) fn withdraw(&self, name: &StreamProtocol) {
         self.offers.lock().protocols.retain(|offer| offer.name != *name);
     }
 
-    /// Waits for the next inbound stream of an offered protocol.
-    pub(super) async fn accept(&self, name: &StreamProtocol, signals: &Receiver<()>) -> (Caller, Stream) {
-        loop {
-            if let Some(next) = self.offers.lock().find(name).and_then(|offer| offer.waiting.pop()) {
-                return next;
-            }
-            if signals.recv().await.is_err() {
-                // The protocol is withdrawn.
-                std::future::pending::<()>().await;
-            }
-        }
+    /// The next inbound stream of an offered protocol.
+    pub(super) fn accept(&self, name: &StreamProtocol) -> Option<(Caller, Stream)> {
+        self.offers.lock().find(name)?.waiting.pop()
     }
 }
 
@@ -243,8 +232,7 @@ impl Handler {
         // that this one is dropped.
         let Some(offer) = offers.find(name) else { return };
         match offer.waiting.take(caller, stream, limits::STREAM_PATIENCE, Instant::now()) {
-            // There may be a signal already.
-            Some(_) => drop(offer.signal.try_send(())),
+            Some(_) => offer.signal.wake_by_ref(),
             None => log::debug!("refused a stream of {name} from {}", self.peer),
         }
     }

@@ -1,7 +1,6 @@
-//! Waits for a socket, with a single wake-up for each event.
+//! Polls and system calls only after an event.
 
 use std::{
-    future::Future,
     io,
     pin::Pin,
     sync::{
@@ -11,76 +10,57 @@ use std::{
     task::{Context, Poll, Wake, Waker, ready},
 };
 
-use async_io::{Async, ReadableOwned, WritableOwned};
 use futures::task::AtomicWaker;
 use socket2::Socket;
+use warren_timer::{Direction, Watched};
 
-/// Ready when a socket may be ready: wraps one of `async_io`'s futures for that.
-///
-/// Those are made for a reactor that the waiting thread drives itself. If another thread was already in epoll when they
-/// were armed, they take the event for an old one, arm themselves again, and are woken a second time, so each packet at
-/// an idle node would wake both threads twice. Here the wake-up itself counts. It may be wrong, so the caller has to
-/// ask the kernel, and make a new `Readiness` if there was nothing.
-///
-/// Keep it and poll it; a new one at each poll would lose the armed event.
-#[derive(Debug)]
-pub(super) struct Readiness<F> {
-    armed: F,
-    event: Arc<Event>,
-    waker: Waker,
+/// A future that is polled only when it has been woken itself, and not for the futures beside it in its task. An executor
+/// polls its main future whenever any task is woken, so each packet would make the node ask all of its subsystems for events.
+pub(crate) struct WhenWoken<'a, T> {
+    future: Pin<&'a mut dyn Future<Output = T>>,
+    bell: Bell,
 }
 
-#[derive(Debug, Default)]
+impl<'a, T> WhenWoken<'a, T> {
+    pub(crate) fn new(future: Pin<&'a mut dyn Future<Output = T>>) -> Self {
+        WhenWoken { future, bell: Bell::new() }
+    }
+}
+
+impl<T> Future for WhenWoken<'_, T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        let WhenWoken { future, bell } = &mut *self;
+        ready!(bell.poll(cx));
+        future.as_mut().poll(&mut Context::from_waker(&bell.waker))
+    }
+}
+
+/// Tells a task that there is something to look at. Unlike a channel, it allocates nothing while the task waits.
+pub(crate) struct Bell {
+    event: Arc<Event>,
+    /// Rings it.
+    pub(crate) waker: Waker,
+}
+
 struct Event {
     happened: AtomicBool,
     task: AtomicWaker,
 }
 
-impl<F> Readiness<F> {
-    pub(super) fn new(armed: F) -> Self {
-        let event = Arc::new(Event::default());
-        let waker = Waker::from(Arc::clone(&event));
-        Readiness { armed, event, waker }
+impl Bell {
+    /// One that has just rung.
+    pub(crate) fn new() -> Self {
+        let event = Arc::new(Event { happened: AtomicBool::new(true), task: AtomicWaker::new() });
+        Bell { waker: Waker::from(event.clone()), event }
     }
-}
 
-impl<F: Future<Output = io::Result<()>> + Unpin> Future for Readiness<F> {
-    type Output = io::Result<()>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Readiness { armed, event, waker } = &mut *self;
+    /// Ready if it has rung since it was last ready.
+    pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
         // Registered first, or an event in between would wake no task.
-        event.task.register(cx.waker());
-        if event.happened.load(Ordering::Acquire) {
-            return Poll::Ready(Ok(()));
-        }
-        Pin::new(armed).poll(&mut Context::from_waker(waker))
-    }
-}
-
-/// An executor polls its main future whenever any task is woken, so each packet of a tunnel would make the node ask all of
-/// its subsystems for events. After a run of polls that it has not asked for, this future gets only one in [`Self::RUN`].
-pub(crate) struct WhenWoken<F>(Readiness<F>, u32);
-
-impl<F> WhenWoken<F> {
-    const RUN: u32 = 32;
-
-    pub(crate) fn new(future: F) -> Self {
-        WhenWoken(Readiness::new(future), 0)
-    }
-}
-
-impl<F: Future + Unpin> Future for WhenWoken<F> {
-    type Output = F::Output;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let WhenWoken(Readiness { armed, event, waker }, unasked) = &mut *self;
-        event.task.register(cx.waker());
-        *unasked = if event.happened.swap(false, Ordering::AcqRel) { 0 } else { unasked.wrapping_add(1) };
-        if *unasked > Self::RUN && !unasked.is_multiple_of(Self::RUN) {
-            return Poll::Pending;
-        }
-        Pin::new(armed).poll(&mut Context::from_waker(waker))
+        self.event.task.register(cx.waker());
+        if self.event.happened.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -96,14 +76,7 @@ impl Wake for Event {
 }
 
 /// One of many sockets of a task: after a call has blocked, the next one is made only when the socket has had an event.
-///
-/// `Async::poll_readable` cannot do that. While the reactor's thread is back in epoll before the task runs, it takes each event
-/// for an old one, which was seen to last for seconds.
-pub(crate) struct PolledSocket {
-    socket: Arc<Async<Arc<Socket>>>,
-    readable: Option<Readiness<ReadableOwned<Arc<Socket>>>>,
-    writable: Option<Readiness<WritableOwned<Arc<Socket>>>>,
-}
+pub(crate) struct PolledSocket(Watched<Arc<Socket>>);
 
 /// A system call that reads or writes.
 type SocketCall<'a> = &'a mut dyn FnMut(&Socket) -> io::Result<usize>;
@@ -111,11 +84,11 @@ type SocketCall<'a> = &'a mut dyn FnMut(&Socket) -> io::Result<usize>;
 impl PolledSocket {
     /// Makes the socket non-blocking.
     pub(crate) fn new(socket: Arc<Socket>) -> io::Result<Self> {
-        Ok(PolledSocket { socket: Arc::new(Async::new(socket)?), readable: None, writable: None })
+        Watched::new(socket).map(PolledSocket)
     }
 
     pub(crate) fn get_ref(&self) -> &Socket {
-        self.socket.get_ref()
+        self.0.get_ref()
     }
 
     pub(crate) fn poll_read(
@@ -123,7 +96,7 @@ impl PolledSocket {
         cx: &mut Context<'_>,
         call: SocketCall<'_>,
     ) -> Poll<io::Result<usize>> {
-        poll_call(&self.socket, &mut self.readable, Async::readable_owned, cx, call)
+        self.0.poll(Direction::Read, cx, 0, &mut || call(self.get_ref()))
     }
 
     pub(crate) fn poll_write(
@@ -131,73 +104,30 @@ impl PolledSocket {
         cx: &mut Context<'_>,
         call: SocketCall<'_>,
     ) -> Poll<io::Result<usize>> {
-        poll_call(&self.socket, &mut self.writable, Async::writable_owned, cx, call)
-    }
-}
-
-fn poll_call<F: Future<Output = io::Result<()>> + Unpin>(
-    socket: &Arc<Async<Arc<Socket>>>,
-    blocked: &mut Option<Readiness<F>>,
-    arm: fn(Arc<Async<Arc<Socket>>>) -> F,
-    cx: &mut Context<'_>,
-    call: SocketCall<'_>,
-) -> Poll<io::Result<usize>> {
-    loop {
-        if let Some(readiness) = blocked {
-            let event = ready!(Pin::new(readiness).poll(cx));
-            *blocked = None;
-            event?;
-        }
-        match call(socket.get_ref()) {
-            Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                *blocked = Some(Readiness::new(arm(socket.clone())))
-            }
-            result => return Poll::Ready(result),
-        }
+        self.0.poll(Direction::Write, cx, 0, &mut || call(self.get_ref()))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        net::UdpSocket,
-        sync::atomic::{AtomicUsize, Ordering},
-        thread,
-        time::Duration,
-    };
+    use std::{cell::RefCell, future::poll_fn, pin::pin};
 
     use super::*;
 
-    #[derive(Default)]
-    struct Wakes(AtomicUsize);
-
-    impl Wake for Wakes {
-        fn wake(self: Arc<Self>) {
-            self.0.fetch_add(1, Ordering::SeqCst);
-        }
-    }
-
     #[test]
-    fn an_event_wakes_once_even_when_the_reactor_waited_before() {
-        let socket = || UdpSocket::bind("127.0.0.1:0").expect("a port");
-        let (sender, receiver) = (socket(), Async::new(socket()).expect("a reactor"));
-        let to = receiver.get_ref().local_addr().expect("bound");
-        let receiver = Arc::new(receiver);
-        let wakes = Arc::new(Wakes::default());
-        let waker = Waker::from(Arc::clone(&wakes));
-        let mut cx = Context::from_waker(&waker);
-        for round in 1..=10 {
-            let mut empty = Readiness::new(Arc::clone(&receiver).readable_owned());
-            assert!(Pin::new(&mut empty).poll(&mut cx).is_pending());
-            // Only to be sure: the reactor's thread is back in epoll long before.
-            thread::sleep(Duration::from_millis(2));
-            sender.send_to(b"x", to).expect("loopback");
-            while wakes.0.load(Ordering::SeqCst) < round {
-                thread::yield_now();
+    fn a_future_is_polled_once_for_each_wake_up() {
+        let wakers = RefCell::new(Vec::new());
+        let counted = pin!(poll_fn(|cx| {
+            wakers.borrow_mut().push(cx.waker().clone());
+            Poll::<()>::Pending
+        }));
+        let mut future = WhenWoken::new(counted);
+        for polls in 1..=3 {
+            for _ in 0..5 {
+                assert!(Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop())).is_pending());
             }
-            assert!(Pin::new(&mut empty).poll(&mut cx).is_ready());
-            assert_eq!(receiver.get_ref().recv(&mut [0; 1]).expect("a datagram"), 1);
-            assert_eq!(wakes.0.load(Ordering::SeqCst), round);
+            assert_eq!(wakers.borrow().len(), polls);
+            wakers.borrow()[0].wake_by_ref();
         }
     }
 }

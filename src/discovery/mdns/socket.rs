@@ -6,14 +6,13 @@
 use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket},
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll, ready},
+    pin::pin,
+    task::{Context, Poll},
 };
 
-use async_io::{Async, ReadableOwned};
 use rustix::net::sockopt::set_ip_multicast_if_with_ifindex;
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, Type};
+use warren_timer::{Direction, Watched};
 
 use super::core::{PORT, Segment};
 
@@ -25,10 +24,8 @@ const TTL: u32 = 255;
 
 /// A segment's socket.
 pub(super) struct Socket {
-    io: Arc<Async<UdpSocket>>,
+    io: Watched<UdpSocket>,
     group: SocketAddr,
-    /// There was nothing to receive: ready when there may be.
-    empty: Option<ReadableOwned<UdpSocket>>,
 }
 
 impl Socket {
@@ -66,8 +63,7 @@ impl Socket {
             socket.bind(&group.into())?;
             socket.join_multicast_v4_n(&GROUP_V4, &InterfaceIndexOrAddress::Index(segment.index))?;
         }
-        let io = Arc::new(Async::new_nonblocking(UdpSocket::from(socket))?);
-        Ok(Socket { io, group, empty: None })
+        Ok(Socket { io: Watched::unchanged(socket.into())?, group })
     }
 
     /// Sends a datagram to `to`, or to the group. The kernel may drop it: mDNS repeats its messages.
@@ -81,19 +77,6 @@ impl Socket {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        loop {
-            if let Some(empty) = &mut self.empty {
-                let polled = ready!(Pin::new(empty).poll(cx));
-                self.empty = None;
-                polled?;
-            }
-            match self.io.get_ref().recv_from(buffer) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.empty = Some(Arc::clone(&self.io).readable_owned());
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                received => return Poll::Ready(received),
-            }
-        }
+        pin!(self.io.call(Direction::Read, |socket| socket.recv_from(buffer))).poll(cx)
     }
 }

@@ -11,7 +11,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_signal::Signals;
 use rustix::{
     event::{PollFd, PollFlags, Timespec},
     io::Errno,
@@ -27,6 +26,7 @@ use crate::{
     },
     limits,
     model::{Room, spelling},
+    signals::Signals,
     standard_streams::{print_error, waiting},
 };
 

@@ -16,8 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_signal::{Signal, Signals};
-use futures::{FutureExt, StreamExt};
+use futures::FutureExt;
 use rustix::{
     event::{PollFd, PollFlags, Timespec},
     fs::MemfdFlags,
@@ -38,6 +37,7 @@ use crate::{
     face::{control::passing, json::Upgrade},
     limits,
     on_thread::on_thread,
+    signals::Signals,
     standard_streams::{print_error, waiting, write},
 };
 
@@ -93,10 +93,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     };
     let mut next = Some(offer()?);
     let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));
-    let signals = Signals::new(
-        [Signal::Int, Signal::Term].into_iter().chain(io::stdin().is_terminal().then_some(Signal::Hup)),
-    )
-    .map_err(system)?;
+    let signals = Signals::stop(io::stdin().is_terminal()).map_err(system)?;
     print(&format!("serving {}", args.name))?;
     while let Some(client) = next {
         let node = client.into_stream()?.into_inner();
@@ -106,14 +103,13 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
             let server = server.clone();
             workers.push(on_thread(move || server.work()).map_err(system)?);
         }
-        let is_stopped =
-            warren_timer::block_on(smol::future::or(async { (&signals).next().await.is_some() }, async {
-                workers[0].recv().await.is_ok_and(|_| false)
-            }));
+        let is_stopped = warren_timer::block_on(smol::future::or(signals.next().map(|()| true), async {
+            workers[0].recv().await.is_ok_and(|_| false)
+        }));
         // It may be closed already. Each worker notices it, and returns that as its error.
         let _ = server.node.shutdown(Shutdown::Both);
         workers.iter().for_each(|worker| drop(worker.recv_blocking()));
-        let has_signal = || (&signals).next().now_or_never().is_some();
+        let has_signal = || signals.take();
         next = if is_stopped { None } else { find_again(&mut offer, &has_signal) };
     }
     Ok(())

@@ -5,7 +5,6 @@ use std::{
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
-use async_signal::{Signal, Signals};
 use rustix::stdio::stdout;
 use tinyjson::JsonValue;
 
@@ -30,7 +29,7 @@ use crate::{
     },
     files, limits,
     model::{Pattern, Room},
-    on_thread,
+    signals::Signals,
     standard_streams::{Waiting, print_error, waiting, write},
 };
 
@@ -322,7 +321,5 @@ fn catch_signals() -> io::Result<Signals> {
     // `nohup` has SIGHUP ignored, which is the lowest bit of the mask.
     let status = files::system_text("/proc/self/status");
     let ignored = files::system_field(&status, "SigIgn:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
-    let hup = (ignored.unwrap_or(0) & 1 == 0).then_some(Signal::Hup);
-    on_thread::start_reactor()?;
-    Signals::new([Signal::Int, Signal::Term].into_iter().chain(hup))
+    Signals::stop(ignored.unwrap_or(0) & 1 == 0)
 }

@@ -10,7 +10,6 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use async_io::Async;
 use futures::{AsyncRead, AsyncWrite};
 use socket2::Socket;
 
@@ -31,7 +30,7 @@ impl Link {
         socket.set_tcp_nodelay(true)?;
         // For clients without a keep alive of their own.
         socket.set_keepalive(true)?;
-        let io: Unsecured = Box::new(tcp::Stream::new(Async::new(socket.into())?));
+        let io: Unsecured = Box::new(tcp::Stream::new(socket.into())?);
         Ok(Link { io: Some(io), head: Some(Vec::new()) })
     }
 

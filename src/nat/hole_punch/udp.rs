@@ -28,13 +28,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_io::Async;
 use futures::{
     future::{self, FutureExt, select_all},
     io::{AsyncRead, AsyncWrite},
 };
 use libp2p::StreamProtocol;
-use warren_timer::Delay;
+use warren_timer::{Delay, Direction, Watched};
 
 use self::wire::PunchHello;
 pub use self::{
@@ -233,17 +232,17 @@ async fn send_paced<T>(ip: Ipv4Addr, ports: &[u16], send: impl Fn(SocketAddr)) -
 
 /// Two sequential NATs: sends probes from one new socket to port after port, until one arrives from the peer.
 async fn sweep(ip: Ipv4Addr, ports: &[u16], token: PunchToken) -> Result<PunchedPath, Error> {
-    let socket = survey::socket(ip.into()).and_then(Async::new)?;
+    let socket = survey::socket(ip.into()).and_then(Watched::new)?;
     let send = send_paced(ip, ports, |to| {
         let _ = socket.get_ref().send_to(&packet(PacketType::Probe, token), to);
     });
     let from = smol::future::or(receive(&socket, |from| from.ip() == ip, token), send).await;
     acknowledge(&socket, from, token);
-    Ok(PunchedPath::Outbound(from, socket.into_inner()?))
+    Ok(PunchedPath::Outbound(from, socket.get_ref().try_clone()?))
 }
 
 /// Acknowledges a probe, several times in case that some are lost.
-fn acknowledge(socket: &Async<UdpSocket>, to: SocketAddr, token: PunchToken) {
+fn acknowledge(socket: &Watched<UdpSocket>, to: SocketAddr, token: PunchToken) {
     for _ in 0..limits::PUNCH_ANSWERS {
         let _ = socket.get_ref().send_to(&packet(PacketType::Ack, token), to);
     }
@@ -259,7 +258,7 @@ async fn open(
 ) -> Result<PunchedPath, Error> {
     let mut sockets = Vec::with_capacity(count);
     for n in 0..count {
-        match survey::socket(to.ip()).and_then(Async::new) {
+        match survey::socket(to.ip()).and_then(Watched::new) {
             Ok(socket) => sockets.push(socket),
             // If the machine has no more sockets, fewer are enough; but one is needed.
             Err(e) if n == 0 => return Err(e.into()),
@@ -288,19 +287,21 @@ async fn open(
         smol::future::or(received, send).await
     };
     let socket = sockets.swap_remove(winner);
+    // The copy below needs a descriptor, and these may be all that there are.
+    drop(sockets);
     acknowledge(&socket, to, token);
-    Ok(PunchedPath::Outbound(to, socket.into_inner()?))
+    Ok(PunchedPath::Outbound(to, socket.get_ref().try_clone()?))
 }
 
 /// Waits until a packet of this punch arrives, and returns its source.
 async fn receive(
-    socket: &Async<UdpSocket>,
+    socket: &Watched<UdpSocket>,
     fits: impl Fn(SocketAddr) -> bool,
     token: PunchToken,
 ) -> SocketAddr {
     let mut buffer = [0; 64];
     loop {
-        match socket.recv_from(&mut buffer).await {
+        match socket.call(Direction::Read, |socket| socket.recv_from(&mut buffer)).await {
             Ok((len, sender)) if fits(sender) && read_packet(&buffer[..len], token).is_some() => {
                 return sender;
             }
@@ -335,6 +336,7 @@ fn read_packet(bytes: &[u8], token: PunchToken) -> Option<PacketType> {
 
 #[cfg(test)]
 mod tests {
+    use async_io::Async;
     use std::net::SocketAddrV4;
 
     use proptest::prelude::*;

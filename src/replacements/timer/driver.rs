@@ -1,23 +1,35 @@
-//! [`block_on`], and the one thread of the process that wakes timers: the driver.
+//! [`block_on`], and the one thread of the process that waits for timers and files: the driver.
 
 use std::{
-    future::{Future, pending},
+    future::Future,
     pin::pin,
-    sync::{Mutex, MutexGuard, PoisonError},
-    task::{Context, Poll, Waker},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Poll, Wake, Waker},
     thread,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking::Unparker;
 
-use crate::table::{Key, TimerTable};
+use crate::{
+    table::{Key, TimerTable},
+    watch::{POLLER, Source},
+};
 
-/// All timers of the process that are waited for, and the thread that wakes them.
-static SHARED: Mutex<Shared> = Mutex::new(Shared { table: TimerTable::new(), driver: ThreadState::None });
+/// How long a driver that always has work goes without asking for events. Asking at each turn would double the system calls.
+const BUSY: Duration = Duration::from_micros(250);
 
-struct Shared {
+/// All timers and files of the process that are waited for, and the thread that wakes them.
+static SHARED: Mutex<Shared> =
+    Mutex::new(Shared { table: TimerTable::new(), sources: Vec::new(), driver: ThreadState::None });
+
+pub(crate) struct Shared {
     table: TimerTable,
+    /// By slot.
+    pub(crate) sources: Vec<Option<Source>>,
     driver: ThreadState,
 }
 
@@ -28,47 +40,80 @@ enum ThreadState {
     /// It runs, and will read the table before it sleeps.
     Awake,
     /// It sleeps, until this time if there is one. A timer that is due earlier has to wake it.
-    Asleep(Option<Instant>, Unparker),
+    Asleep(Option<Instant>, Waker),
 }
 
-/// Runs a future to completion. Between two polls the thread sleeps, and wakes the timers of the whole process
-/// when they are due, unless another thread does so already.
+/// Wakes a thread in [`block_on`].
+struct Sleeper {
+    unparker: Unparker,
+    /// It is in epoll, or about to be.
+    is_polling: AtomicBool,
+}
+
+impl Wake for Sleeper {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.unparker.unpark()
+            && self.is_polling.load(Ordering::SeqCst)
+            && let Some(poller) = POLLER.get()
+        {
+            poller.ring();
+        }
+    }
+}
+
+/// Runs a future to completion. Between two polls the thread sleeps, and wakes the timers and files of the whole
+/// process, unless another thread does so already.
 ///
 /// Do not call this inside of a future that it runs: the outer call wakes the timers, and it cannot do so before
 /// the inner call returns.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
-    run(future, DriverGuard::take())
+    let (mut future, mut output) = (pin!(future), None);
+    run(&mut |cx| future.as_mut().poll(cx).map(|it| output = Some(it)), DriverGuard::take());
+    output.unwrap_or_else(|| unreachable!("it returns when the future is ready"))
 }
 
-fn run<T>(future: impl Future<Output = T>, guard: Option<DriverGuard>) -> T {
-    let mut future = pin!(future);
+/// Not generic, so that a program has it once.
+fn run(poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>, guard: Option<DriverGuard>) {
     // A wake-up leaves a token in the parker, and `park` returns at once if there is one. So a wake-up between the
     // poll and the sleep is not lost.
     let (parker, unparker) = parking::pair();
-    let waker = Waker::from(unparker.clone());
-    let mut cx = Context::from_waker(&waker);
-    loop {
-        if let Poll::Ready(output) = future.as_mut().poll(&mut cx) {
-            return output;
-        }
+    let sleeper = Arc::new(Sleeper { unparker, is_polling: AtomicBool::new(false) });
+    let waker = Waker::from(sleeper.clone());
+    let (mut woken, mut asked) = (Vec::new(), Instant::now());
+    while poll(&mut Context::from_waker(&waker)).is_pending() {
         if guard.is_none() {
             parker.park();
             continue;
         }
-        // A statement of its own: in a `match`, the lock would be held during sleep.
-        let step = shared().before_sleep(&unparker);
-        let due = match step {
-            Step::Wake(due) => due,
-            Step::Sleep(until) => {
-                match until {
-                    Some(at) => _ = parker.park_deadline(at),
-                    None => parker.park(),
+        let mut now = Instant::now();
+        let time = shared().before_sleep(&waker).map(|until| until.saturating_duration_since(now));
+        match (POLLER.get(), time) {
+            (Some(poller), _) => {
+                // Set first: a wake-up that leaves its token too late rings.
+                sleeper.is_polling.store(true, Ordering::SeqCst);
+                let is_busy = parker.park_timeout(Duration::ZERO);
+                if !is_busy || now > asked + BUSY {
+                    poller.wait(if is_busy { Some(Duration::ZERO) } else { time }, &mut woken);
+                    now = Instant::now();
+                    asked = now;
                 }
-                shared().after_sleep()
+                sleeper.is_polling.store(false, Ordering::SeqCst);
             }
-        };
+            (None, Some(time)) => {
+                parker.park_timeout(time);
+                now = Instant::now();
+            }
+            (None, None) => parker.park(),
+        }
+        shared().after_sleep(now, &mut woken);
         // Outside of the lock: a waker may do anything, such as dropping another timer.
-        due.into_iter().for_each(Waker::wake);
+        woken.drain(..).for_each(Waker::wake);
+        // The next poll answers all wake-ups so far.
+        parker.park_timeout(Duration::ZERO);
     }
 }
 
@@ -76,15 +121,9 @@ fn run<T>(future: impl Future<Output = T>, guard: Option<DriverGuard>) -> T {
 pub(crate) fn insert(due: Instant, waker: Waker) -> Key {
     let mut shared = shared();
     let key = shared.table.insert(due, waker);
-    match &shared.driver {
-        ThreadState::None => shared.start_thread(),
-        ThreadState::Awake => {}
-        ThreadState::Asleep(until, unparker) => {
-            if until.is_none_or(|until| due < until) {
-                unparker.unpark();
-                shared.driver = ThreadState::Awake;
-            }
-        }
+    shared.need_driver();
+    if matches!(shared.driver, ThreadState::Asleep(until, _) if until.is_none_or(|until| due < until)) {
+        shared.rouse_driver();
     }
     key
 }
@@ -100,43 +139,45 @@ pub(crate) fn is_waited_for(key: &Key) -> bool {
     shared().table.contains(key)
 }
 
-/// What the driver does next.
-enum Step {
-    /// Timers are due: it wakes them.
-    Wake(Vec<Waker>),
-    /// It sleeps, until this time if there is one.
-    Sleep(Option<Instant>),
-}
-
 impl Shared {
-    fn before_sleep(&mut self, unparker: &Unparker) -> Step {
-        let due = self.table.due(Instant::now());
-        if !due.is_empty() {
-            return Step::Wake(due);
-        }
+    /// Returns until when the driver may sleep.
+    fn before_sleep(&mut self, waker: &Waker) -> Option<Instant> {
         let until = self.table.next_due();
         // Set under the lock: a timer that is inserted from here on, and due earlier, leaves a token.
-        self.driver = ThreadState::Asleep(until, unparker.clone());
-        Step::Sleep(until)
+        self.driver = ThreadState::Asleep(until, waker.clone());
+        until
     }
 
-    fn after_sleep(&mut self) -> Vec<Waker> {
+    fn after_sleep(&mut self, now: Instant, woken: &mut Vec<Waker>) {
         self.driver = ThreadState::Awake;
-        self.table.due(Instant::now())
+        woken.append(&mut self.table.due(now));
     }
 
-    /// Starts a thread that does nothing but wake timers. It never ends.
-    fn start_thread(&mut self) {
+    pub(crate) fn rouse_driver(&mut self) {
+        if let ThreadState::Asleep(_, waker) = &self.driver {
+            waker.wake_by_ref();
+            self.driver = ThreadState::Awake;
+        }
+    }
+
+    /// That of a slot which is in use.
+    pub(crate) fn source(&mut self, slot: usize) -> &mut Source {
+        self.sources[slot].get_or_insert_default()
+    }
+
+    /// Without a driver, starts a thread that is nothing else. It never ends.
+    pub(crate) fn need_driver(&mut self) {
+        let ThreadState::None = self.driver else { return };
         let thread = thread::Builder::new().name("timers".into());
         // If the system refuses a thread, the next timer tries again.
-        self.driver = match thread.spawn(|| run(pending::<()>(), Some(DriverGuard))) {
+        self.driver = match thread.spawn(|| run(&mut |_| Poll::Pending, Some(DriverGuard))) {
             Ok(_) => ThreadState::Awake,
             Err(_) => ThreadState::None,
         };
     }
 }
 
-/// Held by the driver. If timers still wait when it is dropped, a new thread takes over.
+/// Held by the driver. If timers or files still wait when it is dropped, a new thread takes over.
 struct DriverGuard;
 
 impl DriverGuard {
@@ -154,13 +195,14 @@ impl Drop for DriverGuard {
     fn drop(&mut self) {
         let mut shared = shared();
         shared.driver = ThreadState::None;
-        if shared.table.next_due().is_some() {
-            shared.start_thread();
+        let is_awaited = |source: &Source| source.wakers.iter().any(Option::is_some);
+        if shared.table.next_due().is_some() || shared.sources.iter().flatten().any(is_awaited) {
+            shared.need_driver();
         }
     }
 }
 
-fn shared() -> MutexGuard<'static, Shared> {
+pub(crate) fn shared() -> MutexGuard<'static, Shared> {
     // No code under the lock can panic halfway through a change.
     SHARED.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,6 +3,7 @@
 
 mod driver;
 mod table;
+mod watch;
 
 use std::{
     fmt,
@@ -12,8 +13,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub use self::driver::block_on;
 use self::table::Key;
+pub use self::{
+    driver::block_on,
+    watch::{Direction, Watched},
+};
 
 /// A future that is ready at a time, and at each poll after it.
 pub struct Delay {

@@ -3,23 +3,23 @@
 use std::{
     hash::{BuildHasher, RandomState},
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     pin::pin,
     sync::Arc,
 };
 
-use async_io::Async;
 use futures::{
     AsyncReadExt, AsyncWriteExt,
     future::{Either, select},
 };
+use warren_timer::{Direction, Watched};
 
 use super::{
     Config, LookupError, ServerError,
     message::{ParsedResponse, Query, Record, RecordType, is_name},
     system::{ResolvConf, Settings},
 };
-use crate::{limits, on_thread::on_thread, timeout::timeout};
+use crate::{limits, on_thread::on_thread, timeout::timeout, transport::tcp};
 
 /// The requested IP addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,13 +172,13 @@ async fn ask_by_udp(server: SocketAddr, query: &Query) -> io::Result<ParsedRespo
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let socket = Async::<UdpSocket>::bind((local, 0))?;
+    let socket = Watched::new(UdpSocket::bind((local, 0))?)?;
     socket.get_ref().connect(server)?;
-    socket.send(query.as_bytes()).await?;
+    socket.call(Direction::Write, |socket| socket.send(query.as_bytes())).await?;
     // On the heap: many futures hold one of these, and are moved.
     let mut buf = vec![0; limits::DNS_UDP_BYTES];
     for _ in 0..limits::DNS_STRAYS {
-        let length = socket.recv(&mut buf).await?;
+        let length = socket.call(Direction::Read, |socket| socket.recv(&mut buf)).await?;
         match query.read(&buf[..length]) {
             ParsedResponse::Stray => {}
             reply => return Ok(reply),
@@ -189,7 +189,7 @@ async fn ask_by_udp(server: SocketAddr, query: &Query) -> io::Result<ParsedRespo
 
 /// RFC 1035, section 4.2.2: each message follows its length in two bytes.
 async fn ask_by_tcp(server: SocketAddr, query: &Query) -> io::Result<ParsedResponse> {
-    let mut stream = Async::<TcpStream>::connect(server).await?;
+    let mut stream = tcp::Stream::connect(server, None)?;
     let length = u16::try_from(query.as_bytes().len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), query.as_bytes()].concat()).await?;
     let mut length = [0; 2];

@@ -3,12 +3,11 @@
 use std::{
     io,
     os::fd::OwnedFd,
-    pin::Pin,
-    sync::{Arc, Once},
+    pin::pin,
+    sync::Once,
     task::{Context, Poll, ready},
 };
 
-use async_io::{Async, ReadableOwned};
 use futures::FutureExt;
 use rustix::{
     buffer::spare_capacity,
@@ -19,10 +18,10 @@ use rustix::{
     },
 };
 
-use warren_timer::Delay;
+use warren_timer::{Delay, Direction, Watched};
 
 use super::message::{dump_request, progress};
-use crate::{limits, transport::readiness::Readiness};
+use crate::limits;
 
 /// Receives the messages of multicast groups: the kernel reports each change to them.
 pub(super) struct Subscription {
@@ -31,11 +30,7 @@ pub(super) struct Subscription {
 }
 
 enum Source {
-    Socket {
-        socket: Arc<Async<OwnedFd>>,
-        /// There was nothing to read: ready when there may be.
-        empty: Option<Readiness<ReadableOwned<OwnedFd>>>,
-    },
+    Socket(Watched<OwnedFd>),
     /// The kernel refuses such a socket, as the rules of some containers and of Android want it. What there is has to be
     /// looked up after this delay.
     Timer(Delay),
@@ -44,7 +39,7 @@ enum Source {
 impl Subscription {
     pub(super) fn new(groups: u32) -> io::Result<Self> {
         let source = match subscribe(groups) {
-            Ok(socket) => Source::Socket { socket: Arc::new(Async::new_nonblocking(socket)?), empty: None },
+            Ok(socket) => Source::Socket(Watched::unchanged(socket)?),
             Err(error) => {
                 static WARNING: Once = Once::new();
                 WARNING.call_once(|| {
@@ -63,28 +58,24 @@ impl Subscription {
     /// The next messages. `None`: messages are lost, perhaps also later ones until this is pending. After an error
     /// nothing more comes.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Vec<u8>>>> {
-        let (socket, empty) = match &mut self.source {
-            Source::Socket { socket, empty } => (socket, empty),
+        let socket = match &mut self.source {
+            Source::Socket(socket) => socket,
             Source::Timer(delay) => {
                 ready!(delay.poll_unpin(cx));
                 *self = Self::new(self.groups)?;
                 return Poll::Ready(Ok(None));
             }
         };
-        loop {
-            if let Some(readable) = empty {
-                ready!(Pin::new(readable).poll(cx))?;
-                *empty = None;
-            }
+        let next = |socket: &OwnedFd| {
             let mut messages = Vec::new();
-            match receive(socket.get_ref(), &mut messages) {
-                Ok(()) => return Poll::Ready(Ok(Some(messages))),
+            match receive(socket, &mut messages) {
+                Ok(()) => Ok(Some(messages)),
                 // The socket's buffer was full.
-                Err(Errno::NOBUFS) => return Poll::Ready(Ok(None)),
-                Err(Errno::AGAIN) => *empty = Some(Readiness::new(socket.clone().readable_owned())),
-                Err(error) => return Poll::Ready(Err(error.into())),
+                Err(Errno::NOBUFS) => Ok(None),
+                Err(error) => Err(error.into()),
             }
-        }
+        };
+        pin!(socket.call(Direction::Read, next)).poll(cx)
     }
 }
 

@@ -1,14 +1,12 @@
 //! Moves datagrams between the sockets and their cores: one future for all sockets of a transport.
 
 use std::{
-    net::UdpSocket,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
     time::Instant,
 };
 
-use async_io::WritableOwned;
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use quinn_proto::Transmit;
 use warren_timer::Delay;
@@ -18,7 +16,7 @@ use super::{
     endpoint::{Endpoint, EndpointState},
     socket::Receiver,
 };
-use crate::{limits, transport::readiness::Readiness};
+use crate::limits;
 
 /// Has to run as long as the transport is used, as a task beside the swarm. Ends when the transport is dropped and the
 /// last connection has been closed and drained, which takes some round trips after its close.
@@ -60,8 +58,6 @@ struct EndpointDriver {
     sending: Vec<u8>,
     /// Describes `sending` while the socket is full.
     unsent: Option<Transmit>,
-    /// The socket was full: ready when it may no longer be.
-    full: Option<Readiness<WritableOwned<UdpSocket>>>,
     timer: Delay,
     /// Receive errors in a row.
     errors: usize,
@@ -76,7 +72,6 @@ impl EndpointDriver {
             endpoint,
             sending: Vec::new(),
             unsent: None,
-            full: None,
             timer: Delay::never(),
             errors: 0,
             pause: None,
@@ -117,21 +112,16 @@ impl EndpointDriver {
     fn send(&mut self, state: &mut EndpointState, now: Instant, cx: &mut Context<'_>) -> bool {
         let socket = &self.endpoint.socket;
         for _ in 0..limits::QUIC_SEND_CALLS {
-            if let Some(full) = &mut self.full {
-                if full.poll_unpin(cx).is_pending() {
-                    return false;
-                }
-                // An error concerns the socket, and the next send returns it.
-                self.full = None;
-            }
             if self.unsent.is_none() {
                 self.sending.clear();
                 self.unsent = state.core.poll_transmit(now, socket.segments(), &mut self.sending);
+            // An error concerns the socket, and the next send returns it.
+            } else if pin!(socket.writable()).poll(cx).is_pending() {
+                return false;
             }
             let Some(transmit) = &self.unsent else { return false };
-            match socket.send(transmit, &self.sending) {
-                true => self.unsent = None,
-                false => self.full = Some(socket.writable()),
+            if socket.send(transmit, &self.sending) {
+                self.unsent = None;
             }
         }
         true

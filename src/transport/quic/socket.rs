@@ -4,25 +4,21 @@
 use std::{
     io::{self, IoSliceMut},
     net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket},
-    pin::Pin,
-    sync::{Arc, OnceLock},
+    sync::OnceLock,
     task::{Context, Poll, ready},
 };
 
-use async_io::{Async, ReadableOwned, WritableOwned};
 use futures::task::AtomicWaker;
 use quinn_proto::{EcnCodepoint, Transmit};
 use quinn_udp::{RecvMeta, UdpSocketState};
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, Type};
+use warren_timer::{Direction, Watched};
 
 use super::core::Meta;
 use crate::{
     limits,
-    transport::{
-        egress::{self, Egress},
-        readiness::Readiness,
-    },
+    transport::egress::{self, Egress},
 };
 
 /// Bytes of a datagram's buffer without GRO: more than an Ethernet frame carries.
@@ -51,7 +47,7 @@ impl Datagram {
 
 /// The socket. Sending needs no exclusive access, so that the protocols beside QUIC can use it too.
 pub(super) struct Socket {
-    io: Arc<Async<UdpSocket>>,
+    io: Watched<UdpSocket>,
     state: UdpSocketState,
     /// Its bound address; the IP may be a wildcard.
     pub(super) local: SocketAddr,
@@ -82,7 +78,7 @@ impl Socket {
     /// Wraps a non-blocking socket that is already bound.
     pub(super) fn from_udp(socket: UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        let io = Arc::new(Async::new_nonblocking(socket)?);
+        let io = Watched::unchanged(socket)?;
         let local = io.get_ref().local_addr()?;
         Ok(Socket { io, state, local, translated: OnceLock::new(), receiver: AtomicWaker::new() })
     }
@@ -183,8 +179,8 @@ impl Socket {
     }
 
     /// Ready when [`Self::send`] may work again.
-    pub(super) fn writable(&self) -> Readiness<WritableOwned<UdpSocket>> {
-        Readiness::new(Arc::clone(&self.io).writable_owned())
+    pub(super) fn writable(&self) -> impl Future<Output = io::Result<()>> {
+        self.io.ready(Direction::Write)
     }
 }
 
@@ -194,9 +190,6 @@ pub(super) struct Receiver {
     /// Bytes of each buffer; they are contiguous.
     each: usize,
     metas: [RecvMeta; limits::QUIC_RECEIVE_BUFFERS],
-    /// There was nothing to receive: ready when there may be. Saves a system call when the driver was woken otherwise.
-    /// The second is that of the socket for a NAT64.
-    empty: [Option<Readiness<ReadableOwned<UdpSocket>>>; 2],
 }
 
 impl Receiver {
@@ -207,7 +200,6 @@ impl Receiver {
             buffers: vec![0; each * limits::QUIC_RECEIVE_BUFFERS].into(),
             each,
             metas: [RecvMeta::default(); limits::QUIC_RECEIVE_BUFFERS],
-            empty: [None, None],
         }
     }
 
@@ -237,24 +229,12 @@ impl Receiver {
         cx: &mut Context<'_>,
         take: &mut dyn FnMut(Meta, &[u8]),
     ) -> Poll<io::Result<()>> {
-        let waiting = &mut self.empty[usize::from(is_translated)];
-        let count = loop {
-            if let Some(empty) = waiting {
-                let polled = ready!(Pin::new(empty).poll(cx));
-                *waiting = None;
-                polled?;
-            }
+        let count = ready!(socket.io.poll(Direction::Read, cx, 0, &mut || {
             let mut slices = self.buffers.chunks_exact_mut(self.each).map(IoSliceMut::new);
             let mut slices: [_; limits::QUIC_RECEIVE_BUFFERS] =
                 std::array::from_fn(|_| slices.next().unwrap_or_else(|| IoSliceMut::new(&mut [])));
-            match socket.state.recv(socket.io.get_ref().into(), &mut slices, &mut self.metas) {
-                Ok(count) => break count,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    *waiting = Some(Readiness::new(Arc::clone(&socket.io).readable_owned()));
-                }
-                Err(error) => return Poll::Ready(Err(error)),
-            }
-        };
+            socket.state.recv(socket.io.get_ref().into(), &mut slices, &mut self.metas)
+        }))?;
         for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
             let (from, local_ip) = match is_translated.then(|| egress::original(meta.addr)) {

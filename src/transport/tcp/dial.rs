@@ -1,6 +1,5 @@
 use std::{io, time::Duration};
 
-use async_io::Async;
 use warren_timer::Delay;
 
 use super::{Error, Stream, socket};
@@ -39,12 +38,7 @@ async fn connect(target: &Endpoint, local_port: Option<u16>) -> io::Result<Strea
         }
         socket => socket?,
     };
-    let socket = Async::new_nonblocking(socket)?;
-    socket.writable().await?;
-    match socket.get_ref().take_error()? {
-        Some(error) => Err(error),
-        None => Ok(Stream::new(socket)),
-    }
+    Stream::new(socket)?.connected().await
 }
 
 fn is_in_use(error: &io::Error) -> bool {

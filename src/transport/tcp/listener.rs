@@ -1,18 +1,16 @@
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
-    pin::Pin,
-    sync::Arc,
+    pin::pin,
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
 
-use async_io::{Async, ReadableOwned};
 use futures::{FutureExt, future::Ready};
 use libp2p::Multiaddr;
 use rustix::io::Errno;
 use socket2::SockRef;
-use warren_timer::Delay;
+use warren_timer::{Delay, Direction, Watched};
 
 use super::{Error, Stream, socket};
 use crate::{
@@ -23,7 +21,6 @@ use crate::{
         egress::{self, Exit},
         handshakes::Handshakes,
         listeners::{Incoming, Listen},
-        readiness::Readiness,
     },
 };
 
@@ -34,9 +31,7 @@ const RETRY: Backoff = Backoff { first: limits::TCP_ACCEPT_PAUSE, most: limits::
 pub(super) struct Listener {
     /// What the socket is bound to; may be a wildcard.
     pub(super) bound: SocketAddr,
-    socket: Arc<Async<TcpListener>>,
-    /// There was no connection to accept: ready when there may be. Saves a system call at each poll.
-    empty: Option<Readiness<ReadableOwned<TcpListener>>>,
+    socket: Watched<TcpListener>,
     /// Set while accepting waits until resources are free again.
     pause: Option<Delay>,
     /// How long the next pause is.
@@ -54,13 +49,12 @@ impl Listener {
         shared: bool,
         handshakes: Handshakes,
     ) -> io::Result<Self> {
-        let socket = Arc::new(Async::new_nonblocking(socket::listen(addr, backlog, shared)?)?);
+        let socket = Watched::unchanged(socket::listen(addr, backlog, shared)?)?;
         let bound = socket.get_ref().local_addr()?;
         let next_pause = RETRY.first;
         Ok(Listener {
             bound,
             socket,
-            empty: None,
             pause: None,
             next_pause,
             handshakes,
@@ -91,11 +85,7 @@ impl Listener {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr, SocketAddr)>> {
         let (mut skipped, mut refused) = (0, 0);
         loop {
-            if let Some(empty) = &mut self.empty {
-                ready!(Pin::new(empty).poll(cx))?;
-                self.empty = None;
-            }
-            let accepted = self.socket.get_ref().accept();
+            let accepted = ready!(pin!(self.socket.call(Direction::Read, TcpListener::accept)).poll(cx));
             if let Ok((_, remote)) = &accepted
                 && !self.handshakes.may_begin(remote.ip(), Instant::now())
             {
@@ -109,9 +99,6 @@ impl Listener {
             }
             match accepted.and_then(opened) {
                 Ok(connection) => return Poll::Ready(Ok(connection)),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.empty = Some(Readiness::new(self.socket.clone().readable_owned()));
-                }
                 Err(error) if is_about_one_connection(&error) && skipped < limits::TCP_ACCEPT_SKIPS => {
                     log::debug!("a connection to {} failed before it was accepted: {error}", self.bound);
                     skipped += 1;
@@ -168,7 +155,7 @@ impl Listen for Listener {
 
 fn opened((socket, remote): (TcpStream, SocketAddr)) -> io::Result<(Stream, SocketAddr, SocketAddr)> {
     let local = socket.local_addr()?;
-    Ok((Stream::new(Async::new(socket)?), local, remote))
+    Ok((Stream::new(socket)?, local, remote))
 }
 
 /// Errors that `accept` reports for a connection in the backlog, or for a firewall that forbids it; see accept(2). They

@@ -1,34 +1,50 @@
 use std::{
     io::{self, IoSlice, IoSliceMut, Read, Write},
-    net::{Shutdown, TcpStream},
+    net::{IpAddr, Shutdown, SocketAddr, TcpStream},
     pin::Pin,
-    sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 
-use async_io::{Async, ReadableOwned, WritableOwned};
 use futures::io::{AsyncRead, AsyncWrite};
-
-use crate::transport::readiness::Readiness;
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
+use warren_timer::{Direction, Watched};
 
 /// A TCP connection.
 ///
-/// `Async<TcpStream>` works too, but it calls the kernel on every poll, and a multiplexer polls for reading whenever it
-/// does anything: each message sent would cost a `recv` that finds nothing. This type remembers that the socket was
-/// empty (or full) and then waits for the reactor.
+/// A multiplexer polls for reading whenever it does anything. This type remembers that the socket was empty (or full), so
+/// that a message sent costs no `recv` that finds nothing.
 #[derive(Debug)]
 pub struct Stream {
-    io: Arc<Async<TcpStream>>,
-    /// There was nothing to read: ready when there may be.
-    empty: Option<Readiness<ReadableOwned<TcpStream>>>,
-    /// There was no room to write: ready when there may be.
-    full: Option<Readiness<WritableOwned<TcpStream>>>,
+    io: Watched<TcpStream>,
 }
 
 impl Stream {
-    pub(crate) fn new(io: Async<TcpStream>) -> Self {
-        // The state of the socket is unknown, so the first read or write calls the kernel.
-        Stream { io: Arc::new(io), empty: None, full: None }
+    pub(crate) fn new(socket: TcpStream) -> io::Result<Self> {
+        Ok(Stream { io: Watched::new(socket)? })
+    }
+
+    /// Begins a connection that is none of libp2p. The first write waits for it, and has its error.
+    pub(crate) fn connect(to: SocketAddr, from: Option<IpAddr>) -> io::Result<Self> {
+        let socket = Socket::new(Domain::for_address(to), Type::STREAM.nonblocking(), None)?;
+        if let Some(ip) = from {
+            socket.bind(&SocketAddr::new(ip, 0).into())?;
+        }
+        match socket.connect(&to.into()) {
+            Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
+            _ => Self::new(socket.into()),
+        }
+    }
+
+    /// Waits until a socket that has begun to connect is connected.
+    pub(crate) async fn connected(self) -> io::Result<Self> {
+        let check = |socket: &TcpStream| match socket.take_error()? {
+            Some(error) => Err(error),
+            // Writing nothing blocks during the handshake.
+            None => (&*socket).write(&[]),
+        };
+        self.io.call(Direction::Write, check).await?;
+        Ok(self)
     }
 
     /// The socket, to read its addresses and options.
@@ -36,114 +52,51 @@ impl Stream {
         self.io.get_ref()
     }
 
+    /// For a caller that reads and writes the socket itself.
+    #[cfg(feature = "web")]
+    pub(crate) fn into_watched(self) -> Watched<TcpStream> {
+        self.io
+    }
+
     /// The next byte, which stays unread. `None` at the end of the stream.
     pub(crate) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
         let mut byte = [0];
-        self.poll_read_with(cx, 1, |socket| socket.peek(&mut byte))
-            .map_ok(|count| (count > 0).then_some(byte[0]))
+        let peeked = self.io.poll(Direction::Read, cx, 0, &mut || self.get_ref().peek(&mut byte));
+        peeked.map_ok(|count| (count > 0).then_some(byte[0]))
     }
 
     #[cfg(test)]
     pub(super) fn is_readable(&self) -> bool {
-        self.empty.is_none()
-    }
-
-    /// Runs `read` when there may be something to read. `wanted` is the size of its buffer, in bytes.
-    fn poll_read_with(
-        &mut self,
-        cx: &mut Context<'_>,
-        wanted: usize,
-        mut read: impl FnMut(&mut &TcpStream) -> io::Result<usize>,
-    ) -> Poll<io::Result<usize>> {
-        loop {
-            if let Some(empty) = &mut self.empty {
-                // Its first poll arms the reactor, which then checks the socket again: data that arrived since the last
-                // read is not missed.
-                ready!(Pin::new(empty).poll(cx))?;
-                self.empty = None;
-            }
-            match retried(|| read(&mut self.io.get_ref())) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.empty = Some(Readiness::new(self.io.clone().readable_owned()));
-                }
-                Ok(count) => {
-                    // Zero is the end of the stream, which stays readable.
-                    if count != 0 && count != wanted {
-                        self.empty = Some(Readiness::new(self.io.clone().readable_owned()));
-                    }
-                    return Poll::Ready(Ok(count));
-                }
-                Err(error) => return Poll::Ready(Err(error)),
-            }
-        }
-    }
-
-    /// Runs `write` when there may be room. `offered` is the size of its data, in bytes.
-    fn poll_write_with(
-        &mut self,
-        cx: &mut Context<'_>,
-        offered: usize,
-        mut write: impl FnMut(&mut &TcpStream) -> io::Result<usize>,
-    ) -> Poll<io::Result<usize>> {
-        loop {
-            if let Some(full) = &mut self.full {
-                ready!(Pin::new(full).poll(cx))?;
-                self.full = None;
-            }
-            match retried(|| write(&mut self.io.get_ref())) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.full = Some(Readiness::new(self.io.clone().writable_owned()));
-                }
-                Ok(count) => {
-                    if count != offered {
-                        self.full = Some(Readiness::new(self.io.clone().writable_owned()));
-                    }
-                    return Poll::Ready(Ok(count));
-                }
-                Err(error) => return Poll::Ready(Err(error)),
-            }
-        }
-    }
-}
-
-/// Repeats a system call that a signal has interrupted.
-fn retried(mut call: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
-    loop {
-        match call() {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            result => return result,
-        }
+        !self.io.is_blocked(Direction::Read)
     }
 }
 
 impl AsyncRead for Stream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        let wanted = buf.len();
-        self.poll_read_with(cx, wanted, |socket| socket.read(buf))
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        self.io.poll(Direction::Read, cx, buf.len(), &mut || self.get_ref().read(buf))
     }
 
     fn poll_read_vectored(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bufs: &mut [IoSliceMut<'_>],
     ) -> Poll<io::Result<usize>> {
-        let wanted = bufs.iter().map(|buf| buf.len()).sum();
-        self.poll_read_with(cx, wanted, |socket| socket.read_vectored(bufs))
+        self.io.poll(Direction::Read, cx, 0, &mut || self.get_ref().read_vectored(bufs))
     }
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_write_with(cx, buf.len(), |socket| socket.write(buf))
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.io.poll(Direction::Write, cx, buf.len(), &mut || self.get_ref().write(buf))
     }
 
     fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let offered = bufs.iter().map(|buf| buf.len()).sum();
-        self.poll_write_with(cx, offered, |socket| socket.write_vectored(bufs))
+        // The system takes only so many slices, so a short write does not show that the socket is full.
+        self.io.poll(Direction::Write, cx, 0, &mut || self.get_ref().write_vectored(bufs))
     }
 
     /// Nothing to do: the kernel has all written data already.

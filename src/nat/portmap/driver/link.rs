@@ -3,15 +3,14 @@
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket},
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll, ready},
+    pin::pin,
+    task::{Context, Poll},
     time::Instant,
 };
 
-use async_io::{Async, ReadableOwned};
 use futures::{FutureExt, future::BoxFuture};
 use socket2::{Domain, Socket, Type};
+use warren_timer::{Direction, Watched};
 
 use super::super::{
     Doubt, Event,
@@ -80,7 +79,7 @@ impl GatewayLink {
             match action {
                 GatewayAction::Send(datagram) => {
                     // The core repeats the request. The cause appears as the error of the next read.
-                    if let Err(error) = self.socket.socket.get_ref().send(&datagram) {
+                    if let Err(error) = self.socket.0.get_ref().send(&datagram) {
                         log::debug!("cannot send to the gateway {}: {error}", self.gateway);
                     }
                 }
@@ -168,30 +167,14 @@ fn log_failure(error: &io::Error) {
     log::debug!("cannot receive the gateway's announcements: {error}");
 }
 
-struct Receiver {
-    socket: Arc<Async<UdpSocket>>,
-    /// Resolves when the socket may have a datagram, after it had none.
-    readable: Option<ReadableOwned<UdpSocket>>,
-}
+struct Receiver(Watched<UdpSocket>);
 
 impl Receiver {
     fn new(socket: UdpSocket) -> io::Result<Self> {
-        Ok(Self { socket: Arc::new(Async::new(socket)?), readable: None })
+        Watched::new(socket).map(Self)
     }
 
     fn poll(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<(usize, SocketAddr)>> {
-        loop {
-            if let Some(readable) = &mut self.readable {
-                ready!(Pin::new(readable).poll(cx))?;
-                self.readable = None;
-            }
-            match self.socket.get_ref().recv_from(buffer) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.readable = Some(self.socket.clone().readable_owned());
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                result => return Poll::Ready(result),
-            }
-        }
+        pin!(self.0.call(Direction::Read, |socket| socket.recv_from(buffer))).poll(cx)
     }
 }

@@ -5,17 +5,14 @@
 
 use std::{
     io,
-    net::{IpAddr, SocketAddr, TcpStream},
+    net::{IpAddr, SocketAddr},
     time::Instant,
 };
 
-use async_io::Async;
 use futures::{AsyncReadExt, AsyncWriteExt};
-use rustix::io::Errno;
-use socket2::{Domain, Socket, Type};
 
 use super::{head, xml};
-use crate::{limits, timeout::timeout};
+use crate::{limits, timeout::timeout, transport::tcp};
 
 /// An `http` address at the gateway.
 ///
@@ -137,20 +134,10 @@ fn fields(url: &Url) -> String {
     format!("Host: {host}\r\nConnection: close\r\nUser-Agent: warren UPnP/1.1\r\n")
 }
 
-/// Begins to connect. The first write waits for the connection, and has its error.
-fn connect(url: &Url) -> io::Result<Async<TcpStream>> {
-    let socket = Socket::new(Domain::for_address(url.host), Type::STREAM.nonblocking(), None)?;
-    socket.bind(&SocketAddr::new(url.own, 0).into())?;
-    match socket.connect(&url.host.into()) {
-        Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
-        _ => Async::new(socket.into()),
-    }
-}
-
 async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
     let end = Instant::now() + limits::UPNP_HTTP;
     let begin = async {
-        let mut stream = connect(url)?;
+        let mut stream = tcp::Stream::connect(url.host, Some(url.own))?;
         stream.write_all(request.as_bytes()).await?;
         Ok::<_, io::Error>(stream)
     };
