@@ -9,9 +9,10 @@ use std::{
     io::Read,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
 };
 
-use libp2p::identity::{KeyType, Keypair, ed25519, secp256k1};
+use libp2p::identity::{KeyType, Keypair, PublicKey, ed25519, secp256k1};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
@@ -95,6 +96,22 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
     decode(&bytes, path)
 }
 
+/// Decodes the public key that a message names. The latest ones are remembered, since finding the point of a key takes a
+/// tenth of the time of checking a signature.
+pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {
+    static LATEST: Mutex<Vec<(Vec<u8>, PublicKey)>> = Mutex::new(Vec::new());
+    let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, key)) = latest.iter().find(|(known, _)| known == bytes) {
+        return Some(key.clone());
+    }
+    let key = PublicKey::try_decode_protobuf(bytes).ok()?;
+    if latest.len() >= limits::DECODED_KEYS {
+        latest.swap_remove(fastrand::usize(..limits::DECODED_KEYS));
+    }
+    latest.push((bytes.into(), key.clone()));
+    Some(key)
+}
+
 /// The protobuf in the file. libp2p's own functions for it would link the DER of private RSA and ECDSA keys.
 #[derive(prost::Message)]
 struct PrivateKey {
@@ -169,6 +186,17 @@ mod tests {
 
     use super::*;
     use crate::files::TestDir;
+
+    #[test]
+    fn a_public_key_is_decoded_alike_whether_it_is_remembered_or_not() {
+        let keys: Vec<_> =
+            (0..3 * limits::DECODED_KEYS as u64).map(|seed| from_seed(seed).public()).collect();
+        for key in keys.iter().chain(&keys).flat_map(|key| [key, key]) {
+            let bytes = key.encode_protobuf();
+            assert_eq!(decode_public(&bytes).as_ref(), Some(key));
+            assert_eq!(decode_public(&bytes[..bytes.len() - 1]), None);
+        }
+    }
 
     #[test]
     fn a_new_identity_is_private_and_stays_the_same() {

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 // ---- authors ------------------------------------------------------------------------------------
 
+/// Public keys of authors that stay decoded: about 300 bytes each, and few members of a room speak at once.
+pub(crate) const DECODED_KEYS: usize = 32;
+
 /// Muted peers, at 80 bytes each.
 pub const MUTED: usize = 256;
 

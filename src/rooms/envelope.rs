@@ -48,7 +48,7 @@ use super::{
     weak_key,
 };
 use crate::{
-    limits,
+    identity, limits,
     model::{
         Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
         cursor::Place,
@@ -313,8 +313,7 @@ pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
     if content.text.len() > limits::TEXT_BYTES {
         return Err(OpenError::Malformed("text too long"));
     }
-    let key = PublicKey::try_decode_protobuf(&content.author)
-        .map_err(|_| OpenError::Malformed("no valid public key"))?;
+    let key = identity::decode_public(&content.author).ok_or(OpenError::Malformed("no valid public key"))?;
     if weak_key::is_weak(&key) {
         return Err(OpenError::WeakKey);
     }

@@ -5,7 +5,7 @@
 
 use libp2p::{
     PeerId,
-    identity::{Keypair, PublicKey, SigningError},
+    identity::{Keypair, SigningError},
 };
 
 use super::{envelope::OpenError, weak_key};
@@ -69,7 +69,7 @@ pub fn verify(message: &RawMessage<'_>) -> Result<(PeerId, u64), OpenError> {
         let seqno = u64::from_be_bytes(message.seqno.try_into().ok()?);
         // A peer ID that contains a key has it behind two bytes that say so.
         let key = if message.key.is_empty() { message.from.get(2..)? } else { message.key };
-        let key = PublicKey::try_decode_protobuf(key).ok().filter(|key| key.to_peer_id() == author)?;
+        let key = crate::identity::decode_public(key).filter(|key| key.to_peer_id() == author)?;
         Some((key, author, seqno))
     };
     let (key, author, seqno) = read().ok_or(OpenError::Forged)?;
