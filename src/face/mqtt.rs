@@ -11,6 +11,7 @@ mod broker;
 mod connection;
 mod counts;
 mod ending;
+mod gathering;
 mod large;
 mod link;
 pub(super) mod losses;
@@ -248,7 +249,7 @@ impl Server {
             loop {
                 self.broker.send(&mut client.connection);
                 let before = client.connection.unwritten().len();
-                if !client.write(cx) {
+                if !client.connection.gathering.may_write(before, self.broker.now) || !client.write(cx) {
                     break;
                 }
                 self.broker
@@ -269,6 +270,7 @@ impl Server {
         for Client { connection, .. } in &mut self.clients {
             due = Uptime::first(due, Uptime::first(connection.deadline(), connection.congested));
             due = Uptime::first(due, connection.waits_until.filter(|until| *until > self.broker.now));
+            due = Uptime::first(due, connection.gathering.due());
             if connection.output.is_empty() {
                 connection.output = Vec::new();
             }

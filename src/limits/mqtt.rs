@@ -95,6 +95,10 @@ pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;
 /// Bytes of one read from a client, and of one write unless a packet goes beyond it.
 pub const MQTT_CHUNK_BYTES: usize = 16 * 1024;
 
+/// For how long a subscriber gets each message at once after one has waited a millisecond for others in vain. So a
+/// publisher that waits for its subscriber loses at most a twentieth of its rate.
+pub(crate) const MQTT_EAGER: Duration = Duration::from_millis(20);
+
 /// Bytes of TLS without plain text, which a client makes the server hold: a handshake, and a whole record behind it.
 #[cfg(all(feature = "mqtt", feature = "quic"))]
 pub(crate) const MQTT_TLS_BYTES: usize = 28 * 1024;

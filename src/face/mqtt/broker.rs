@@ -240,7 +240,9 @@ impl Broker {
         }
         let Broker { retained, bodies, losses, work, .. } = self;
         let queue = &mut self.sessions[slot].queue;
+        let before = to.output.len();
         queue.send(to, self.now, &mut self.counts, Sources { retained, bodies, losses, work });
+        to.gathering.on_messages(before, to.output.len(), queue.has_backlog() || to.download.is_some());
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
         to.is_slow &= is_long || self.now < self.impatient;
         if queue.bytes == 0 {

@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use super::{Uptime, large::Download, packet, publication::Publication};
+use super::{Uptime, gathering::Gathering, large::Download, packet, publication::Publication};
 use crate::limits;
 
 #[derive(Default)]
@@ -27,6 +27,7 @@ pub(super) struct Connection {
     pub(super) waits_until: Option<Uptime>,
     /// Not written yet.
     pub(super) output: Vec<u8>,
+    pub(super) gathering: Gathering,
     /// It comes before `output`.
     pub(super) download: Option<Download>,
     /// The first packet of `input` is complete, and has to wait.

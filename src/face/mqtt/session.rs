@@ -138,6 +138,10 @@ impl Queue {
         }
     }
 
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     /// Returns the bytes that this frees.
     pub(super) fn drop_latest(&mut self) -> usize {
         let Some(latest) = self.waiting.pop_back().or_else(|| self.in_flight.pop_back()) else { return 0 };
