@@ -142,12 +142,22 @@ pub(crate) fn look_of(nick: &Nick) -> Look {
 /// same.
 const TWINS: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβbεeηhιlκkμmνvοoρpτtυuχxılil1l|l0oøołl5s";
 
+/// The pairs that begin with an ASCII character are within so many bytes at its end.
+const ASCII_TWINS_BYTES: usize = "il1l|l0oøołl5s".len();
+
 /// How a nickname looks at a glance: two with the same look are taken for each other.
 pub(crate) fn look(nick: &str) -> String {
     let mut look = String::with_capacity(nick.len());
     for c in nick.chars().filter(|c| !is_ignored(*c)).map(plain_form).map(lower_case) {
-        let twin = TWINS.chars().step_by(2).position(|twin| twin == c);
-        look.push(twin.and_then(|at| TWINS.chars().nth(2 * at + 1)).unwrap_or(c));
+        // Each message has its nickname compared, and most are ASCII.
+        let mut pairs = TWINS[if c.is_ascii() { TWINS.len() - ASCII_TWINS_BYTES } else { 0 }..].chars();
+        look.push(loop {
+            match (pairs.next(), pairs.next()) {
+                (Some(twin), Some(latin)) if twin == c => break latin,
+                (None, _) => break c,
+                _ => {}
+            }
+        });
     }
     let look = look.replace("rn", "m").replace("vv", "w");
     // A name of signs only is compared as it is.
