@@ -6,7 +6,7 @@ use std::{
     future::{Ready, ready},
     io,
     pin::Pin,
-    task::{Context, Poll, Waker},
+    task::{Context, Poll},
     time::Instant,
 };
 
@@ -50,7 +50,6 @@ pub struct Handler {
     /// When the peer should have a stream here, see [`HandlerCommand::ExpectStream`].
     expected: Option<Delay>,
     events: VecDeque<HandlerEvent>,
-    waker: Option<Waker>,
 }
 
 enum Outbound {
@@ -101,7 +100,6 @@ impl Handler {
             failures: 0,
             expected: None,
             events: VecDeque::new(),
-            waker: None,
         }
     }
 
@@ -225,17 +223,16 @@ impl ConnectionHandler for Handler {
             let protocol = SubstreamProtocol::new(Meshsub, ());
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
-        self.waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
+    /// The swarm polls a handler after each event, so a wake-up would only poll the whole connection twice.
     fn on_behaviour_event(&mut self, command: HandlerCommand) {
         match command {
             HandlerCommand::Send(bytes) => self.pending.push_back(bytes),
             HandlerCommand::Read(is_reading) => self.is_reading = is_reading,
             HandlerCommand::ExpectStream => self.expected = Some(Delay::new(limits::STREAM_EXPECTED)),
         }
-        self.waker.take().into_iter().for_each(Waker::wake);
     }
 
     fn on_connection_event(&mut self, event: ConnectionEvent<Meshsub, Meshsub>) {
@@ -258,9 +255,8 @@ impl ConnectionHandler for Handler {
                 StreamUpgradeError::Timeout | StreamUpgradeError::Io(_) => self.on_lost(),
                 StreamUpgradeError::Apply(e) => match e {},
             },
-            _ => return,
+            _ => {}
         }
-        self.waker.take().into_iter().for_each(Waker::wake);
     }
 }
 

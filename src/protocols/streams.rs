@@ -216,12 +216,11 @@ pub(crate) struct Handler {
     place: Place,
     offers: Offers,
     requests: VecDeque<OpenStream>,
-    waker: Option<Waker>,
 }
 
 impl Handler {
     fn new(peer: PeerId, place: Place, offers: Offers) -> Self {
-        Handler { peer, place, offers, requests: VecDeque::new(), waker: None }
+        Handler { peer, place, offers, requests: VecDeque::new() }
     }
 
     fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
@@ -253,19 +252,17 @@ impl ConnectionHandler for Handler {
 
     fn poll(
         &mut self,
-        cx: &mut Context<'_>,
+        _: &mut Context<'_>,
     ) -> Poll<ConnectionHandlerEvent<ReadyUpgrade<StreamProtocol>, Reply, Infallible>> {
         if let Some(OpenStream { name, reply }) = self.requests.pop_front() {
             let protocol = SubstreamProtocol::new(ReadyUpgrade::new(name), reply);
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
-        self.waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
     fn on_behaviour_event(&mut self, request: OpenStream) {
         self.requests.push_back(request);
-        self.waker.take().into_iter().for_each(Waker::wake);
     }
 
     fn on_connection_event(
