@@ -355,11 +355,13 @@ fn write_lines(
     let mut out = BufWriter::with_capacity(16 * 1024, stdin);
     for line in lines {
         if let Some(pace) = pace {
-            out.flush()?;
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
             due += pace;
         }
         writeln!(out, "{line}")?;
+        if pace.is_some() {
+            out.flush()?;
+        }
     }
     out.into_inner().map_err(std::io::IntoInnerError::into_error)
 }

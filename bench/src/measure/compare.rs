@@ -1,8 +1,8 @@
 //! `compare`: warren beside an older version and what its users could pick instead, in one run.
 //!
-//! All programs are ordinary release builds. CPU is that of sender and receiver together, with secp256k1 keys. A
-//! connection of libp2p is direct when both ends say so, and one of Nebula when the first datagram has crossed its
-//! tunnel. Nebula is an overlay network, so it has no messages to compare.
+//! All programs are ordinary release builds. CPU is that of sender and receiver together, with secp256k1 keys and one
+//! message at a time. A connection of libp2p is direct when both ends say so, and one of Nebula when the first datagram has
+//! crossed its tunnel. Nebula is an overlay network, so it has no messages to compare.
 
 mod direct;
 
@@ -80,7 +80,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
     table.row(&row("idle, anonymous KiB", idle.iter().map(|usage| usage.anonymous_kb as f64)));
 
     let (runs, failures) = gossip::alternate(&programs, args.runs, "messages", |program| {
-        let run = gossip::pair(program, [1, 2].map(Key::Seed), args.count, SIZE, &scratch)?;
+        let run = gossip::pair(program, [1, 2].map(Key::Seed), args.count, SIZE, false, &scratch)?;
         let micros = run.cpu * 1e6 / gossip::QUOTA;
         Ok((format!("{micros:.0} us each"), micros))
     });

@@ -3,8 +3,9 @@
 //! ```text
 //!   driver ──"send 00000017xxx…"──▶ publisher ══ loopback TCP ══▶ subscriber ──{"event":"message",…}──▶ driver
 //! ```
-//! The driver writes as fast as the publisher reads, so the publisher's own back-pressure sets the pace. Runs of
-//! the programs alternate, so that whatever else the machine does hits all of them alike.
+//! The driver writes a line when the subscriber has shown the one before, so no two messages share a signature, a packet or a
+//! wake-up. With `--flood` it writes as fast as the publisher reads. Runs of the programs alternate, so that whatever else the
+//! machine does hits all of them alike.
 //!
 //! - Messages a second count from the first line written to the last message read. Each must be shown exactly once.
 //! - CPU is the user and system time of both nodes, without the driver's. RSS is that of the larger node at the end.
@@ -16,12 +17,13 @@ mod mesh;
 pub(crate) mod tally;
 
 use std::path::PathBuf;
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use warren_lab::Scratch;
-use warren_lab::node::Node;
+use warren_lab::node::{Handled, Node, Tap};
 use warren_lab::table::{Limit, Table, aim, median, range};
 
 use self::tally::{DIGITS, Tally, text};
@@ -43,6 +45,9 @@ pub(crate) struct Args {
     /// bytes of text per message, 8 at least (default 128)
     #[argh(option, default = "128")]
     size: usize,
+    /// send as fast as the publisher reads, not one message at a time
+    #[argh(switch)]
+    flood: bool,
     /// runs of each program and kind of key (default 3)
     #[argh(option, default = "3")]
     runs: usize,
@@ -100,8 +105,11 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let key_types =
         args.key_type.map_or(vec![KeyType::Secp256k1, KeyType::Ed25519], |key_type| vec![key_type]);
     println!(
-        "gossip: {} messages of {} bytes, 1 publisher to 1 subscriber, {} runs",
-        args.count, args.size, args.runs
+        "gossip: {} messages of {} bytes, {}, 1 publisher to 1 subscriber, {} runs",
+        args.count,
+        args.size,
+        if args.flood { "as a flood" } else { "one at a time" },
+        args.runs
     );
     let mut failures = 0;
     for key_type in key_types {
@@ -110,7 +118,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
         files.iter().try_for_each(|(seed, path)| reference.write_key(key_type, *seed, path))?;
         let keys = files.each_ref().map(|(seed, path)| Key::File(path, key_type, *seed));
         let (runs, failed) = alternate(&programs, args.runs, &key_type.to_string(), |program| {
-            let run = pair(program, keys, args.count, args.size, &scratch)?;
+            let run = pair(program, keys, args.count, args.size, args.flood, &scratch)?;
             Ok((format!("{:.0} msg/s, {:.2} CPU s per {QUOTA}", run.rate, run.cpu), run))
         });
         failures += failed;
@@ -158,17 +166,19 @@ pub(crate) fn alternate<T>(
     (runs, failures)
 }
 
-/// One node sends another `count` messages of `size` bytes, as fast as it can.
+/// One node sends another `count` messages of `size` bytes: one at a time, or as fast as it can.
 pub(super) fn pair(
     program: &Program,
     keys: [Key<'_>; 2],
     count: usize,
     size: usize,
+    is_flood: bool,
     scratch: &Scratch,
 ) -> Result<Run> {
     let tally = Tally::new(count);
+    let (shown, turns) = mpsc::channel();
     let setup = Setup { carrier: Carrier::Tcp, key: keys[0], bootstrap: &[], scratch };
-    let mut subscriber = program.start("subscriber", &setup, Some(tally.tap()))?;
+    let mut subscriber = program.start("subscriber", &setup, Some(telling(tally.tap(), shown)))?;
     let bootstrap = [subscriber.listening()?];
     let setup = Setup { carrier: Carrier::Tcp, key: keys[1], bootstrap: &bootstrap, scratch };
     let mut publisher = program.start("publisher", &setup, Some(tally.tap()))?;
@@ -178,7 +188,13 @@ pub(super) fn pair(
 
     let before = publisher.usage()?.cpu + subscriber.usage()?.cpu;
     let start = Instant::now();
-    let feed = publisher.feed((0..count).map(move |number| format!("send {}", text(number, size))), None)?;
+    // After a lost message the lines end, and the tally tells of it.
+    let numbers =
+        (0..count).take_while(move |number| is_flood || *number == 0 || turns.recv_timeout(WARM_UP).is_ok());
+    let feed = publisher.feed(
+        numbers.map(move |number| format!("send {}", text(number, size))),
+        (!is_flood).then_some(Duration::ZERO),
+    )?;
     let end = tally.complete(&subscriber, &tally)?;
     let (left, right) = (publisher.usage()?, subscriber.usage()?);
     publisher.fed(feed)?;
@@ -190,6 +206,18 @@ pub(super) fn pair(
         rate: count as f64 / end.duration_since(start).as_secs_f64(),
         cpu: (left.cpu + right.cpu - before).as_secs_f64() * QUOTA / count as f64,
         rss_mb: left.rss_kb.max(right.rss_kb) as f64 / 1024.0,
+    })
+}
+
+/// The same tap, which also tells of each numbered message that it has counted.
+fn telling(mut tap: Tap, shown: mpsc::Sender<()>) -> Tap {
+    Box::new(move |line| {
+        let handled = tap(line);
+        if matches!(handled, Handled::Yes) {
+            // Nobody waits for the last one.
+            let _ = shown.send(());
+        }
+        handled
     })
 }
 
@@ -260,6 +288,6 @@ fn report(key_type: KeyType, programs: &[Program], runs: &[Vec<Run>]) {
     {
         let what = |figure: &str| format!("{} {figure}, {key_type}", program.kind);
         aim(&what("throughput"), median(&column(index, |run| run.rate)) / base.0, "x", Limit::AtLeast(1.0));
-        aim(&what("CPU"), median(&column(index, |run| run.cpu)) / base.1, "x", Limit::AtMost(0.9));
+        aim(&what("CPU"), median(&column(index, |run| run.cpu)) / base.1, "x", Limit::AtMost(0.6));
     }
 }

@@ -51,7 +51,8 @@ pub(super) fn local(bench: &Bench<'_>) -> Result<()> {
     let mosquitto = Brokers { hosts: [&theirs; 2], processes: vec![bench.mosquitto(&theirs, "m", "")?] };
     println!("one machine, a private room");
     for (load, [rate, cpu]) in LOADS.iter().zip(compare(bench, [warren, mosquitto], &LOADS)?) {
-        aim(&format!("{}: messages a second", load.name), rate, "x", Limit::AtLeast(0.5));
+        let least = if load.window == 1 { 1.0 } else { 0.5 };
+        aim(&format!("{}: messages a second", load.name), rate, "x", Limit::AtLeast(least));
         aim(&format!("{}: CPU", load.name), cpu, "x", Limit::AtMost(2.0));
     }
     Ok(())
