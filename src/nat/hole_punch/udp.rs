@@ -452,12 +452,13 @@ mod tests {
     #[test]
     fn early_sockets_send_openers_before_probes() {
         smol::block_on(async {
-            let peer = Async::<UdpSocket>::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
+            let peer = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).and_then(Watched::new).expect("a socket");
             let to = peer.get_ref().local_addr().expect("bound");
             let answer = async {
                 let (mut buffer, mut received) = ([0; 64], Vec::new());
                 loop {
-                    let (len, from) = peer.recv_from(&mut buffer).await.expect("a datagram");
+                    let read = peer.call(Direction::Read, |peer| peer.recv_from(&mut buffer));
+                    let (len, from) = read.await.expect("a datagram");
                     received.push(read_packet(&buffer[..len], [9; 16]));
                     if received.len() == 3 {
                         acknowledge(&peer, from, [9; 16]);
