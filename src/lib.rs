@@ -135,6 +135,7 @@ extern crate self as warren;
 pub mod api;
 mod backoff;
 mod base64;
+mod bell;
 #[cfg(feature = "history")]
 mod bodies;
 #[doc(hidden)]

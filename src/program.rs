@@ -20,6 +20,7 @@ use self::named::Named;
 pub use crate::v0_2::program::*;
 use crate::{
     api::current::{Command, Handle},
+    bell::WhenWoken,
     cli::{self, current::NodeOptions},
     config::{
         self,
@@ -49,7 +50,6 @@ use crate::{
     state_dir::NoKey,
     task,
     timeout::timeout,
-    transport::readiness::WhenWoken,
 };
 
 /// Why the program ends without success.

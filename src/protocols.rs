@@ -35,7 +35,7 @@ use self::{
     streams::{Control, StreamTarget},
 };
 pub(crate) use crate::unread::bulk::mark_bulk;
-use crate::{limits, task, transport::readiness::Bell};
+use crate::{bell::Bell, limits, task};
 
 /// Opens streams, and runs the tasks that handle them.
 #[derive(Clone)]

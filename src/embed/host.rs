@@ -15,11 +15,11 @@ use warren_timer::Delay;
 
 use crate::{
     api::Handle,
+    bell::WhenWoken,
     config::current::Config,
     limits,
     node::{Node, StartFault},
     state_dir::{self, NoKey},
-    transport::readiness::WhenWoken,
 };
 
 /// What a node needs for as long as it runs.

@@ -1,79 +1,13 @@
-//! Polls and system calls only after an event.
+//! Sockets for tasks that poll many of them.
 
 use std::{
     io,
-    pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    task::{Context, Poll, Wake, Waker, ready},
+    sync::Arc,
+    task::{Context, Poll},
 };
 
-use futures::task::AtomicWaker;
 use socket2::Socket;
 use warren_timer::{Direction, Watched};
-
-/// A future that is polled only when it has been woken itself, and not for the futures beside it in its task. An executor
-/// polls its main future whenever any task is woken, so each packet would make the node ask all of its subsystems for events.
-pub(crate) struct WhenWoken<'a, T> {
-    future: Pin<&'a mut dyn Future<Output = T>>,
-    bell: Bell,
-}
-
-impl<'a, T> WhenWoken<'a, T> {
-    pub(crate) fn new(future: Pin<&'a mut dyn Future<Output = T>>) -> Self {
-        WhenWoken { future, bell: Bell::new() }
-    }
-}
-
-impl<T> Future for WhenWoken<'_, T> {
-    type Output = T;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        let WhenWoken { future, bell } = &mut *self;
-        ready!(bell.poll(cx));
-        future.as_mut().poll(&mut Context::from_waker(&bell.waker))
-    }
-}
-
-/// Tells a task that there is something to look at. Unlike a channel, it allocates nothing while the task waits.
-pub(crate) struct Bell {
-    event: Arc<Event>,
-    /// Rings it.
-    pub(crate) waker: Waker,
-}
-
-struct Event {
-    happened: AtomicBool,
-    task: AtomicWaker,
-}
-
-impl Bell {
-    /// One that has just rung.
-    pub(crate) fn new() -> Self {
-        let event = Arc::new(Event { happened: AtomicBool::new(true), task: AtomicWaker::new() });
-        Bell { waker: Waker::from(event.clone()), event }
-    }
-
-    /// Ready if it has rung since it was last ready.
-    pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
-        // Registered first, or an event in between would wake no task.
-        self.event.task.register(cx.waker());
-        if self.event.happened.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
-    }
-}
-
-impl Wake for Event {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        self.happened.store(true, Ordering::Release);
-        self.task.wake();
-    }
-}
 
 /// One of many sockets of a task: after a call has blocked, the next one is made only when the socket has had an event.
 pub(crate) struct PolledSocket(Watched<Arc<Socket>>);
@@ -105,29 +39,5 @@ impl PolledSocket {
         call: SocketCall<'_>,
     ) -> Poll<io::Result<usize>> {
         self.0.poll(Direction::Write, cx, 0, &mut || call(self.get_ref()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{cell::RefCell, future::poll_fn, pin::pin};
-
-    use super::*;
-
-    #[test]
-    fn a_future_is_polled_once_for_each_wake_up() {
-        let wakers = RefCell::new(Vec::new());
-        let counted = pin!(poll_fn(|cx| {
-            wakers.borrow_mut().push(cx.waker().clone());
-            Poll::<()>::Pending
-        }));
-        let mut future = WhenWoken::new(counted);
-        for polls in 1..=3 {
-            for _ in 0..5 {
-                assert!(Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop())).is_pending());
-            }
-            assert_eq!(wakers.borrow().len(), polls);
-            wakers.borrow()[0].wake_by_ref();
-        }
     }
 }
