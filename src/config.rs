@@ -228,6 +228,7 @@ fn check_node(
         forwards: ForwardRule::all(&options.forward)?,
         author_rate: author_rate(options.author_rate.as_deref())?,
         batch_texts: self::rooms(&options.batch_texts, &[])?.rooms,
+        mesh_sizes: mesh_sizes(options.mesh_degree.as_deref())?,
         mail,
         file_rules: file_rule::rules(&options.accept_files, &options.allow_files)?,
         is_relay: relay_port.is_some(),
@@ -370,6 +371,11 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
         }
     }
     Ok(())
+}
+
+fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
+    let ([least, most], Some(degree)) = (limits::MESH_DEGREES, degree) else { return Ok(limits::MESH) };
+    Ok(limits::mesh_sizes(number("mesh-degree", degree, least as u64, most as u64)? as usize))
 }
 
 fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {

@@ -4,6 +4,9 @@
 //! [`Router`] decides, and knows neither sockets nor clocks. [`Behaviour`] connects it to libp2p's swarm, with a
 //! connection handler that moves bytes.
 //!
+//! Among nodes of warren that know *notes*, a message is pushed along a tree of the mesh, and announced on the other links:
+//! see `router/tree.rs`.
+//!
 //! # Memory
 //! A message is stored once, as the bytes that go to each peer. All queues share it, and so does the store that
 //! answers peers that ask. A publisher is slowed down while a peer's queue is full, and so is a peer whose messages
@@ -18,6 +21,7 @@
 //! connection, when one of several has closed, and every few minutes.
 
 mod behaviour;
+mod branch;
 mod handler;
 mod message;
 mod peer;

@@ -37,6 +37,7 @@ RUN = {
     "allow_origin": (["https://example.org"], ["allow-origin https://example.org"]),
     "allow": ([PEER], [f"allow {PEER}"]),
     "deny": ([OTHER], [f"deny {OTHER}"]),
+    "mesh_degree": ("3", ["mesh-degree 3"]),
     "author_rate": ("05", ["author-rate 5"]),
     "batch_texts": (["den"], ["batch-texts den"]),
     "forward": ([f"2222 {PEER}:22"], [f"forward 2222 {PEER}:22"]),

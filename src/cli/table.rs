@@ -94,6 +94,10 @@ options! {
     /// do not send or show typing marks in conversations with one peer
     no_typing: bool = switch().only(Mode::Run);
 
+    /// members of a room with which this node exchanges its messages, from 2 to 9: fewer spare a narrow uplink, more
+    /// bear more failures at once (default: 5)
+    mesh_degree: Option<String> = value("n");
+
     /// send bare text in StrictSign gossipsub messages, to chat with other libp2p programs
     plain: bool = switch().only(Mode::Run);
 

@@ -61,6 +61,8 @@ pub(crate) struct Config {
     pub(crate) author_rate: Option<u32>,
     /// The rooms in which texts share envelopes.
     pub(crate) batch_texts: Vec<Room>,
+    /// gossipsub's D, D_low and D_high.
+    pub(crate) mesh_sizes: [usize; 3],
     /// Messages to one peer.
     pub(crate) mail: MailConfig,
     /// The peers that may send files.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{DEAD_LINK, ENVELOPE_BYTES, PUBLISH_PATIENCE, ROOM_LINKS, ROOM_NEIGHBOURS, YAMUX_WINDOW};
 
-/// Peers in a room's mesh, which is about how many copies of each message arrive. Unit: peers. gossipsub's D, D_low and
+/// Peers in a room's mesh: about as many copies of a message arrive from peers without trees. Unit: peers. gossipsub's D, D_low and
 /// D_high: a mesh below the second is filled up to the first, one above the third is pruned to the first.
 ///
 /// libp2p has 6, 5 and 12: its meshes have 7 peers, and a message arrives 6.2 times; each copy costs CPU time and
@@ -17,6 +17,72 @@ pub const MESH_DIALLED: usize = 2;
 
 const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);
 const _: () = assert!(MESH_DIALLED < MESH[1]);
+
+/// The least and the greatest D that a user may choose. Unit: peers. A node keeps [`ROOM_LINKS`] neighbours, and so has no use
+/// for a larger mesh.
+pub(crate) const MESH_DEGREES: [usize; 2] = [2, ROOM_LINKS - (MESH[2] - MESH[0])];
+
+/// [`MESH`] for another D.
+pub(crate) const fn mesh_sizes(degree: usize) -> [usize; 3] {
+    [degree, degree - (MESH[0] - MESH[1]), degree + (MESH[2] - MESH[0])]
+}
+
+/// Peers of a mesh that should forward messages and be in different networks, if the room has such. Unit: peers.
+pub(crate) const MESH_SOURCES: usize = 3;
+
+/// A peer of a mesh is idle when so many messages have come from others only. A quiet room makes nobody idle.
+pub(crate) const IDLE_MESSAGES: u8 = 32;
+
+/// A peer that sends or announces one of so many messages is not idle. In a busy room an honest one has about every second.
+pub(crate) const IDLE_SHARE: u8 = 8;
+
+/// Neighbours to which an author with this D pushes its messages: all [`ROOM_LINKS`] by default. That saves them a hop, and
+/// costs the room no copy.
+pub(crate) const fn served(degree: usize) -> usize {
+    2 * degree + 2
+}
+
+const _: () = assert!(served(MESH[0]) == ROOM_LINKS && MESH_SOURCES + MESH_DIALLED <= MESH[0]);
+
+/// How long an author pushes to its mesh only, after all peers of it were slow: that is its own uplink.
+pub(crate) const NARROW: Duration = Duration::from_secs(10 * 60);
+
+/// Authors of all rooms for which a node remembers its parent, 40 bytes each. A peer can choke [`PEER_IDS`] of them. The messages of
+/// others go to the whole mesh.
+pub(crate) const ROUTES: usize = 2 * PEER_IDS;
+
+/// How long a parent stays at least. Longer than a message spreads, or two nodes could choose each other.
+pub(crate) const PARENT_HELD: Duration = Duration::from_secs(1);
+
+/// One of so many messages is pushed to a peer that has choked it, in case that its path has become the faster one. That costs 0.06
+/// copies for each delivery.
+pub(crate) const PROBED: u32 = 64;
+
+/// How long notes wait for other bytes to ride along with: between half of this and all of it ...
+pub(crate) const NOTE_DELAY: Duration = Duration::from_millis(500);
+
+/// ... and until a peer of a mesh was sent nothing for this long, any other one for a heartbeat. A packet of its own costs as much
+/// as 17 notes, and wakes both ends.
+pub(crate) const NOTE_PACE: Duration = Duration::from_secs(1);
+
+/// Notes about so many bytes of messages wait no longer: in a flood, the store soon loses what they announce.
+pub(crate) const NOTED_BYTES: usize = STORE_BYTES / 32;
+
+/// How long an announced message is left to the parent before it is asked for: a lost packet is repeated within that.
+pub(crate) const AWAITED: Duration = Duration::from_millis(400);
+
+/// The same if another peer has been asked.
+pub(crate) const AWAITED_AGAIN: Duration = Duration::from_secs(1);
+
+/// Announced messages of one peer that are waited for, 32 bytes each. With more, the oldest are asked for at once.
+pub(crate) const AWAITED_IDS: usize = 128;
+
+/// Messages from a history for which it is noted whether a peer has them, too; 16 bytes each. With more, it counts as lacking some.
+pub(crate) const UNCONFIRMED: usize = 32;
+
+/// Within this time a message has spread by gossip, and each neighbour has sent or announced it. An exchange in a busy room nearly
+/// always brings such a message. If each led to exchanges with all other neighbours, they would never end.
+pub(crate) const SPREADING: Duration = Duration::from_secs(3);
 
 /// Interval of gossipsub's heartbeats, while there is something to do. They repair meshes and offer messages (IHAVE) to
 /// peers outside of them, so a peer that missed a message gets it this much later. New members are grafted at once.

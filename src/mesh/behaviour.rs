@@ -21,6 +21,7 @@ use super::{
     Action, Event, Router,
     handler::{Handler, HandlerCommand, HandlerEvent},
 };
+use crate::net::scope;
 
 pub struct Behaviour {
     router: Router,
@@ -35,6 +36,10 @@ impl Behaviour {
     pub fn new(is_signed: bool) -> Self {
         let router = Router::new(fastrand::u64(..), Instant::now()).with_signatures(is_signed);
         Behaviour { router, timer: Delay::never(), unheard: Vec::new() }
+    }
+
+    pub(crate) fn with_mesh_sizes(self, mesh_sizes: [usize; 3]) -> Self {
+        Behaviour { router: self.router.with_mesh_sizes(mesh_sizes), ..self }
     }
 }
 
@@ -88,6 +93,9 @@ impl NetworkBehaviour for Behaviour {
                 ..
             }) => {
                 self.router.on_connected(peer_id, connection_id, endpoint.is_dialer(), now);
+                if let Some(ip) = scope::next_hop(endpoint.get_remote_address()) {
+                    self.router.on_address(&peer_id, ip);
+                }
             }
             FromSwarm::ConnectionClosed(ConnectionClosed {
                 peer_id,

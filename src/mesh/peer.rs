@@ -6,14 +6,16 @@ use libp2p::swarm::ConnectionId;
 
 use super::{
     Message,
+    branch::Branch,
     message::short,
-    queue::Queue,
+    queue::{Origin, Queue},
     score::Score,
     seen::Latest,
+    store::StoredMessage,
     topics::{TopicId, TopicSet},
     wire,
 };
-use crate::limits;
+use crate::{limits, net::scope::Prefix};
 
 pub(super) struct Peer {
     /// Distinguishes the peers of a router, also of those that reconnected.
@@ -21,6 +23,9 @@ pub(super) struct Peer {
     /// In the order in which they were established.
     pub(super) connections: Vec<Connection>,
     pub(super) is_outbound: bool,
+    /// Where its latest connection comes from, if that is known: its own address, or that of its relay.
+    pub(super) network: Option<Prefix>,
+    pub(super) branch: Branch,
     /// It offers version 1.2, and so understands IDONTWANT.
     pub(super) knows_idontwant: bool,
     /// Topics of this node that the peer is subscribed to.
@@ -126,6 +131,8 @@ impl Peer {
             number,
             connections: Vec::new(),
             is_outbound: false,
+            network: None,
+            branch: Branch::default(),
             knows_idontwant: false,
             subscribed: TopicSet::default(),
             before: TopicSet::default(),
@@ -165,20 +172,48 @@ impl Peer {
     pub(super) fn restart(&mut self, may_lack: bool) {
         (self.is_greeted, self.is_stalled, self.in_flight, self.own_in_flight) = (false, false, 0, 0);
         (self.has, self.may_lack) = (Latest::default(), may_lack);
+        self.branch.choked = Latest::default();
     }
 
     /// No connection is left. Subscriptions, mesh and score are kept in case that the peer comes back.
     pub(super) fn disconnect(&mut self) {
         self.queue.clear();
         self.outbox.clear();
-        (self.has, self.elsewhere) = Default::default();
+        (self.has, self.elsewhere, self.branch) = Default::default();
         (self.promise, self.is_congesting, self.receipts) = (None, false, 0);
     }
 
-    /// The peer has a message, and needs no copy. `id`: the beginning of its ID, with the topic if that is known.
-    pub(super) fn on_has(&mut self, id: u64) {
-        if self.has.insert(id) && !self.queue.is_empty() {
+    /// The peer has a message, and needs no copy. `id`: the beginning of its ID, with the topic if that is known. Returns
+    /// whether that is news.
+    pub(super) fn on_has(&mut self, id: u64) -> bool {
+        self.branch.unconfirmed.retain(|(_, key)| *key != id);
+        let is_new = self.has.insert(id);
+        if is_new && !self.queue.is_empty() {
             self.queue.remove(id);
+        }
+        is_new
+    }
+
+    /// The peer asks for a message. Returns whether it gets it: one that was sent is on its way, and each request costs the peer
+    /// little, and this node much.
+    pub(super) fn answer(&mut self, entry: &StoredMessage) -> bool {
+        let is_answered = self.queue.bytes(Origin::Answer) < limits::ANSWER_BYTES
+            && self.lacks(entry.topic, &entry.message);
+        if is_answered {
+            self.queue.push(Origin::Answer, 0, entry.topic, entry.message.clone());
+        }
+        is_answered
+    }
+
+    /// Whether the peer may be offered the messages of a topic at a heartbeat. One that knows notes learns of each by a note.
+    pub(super) fn is_offered(&self, topic: TopicId) -> bool {
+        self.subscribed.contains(topic) && !self.is_in_mesh(topic) && !self.branch.is_known
+    }
+
+    /// The peer leaves a mesh. Should it come back, it may have lost its parents meanwhile.
+    pub(super) fn leave_mesh(&mut self, topic: TopicId) {
+        if self.mesh.remove(topic) {
+            self.branch.choked = Latest::default();
         }
     }
 
@@ -267,6 +302,9 @@ impl Outbox {
     }
 
     pub(super) fn subscribe(&mut self, is_subscribed: bool, topic: &str) {
+        if is_subscribed {
+            wire::write_knows_notes(&mut self.subscriptions);
+        }
         wire::write_subscription(&mut self.subscriptions, is_subscribed, topic);
         self.split();
     }

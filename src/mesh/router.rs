@@ -8,22 +8,24 @@ mod connections;
 mod control;
 mod heartbeat;
 mod pace;
+mod tree;
 
 use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use fastrand::Rng;
 use libp2p::{PeerId, swarm::ConnectionId};
 
+use self::tree::{Route, tag_of};
 use super::{
     Message, MessageId,
     message::{message_id, short},
     peer::{Connection, Peer},
-    queue::{Author, Origin},
+    queue::Origin,
     score::Score,
     seen::Seen,
     store::{MessageCache, StoredMessage},
     topics::{TopicId, Topics},
-    wire::{self, Fields, RawMessage},
+    wire::{self, Fields, Note, RawMessage},
 };
 use crate::{flat::FlatMap, limits};
 
@@ -40,6 +42,12 @@ pub struct Router {
     inbox: VecDeque<Received>,
     /// Messages that were asked for since the last heartbeat.
     wanted: Vec<u64>,
+    /// The parents of this node in the authors' trees, the one that was chosen last at the end.
+    routes: Vec<Route>,
+    /// When to send the notes that wait.
+    noting: Option<Instant>,
+    /// Until then the messages of this node go to its mesh only: its uplink is too narrow for more.
+    narrow: Instant,
     /// Hashes of topics that this node left, and until when it must not graft there.
     left: Vec<(u64, Instant)>,
     actions: VecDeque<Action>,
@@ -133,6 +141,9 @@ impl Router {
             seen: Seen::new(now),
             inbox: VecDeque::new(),
             wanted: Vec::new(),
+            routes: Vec::new(),
+            noting: None,
+            narrow: now,
             left: Vec::new(),
             actions: VecDeque::new(),
             is_dirty: false,
@@ -147,7 +158,7 @@ impl Router {
         }
     }
 
-    /// The same with other meshes than [`limits::MESH`], for simulations.
+    /// The same with other meshes than [`limits::MESH`], of D, D_low and D_high peers.
     pub fn with_mesh_sizes(self, mesh_sizes: [usize; 3]) -> Self {
         Router { mesh_sizes, ..self }
     }
@@ -157,7 +168,7 @@ impl Router {
         Router { is_signed, ..self }
     }
 
-    /// Publishes a message to the mesh of its topic, and to further subscribers if the mesh is small.
+    /// Publishes a message to the mesh of its topic, and to some further subscribers.
     ///
     /// # Errors
     /// See [`PublishError`]. Nothing was sent then.
@@ -193,19 +204,21 @@ impl Router {
             self.is_awaited = true;
             return Err(PublishError::Busy);
         }
-        let message = Arc::new(Message::new(raw, id));
-        self.seen.insert(topic.key(short(&id)), now);
-        for (_, peer) in self.peers.iter_mut().filter(|(id, _)| targets.contains(id)) {
-            peer.queue.push(Origin::Own, 0, topic, message.clone());
-            peer.waited = 0;
+        let entry = StoredMessage::new(topic, Arc::new(Message::new(raw, id)), now);
+        self.seen.insert(entry.key(), now);
+        let mut is_noted = false;
+        for (id, peer) in self.peers.iter_mut() {
+            let is_target = targets.contains(id);
+            is_noted |= peer.pass(&entry, is_target, &self.topics);
+            peer.waited *= u8::from(!is_target);
         }
-        self.keep(StoredMessage::new(topic, message, now));
+        self.keep(entry, is_noted);
         Ok(id)
     }
 
     /// The peers that a message of this node goes to.
     fn targets(&mut self, topic: TopicId, now: Instant) -> Vec<PeerId> {
-        let (mut targets, mut others) = (Vec::new(), Vec::new());
+        let (mut targets, mut others, mut is_narrow) = (Vec::new(), Vec::new(), true);
         for (id, peer) in self.peers.iter_mut() {
             if !peer.subscribed.contains(topic)
                 || !peer.takes_messages()
@@ -213,11 +226,25 @@ impl Router {
             {
                 continue;
             }
-            if peer.is_in_mesh(topic) { &mut targets } else { &mut others }.push(*id);
+            if peer.is_in_mesh(topic) {
+                is_narrow &= peer.is_slow();
+                targets.push(*id);
+            } else {
+                // Those that know notes rely on it, and so are always the same ones: the oldest.
+                let rank = if peer.branch.is_known { peer.number } else { self.rng.u32(ANY_RANK..) };
+                others.insert(others.partition_point(|(other, _)| *other < rank), (rank, *id));
+            }
+        }
+        if is_narrow && targets.len() > 1 {
+            self.narrow = now + limits::NARROW;
         }
         let [wanted, ..] = self.mesh_sizes;
-        self.rng.shuffle(&mut others);
-        targets.extend(others.into_iter().take(wanted.saturating_sub(targets.len())));
+        for (rank, id) in others {
+            let is_served = rank < ANY_RANK && now >= self.narrow;
+            if targets.len() < if is_served { limits::served(wanted) } else { wanted } {
+                targets.push(id);
+            }
+        }
         targets
     }
 
@@ -239,16 +266,30 @@ impl Router {
             self.refuse_copies(&from, topic, message.id());
         }
         let number = self.peers.get(&from).map_or(0, |peer| peer.number);
+        let tag = author.map_or(0, tag_of);
         let source = Origin::Peer(number);
-        let author_hash = author.map_or(0, hash_author);
-        let (mut is_congested, mut is_overfull) = (false, false);
+        let entry = StoredMessage { author: tag, from: source, ..StoredMessage::new(topic, message, now) };
+        let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
+        let (mut is_congested, mut is_overfull, mut is_noted, mut is_idle) = (false, false, false, false);
         for (peer_id, peer) in self.peers.iter_mut() {
-            let is_target = peer.is_in_mesh(topic) && *peer_id != from && Some(peer_id) != author;
-            if is_target && peer.lacks(topic, &message) {
-                peer.queue.push(source, author_hash, topic, message.clone());
-                is_congested |= peer.queue.bytes(source) >= limits::FORWARD_BYTES;
-                is_overfull |= peer.queue.is_overfull();
+            if *peer_id == from {
+                peer.score.on_forwarded();
+            } else if Some(peer_id) != author {
+                let is_target = peer.is_in_mesh(topic) && peer.lacks(topic, &entry.message);
+                // Its copy has come while this one was validated.
+                if is_parent && !is_target && peer.is_in_mesh(topic) {
+                    peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
+                }
+                is_idle |= is_target && peer.score.on_silence();
+                let is_pushed = is_target
+                    && (!peer.branch.choked.contains(topic.key(tag)) || self.rng.u32(..limits::PROBED) == 0);
+                is_noted |= peer.pass(&entry, is_pushed, &self.topics);
+                is_congested |= is_pushed && peer.queue.bytes(source) >= limits::FORWARD_BYTES;
+                is_overfull |= is_pushed && peer.queue.is_overfull();
             }
+        }
+        if is_idle {
+            self.expect_heartbeat(now);
         }
         if is_congested && let Some(peer) = self.peers.get_mut(&from) {
             peer.is_congesting = true;
@@ -256,7 +297,7 @@ impl Router {
         if is_overfull {
             self.wake_at(now);
         }
-        self.keep(StoredMessage::new(topic, message, now));
+        self.keep(entry, is_noted);
     }
 
     /// A peer forwarded a message that is provably invalid.
@@ -275,9 +316,12 @@ impl Router {
         self.expect_heartbeat(now);
     }
 
-    fn keep(&mut self, entry: StoredMessage) {
-        let is_outside = |peer: &Peer| peer.subscribed.contains(entry.topic) && !peer.is_in_mesh(entry.topic);
-        if self.peers.values().any(is_outside) {
+    /// `is_noted`: the message waits to be announced.
+    fn keep(&mut self, entry: StoredMessage, is_noted: bool) {
+        if is_noted {
+            self.expect_notes(entry.at);
+        }
+        if self.peers.values().any(|peer| peer.is_offered(entry.topic)) {
             self.expect_heartbeat(entry.at);
         }
         self.wake_at(entry.at + limits::STORE_TIME);
@@ -310,6 +354,9 @@ impl Router {
     /// Returns how many bytes of the RPC served a topic of this node.
     fn on_rpc(&mut self, from: &PeerId, rpc: Fields<'_>, now: Instant) -> usize {
         let mut useful = 0;
+        if let Some(peer) = self.peers.get_mut(from) {
+            peer.branch.is_known |= wire::knows_notes(rpc);
+        }
         for (is_subscribed, topic) in wire::subscriptions(rpc) {
             useful += self.on_subscription(from, is_subscribed, topic, now);
         }
@@ -336,7 +383,9 @@ impl Router {
         let id = message_id(raw.data);
         let key = topic.key(short(&id));
         if let Some(peer) = self.peers.get_mut(from) {
-            peer.on_has(key);
+            if peer.on_has(key) && self.seen.contains(key) {
+                peer.score.on_forwarded();
+            }
             peer.promise = None;
         }
         // The topic belongs to the key: a copy under another topic must not suppress the message.
@@ -347,6 +396,8 @@ impl Router {
             }
             let message = Arc::new(Message::new(raw, id));
             self.inbox.push_back(Received { from: *from, topic, message });
+        } else {
+            self.on_duplicate(from, key, now);
         }
         // With the field around it.
         raw.length() + 2 * RPC_COST
@@ -355,7 +406,8 @@ impl Router {
     /// Tells the peers of a mesh that they need not send a message.
     fn refuse_copies(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         for (peer_id, peer) in self.peers.iter_mut() {
-            if peer_id != from && peer.is_in_mesh(topic) && peer.knows_idontwant {
+            // A choke does that for all messages of the author.
+            if peer_id != from && peer.is_in_mesh(topic) && peer.knows_idontwant && !peer.branch.is_known {
                 peer.outbox.control(|control| wire::write_idontwant(control, id));
                 self.is_dirty = true;
             }
@@ -409,6 +461,7 @@ impl Router {
                 self.reoffer(&id, now);
             }
             let peer = self.peers.get_mut(&id)?;
+            peer.attach_notes(&self.topics);
             while peer.is_ready() {
                 let own = peer.queue.bytes(Origin::Own);
                 let bytes = peer.next_bytes();
@@ -416,6 +469,7 @@ impl Router {
                     continue;
                 }
                 peer.in_flight += bytes.len();
+                peer.branch.written = Some(now);
                 if peer.queue.bytes(Origin::Own) < own {
                     peer.own_in_flight = peer.in_flight;
                 }
@@ -466,11 +520,8 @@ impl Router {
 /// An RPC counts for this many bytes more than it has: an empty one takes time, too.
 const RPC_COST: usize = 4;
 
-fn hash_author(author: &PeerId) -> Author {
-    // The end of a peer ID is that of a key or of its hash.
-    let bytes = author.to_bytes();
-    bytes.last_chunk().map_or(0, |end| u32::from_be_bytes(*end))
-}
+/// Above the numbers of peers.
+const ANY_RANK: u32 = 1 << 31;
 
 #[cfg(test)]
 mod tests;

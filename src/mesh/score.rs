@@ -1,5 +1,6 @@
 //! The score of a peer. Only what an honest peer never does counts: invalid messages, and breaches of the protocol. A slow
-//! or quiet peer loses nothing.
+//! or quiet peer loses nothing. A peer that forwards nothing while others do is *idle*: that costs it no points, only its claim to a
+//! place in the mesh.
 
 use std::time::Instant;
 
@@ -14,6 +15,8 @@ pub(super) struct Score {
     breaches: f32,
     /// Both lose a tenth each [`limits::SCORE_DECAY`].
     decayed: Instant,
+    /// Messages that came from others while the peer was in their mesh, less what it has made up for.
+    silence: u8,
 }
 
 impl Score {
@@ -25,7 +28,7 @@ impl Score {
     pub(super) const IGNORED: f32 = -80.0;
 
     pub(super) fn new(now: Instant) -> Self {
-        Score { invalid: 0.0, breaches: 0.0, decayed: now }
+        Score { invalid: 0.0, breaches: 0.0, decayed: now, silence: 0 }
     }
 
     pub(super) fn value(&mut self, now: Instant) -> f32 {
@@ -47,6 +50,26 @@ impl Score {
     pub(super) fn on_breach(&mut self, now: Instant) {
         self.begin(now);
         self.breaches += 1.0;
+    }
+
+    /// Another peer was the first with a message. Returns whether this one is idle from now on.
+    pub(super) fn on_silence(&mut self) -> bool {
+        self.silence = (self.silence + 1).min(2 * limits::IDLE_MESSAGES);
+        self.silence == limits::IDLE_MESSAGES
+    }
+
+    /// The peer has sent or announced a message that it did not get from this node.
+    pub(super) fn on_forwarded(&mut self) {
+        self.silence = self.silence.saturating_sub(limits::IDLE_SHARE);
+    }
+
+    /// This node has chosen the peer, which gets another chance.
+    pub(super) fn on_grafted(&mut self) {
+        self.silence = 0;
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.silence >= limits::IDLE_MESSAGES
     }
 
     /// Nothing decays while nothing is counted.

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Message, MessageId, message::short, topics::TopicId};
+use super::{Message, MessageId, message::short, queue::Origin, topics::TopicId};
 use crate::limits;
 
 /// Bounded in bytes and in time. A queue that holds a message shares it.
@@ -19,15 +19,23 @@ pub(super) struct MessageCache {
 
 pub(super) struct StoredMessage {
     /// Of the message's ID, here so that a search reads no message.
-    short: u64,
+    pub(super) short: u64,
     pub(super) topic: TopicId,
     pub(super) message: Arc<Message>,
     pub(super) at: Instant,
+    /// What stands for its author in notes. 0: this node, or one that it cannot tell.
+    pub(super) author: u64,
+    pub(super) from: Origin,
 }
 
 impl StoredMessage {
     pub(super) fn new(topic: TopicId, message: Arc<Message>, at: Instant) -> Self {
-        StoredMessage { short: short(message.id()), topic, message, at }
+        StoredMessage { short: short(message.id()), topic, message, at, author: 0, from: Origin::Own }
+    }
+
+    /// See [`TopicId::key`].
+    pub(super) fn key(&self) -> u64 {
+        self.topic.key(self.short)
     }
 }
 
@@ -68,6 +76,10 @@ impl MessageCache {
     pub(super) fn get(&self, id: &MessageId) -> Option<&StoredMessage> {
         // Requests are for recent messages.
         self.iter().find(|entry| entry.short == short(id) && entry.message.id() == id)
+    }
+
+    pub(super) fn find(&self, key: u64) -> Option<&StoredMessage> {
+        self.iter().find(|entry| entry.key() == key)
     }
 
     /// All messages, the latest first.

@@ -8,6 +8,7 @@
 //!     repeated Message publish         = 2;
 //!     ControlMessage   control         = 3;
 //!     uint32           receipt         = 0x777272;   warren's own, see `router/pace.rs`; others skip it
+//!     bool             knows_notes     = 0x777273;   likewise, beside each subscription; see `router/tree.rs`
 //!   }
 //!   message Message { bytes from = 1; bytes data = 2; bytes seqno = 3; string topic = 4; bytes signature = 5; bytes key = 6; }
 //!   message ControlMessage {
@@ -16,6 +17,8 @@
 //!     repeated Graft graft = 3;          { string topic_id = 1; }
 //!     repeated Prune prune = 4;          { string topic_id = 1; repeated PeerInfo peers = 2; uint64 backoff = 3; }
 //!     repeated IDontWant idontwant = 5;  { repeated bytes message_ids = 1; }
+//!     repeated Notes have = 0x777274, want = 0x777275, choke = 0x777276, unchoke = 0x777277;
+//!                                        { string topic_id = 1; bytes ids = 2; }   8 bytes each; only after `knows_notes`
 //!   }
 //! ```
 //! Source: libp2p/specs, pubsub/README.md and pubsub/gossipsub (1.0, 1.1, 1.2).
@@ -28,6 +31,20 @@ pub(super) use self::splitter::Splitter;
 
 /// The tag of a receipt: a large one, which the specification will not need.
 const RECEIPT: u64 = 0x77_7272;
+const KNOWS_NOTES: u64 = RECEIPT + 1;
+/// The tag of the first kind of [`Note`].
+const NOTES: u64 = RECEIPT + 2;
+
+/// What warren's nodes tell each other about the trees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Note {
+    /// IHAVE and IWANT with the beginnings of message IDs. A request also unchokes the message's author.
+    Have,
+    Want,
+    /// Only announce the messages of these authors, or push them again.
+    Choke,
+    Unchoke,
+}
 
 /// The fields of a protobuf message, in the order of their bytes. Ends early at a malformed field.
 #[derive(Clone, Copy)]
@@ -61,6 +78,8 @@ pub(super) enum ControlMessage<'a> {
     /// With the time for which not to graft again, if the peer names one.
     Prune(&'a [u8], Option<Duration>),
     IDontWant(Ids<'a>),
+    /// With topic and IDs.
+    Notes(Note, &'a [u8], &'a [u8]),
 }
 
 /// The message IDs of a control entry.
@@ -145,6 +164,11 @@ pub(super) fn receipt(rpc: Fields<'_>) -> Option<u8> {
     rpc.number(RECEIPT)?.try_into().ok()
 }
 
+/// Whether the sender of an RPC says that it knows notes.
+pub(super) fn knows_notes(rpc: Fields<'_>) -> bool {
+    rpc.number(KNOWS_NOTES).is_some()
+}
+
 /// The entries of an RPC's control message.
 pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessage<'a>> {
     let entries = rpc.messages(3).flatten();
@@ -157,7 +181,11 @@ pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessa
             3 => Some(ControlMessage::Graft(fields.bytes(1))),
             4 => Some(ControlMessage::Prune(fields.bytes(1), fields.number(3).map(Duration::from_secs))),
             5 => Some(ControlMessage::IDontWant(Ids { fields, tag: 1 })),
-            _ => None,
+            _ => {
+                let kind = usize::try_from(tag.checked_sub(NOTES)?).ok()?;
+                let note = *[Note::Have, Note::Want, Note::Choke, Note::Unchoke].get(kind)?;
+                Some(ControlMessage::Notes(note, fields.bytes(1), fields.bytes(2)))
+            }
         }
     })
 }
@@ -249,6 +277,12 @@ pub(super) fn write_receipt(rpc: &mut Vec<u8>, count: u8) {
     write_varint(rpc, count.into());
 }
 
+/// The same for the word that this node knows notes.
+pub(super) fn write_knows_notes(rpc: &mut Vec<u8>) {
+    write_varint(rpc, KNOWS_NOTES << 3);
+    rpc.push(1);
+}
+
 /// Encodes an entry as a field of a control message.
 pub(super) fn write_graft(control: &mut Vec<u8>, topic: &str) {
     write_topic_entry(control, 3, topic, |_| ());
@@ -275,6 +309,13 @@ pub(super) fn write_iwant<'a>(control: &mut Vec<u8>, ids: impl Iterator<Item = &
 /// The same, for a message that this node has.
 pub(super) fn write_idontwant(control: &mut Vec<u8>, id: &[u8; 32]) {
     write_ids(control, 5, [&id[..]].into_iter());
+}
+
+/// The same, for notes of one kind.
+pub(super) fn write_notes(control: &mut Vec<u8>, note: Note, topic: &str, ids: impl Iterator<Item = u64>) {
+    let mut bytes = Vec::new();
+    ids.for_each(|id| bytes.extend_from_slice(&id.to_be_bytes()));
+    write_topic_entry(control, NOTES + note as u64, topic, |entry| write_bytes(entry, 2, &bytes));
 }
 
 /// Encodes an RPC behind its length, from its subscriptions and the entries of its control message.
@@ -346,24 +387,24 @@ fn write_varint(into: &mut Vec<u8>, mut number: u64) {
 }
 
 /// The key of a field of bytes.
-fn write_key(into: &mut Vec<u8>, tag: u8) {
-    into.push(tag << 3 | 2);
+fn write_key(into: &mut Vec<u8>, tag: u64) {
+    write_varint(into, tag << 3 | 2);
 }
 
-fn write_bytes(into: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
+fn write_bytes(into: &mut Vec<u8>, tag: u64, bytes: &[u8]) {
     write_key(into, tag);
     write_varint(into, bytes.len() as u64);
     into.extend_from_slice(bytes);
 }
 
-fn write_topic_entry(control: &mut Vec<u8>, tag: u8, topic: &str, rest: impl FnOnce(&mut Vec<u8>)) {
+fn write_topic_entry(control: &mut Vec<u8>, tag: u64, topic: &str, rest: impl FnOnce(&mut Vec<u8>)) {
     let mut entry = Vec::new();
     write_bytes(&mut entry, 1, topic.as_bytes());
     rest(&mut entry);
     write_bytes(control, tag, &entry);
 }
 
-fn write_ids<'a>(control: &mut Vec<u8>, tag: u8, ids: impl Iterator<Item = &'a [u8]>) {
+fn write_ids<'a>(control: &mut Vec<u8>, tag: u64, ids: impl Iterator<Item = &'a [u8]>) {
     let mut entry = Vec::new();
     ids.for_each(|id| write_bytes(&mut entry, 1, id));
     write_bytes(control, tag, &entry);

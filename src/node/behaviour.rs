@@ -77,7 +77,7 @@ impl Behaviour {
         admission.set_access(super::settings::access(config));
         Self {
             admission,
-            mesh: mesh::Behaviour::new(config.plain),
+            mesh: mesh::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes),
             #[cfg(feature = "kad")]
             kad: kad(key, config).into(),
             identify: connections::identify::Behaviour::new(identify),

@@ -136,7 +136,7 @@ twins! {
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
         live: false, mainline: Default::default(), relays_for_members: true,
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
-        forwards: Vec::new(), batch_texts: Vec::new(),
+        forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: crate::limits::MESH,
     }
 }
 

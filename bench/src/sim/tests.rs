@@ -53,7 +53,9 @@ fn a_newcomer_is_heard_by_all_that_were_there() {
 fn a_greater_fan_out_takes_fewer_hops_and_more_copies() {
     let of = |fan_out| ran(Plan { fan_out, ..plan(150, 2) });
     let (narrow, wide) = (of(3), of(8));
-    assert!(narrow.tally.hops.mean() > wide.tally.hops.mean() + 1.0);
+    // An author reaches more than its mesh in the first hop.
+    let hops = [&narrow, &wide].map(|world| world.tally.hops.mean());
+    assert!(hops[0] > hops[1] + 0.5, "{hops:?}");
     assert!(narrow.tally.text_duplicates * 2 < wide.tally.text_duplicates);
     assert!((0..150).all(|node| narrow.mesh(node) <= 8), "3 and 3, and two between heartbeats");
 }

@@ -1,6 +1,6 @@
 //! Connections and their streams: which one carries the messages for a peer, and what may have been lost with an older one.
 
-use std::time::Instant;
+use std::{net::IpAddr, time::Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
@@ -12,6 +12,7 @@ use crate::{
         peer::{Connection, Peer},
         topics::TopicSet,
     },
+    net::scope::Prefix,
 };
 
 impl Router {
@@ -31,7 +32,8 @@ impl Router {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_back = !peer.connections.is_empty() || peer.program.is_some();
         peer.restart(false);
-        peer.latest = now;
+        // It may be another program now, and says what it knows with its subscriptions.
+        (peer.latest, peer.branch.is_known) = (now, false);
         peer.connections.push(Connection { id: connection, is_unsupported: false });
         peer.confirmed = TopicSet::default();
         peer.is_outbound |= is_outbound;
@@ -44,6 +46,13 @@ impl Router {
         }
         self.expect_heartbeat(now);
         self.is_dirty = true;
+    }
+
+    /// The latest connection of a peer comes from this address.
+    pub(crate) fn on_address(&mut self, id: &PeerId, ip: IpAddr) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.network = Some(Prefix::of_owner(ip));
+        }
     }
 
     /// A peer is back.
@@ -70,6 +79,7 @@ impl Router {
                 self.former.remove(0);
             }
             self.former.push((*id, now, peer));
+            self.replace_parents();
         }
         self.is_dirty = true;
         self.expect_heartbeat(now);
@@ -91,6 +101,7 @@ impl Router {
                 peer.before = peer.subscribed;
                 (peer.subscribed, peer.mesh) = (peer.confirmed, peer.mesh.and(peer.confirmed));
                 peer.since = peer.latest;
+                self.replace_parents();
             }
             None => {}
         }

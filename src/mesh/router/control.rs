@@ -61,6 +61,7 @@ impl Router {
             }
         }
         self.store.forget(topic);
+        self.routes.retain(|route| route.topic != topic);
         self.inbox.retain(|received| received.topic != topic);
         // The next topic may get the same number.
         self.actions.retain(|action| match action {
@@ -144,6 +145,7 @@ impl Router {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.forget(topic);
         }
+        self.replace_parents();
     }
 
     pub(super) fn on_subscription(
@@ -168,6 +170,7 @@ impl Router {
         } else if peer.forget(topic) {
             peer.budget(now).left += 1;
             self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *from, topic }));
+            self.replace_parents();
             self.expect_heartbeat(now);
         }
         name.len()
@@ -201,6 +204,11 @@ impl Router {
                 Some(topic) => self.on_offer(from, topic, ids, now),
                 None => 0,
             },
+            ControlMessage::Notes(note, name, ids) => {
+                let Some(topic) = self.topics.find(name) else { return 0 };
+                self.on_notes(from, note, topic, ids, now);
+                name.len() + ids.len()
+            }
             ControlMessage::IWant(ids) => self.on_request(from, ids, now),
             ControlMessage::IDontWant(ids) => {
                 let Some(peer) = self.peers.get_mut(from) else { return 0 };
@@ -216,8 +224,12 @@ impl Router {
                 let Some(topic) = self.topics.find(name) else { return 0 };
                 let Some(peer) = self.peers.get_mut(from) else { return 0 };
                 let backoff = backoff.unwrap_or(limits::PRUNE_BACKOFF).min(limits::MOST_BACKOFF);
-                peer.mesh.remove(topic);
+                let was_in_mesh = peer.mesh.contains(topic);
+                peer.leave_mesh(topic);
                 peer.back_off(topic, now + backoff + limits::BACKOFF_SLACK);
+                if was_in_mesh {
+                    self.replace_parents();
+                }
                 self.expect_heartbeat(now);
                 name.len()
             }
@@ -272,13 +284,7 @@ impl Router {
             if peer.queue.bytes(Origin::Answer) >= limits::ANSWER_BYTES {
                 break;
             }
-            // One that was sent is on its way. Each request costs the peer little, and this node much.
-            if let Some(entry) = self.store.get(id)
-                && peer.lacks(entry.topic, &entry.message)
-            {
-                peer.queue.push(Origin::Answer, 0, entry.topic, entry.message.clone());
-                count += 1;
-            }
+            count += usize::from(self.store.get(id).is_some_and(|entry| peer.answer(entry)));
         }
         self.is_dirty |= count > 0;
         count * ID_BYTES
@@ -287,15 +293,17 @@ impl Router {
     fn on_graft(&mut self, from: &PeerId, topic: TopicId, now: Instant) {
         self.on_subscriber(from, topic, now);
         let (in_mesh, [_, _, high]) = (self.mesh(topic).count(), self.mesh_sizes);
+        let sources = self.sources(topic);
         let Some(peer) = self.peers.get_mut(from) else { return };
         if peer.mesh.contains(topic) {
             return;
         }
+        let is_welcome = peer.is_outbound || in_mesh == high && sources.would_gain(peer);
         let backoff = peer.backoff_of(topic, now);
         if backoff.is_some() {
             peer.score.on_breach(now);
         }
-        if backoff.is_some() || peer.score.value(now) < 0.0 || in_mesh >= high && !peer.is_outbound {
+        if backoff.is_some() || peer.score.value(now) < 0.0 || in_mesh >= high && !is_welcome {
             self.prune(from, topic, now);
         } else {
             peer.mesh.insert(topic);
@@ -309,6 +317,7 @@ impl Router {
         let Some(name) = self.topics.get(topic).map(|topic| &topic.name) else { return };
         if let Some(peer) = self.peers.get_mut(id) {
             peer.mesh.insert(topic);
+            peer.score.on_grafted();
             peer.outbox.control(|control| wire::write_graft(control, name));
             self.is_dirty = true;
         }
@@ -318,7 +327,7 @@ impl Router {
     pub(super) fn prune(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
         let Some(name) = self.topics.get(topic).map(|topic| &topic.name) else { return };
         if let Some(peer) = self.peers.get_mut(id) {
-            peer.mesh.remove(topic);
+            peer.leave_mesh(topic);
             peer.back_off(topic, now + limits::PRUNE_BACKOFF);
             peer.outbox.control(|control| wire::write_prune(control, name, limits::PRUNE_BACKOFF));
             self.is_dirty = true;
@@ -374,7 +383,7 @@ fn hash(bytes: &[u8]) -> u64 {
 impl Peer {
     /// The peer is not in a topic any more. It may be back before its PRUNE allows a GRAFT. Returns whether it was subscribed.
     fn forget(&mut self, topic: TopicId) -> bool {
-        self.mesh.remove(topic);
+        self.leave_mesh(topic);
         self.confirmed.remove(topic);
         self.before.remove(topic);
         self.subscribed.remove(topic)
@@ -383,6 +392,7 @@ impl Peer {
     /// This node has left the topic, whose number the next one may get. Returns whether the peer was subscribed.
     fn give_up(&mut self, topic: TopicId) -> bool {
         self.backoff.retain(|(other, _)| *other != topic);
+        self.branch.give_up(topic);
         self.forget(topic)
     }
 

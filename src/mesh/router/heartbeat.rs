@@ -14,9 +14,45 @@ use crate::{
         score::Score,
         topics::{TopicId, TopicSet},
     },
+    net::scope::Prefix,
 };
 
+/// The peers of a mesh that this node can rely on: those that forward messages, and one of each network. The others are not
+/// punished, since a member with one neighbour has nothing to forward, and many homes share the address of a carrier's NAT.
+/// They only cannot keep others out.
+pub(super) struct Sources {
+    networks: Vec<Option<Prefix>>,
+    wanted: usize,
+}
+
+impl Sources {
+    /// Whether there are too few, and the peer would be one more.
+    pub(super) fn would_gain(&self, peer: &Peer) -> bool {
+        self.networks.len() < self.wanted
+            && !peer.score.is_idle()
+            && (peer.network.is_none() || !self.networks.contains(&peer.network))
+    }
+
+    /// Returns whether the peer counts.
+    fn add(&mut self, peer: &Peer) -> bool {
+        let counts = self.would_gain(peer);
+        if counts {
+            self.networks.push(peer.network);
+        }
+        counts
+    }
+}
+
 impl Router {
+    pub(super) fn sources(&self, topic: TopicId) -> Sources {
+        let mut sources =
+            Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(self.mesh_sizes[1]) };
+        for peer in self.peers.values().filter(|peer| peer.is_in_mesh(topic)) {
+            sources.add(peer);
+        }
+        sources
+    }
+
     pub(super) fn expect_heartbeat(&mut self, now: Instant) {
         let due = *self.heartbeat.get_or_insert(now + limits::GOSSIP_HEARTBEAT);
         self.wake_at(due);
@@ -28,6 +64,10 @@ impl Router {
         if self.heartbeat.take_if(|due| *due <= now).is_some() && self.on_heartbeat(now) {
             self.expect_heartbeat(now);
         }
+        self.ask(now);
+        if self.noting.take_if(|due| *due <= now).is_some() {
+            self.send_notes(now);
+        }
         self.store.expire(now);
         if self.greeting <= now {
             self.greeting = now + limits::GREETING;
@@ -37,7 +77,13 @@ impl Router {
         self.is_dirty = true;
         let is_meshed = self.peers.values().any(|peer| !peer.mesh.is_empty());
         let pauses = self.peers.values().filter_map(|peer| peer.paused).min();
-        let due = [self.heartbeat, is_meshed.then_some(self.greeting), pauses, self.store.next_timeout()];
+        let due = [
+            self.heartbeat,
+            self.noting,
+            is_meshed.then_some(self.greeting),
+            pauses,
+            self.store.next_timeout(),
+        ];
         due.into_iter().flatten().for_each(|due| self.wake_at(due));
     }
 
@@ -65,8 +111,8 @@ impl Router {
         is_busy
     }
 
-    /// Fills the mesh of a topic if it is small, or if too few of its peers were dialled: those that dial this node could have it
-    /// to themselves. Returns whether it is still small, though there are other subscribers.
+    /// Fills the mesh of a topic if it is small, if it has too few [`Sources`], or if too few of its peers were dialled: those that
+    /// dial this node could have it to themselves. Returns whether the next heartbeat may have to go on.
     pub(super) fn graft_missing(&mut self, topic: TopicId, now: Instant) -> bool {
         let [wanted, low, _] = self.mesh_sizes;
         let in_mesh = self.mesh(topic).count();
@@ -77,39 +123,45 @@ impl Router {
             let dialled = self.peers.values().filter(|peer| peer.is_in_mesh(topic) && peer.is_outbound);
             limits::MESH_DIALLED.saturating_sub(dialled.count())
         };
-        if missing == 0 {
-            return false;
-        }
+        let sources = self.sources(topic);
         let mut candidates: Vec<PeerId> = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
-            if (is_small || peer.is_outbound) && peer.is_candidate(topic, now) {
+            let is_wanted = is_small || missing > 0 && peer.is_outbound || sources.would_gain(peer);
+            if is_wanted && peer.is_candidate(topic, now) {
                 candidates.push(*id);
             }
         }
         self.rng.shuffle(&mut candidates);
-        candidates.truncate(missing);
+        candidates.truncate(missing.max(1));
         candidates.iter().for_each(|peer| self.graft(peer, topic));
-        in_mesh + candidates.len() < low.min(self.subscribers(topic).count())
+        let is_growing = !is_small && !candidates.is_empty();
+        is_growing || in_mesh + candidates.len() < low.min(self.subscribers(topic).count())
     }
 
-    /// Prunes peers with a bad score, and random ones if the mesh is large. Some peers that this node dialled stay: an attacker
-    /// cannot choose them.
+    /// Prunes peers with a bad score, and random ones if the mesh is large, first those that forward nothing. Its [`Sources`] stay,
+    /// and so do some peers that this node dialled: an attacker cannot choose them.
     fn trim(&mut self, topic: TopicId, now: Instant) {
         let (mut bad, mut others) = (Vec::new(), Vec::new());
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_in_mesh(topic)) {
-            if peer.score.value(now) < 0.0 { bad.push(*id) } else { others.push((!peer.is_outbound, *id)) }
+            if peer.score.value(now) < 0.0 { bad.push(*id) } else { others.push(*id) }
         }
-        let [wanted, _, high] = self.mesh_sizes;
+        let [wanted, low, high] = self.mesh_sizes;
         if others.len() > high {
             self.rng.shuffle(&mut others);
-            crate::sort::by_key(&mut others, |(is_inbound, _)| *is_inbound);
-            // Few that were dialled go to the front, the rest is as random as before.
-            let dialled = others.iter().filter(|(is_inbound, _)| !is_inbound).count();
-            let kept = dialled.min(limits::MESH_DIALLED);
-            self.rng.shuffle(&mut others[kept..]);
-            bad.extend(others.drain(wanted..).map(|(_, id)| id));
+            let mut sources = Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(low) };
+            let (mut dialled, mut order) = (0, [Vec::new(), Vec::new(), Vec::new()]);
+            for (id, peer) in others.iter().filter_map(|id| Some((*id, self.peers.get(id)?))) {
+                let is_dialled = peer.is_outbound && dialled < limits::MESH_DIALLED;
+                dialled += usize::from(is_dialled);
+                let stays = sources.add(peer) || is_dialled;
+                order[if stays { 0 } else { 1 + usize::from(peer.score.is_idle()) }].push(id);
+            }
+            bad.extend(order.iter().flatten().skip(wanted));
         }
         bad.iter().for_each(|id| self.prune(id, topic, now));
+        if !bad.is_empty() {
+            self.replace_parents();
+        }
     }
 
     /// Chooses the peers that are offered the recent messages of each topic: some of those outside of its mesh.
@@ -136,6 +188,8 @@ impl Router {
 }
 
 fn is_offered(peer: &mut Peer, topic: TopicId, now: Instant) -> bool {
-    let is_outside = peer.subscribed.contains(topic) && !peer.mesh.contains(topic);
-    is_outside && !peer.is_stalled && peer.score.value(now) >= Score::GOSSIP
+    peer.is_offered(topic)
+        && !peer.mesh.contains(topic)
+        && !peer.is_stalled
+        && peer.score.value(now) >= Score::GOSSIP
 }

@@ -102,7 +102,11 @@ impl Peer {
 
     /// How long the peer may take nothing and be silent.
     pub(super) fn patience(&self) -> Duration {
-        if self.slow >= limits::SLOW_HEARTBEATS { limits::STALLED_IF_SLOW } else { limits::STALLED }
+        if self.is_slow() { limits::STALLED_IF_SLOW } else { limits::STALLED }
+    }
+
+    pub(super) fn is_slow(&self) -> bool {
+        self.slow >= limits::SLOW_HEARTBEATS
     }
 
     /// Whether a publisher has to wait for the peer.

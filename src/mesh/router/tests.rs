@@ -2,6 +2,7 @@
 
 mod hostile;
 mod pace;
+mod tree;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,6 +21,7 @@ struct Network {
     /// Connections: both ends, and whether bytes still pass.
     links: Vec<Link>,
     latency: Duration,
+    said: usize,
 }
 
 struct Node {
@@ -30,6 +32,10 @@ struct Node {
     /// Messages shown, by topic and text.
     shown: Vec<(String, String)>,
     subscribed: Vec<(PeerId, String)>,
+    /// It forwards nothing.
+    withholds: bool,
+    /// It stands for another program: the word that notes are known passes its links in neither direction.
+    is_plain: bool,
 }
 
 struct Link {
@@ -45,14 +51,21 @@ impl Network {
     fn new(count: usize) -> Self {
         let now = Instant::now();
         let node = |number: usize| {
-            let id =
-                PeerId::from_bytes(&[&[0, 8][..], &(number as u64).to_be_bytes()].concat()).expect("an ID");
+            let id = id_of(number);
             let router = Router::new(number as u64, now);
             let program = format!("warren {number}");
-            Node { id, router, program, shown: Vec::new(), subscribed: Vec::new() }
+            Node {
+                id,
+                router,
+                program,
+                shown: Vec::new(),
+                subscribed: Vec::new(),
+                withholds: false,
+                is_plain: false,
+            }
         };
         let nodes = (0..count).map(node).collect();
-        Network { now, nodes, links: Vec::new(), latency: Duration::from_millis(20) }
+        Network { now, nodes, links: Vec::new(), latency: Duration::from_millis(20), said: 0 }
     }
 
     /// Every node is in these topics, and connected to every other.
@@ -123,7 +136,15 @@ impl Network {
         for link in &mut self.links {
             for end in [0, 1] {
                 while link.bytes[end].front().is_some_and(|(at, _)| *at <= self.now) {
-                    let Some((_, bytes)) = link.bytes[end].pop_front() else { break };
+                    let Some((_, mut bytes)) = link.bytes[end].pop_front() else { break };
+                    if link.ends.iter().any(|node| self.nodes[*node].is_plain) {
+                        let mut word = Vec::new();
+                        wire::write_knows_notes(&mut word);
+                        while let Some(at) = bytes.windows(word.len()).position(|other| other == word) {
+                            // An unknown tag.
+                            bytes[at + 1] ^= 1;
+                        }
+                    }
                     if link.is_alive {
                         let from = self.nodes[link.ends[1 - end]].id;
                         self.nodes[link.ends[end]].router.on_bytes(&from, &bytes, self.now);
@@ -156,8 +177,14 @@ impl Network {
                         match text.starts_with("forged") {
                             true => node.router.reject(&received, now),
                             false => {
+                                // A text that begins with "@3 " is of node 3.
+                                let author = text
+                                    .strip_prefix('@')
+                                    .and_then(|text| text.split(' ').next()?.parse().ok());
                                 node.shown.push((topic, text));
-                                node.router.accept(received, None, now);
+                                if !node.withholds {
+                                    node.router.accept(received, author.map(id_of).as_ref(), now);
+                                }
                             }
                         }
                     }
@@ -179,6 +206,10 @@ impl Network {
         let router = &self.nodes[node].router;
         router.find(topic).map_or(0, |topic| router.mesh(topic).count())
     }
+}
+
+fn id_of(node: usize) -> PeerId {
+    PeerId::from_bytes(&[&[0, 8][..], &(node as u64).to_be_bytes()].concat()).expect("an ID")
 }
 
 fn connection(link: usize) -> ConnectionId {

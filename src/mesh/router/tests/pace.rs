@@ -94,7 +94,9 @@ impl Room {
                     while let Some(received) = node.router.next_received() {
                         let number = String::from_utf8_lossy(&received.message.data()[..8]).into_owned();
                         node.shown.push((String::new(), number));
-                        node.router.accept(received, None, self.now);
+                        // What `fill` writes is of node 0.
+                        let author = received.message.data().ends_with(b"x").then(|| id_of(0));
+                        node.router.accept(received, author.as_ref(), self.now);
                     }
                 }
                 Action::Report(Event::Stalled { peer, .. }) => self.stalled.push((at, peer)),
@@ -160,6 +162,26 @@ fn a_slow_peer_slows_the_publisher_down_and_loses_nothing() {
             assert!(!room.nodes[0].router.has_own_unsent(), "{case}");
         }
     }
+}
+
+#[test]
+fn a_slow_peer_with_two_forwarders_holds_the_publisher_back_too() {
+    let mut room = Room::new(4, &[(0, 1, FAST), (0, 2, FAST), (1, 3, 16_000), (2, 3, 16_000)]);
+    room.flood(2_000, 60);
+    assert!(room.published * 2_000 < 60 * 32_000 + 2 * limits::STORE_BYTES, "{}", room.published);
+    room.streams.iter_mut().for_each(|stream| stream.rate = FAST);
+    room.run(Duration::from_secs(5));
+    assert_eq!((room.stalled.len(), room.nodes[3].shown.len()), (0, room.published));
+}
+
+#[test]
+fn an_author_with_a_narrow_uplink_pushes_to_its_mesh_only() {
+    let links: Vec<_> = (1..=limits::ROOM_LINKS).map(|node| (0, node, 16_000)).collect();
+    let mut room = Room::new(limits::ROOM_LINKS + 1, &links);
+    let targets = |room: &mut Room| room.nodes[0].router.targets(TopicId::FIRST, room.now).len();
+    assert_eq!(targets(&mut room), limits::ROOM_LINKS);
+    room.flood(2_000, 30);
+    assert!(targets(&mut room) <= limits::MESH[2]);
 }
 
 #[test]
