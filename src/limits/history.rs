@@ -139,6 +139,9 @@ pub const HISTORY_RETRY: Duration = Duration::from_secs(2);
 /// ... this many times.
 pub const HISTORY_TRIES: u32 = 12;
 
+/// The first of them follow eight times as soon if messages wait for the exchange.
+pub(crate) const HISTORY_QUICK_TRIES: u32 = 2;
+
 /// How often a room's history is compared with any neighbour's. It costs 500 bytes if they are equal.
 pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 

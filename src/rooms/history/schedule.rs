@@ -35,6 +35,8 @@ pub(crate) struct Sweep {
     pub(crate) has_pushed: bool,
     /// See [`Window::halvings`](super::window::Window::halvings).
     pub(crate) halvings: u8,
+    /// It only passes on messages that gossip was still spreading, and is left out if the neighbour has them by then.
+    pub(crate) is_optional: bool,
     /// Messages wait for its end, so an exchange that the neighbour begins does not replace it.
     is_awaited: bool,
     /// The latest window has brought something new, or was about to.
@@ -67,6 +69,7 @@ impl Sweep {
             terms: None,
             has_pushed: false,
             halvings: 0,
+            is_optional: false,
             is_awaited: false,
             is_fetching: false,
             failures: 0,
@@ -113,6 +116,7 @@ impl Schedule {
             terms: sweep.terms.or(other.terms),
             has_pushed: sweep.has_pushed && other.has_pushed || sweep.halvings.max(other.halvings) > 0,
             halvings: sweep.halvings.max(other.halvings),
+            is_optional: sweep.is_optional && other.is_optional,
             is_awaited: sweep.is_awaited || other.is_awaited,
             is_fetching: sweep.is_fetching || other.is_fetching,
             failures: sweep.failures.max(other.failures),
@@ -182,7 +186,8 @@ impl Schedule {
     /// This node begins an exchange. It is to end when the channel closes.
     pub(super) fn begin(&mut self, room: Room, peer: PeerId, now: Instant) -> (Ended, Receiver<()>) {
         let (slot, end) = async_channel::bounded(1);
-        let sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
+        let mut sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
+        sweep.is_optional = false;
         self.running
             .insert(room.clone(), Running { peer, began: now, is_fetching: sweep.is_fetching, _end: slot });
         self.set_first(&room, now);
@@ -249,7 +254,11 @@ impl Schedule {
                     return true;
                 }
                 // The neighbour may have been busy with another exchange.
-                let pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
+                let mut pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
+                // In a room that forms, each node is busy with its first exchange, for a moment. Readers wait meanwhile.
+                if sweep.is_awaited && failures <= limits::HISTORY_QUICK_TRIES {
+                    pause /= 8;
+                }
                 // It has answered, and its messages take too long: they may yet come, so others should wait for them.
                 let is_slow = now >= ended.began + limits::HISTORY_PATIENCE && ended.until > sweep.from;
                 let is_fetching = has_news || is_slow && sweep.is_awaited;

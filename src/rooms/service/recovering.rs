@@ -36,6 +36,8 @@ pub(super) struct Received {
     /// The latest time among them, while none was new.
     latest_old: Option<Timestamp>,
     paces: AuthorRates,
+    /// Gossip is still spreading all of them.
+    is_spreading: bool,
 }
 
 impl Rooms {
@@ -86,8 +88,14 @@ impl Rooms {
                 let mut subscribers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
                 state.members.is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
-            let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, .. } =
+            let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
                 self.memory.exchanges.schedule.sweep(&room, peer);
+            if is_optional
+                && self.subscription(&room).is_some_and(|topic| !cx.mesh.take_unconfirmed(&peer, topic))
+            {
+                self.memory.exchanges.on_gone(&room, &peer);
+                continue;
+            }
             let own = self.terms(&room);
             let terms = terms.map_or(Some(own), |terms| terms.map(|terms| terms.and(own)));
             let window = Window {
@@ -157,8 +165,10 @@ impl Rooms {
         let mut dated: Vec<_> = ended.envelopes.drain(..).map(|data| (time_of(&data), data)).collect();
         crate::sort::by_key(&mut dated, |(time, _)| *time);
         let latest_old = Some(dated.last().map_or_else(Timestamp::default, |(time, _)| *time));
+        let recent = self.clock.time().back(limits::SPREADING);
+        let is_spreading = dated.first().is_some_and(|(time, _)| *time >= recent);
         ended.envelopes.extend(dated.into_iter().map(|(_, data)| data));
-        let received = Received { ended, done: 0, latest_old, paces: AuthorRates::default() };
+        let received = Received { ended, done: 0, latest_old, paces: AuthorRates::default(), is_spreading };
         match received.ended.envelopes.len() {
             0 => self.on_validated(received, cx),
             count => {
@@ -180,6 +190,10 @@ impl Rooms {
             match self.accept_old(&mut received, cx) {
                 Ok(is_new) => {
                     received.latest_old.take_if(|_| is_new);
+                    let Ended { room, peer, envelopes, .. } = &received.ended;
+                    if let Some(topic) = self.subscription(room).filter(|_| is_new && received.is_spreading) {
+                        cx.mesh.on_recovered(peer, topic, &message_id(&envelopes[received.done]));
+                    }
                     received.done += 1;
                 }
                 Err(error) => {
@@ -195,7 +209,11 @@ impl Rooms {
     }
 
     /// Goes on with the sweep, and compares with the other neighbours: they may have missed the same.
-    fn on_validated(&mut self, Received { ended, latest_old, .. }: Received, cx: &mut Context<'_>) {
+    fn on_validated(
+        &mut self,
+        Received { ended, latest_old, is_spreading, .. }: Received,
+        cx: &mut Context<'_>,
+    ) {
         let (room, peer, now) = (&ended.room, &ended.peer, self.now);
         let Some(state) = self.joined.get_mut(room) else { return };
         let is_last = self.memory.exchanges.schedule.on_ended(&ended, latest_old, now);
@@ -218,9 +236,10 @@ impl Rooms {
         }
         if latest_old.is_none() {
             // However often peers have something new, members do not compare all the time.
-            let at = state.compared.max(now);
+            let at = state.compared.max(if is_spreading { now + limits::SPREADING } else { now });
             state.compared = at.max(now + limits::HISTORY_FIRST);
-            let sweep = Sweep::since(ended.sweep.map_or(ended.window.from, |sweep| sweep.from));
+            let mut sweep = Sweep::since(ended.sweep.map_or(ended.window.from, |sweep| sweep.from));
+            sweep.is_optional = is_spreading;
             for neighbour in state.members.iter_neighbours().filter(|neighbour| *neighbour != peer) {
                 self.memory.exchanges.sweep(room, *neighbour, at + delay(), sweep);
             }
