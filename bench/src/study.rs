@@ -16,7 +16,7 @@
 //! - A message that has not arrived 10 s after the last one was sent is missing.
 //!
 //! Members of warren know one fixed point and find each other. Reference peers have no discovery and no history: each
-//! dials four earlier ones. warren has no options for fan-out or validation, so the sweeps vary those in the reference
+//! dials four earlier ones. The sweeps vary fan-out and validation in the reference
 //! peer.
 //!
 //! The same seed gives the same workload, but not the same meshes or figures. Nodes that wait for a core have latencies

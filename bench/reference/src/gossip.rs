@@ -1,9 +1,37 @@
 //! How gossipsub is set up: as upstream has it, but for a message ID that is the hash of the data, and for what studies
 //! sweep over.
 
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use anyhow::{Result, ensure};
-use libp2p::gossipsub::{Config, ConfigBuilder, ValidationMode};
+use libp2p::gossipsub::{
+    Config, ConfigBuilder, DataTransform, IdentityTransform, Message, RawMessage, TopicHash, ValidationMode,
+};
 use sha2::{Digest, Sha256};
+
+static COPIES: AtomicUsize = AtomicUsize::new(0);
+
+/// Changes nothing, and counts the messages that arrive: gossipsub transforms each before it looks for a duplicate.
+#[derive(Clone, Default)]
+pub(crate) struct Counter;
+
+impl Counter {
+    pub(crate) fn copies() -> usize {
+        COPIES.load(Ordering::Relaxed)
+    }
+}
+
+impl DataTransform for Counter {
+    fn inbound_transform(&self, message: RawMessage) -> io::Result<Message> {
+        COPIES.fetch_add(1, Ordering::Relaxed);
+        IdentityTransform.inbound_transform(message)
+    }
+
+    fn outbound_transform(&self, _: &TopicHash, data: Vec<u8>) -> io::Result<Vec<u8>> {
+        Ok(data)
+    }
+}
 
 /// What is done about the signatures of messages. They are made in either case.
 #[derive(Clone, Copy)]

@@ -101,7 +101,7 @@ impl Args {
 
 #[derive(NetworkBehaviour)]
 struct Behaviour {
-    gossipsub: gossipsub::Behaviour,
+    gossipsub: gossipsub::Behaviour<gossip::Counter>,
     identify: identify::Behaviour,
     ping: ping::Behaviour,
     mdns: Toggle<mdns::tokio::Behaviour>,
@@ -177,6 +177,12 @@ enum Event<'a> {
         id: Option<Value>,
         #[serde(skip_serializing_if = "Option::is_none")]
         message_id: Option<String>,
+    },
+    /// The answer to `copies`: messages that peers have sent so far, with duplicates.
+    #[serde(rename = "ok")]
+    Copies {
+        id: Option<Value>,
+        copies: usize,
     },
     Error {
         cmd: &'a str,
@@ -466,6 +472,10 @@ impl Peer {
                 .ok_or_else(|| anyhow!("`connect` needs an addr"))
                 .and_then(|addr| addr.parse::<Multiaddr>().with_context(|| format!("`{addr}` is no address")))
                 .and_then(|addr| self.swarm.dial(addr).map_err(Into::into)),
+            "copies" => {
+                self.print(&Event::Copies { id, copies: gossip::Counter::copies() })?;
+                return Ok(true);
+            }
             "quit" => {
                 self.print(&Event::Ok { cmd: "quit", id, message_id: None })?;
                 return Ok(false);
@@ -539,7 +549,7 @@ fn swarm(key: Keypair, args: &Args) -> Result<Swarm<Behaviour>> {
                 false => MessageAuthenticity::Signed(key.clone()),
             };
             Ok(Behaviour {
-                gossipsub: gossipsub::Behaviour::new(authenticity, config)?,
+                gossipsub: gossipsub::Behaviour::new_with_transform(authenticity, config, gossip::Counter)?,
                 identify: identify::Behaviour::new(identify::Config::new(
                     "/reference-peer/1.0.0".to_owned(),
                     key.public(),

@@ -324,6 +324,10 @@ fn members_all(record: &Record) -> f64 {
 
 /// Copies that warrens got beyond the first, per message that they had not had, by their metrics.
 fn duplicates(record: &Record) -> f64 {
+    if !record.copies.is_nan() {
+        return record.copies / record.accounts.iter().map(|account| account.heard.len() as f64).sum::<f64>()
+            - 1.0;
+    }
     let grown = |name: &str| record.samples.last(name, |_| true) - record.samples.first(name, |_| true);
     let (copies, fresh) =
         (grown("warren_gossip_received_messages_total"), grown("warren_gossip_messages_total"));

@@ -32,7 +32,7 @@ pub(super) enum Subject {
     Broker,
 }
 
-/// What is swept over. warren has no option for either, so it is done with upstream.
+/// What is swept over, with upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sweep {
     /// gossipsub's D: to how many peers a message goes.

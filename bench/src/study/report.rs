@@ -14,9 +14,14 @@ use super::plan::{Cell, Subject};
 use super::{Done, Setting, soak};
 
 /// Aims: cost of warren divided by upstream's on tokio, and median latency divided by (links times delay).
-const CPU: f64 = 0.9;
+const CPU: f64 = 0.7;
+const BYTES: f64 = 0.5;
+const MEDIAN: f64 = 1.0;
 const RSS: f64 = 0.6;
 const LINKS: f64 = 1.3;
+
+/// Aim: copies beyond the first, per delivery.
+const DUPLICATES: f64 = 1.0;
 
 /// A cell in a line, as soon as it is done.
 pub(super) fn line(figures: &Figures) -> String {
@@ -203,13 +208,14 @@ fn beside(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
     }
     writeln!(
         text,
-        "## Beside upstream on tokio\n\nwarren divided by upstream; aims: CPU at most {CPU}, RSS at most {RSS}.\n"
+        "## Beside upstream on tokio\n\nwarren divided by upstream; aims: CPU at most {CPU}, RSS at most {RSS}, p50 at most \
+         {MEDIAN}, bytes at most {BYTES}; and at most {DUPLICATES} duplicate per delivery.\n"
     )?;
     writeln!(
         text,
-        "| cell | CPU | RSS | anonymous RSS | p50 | p95 | p99 | IP bytes per delivery | connections a node | aims |"
+        "| cell | CPU | RSS | anonymous RSS | p50 | p95 | p99 | IP bytes per delivery | duplicates per delivery | connections a node | aims |"
     )?;
-    writeln!(text, "|---|---|---|---|---|---|---|---|---|---|")?;
+    writeln!(text, "|---|---|---|---|---|---|---|---|---|---|---|")?;
     for (ours, theirs) in pairs {
         let (cpu, rss) = (ours.cpu_s / theirs.cpu_s, ours.rss_mb / theirs.rss_mb);
         let verdict = |what: &str, ratio: f64, aim: f64| {
@@ -218,17 +224,22 @@ fn beside(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
         let ratio = |of: &dyn Fn(&Figures) -> f64| number(of(ours) / of(theirs), 2);
         writeln!(
             text,
-            "| {} | {cpu:.2} | {rss:.2} | {} | {} | {} | {} | {} | {:.1} beside {:.1} | {}, {} |",
+            "| {} | {cpu:.2} | {rss:.2} | {} | {} | {} | {} | {} | {:.2} beside {:.2} | {:.1} beside {:.1} | {}, {}, {}, {}, {} |",
             ours.cell,
             ratio(&|cell| cell.anonymous_mb),
             ratio(&|cell| cell.percentile(0.5)),
             ratio(&|cell| cell.percentile(0.95)),
             ratio(&|cell| cell.percentile(0.99)),
             ratio(&|cell| cell.bytes_per_delivery()),
+            ours.duplicates,
+            theirs.duplicates,
             ours.connections,
             theirs.connections,
             verdict("CPU", cpu, CPU),
             verdict("RSS", rss, RSS),
+            verdict("p50", ours.percentile(0.5) / theirs.percentile(0.5), MEDIAN),
+            verdict("bytes", ours.bytes_per_delivery() / theirs.bytes_per_delivery(), BYTES),
+            verdict("duplicates", ours.duplicates, DUPLICATES),
         )?;
     }
     writeln!(text)?;

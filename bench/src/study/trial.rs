@@ -62,6 +62,8 @@ pub(super) struct Record {
     pub(super) peers: Vec<Vec<Peer>>,
     /// How many peers each warren has in its mesh at the end.
     pub(super) meshes: Vec<usize>,
+    /// Copies of messages that arrived at reference peers. A warren tells them in its metrics.
+    pub(super) copies: f64,
     /// Nodes that were away for a while.
     pub(super) absent: Vec<usize>,
     /// What the router's thread did meanwhile, if it did the impairment.
@@ -116,6 +118,7 @@ impl Trial<'_> {
             observer.account().refusal = None;
         }
         let lines = self.work.lines(self.times.measure);
+        let copies_before = self.copies(world)?;
         let (before, line) = (world.loads()?, world.line());
         let (idle_before, own_before) = (cpu_of_machine()?, own_cpu()?);
         let measured_from = Instant::now();
@@ -160,6 +163,7 @@ impl Trial<'_> {
             samples,
             peers: all_peers,
             meshes,
+            copies: self.copies(world)? - copies_before,
             absent,
             line: spent.filter(|_| self.cell.impaired),
             busy: 1.0 - (idle.0 - idle_before.0) / (idle.1 - idle_before.1),
@@ -169,6 +173,14 @@ impl Trial<'_> {
 
     fn nodes(&self) -> usize {
         usize::from(self.work.nodes)
+    }
+
+    fn copies(&self, world: &mut World) -> Result<f64> {
+        if matches!(self.cell.subject, Subject::Warren(_) | Subject::Broker) {
+            return Ok(f64::NAN);
+        }
+        let copies = |node| world.ask(node, "copies")?["copies"].as_f64().context("no copies in the answer");
+        (0..self.nodes()).map(copies).sum()
     }
 
     /// Everybody talks until everybody has heard everybody, and for a while after that. Returns when that was.

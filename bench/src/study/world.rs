@@ -207,7 +207,7 @@ impl World {
         Ok(true)
     }
 
-    /// What a warren answers to a bare command.
+    /// What a node answers to a bare command.
     pub(super) fn ask(&mut self, node: usize, what: &str) -> Result<serde_json::Value> {
         match &mut self.voices[node] {
             Some(Voice::Node(node)) => Ok(node.command(serde_json::json!({ "cmd": what }))?.body),
