@@ -25,7 +25,7 @@ SECRET = "AWsutRbXBOUeB6wY1aSCMe-naZR0SJX1FyXTPpKHGUhA5-smWZHJcUWcQdMlU_PNLs1Idn
 PREPARE = """
 const [room, id, text] = arguments, field = document.getElementById(id);
 [...document.querySelectorAll("#roomlist button")].find((button) => button.firstChild.textContent == room).click();
-document.body.dataset.view = "";
+document.body.dataset.view = id == "addr" ? "net" : "";
 document.querySelector("#node").open = id == "addr";
 document.getElementById(id + "-error").textContent = field.value = "";
 field.focus();
@@ -216,7 +216,7 @@ def marks(user: User, private: str, picture: Callable[[str], None]) -> None:
         spoken = {(node["role"]["value"], node["name"]["value"]) for node in nodes if "name" in node}
         wanted = {
             ("RootWebArea", f"{name} ({kind}) · warren"),
-            ("button", f"# {name} {kind}"),
+            ("button", f"{name} {kind}"),
             ("heading", f"{name} {kind}"),
             ("textbox", f"Message to {kind} room {name}"),
         }
@@ -264,9 +264,11 @@ def node_page(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str
             )
         marks(user, "family", picture)
         tab.click("#invite")
-        user.shows("#invitation label", "public room Family")
+        user.shows("#h-invitation", "public room Family")
+        tab.click("#close")
         tab.type("#text", "/private attic" + ENTER)
-        user.shows("#invitation label", "private room attic")
+        user.shows("#h-invitation", "private room attic")
+        tab.click("#close")
         check("an invitation says what kind of room it opens", True)
         trouble(user, picture)
         print(f"      ({time.monotonic() - began:.0f} s for all this)", flush=True)

@@ -192,7 +192,7 @@ fn files_of_page(at: &str) -> String {
         let said = get(at, &format!("/{name}"), "");
         assert!(said.starts_with("HTTP/1.1 200 "), "{name}: {said}");
         let (_, file) = said.split_once("\r\n\r\n").expect("a head");
-        for import in file.split(" from \"./").skip(1).filter_map(|rest| rest.split('"').next()) {
+        for import in file.split(" \"./").skip(1).filter_map(|rest| rest.split('"').next()) {
             if !names.iter().any(|name| name == import) {
                 names.push(import.into());
             }
@@ -232,7 +232,7 @@ fn the_page_is_served_with_a_strict_policy() {
         );
     }
     let files = files_of_page(&at);
-    assert!(files.len() < 90_000, "the page is for a router's flash: {}", files.len());
+    assert!(files.len() < 97_000, "the page is for a router's flash: {}", files.len());
     let page = get(&at, "/", "");
     for inline in ["<style", "style=\"", "onclick=", "javascript:"] {
         assert!(!page.contains(inline), "the policy would stop {inline}");

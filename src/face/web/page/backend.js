@@ -6,9 +6,9 @@
  * `{event: "link", state: "on" | "trying" | "off", text, retry?()}` is the state of the connection, and
  * `{event: "question", text, yes, no?, answer(isYes)}` is a banner with a button for `yes`, and one for `no`.
  *
- * Of `status` the interface needs `peerId`, `nick` and `rooms`; it shows what else there is. With `unnamed: true` in it,
- * it asks for the user's name. `rooms` may have `nearby`: the names of public rooms to offer. An `error` event with
- * `error: "trouble"` stays in sight until it is closed. After a `question` that joins, `{event: "show", room}` opens a room.
+ * Of `status` the interface needs `peerId`, `nick` and `rooms`; it shows what else there is. With `unnamed: true` in
+ * it, it asks for the user's name. `rooms` may have `nearby`: the names of public rooms to offer. An `error` event with
+ * `error: "trouble"` stays in sight until it is closed. `{event: "show", room}` opens a room.
  * @typedef {Record<string, any>} Fields
  */
 
@@ -21,8 +21,8 @@
  *   messages come as `said`, and own attachments as `large`.
  * @property {(file: Attachment, onProgress: (bytes: number) => void) => Promise<unknown>} upload
  * @property {(large: Fields, onProgress: (bytes: number) => void) => Promise<Uint8Array<ArrayBuffer>>} download
- * @property {() => Promise<string>} [memberPage] The URL at which other devices open the member page, for invitations as
- *   links. It rejects with a `message` that says why there is none. Without it, that is this page's own URL, if it is http.
+ * @property {() => Promise<string>} [memberPage] The URL at which other devices open the member page, for links. It
+ *   rejects with a `message` that says why there is none. Without it, that is this page's own URL, if others reach it.
  */
 
 /** @typedef {{room: string, name: string, mediaType: string, blob: Blob}} Attachment */

@@ -107,11 +107,11 @@ start({
   download: ({ room, reference, size }, onProgress) =>
     readParts(size, (offset) => ask({ cmd: "read", room, reference, offset }), onProgress),
   async memberPage() {
-    if (!(await fetch("/peer", { method: "HEAD" })).ok) throw Error("this node has no member page installed");
     const hosts = await (await fetch("/hosts", withToken())).text();
     const host = [location.host, ...hosts.split(" ")].find((host) => !/^(localhost|127\.|0\.|\[::1?]|$)/.test(host));
     const remedy = "Start the node with --web 0.0.0.0:" + location.port;
     if (!host) throw Error("this page listens on loopback only, which no phone reaches. " + remedy);
+    if (!(await fetch("/peer", { method: "HEAD" })).ok) throw Error("this node has no member page installed");
     return `http://${host}/peer`;
   },
 });

@@ -1,0 +1,46 @@
+// What the back end has to say: the state of its connection, questions, troubles and notices.
+import { $, button, el, press, reveal, time, toast, write } from "./dom.js";
+import { look, on } from "./state.js";
+
+const NOTICES = 50;
+/** The latest troubles stay in sight until they are closed. */
+const TROUBLES = 3;
+
+/**
+ * @param {string} text
+ * @param {(text: string) => unknown} show
+ */
+function notice(text, show = toast) {
+  $("notices").prepend(el("li", time(Date.now()), " ", text));
+  $("notices").children[NOTICES]?.remove();
+  show(text);
+}
+
+/** @param {string} text */
+function alarm(text) {
+  const earlier = $("trouble").hidden ? [] : [...$("troubles").children].filter((line) => line.textContent !== text);
+  reveal({ trouble: true });
+  $("troubles").replaceChildren(...[...earlier, el("p", text)].slice(-TROUBLES));
+}
+
+press("dismiss", () => reveal({ trouble: false }));
+on("link", ({ state, text, retry }) => {
+  write("state", text);
+  $("link").dataset.state = state;
+  reveal({ now: retry });
+  press("now", retry);
+});
+on("question", ({ text, yes, no, answer }) => {
+  const choice = (name, isYes) => name && button(name, () => {
+    banner.remove();
+    return answer(isYes);
+  }, name, { className: isYes ? "main" : "" });
+  const banner = el("div.warning.question", el("p", text, { role: "alert" }), choice(yes, true), choice(no, false));
+  for (const old of [...$("banners").children]) if (old.firstChild.textContent === text) old.remove();
+  $("banners").append(banner);
+});
+// The page asks about the DHT instead of naming its option.
+on("error", ({ error, message }) =>
+  notice(message, message.includes("--mainline") ? look : error === "trouble" ? alarm : toast));
+on("lagged", ({ missed }) => notice(`This page was too slow and missed ${missed} events`));
+on("stopped", () => notice("The node has ended"));

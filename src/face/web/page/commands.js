@@ -1,0 +1,143 @@
+// What a line of the user means. Each command returns the error, if there is one.
+import { $, isSure, press, submit, toast } from "./dom.js";
+import { invite } from "./invite.js";
+import { toEnd } from "./log.js";
+import { talkWith, tell } from "./messages.js";
+import { label, withKind } from "./names.js";
+import { showPairing } from "./pairing.js";
+import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "./privacy.js";
+import { enter, view } from "./rooms.js";
+import { app, can, look, rooms, want } from "./state.js";
+
+const NO_ROOM = "you are in no room; /join ROOM enters one";
+
+/** @param {string} room A name or an invitation, which the back end reads. */
+const join = (room) => (!findInvitation(room) && refusal(room)) || want("join", { room }, async (answer) => {
+  await look();
+  enter(answer.room);
+});
+
+/** @param {string} [room] */
+async function leave(room = app.room?.name) {
+  if (!room) return NO_ROOM;
+  const question = `Leave the private room ${room}? You may need a new invitation to come back.`;
+  if (rooms.get(room)?.kind !== "private" || await isSure(question, "Leave")) return want("leave", { room });
+}
+
+/** @param {string} nick */
+const rename = (nick) => refusal(nick) || want("nick", { nick: nick.trim() });
+
+/** @param {string} addr */
+const connect = (addr) => refusal(addr) || want("connect", { addr: addr.trim() }, () => toast("Dialling …"));
+
+/** @param {string} text */
+function send(text, kind = "text") {
+  const { room } = app;
+  const sent = () => {
+    if (room) room.mark = undefined;
+    toEnd();
+  };
+  if (!room) return NO_ROOM;
+  if (!room.peer) return want("send", { room: room.name, kind, text }, sent);
+  return kind === "text" ? want("direct", { peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
+}
+
+/** @param {string} rest */
+function msg(rest) {
+  const [, nick, text] = /^(\S+)\s+([^]+)$/.exec(rest) || [];
+  if (!can("direct")) return "Not sent: this page has no direct messages; use a node for them";
+  if (!text) return "name the peer and the text: /msg NAME TEXT";
+  return want("direct", { nick, text }, (answer) => enter(talkWith(answer).name));
+}
+
+const pair = (words = "") => want(undefined, { slash: "/pair " + words }, ({ shown, pairing }) => {
+  view("people");
+  showPairing(shown, pairing);
+});
+
+/** @param {import("./state.js").Room} room */
+const names = (room) => `${withKind(room)}: ${[app.me, ...room.members].map(label).join(", ")}`;
+
+const diagnose = () => {
+  $("node").open = true;
+  view("net");
+};
+
+/**
+ * The commands that change the view, or are not for a page: what to do with words behind them, and what without. A node
+ * reads all others by its own table, face/commands/table.rs.
+ * @type {Record<string, (((words: string) => any) | null)[]>}
+ */
+const commands = {
+  join: [join],
+  nick: [rename],
+  me: [(text) => send(text, "action")],
+  msg: [msg],
+  connect: [connect],
+  pair: [pair, pair],
+  send: [null, () => "a page sends files by the button beside this field"],
+  leave: [leave, () => leave()],
+  invite: [(room) => invite(room), () => invite(app.room?.name)],
+  private: [(room) => invite(room, "member")],
+  names: [null, () => (app.room ? tell(names(app.room)) : NO_ROOM)],
+  rooms: [null, () => tell([...rooms.values()].map(names).join("\n") || NO_ROOM)],
+  peers: [null, diagnose],
+  whoami: [null, diagnose],
+};
+
+/**
+ * Has the node read a line and word the answer, as for a terminal.
+ * @param {string} slash
+ * @param {string} word
+ */
+function typed(slash, word) {
+  if (!can("slash")) return `'${slash}' is none of /join ROOM, /nick NAME, /me TEXT, /connect ADDRESS, /invite, /leave`;
+  if (/^(q|quit|exit)$/.test(word)) {
+    return "/quit would end the node for everybody who uses it: close this page instead, or run 'warren ctl quit'";
+  }
+  return want(undefined, { slash, room: app.room?.peer ? undefined : app.room?.name }, ({ shown }) => {
+    if (shown) tell(shown);
+    look();
+  });
+}
+
+const isPaste = watchPastes($("text"));
+
+/** @param {string} text */
+export function say(text) {
+  const peer = app.room?.peer;
+  // Without the check character: a mistyped code shows nearly all of the right one.
+  const hasCode = /(^|\s)(?=\S*[g-z])([a-z\d]{4}-){3}[a-z\d]{4}(?![\w-])/i.test(text);
+  if (hasCode && !/^\/(pair|msg)\s/.test(text) && !peer) {
+    return "Not sent: this looks like a pairing code. /pair CODE pairs. If it is something else, put it in quotes";
+  }
+  if (loneInvitation(text)) return join(text);
+  if (isPaste(text)) {
+    // As a text it would reach the room, which its author did not mean.
+    if (!/^\s*\/msg\s/.test(text)) return refusal(text) || send(text);
+    return "Not sent: a pasted /msg is not run. Type /msg NAME, and paste the text behind it";
+  }
+  const [, word, rest] = /^\/(?!\/)(\S*)\s*([^]*)$/.exec(text) || [];
+  // An invitation is passed on only to one peer, and only on purpose.
+  const isMeant = word === "join" || word === "msg" || (peer && text.startsWith("//"));
+  const why = !isMeant && refusal(text);
+  if (why) return why + (can("direct") ? ". /msg NAME TEXT passes an invitation to one peer" : "");
+  if (word === undefined) return send(text.replace(/^\/\//, "/"));
+  const [given, bare] = Object.hasOwn(commands, word) ? commands[word] : [];
+  if (hasLines(text) && !/^(join|msg|me)$/.test(word)) return `/${word} takes one line; //${word} sends all as text`;
+  if (peer && (/^re(move|voke)$/.test(word) || (!rest && /^(leave|invite|history)$/.test(word)))) {
+    return `/${word} works in rooms only`;
+  }
+  return given && rest ? given(rest) : bare ? bare("") : typed(text, word);
+}
+
+submit("join", "room", (room) => join(room.trim()));
+submit("connect", "addr", connect);
+submit("rename", "nick", rename);
+submit("welcome", "name", rename);
+press("leave", () => leave());
+// The list changes, so its buttons share one handler.
+$("nearlist").onclick = async ({ target }) => {
+  const why = target.value && await join(target.value);
+  if (why) toast(why);
+};

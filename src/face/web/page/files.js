@@ -1,0 +1,156 @@
+// Files between this node and one peer.
+import { save, urlOf } from "./attachments.js";
+import { readParts, writeParts } from "./bytes.js";
+import { $, button, complain, el, fill, icon, list, press, sized, toast, write } from "./dom.js";
+import { fileName, label } from "./names.js";
+import { view } from "./rooms.js";
+import { app, ask, on, rooms, want } from "./state.js";
+
+/** @import { Fields } from "./backend.js" */
+
+/** Peers to choose from. */
+const SHOWN = 512;
+/** Ms that a browser gets to begin saving a file. */
+const SAVING = 60_000;
+
+/** @type {Map<number, Fields>} By their number. */
+let transfers = new Map();
+/** @type {Map<number, number>} The bytes of each download that this page has so far. */
+const downloads = new Map();
+let receiver = "";
+
+/**
+ * Copies a file to the node, which sends it on, also when this page is closed.
+ * @param {string} peerId
+ * @param {string} name
+ * @param {Blob} blob
+ * @param {(bytes: number) => void} [onProgress]
+ */
+export async function sendFile(peerId, name, blob, onProgress) {
+  const step = async (command) => {
+    const [file] = (await app.backend.ask(command)).files;
+    update(file);
+    return file;
+  };
+  const { transfer } = await step({ cmd: "send_copy", peerId, name, size: blob.size });
+  try {
+    await writeParts(blob, (bytes) => step({ cmd: "upload", transfer, bytes }), onProgress);
+  } catch (error) {
+    ask("cancel_file", { transfer });
+    throw error;
+  }
+}
+
+/** @param {string} peerId */
+export function chooseFile(peerId) {
+  receiver = peerId;
+  $("file").click();
+}
+
+/** @param {Fields} file */
+async function download(file) {
+  const { transfer, size } = file;
+  const onProgress = (bytes) => {
+    downloads.set(transfer, bytes);
+    draw();
+  };
+  onProgress(0);
+  try {
+    const read = (offset) => app.backend.ask({ cmd: "download", transfer, offset });
+    const url = urlOf(await readParts(size, read, onProgress));
+    save(url, file);
+    setTimeout(URL.revokeObjectURL, SAVING, url);
+  } catch (error) {
+    toast(Object(error).message);
+  }
+  downloads.delete(transfer);
+  draw();
+}
+
+/**
+ * A cause or an error without the advice that is meant for a shell.
+ * @param {string} text
+ */
+const plain = (text) => text
+  .replace(/on that machine, type [^;]*/, "its owner can pair with this node, under Contacts")
+  .split("; ").filter((part, i) => !i || !/ --\w|'warren /.test(part)).join("; ");
+
+/** @param {Fields} file */
+const isOffered = ({ direction, state }) => direction === "inbound" && state === "offered";
+
+/** @param {Fields} file */
+function rowOf(file) {
+  const { transfer, state, size, path, cause } = file;
+  const name = fileName(file);
+  const isInbound = file.direction === "inbound";
+  const isOffer = isOffered(file);
+  const isHere = isInbound && state === "done";
+  const isLoading = downloads.has(transfer);
+  const how = isHere ? "saved as " + path : cause ? `${state} (${plain(cause)})` : state;
+  const action = (text, key, act = () => want(key, { transfer })) =>
+    button(key, act, text, { ariaLabel: `${text} ${name}` });
+  const bar = (isLoading || /preparing|running/.test(state)) && el("progress", { ariaLabel: name });
+  const about = el("span.soft", `${sized(size)} ${isInbound ? "from" : "to"} ${label(file)}: ${how}`);
+  return el("div.file", { id: "file" + transfer }, icon("file"), el("span.lines", el("bdi", name), about, bar),
+    isOffer && action("Accept", "accept_file"),
+    isHere && !isLoading && action("Download", "download", () => download(file)),
+    !/done|cancelled|failed/.test(state) && action(isOffer ? "Decline" : "Cancel", "cancel_file"));
+}
+
+function draw() {
+  const files = [...transfers.values()].reverse();
+  const offers = files.filter(isOffered).length;
+  // Progress is set afterwards, so that it leaves the buttons in place and no click is lost.
+  for (const bar of $("filelist").querySelectorAll("progress")) bar.removeAttribute("value");
+  list("filelist", files.map(rowOf), "No file was sent or received yet.");
+  for (const { transfer, offset, size } of files) {
+    const part = (downloads.get(transfer) ?? offset) / size || 0;
+    $("file" + transfer).querySelector("progress")?.setAttribute("value", part);
+  }
+  write("offers-count", offers ? String(offers) : "");
+}
+
+/** @param {Fields} file */
+function update(file) {
+  transfers.set(file.transfer, file);
+  draw();
+}
+
+/** A chosen peer that has left is not replaced by another. */
+function drawReceivers() {
+  const peers = new Map([...rooms.values()].flatMap(({ members }) => members).map((peer) => [peer.peerId, peer]));
+  const { value } = $("to");
+  const options = [...peers].slice(0, SHOWN).map(([peerId, peer]) => new Option(label(peer), peerId));
+  fill("to", [new Option("Member …", ""), ...options]);
+  $("to").value = peers.has(value) ? value : "";
+}
+
+press("pick", () => ($("to").value ? chooseFile($("to").value) : complain("to", "Choose a member first.")));
+$("to").onchange = () => {
+  receiver = $("to").value;
+  complain("to");
+};
+$("file").onchange = async ({ target }) => {
+  const [peerId, files] = [receiver, [...target.files]];
+  let errors = "";
+  target.value = "";
+  view("files");
+  for (const file of files) {
+    await sendFile(peerId, file.name, file).catch(({ message }) => (errors += `${file.name}: ${plain(message)}. `));
+    complain("to", errors);
+  }
+};
+on("file_progress", update);
+on("file", (file) => {
+  update(file);
+  if (isOffered(file)) toast(`${label(file)} offers ${fileName(file)}. See Files.`);
+  if (file.state === "failed") toast(`${fileName(file)}: ${plain(file.cause || "failed")}`);
+});
+on("looked", async () => {
+  const { files } = await ask("files");
+  if (!files) return;
+  $("to-files").hidden = false;
+  transfers = new Map(files.map((file) => [file.transfer, file]));
+  draw();
+  drawReceivers();
+});

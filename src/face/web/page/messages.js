@@ -1,0 +1,229 @@
+// What each room holds: messages as they arrive and from the history, notes, and what of it is unread.
+import { batched, stored, toast } from "./dom.js";
+import { fileName, label, short, withKind } from "./names.js";
+import { app, ask, emit, look, on, redraw, roomOf, rooms } from "./state.js";
+
+/** @import { Fields } from "./backend.js" */
+/** @import { Room } from "./state.js" */
+
+/** Items in one request for the history. */
+const PAGE = 100;
+/** Items that a room keeps, and that it keeps while the user reads back in it. */
+const KEPT = 400;
+const KEPT_MOST = 20_000;
+/** Conversations with single peers, rooms whose reading is remembered, and members who are away. */
+const FEW = 64;
+
+/** `isBack`: the user has scrolled up in the room in sight. */
+export const reading = { isBack: false };
+
+/** @returns {Record<string, number>} Until when each room was read, also before this page was loaded. */
+function readTimes() {
+  try {
+    return JSON.parse(stored("read " + app.backend.kind) || "") || {};
+  } catch {
+    return {};
+  }
+}
+
+/** @param {Room} room */
+const isInSight = (room) => room === app.room && !document.hidden && document.body.dataset.view === "talk";
+
+/** Counts the room in sight as read. */
+export const seen = batched(() => {
+  const { room } = app;
+  if (!room || !isInSight(room)) return;
+  const unread = room.items.filter((item) => item.state === "unread");
+  if (unread.length) ask("inbox", { peerId: room.peer?.peerId });
+  for (const item of unread) item.state = "read";
+  room.unread = 0;
+  const latest = room.items.reduce((most, item) => Math.max(most, item.messageId ? item.timeMs : 0), 1);
+  const others = Object.entries(readTimes()).filter(([name]) => name !== room.name).slice(1 - FEW);
+  const times = Object.fromEntries([...others, [room.name, Math.min(latest, Date.now())]]);
+  stored("read " + app.backend.kind, JSON.stringify(times));
+  redraw();
+}, 16);
+
+/**
+ * Remembers that a peer was in a room.
+ * @param {Room} room
+ * @param {Fields} peer
+ */
+function meet({ known }, { peerId, nick, nickTaken }) {
+  known.delete(peerId);
+  if (peerId) known.set(peerId, { peerId, nick, nickTaken });
+  if (known.size > FEW) known.delete([...known.keys()][0]);
+}
+
+/**
+ * Adds an item to a room, unless it is there.
+ * @param {Room} room
+ * @param {Fields} item
+ * @param {number} [readMs] For one that was said earlier: until when the room was read. It gets its place by its time.
+ */
+function add(room, item, readMs) {
+  const { items } = room;
+  const isLive = readMs === undefined;
+  if (item.messageId && items.some(({ messageId }) => messageId === item.messageId)) return;
+  item.isOwn ??= item.peerId === app.me.peerId;
+  // The day that it stands under. An author's clock may be wrong.
+  item.dayMs = isLive ? Date.now() : item.timeMs;
+  items.splice(isLive ? items.length : items.findLastIndex(({ timeMs }) => timeMs <= item.timeMs) + 1, 0, item);
+  const isNew = isLive ? !isInSight(room) : item.state === "unread" || item.timeMs > readMs;
+  if (item.messageId && !item.isOwn) {
+    if (isLive || !room.known.has(item.peerId)) meet(room, item);
+    if (isLive) room.typing.delete(item.peerId);
+    if (isNew && !room.unread++) room.mark = item;
+    if (isLive && document.hidden) notify(room, item);
+  }
+  emit("item", { room, item, isLive });
+  if (items.length > (room === app.room && reading.isBack ? KEPT_MOST : KEPT)) {
+    items.splice(0, PAGE);
+    room.hasMore = !room.peer;
+  }
+  seen();
+  redraw();
+}
+
+/** @param {Fields} item */
+export const summary = (item) => (item.text ?? fileName(item)).slice(0, 120);
+
+/**
+ * @param {Room} room
+ * @param {Fields} item
+ */
+function notify(room, item) {
+  try {
+    if (Notification.permission !== "granted") return;
+    const shown = new Notification(withKind(room), { body: `${label(item)}: ${summary(item)}`, tag: room.name });
+    shown.onclick = () => {
+      focus();
+      emit("show", { room: room.name });
+    };
+  } catch {
+    // Some browsers have no notifications for a page; the title still counts.
+  }
+}
+
+/**
+ * Adds a line of the interface's own to a room.
+ * @param {string} note
+ * @param {Room} [room]
+ */
+export const tell = (note, room = app.room) => (room ? add(room, { note, timeMs: Date.now() }) : toast(note));
+
+/**
+ * A page of a room's history, the oldest first, or nothing if it cannot be had.
+ * @param {Room} room
+ * @param {number} [before]
+ * @returns {Promise<Fields[] | undefined>}
+ */
+async function historyOf(room, before) {
+  const { messages, large = [] } = await ask("history", { room: room.name, limit: PAGE, before, attachments: true });
+  for (const one of large) messages.splice(one.index, 0, one);
+  return messages;
+}
+
+/**
+ * Adds what was said before this page was open, or while it was not connected.
+ * @param {Room} room
+ */
+export function remember(room) {
+  room.refresh ||= batched(async () => {
+    const page = await historyOf(room);
+    if (!page) return;
+    const [first] = page;
+    const isJoined = room.items.some(({ messageId }) => messageId === first?.messageId);
+    if (page.length >= PAGE && !(isJoined && room === app.room && reading.isBack)) {
+      // Something may be missing before this page. What is dropped here comes again when the user reads back.
+      room.items = room.items.filter(({ timeMs }) => timeMs >= first.timeMs);
+      room.hasMore = true;
+    }
+    const readMs = readUntil(room);
+    for (const item of page) add(room, item, readMs);
+  }, 50);
+  if (!room.peer) room.refresh();
+}
+
+/** @param {Room} room */
+const readUntil = (room) => +readTimes()[room.name] || Infinity;
+
+/**
+ * Puts a page of the history before the oldest item of a room.
+ * @param {Room} room
+ */
+export async function readBack(room) {
+  const oldest = room.items.find((item) => item.messageId)?.timeMs;
+  // Several items may share a millisecond. Only if they fill a whole page is the rest of it skipped.
+  for (const before of [oldest + 1, oldest]) {
+    const page = (await historyOf(room, before || undefined)) || [];
+    const ids = new Set(room.items.map((item) => item.messageId));
+    const earlier = page.filter((item) => !ids.has(item.messageId));
+    for (const item of earlier) Object.assign(item, { isOwn: item.peerId === app.me.peerId, dayMs: item.timeMs });
+    room.items.unshift(...earlier);
+    room.hasMore = page.length >= PAGE && room.items.length < KEPT_MOST;
+    if (earlier.length || !room.hasMore) return;
+  }
+  room.hasMore = false;
+}
+
+/**
+ * The conversation with a peer, which is listed among the rooms. No room has a space in its name.
+ * @param {Fields} peer
+ */
+export function talkWith({ peerId, nick, nickTaken }) {
+  const others = [...rooms.values()].filter((room) => room.peer && room !== app.room);
+  const room = roomOf("@ " + peerId);
+  if (!room.peer && others.length >= FEW) rooms.delete((others.find(({ unread }) => !unread) || others[0]).name);
+  if (nick || !room.peer) room.peer = { peerId, nick, nickTaken };
+  return room;
+}
+
+const STATES = { sent: "sent", held: "in the mailbox", delivered: "delivered", expired: "not delivered" };
+
+/**
+ * Adds a direct message that was received, or one of this node with its state.
+ * @param {Fields} event
+ * @param {number} [readMs]
+ */
+function addDirect(event, readMs) {
+  const room = talkWith(event);
+  const fate = STATES[event.state];
+  const own = fate && { peerId: app.me.peerId, nick: app.me.nick, nickTaken: false, isOwn: true };
+  add(room, { ...event, ...own }, readMs);
+  Object.assign(room.items.find(({ messageId }) => messageId === event.messageId) || {}, { fate });
+  redraw();
+}
+
+on("direct direct_state", addDirect);
+on("message said large", async (event) => {
+  if (event.event === "large" && event.subject !== "attachment") return;
+  if (!rooms.has(event.room)) await look();
+  const room = rooms.get(event.room);
+  if (!room) return;
+  if (!event.history) return add(room, event);
+  if (!room.hasMore || event.timeMs >= room.items[0]?.timeMs) add(room, event, readUntil(room));
+  remember(room);
+});
+on("gap", ({ room, peerId, nick, count }) => {
+  const from = peerId ? " from " + label({ peerId, nick }) : "";
+  const text = `${count} message${count === 1 ? "" : "s"}${from} did not arrive`;
+  if (rooms.has(room)) tell(text, rooms.get(room));
+  else toast(`${room}: ${text}`);
+});
+on("member_joined member_left member_renamed", (event) => {
+  const room = rooms.get(event.room);
+  if (!room) return;
+  meet(room, event);
+  const what = { member_joined: "is here", member_left: "left" }[event.event];
+  tell(`${label(event)} ${what || `is the name of ${short(event.peerId)} now`}`, room);
+});
+on("looked", () => rooms.forEach((room) => room.refresh || remember(room)));
+on("started lagged", async () => {
+  rooms.forEach(remember);
+  await look();
+  const { messages } = await ask("inbox", { peek: true });
+  app.hasMail = Boolean(messages);
+  for (const event of messages || []) addDirect(event, Infinity);
+});
+on("shown view", seen);

@@ -1,0 +1,114 @@
+// How peers are named and coloured, so that nobody passes for another.
+import { el } from "./dom.js";
+import { lookOf } from "./privacy.js";
+
+/** @import { Fields } from "./backend.js" */
+/** @import { Room } from "./state.js" */
+
+/** Nicknames that are compared with each other, and colours that a room remembers. */
+const NAMES = 4096;
+/** Hues that are told apart at a glance. Further members get the ones between them. */
+const HUES = 8;
+
+/** @type {Map<string, Set<string>>} How a nickname looks, and the peers that have used it. */
+const faces = new Map();
+
+/** @param {string} [peer] */
+export const short = (peer) => (peer ? "…" + peer.slice(-6) : "unsigned");
+
+/**
+ * A nickname without invisible characters, and without the sign before a peer ID.
+ * @param {string} [nick]
+ */
+const visible = (nick) => (nick || "").replace(/[\p{DI}\u2800…⋯‥]/gu, "").trim();
+
+/**
+ * Whether a nickname looks like that of another peer, or ends like a peer ID. Marks earlier lines, too.
+ * @param {string} peer
+ * @param {string} nick
+ */
+function isTwin(peer, nick) {
+  const face = lookOf(visible(nick));
+  if (/\(\W*\w{6}\)$/.test(nick)) return true;
+  const users = faces.get(face) || new Set();
+  if (!users.has(peer) && faces.size < NAMES && users.size < 9) {
+    faces.set(face, users.add(peer));
+    for (const id of users.size === 2 ? document.getElementsByTagName("small") : []) {
+      if (id.dataset.face === face) id.hidden = false;
+    }
+  }
+  return users.size > 1 || !users.has(peer);
+}
+
+/**
+ * A name as text, with the end of the peer ID if it looks like another one.
+ * @param {Fields} peer
+ */
+export function label({ peerId, nick, nickTaken }) {
+  const name = visible(nick);
+  if (name && nickTaken) return `another ${name} (${short(peerId)})`;
+  return !name ? short(peerId) : isTwin(peerId, nick) ? `${name} (${short(peerId)})` : name;
+}
+
+/**
+ * The same as elements.
+ * @param {Fields} peer
+ */
+export function named({ peerId, nick, nickTaken }) {
+  const name = el("bdi", visible(nick) || short(peerId), { title: peerId || "" });
+  if (!visible(nick)) return [name];
+  const id = el("small", nickTaken && "another one, ", short(peerId), { hidden: !isTwin(peerId, nick) && !nickTaken });
+  id.dataset.face = lookOf(visible(nick));
+  return [name, id];
+}
+
+/**
+ * Gives an element the colour of a peer. It follows from the peer ID, unless another one in the room has it.
+ * @param {HTMLElement} node
+ * @param {Fields} peer
+ * @param {Room} [room]
+ */
+export function tinted(node, { peerId = "" }, room) {
+  const hues = room?.hues || new Map();
+  let hue = hues.get(peerId);
+  if (hue === undefined) {
+    const taken = new Set(hues.values());
+    hue = [...(peerId || "")].reduce((sum, c) => sum + c.charCodeAt(0), 0) * (360 / HUES) % 360;
+    for (let i = 1; i < 360 && taken.has(hue); i++) hue = (hue + 3 * (360 / HUES) + (i % HUES ? 0 : 22)) % 360;
+    if (hues.size < NAMES) hues.set(peerId, hue);
+  }
+  node.style.setProperty("--hue", hue + 20);
+  return node;
+}
+
+/**
+ * A disc with the first letter of a name.
+ * @param {Fields} peer
+ * @param {Room} [room]
+ */
+export function avatar(peer, room) {
+  const disc = el("i.avatar", { ariaHidden: "true" });
+  disc.dataset.text = [...visible(peer.nick)][0] || "?";
+  return tinted(disc, peer, room);
+}
+
+/**
+ * Avatar and name, above a line about the peer.
+ * @param {Fields} peer
+ * @param {string} about
+ * @param {Room} [room]
+ */
+export const card = (peer, about, room) =>
+  [avatar(peer, room), el("span.lines", el("b", ...named(peer)), " ", el("span.soft", about))];
+
+/** @param {Room} room */
+export const titleOf = (room) => (room.peer ? label(room.peer) : room.name);
+
+/** @param {Room} room */
+export const withKind = (room) => (room.peer ? titleOf(room) : `${room.kind} room ${room.name}`);
+
+/**
+ * The name of a file, without characters that hide or turn around its ending.
+ * @param {Fields} file
+ */
+export const fileName = ({ name }) => (name || "").replace(/[\p{C}\p{DI}/\\]/gu, "").trim() || "file";

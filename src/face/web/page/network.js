@@ -1,0 +1,119 @@
+// The network view: advice, the NAT, each peer with its path and traffic, and the addresses.
+import { button, copy, drawing, el, fill, list, reveal, sentence, sized, write } from "./dom.js";
+import { card, label } from "./names.js";
+import { app, ask, on } from "./state.js";
+
+/** @import { Fields } from "./backend.js" */
+
+/** Peers that are listed, and that are sampled also while the view is closed. */
+const SHOWN = 512;
+const WATCHED = 32;
+/** Ms that a plot spans at most, and between two of its samples at least. */
+const SPAN = 300_000;
+const SAMPLE = 900;
+
+const VERDICTS = {
+  reachable: "Peers can dial this node.",
+  partly: "Peers can dial this node by IPv6 only.",
+  unreachable: "Peers cannot dial this node; they connect through relays.",
+  unknown: "No peer has tried to dial this node yet.",
+};
+const HOSTS = { bootstrap: "Bootstrap peer", relay: "Relay", stun: "STUN server" };
+
+/** @type {Map<string, number[][]>} Time, bytes in and bytes out, by peer ID. The node's own are its totals. */
+let samples = new Map();
+/** @type {Fields[]} */
+let peers = [];
+
+/** @param {Fields[]} counters */
+function sample(counters) {
+  const now = Date.now();
+  samples = new Map(counters.filter(({ bytesIn }) => bytesIn >= 0).map(({ peerId, bytesIn, bytesOut }) => {
+    const row = (samples.get(peerId) || []).filter(([ms]) => now - ms < SPAN);
+    return [peerId, now - Number(row.at(-1)?.[0]) < SAMPLE ? row : [...row, [now, bytesIn, bytesOut]]];
+  }));
+}
+
+/**
+ * A plot of the bytes per second, above the latest rates.
+ * @param {Fields} peer
+ */
+function traffic({ peerId }) {
+  const row = samples.get(peerId);
+  if (!row) return;
+  // A counter starts again with a new connection.
+  const rates = row.slice(1).map(([ms, ...bytes], i) =>
+    [ms, ...bytes.map((count, way) => Math.max(0, count - row[i][way + 1]) * 1000 / (ms - row[i][0]))]);
+  const [end, down, up] = rates.at(-1) || [0, 0, 0];
+  const most = Math.max(1000, ...rates.flatMap(([, ...both]) => both));
+  const point = (ms, rate) => `${100 * (ms - row[0][0]) / (end - row[0][0])} ${29 - 27 * rate / most}`;
+  const line = (way) => row.map(([ms], i) => point(ms, rates[i && i - 1][way])).join(" ");
+  const paths = end ? [["in", `M0 30 ${line(1)}V30`], ["out", "M" + line(2)]] : [];
+  return el("div.traffic", drawing("plot", "100 30", ...paths),
+    el("span.in", `in ${sized(down)}/s`), " ", el("span.out", `out ${sized(up)}/s`));
+}
+
+/** @param {string} peerId */
+const nameOf = (peerId) => label(peers.find((peer) => peer.peerId === peerId) || { peerId });
+
+/** @param {Fields} peer */
+function rowOf(peer) {
+  const { path, addrs = [], rttMs } = peer;
+  const isRelayed = path === "relayed";
+  const addr = addrs.find((addr) => addr.includes("/p2p-circuit") === isRelayed) || "";
+  const by = addr.includes("/quic") ? ", QUIC" : addr.includes("/tcp/") ? ", TCP" : "";
+  const relay = /\/p2p\/([^/]+)\/p2p-circuit/.exec(addr);
+  const way = isRelayed ? "relayed" + (relay ? " by " + nameOf(relay[1]) : "") : "direct";
+  const rtt = rttMs >= 0 ? rttMs.toFixed(+(rttMs < 10)) + " ms · " : "";
+  return el(isRelayed ? "div.card.relayed" : "div.card.online", ...card(peer, rtt + way + by), traffic(peer));
+}
+
+/**
+ * A duration in its largest unit.
+ * @param {number} ms
+ */
+function lasting(ms) {
+  const step = [6e4, 36e5, 864e5].filter((size) => ms >= 2 * size).length;
+  return `${Math.round(ms / [1e3, 6e4, 36e5, 864e5][step])} ${["s", "min", "h", "days"][step]}`;
+}
+
+/** @param {Fields} nat */
+function drawFacts({ nats = [], relays = [] }) {
+  const { peerId, named = [], external = [], listening = [], uptimeMs, sent, delivered } = app.me;
+  const fact = (name, ...values) => (values.length ? [el("dt", name), ...values.map((value) => el("dd", value))] : []);
+  const copied = (text) => {
+    const code = el("code", text);
+    return el("div.row", code, button(text, () => copy(code), "Copy", { ariaLabel: "Copy " + text }));
+  };
+  // With the peer ID, as another node needs it.
+  const full = (addr) => copied(addr.includes("/p2p/" + peerId) ? addr : `${addr}/p2p/${peerId}`);
+  fill("facts", [
+    ...named.flatMap(({ kind, addr, state, forMs, error, nextTryMs }) => fact(HOSTS[kind], addr,
+      `${state} for ${lasting(forMs)}` + (nextTryMs >= 0 ? ", next try in " + lasting(nextTryMs) : "")
+      + (error ? ": " + error : ""))),
+    ...fact("Peer ID", copied(peerId)),
+    ...nats.flatMap(({ family, mapping, filtering, ports }) =>
+      fact("NAT, " + family, `mapping ${mapping}, filtering ${filtering}, ports ${ports}`)),
+    ...fact("Reservations at relays", ...relays.map(nameOf)),
+    ...fact("External addresses", ...external.map(full)),
+    ...fact("Listen addresses", ...listening.map(full)),
+    ...peers.slice(0, SHOWN).flatMap((peer) => fact("Addresses of " + label(peer), ...peer.addrs || [])),
+    ...(sent >= 0 ? fact("Up for " + lasting(uptimeMs), `${sent} messages sent and ${delivered} received`) : []),
+  ]);
+}
+
+on("looked", async () => {
+  const { me } = app;
+  const isOpen = document.body.dataset.view === "net";
+  peers = ((isOpen || me.connections <= WATCHED) && (await ask("peers")).peers) || [];
+  sample([me, ...peers]);
+  if (!isOpen) return;
+  const nat = await ask("nat");
+  const reach = (nat.nats || []).map(({ family, reach }) => sentence(`${family}: ${reach}`));
+  write("verdict", me.advice ? sentence(me.advice) : "");
+  write("reach", [VERDICTS[nat.verdict], ...reach].join(" "));
+  fill("total", [traffic(me)]);
+  reveal({ advised: me.advice, reached: nat.verdict, measured: samples.has(me.peerId) });
+  list("peerlist", peers.slice(0, SHOWN).map(rowOf), "No peer is connected yet. Send an invitation to one.");
+  drawFacts(nat);
+});

@@ -1,0 +1,115 @@
+// The list of rooms, the head of the one in sight, and which part of the page is shown.
+import { $, button, el, fill, icon, list, press, reveal, stored, write } from "./dom.js";
+import { summary } from "./messages.js";
+import { avatar, label, short, titleOf, withKind } from "./names.js";
+import { lookAlikeWarning } from "./privacy.js";
+import { app, can, emit, look, on, rooms } from "./state.js";
+
+/** @import { Room } from "./state.js" */
+
+/** Ms after a node's start until an empty room gets advice. */
+const ALONE = 15_000;
+
+/**
+ * Shows a part of the page. A wide window shows the rooms and the members beside the conversation.
+ * @param {string} name
+ */
+export function view(name) {
+  document.body.dataset.view = name;
+  for (const tab of $("views").children) tab.ariaCurrent = tab.dataset.to === name ? "true" : null;
+  emit("view");
+}
+
+/** @param {string} [name] */
+function show(name = "") {
+  const before = app.room;
+  app.room = rooms.get(name);
+  if (app.room === before) return;
+  if (app.room && !app.room.peer) stored("room " + app.backend.kind, name);
+  // Members get their colours before authors who are gone.
+  emit("members");
+  emit("shown", { before });
+  emit("draw");
+}
+
+/**
+ * Shows a room, ready to type. On a touch screen the keyboard would cover it.
+ * @param {string} name
+ */
+export function enter(name) {
+  view("talk");
+  show(name);
+  if (!matchMedia("(pointer: coarse)").matches) $("text").focus();
+}
+
+/** @param {Room} room */
+const emblem = ({ peer, kind }) => (peer ? avatar(peer) : el("i.avatar." + kind, icon(kind)));
+
+/** @param {Room} room */
+function rowOf(room) {
+  const { name, kind, unread, items, peer } = room;
+  const latest = items.findLast((item) => item.messageId);
+  const preview = el("span.soft.latest", { ariaHidden: "true" });
+  preview.dataset.text = latest ? `${latest.isOwn ? "You" : label(latest)}: ${summary(latest)}` : "";
+  return button(name, () => enter(name), { ariaCurrent: room === app.room ? "true" : null },
+    el(peer ? "bdi.peer" : "bdi", titleOf(room)), !peer && " ", !peer && el("span.kind." + kind, kind),
+    emblem(room), preview, unread && el("span.badge", unread, el("span.vh", " unread")));
+}
+
+function drawList() {
+  const { room, me, nearby = [] } = app;
+  const unread = [...rooms.values()].reduce((sum, room) => sum + room.unread, 0);
+  list("roomlist", [...rooms.values()].map(rowOf), "Not in any room.");
+  list("nearlist", nearby.map((value) => el("button", value, { value })));
+  write("all", String(unread));
+  document.title = (unread ? `(${unread}) ` : "") + (room ? `${titleOf(room)} (${room.kind}) · warren` : "warren");
+  if (document.activeElement !== $("nick") && !$("nick-error").textContent) $("nick").value = me.nick || "";
+  const mayNotify = isSecureContext && window.Notification?.permission === "default";
+  reveal({ all: unread, nearby: nearby.length, welcome: me.unnamed, notify: mayNotify });
+}
+
+function drawHead() {
+  const { room, me } = app;
+  const { name = "", kind = "", peer, members = [], isOwner } = room || {};
+  const privateNames = [...rooms.values()].filter(({ kind }) => kind === "private").map(({ name }) => name);
+  const others = members.length ? "with " + members.slice(0, 20).map(label).join(", ") : "nobody else is online";
+  const readers = kind === "public" ? "Anybody can read this" : "Members only";
+  $("talk").dataset.kind = kind;
+  $("kind").className = "kind " + kind;
+  fill("emblem", [room && emblem(room)]);
+  write("h-talk", room ? titleOf(room) : "No room");
+  write("kind", peer ? "" : kind);
+  const about = peer ? `only you and ${short(peer.peerId)} read this` : `${readers} · ${others}`;
+  write("with", room ? about : "Join one to talk.");
+  write("text-label", ($("text").placeholder = room ? "Message to " + withKind(room) : "Message"));
+  write("twin", kind === "public" ? lookAlikeWarning(name, privateNames) : "");
+  // A node that has peers lacks nothing but guests.
+  const isAlone = room && !peer && !members.length && me.advice && !me.connections && me.uptimeMs > ALONE;
+  write("advice", isAlone ? `No other node is in this room: ${me.advice}.` : "");
+  reveal({ invite: can("invite") && (kind === "public" || isOwner), leave: room && !peer, attach: room });
+}
+
+for (const node of document.querySelectorAll("button")) {
+  const { to } = node.dataset;
+  if (to) node.onclick = () => view(to);
+}
+// What was a view of its own in a narrow window may now stand beside the conversation.
+addEventListener("resize", () => {
+  if (/rooms|side/.test(document.body.dataset.view || "") && $("log").clientHeight) view("talk");
+});
+press("notify", () => Notification.requestPermission().then(look));
+on("show", async ({ room }) => {
+  await look();
+  enter(room);
+});
+on("looked", () => {
+  if (app.room && rooms.get(app.room.name) === app.room) return;
+  const isFirst = !app.room;
+  const name = [stored("room " + app.backend.kind), ...rooms.keys()].find((name) => rooms.has(name || "")) || "";
+  if (isFirst && name && document.activeElement === document.body && $("log").clientHeight) enter(name);
+  else show(name);
+});
+on("draw", () => {
+  drawList();
+  drawHead();
+});

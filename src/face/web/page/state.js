@@ -1,0 +1,122 @@
+// What the parts of the interface share: the back end, its events, and the rooms.
+import { batched } from "./dom.js";
+
+/** @import { Backend, Fields } from "./backend.js" */
+
+/**
+ * A room, or a conversation with one peer.
+ * @typedef {object} Room
+ * @property {string} name
+ * @property {"private" | "public" | "direct"} kind
+ * @property {Fields} [peer] The other end of a direct conversation.
+ * @property {boolean} [isOwner]
+ * @property {Fields[]} members Those who are online, without the user.
+ * @property {Map<string, Fields>} known Everybody who was seen here, the latest last.
+ * @property {Map<string, number>} typing Until when each peer counts as typing.
+ * @property {Map<string, number>} hues
+ * @property {Fields[]} items Messages, attachments and notes, the oldest first.
+ * @property {boolean} [hasMore] The history may have earlier ones.
+ * @property {number} unread
+ * @property {Fields} [mark] The first item that was unread.
+ * @property {string} draft
+ * @property {Fields[]} staged Files that leave with the next message.
+ * @property {() => void} [refresh]
+ */
+
+/** @type {Map<string, Room>} */
+export const rooms = new Map();
+
+/**
+ * `me` is the answer to `status`, and `room` the one in sight. `mayGrant`: this page may pair, and change rights.
+ * @type {{backend: Backend, me: Fields, room?: Room, nearby?: string[], mayGrant?: boolean, hasMail?: boolean}}
+ */
+export const app = { backend: Object(), me: {} };
+
+/** @type {Map<string, ((event: Fields) => unknown)[]>} */
+const handlers = new Map();
+
+/**
+ * Listens to events of the back end, or of the interface: `looked` after `look`, `draw` when rooms or members have
+ * changed, `shown` for another room, `view` for another part of the page, and `item` for a new item of a room.
+ * @param {string} names
+ * @param {(event: Fields) => unknown} handler
+ */
+export function on(names, handler) {
+  for (const name of names.split(" ")) handlers.set(name, [...(handlers.get(name) || []), handler]);
+}
+
+/**
+ * @param {string} name
+ * @param {Fields} event
+ */
+export const emit = (name, event = {}) => handlers.get(name)?.forEach((handler) => handler(event));
+
+export const redraw = batched(() => emit("draw"), 16);
+
+/** @param {string} cmd */
+export const can = (cmd) => app.backend.can(cmd);
+
+/**
+ * Gives a command, and returns its answer. Only that of a failed one has `why`.
+ * @param {string | undefined} cmd
+ * @param {Fields} [fields]
+ * @returns {Promise<Fields>}
+ */
+export const ask = async (cmd, fields) => can(cmd || "slash")
+  ? app.backend.ask({ cmd, ...fields }).catch(({ error, message }) => ({ error, why: message }))
+  : { why: "only a node's page can do that" };
+
+/**
+ * The same for a wish of the user. Returns the error, if there is one.
+ * @param {string | undefined} cmd
+ * @param {Fields} fields
+ * @param {(answer: Fields) => any} then
+ */
+export async function want(cmd, fields, then = look) {
+  const answer = await ask(cmd, fields);
+  return answer.why ?? then(answer);
+}
+
+/**
+ * The room of a name, which is made if it is new.
+ * @param {string} name
+ * @returns {Room}
+ */
+export function roomOf(name) {
+  const room = rooms.get(name) || {
+    name, kind: "direct", members: [], items: [], unread: 0, draft: "", staged: [],
+    known: new Map(), typing: new Map(), hues: new Map(),
+  };
+  rooms.set(name, room);
+  return room;
+}
+
+let looking = Promise.resolve();
+let isQueued = false;
+
+/** Asks for all that no event reports. Calls that come during a look share the next one. */
+export function look() {
+  if (!isQueued) looking = looking.then(lookNow, lookNow);
+  isQueued = true;
+  return looking;
+}
+
+async function lookNow() {
+  isQueued = false;
+  const [me, joined] = await Promise.all([ask("status"), ask("rooms")]);
+  if (me.why || joined.why) return;
+  app.me = me;
+  app.nearby = joined.nearby;
+  for (const name of me.rooms) {
+    const found = joined.rooms.find(({ room }) => room === name);
+    // It was left between the two answers.
+    if (!found) continue;
+    const kind = found.private ? "private" : "public";
+    // Nothing that was written for a private room stays for a public one of its name.
+    if (rooms.get(name)?.kind !== kind) rooms.delete(name);
+    Object.assign(roomOf(name), { kind, members: found.members, isOwner: found.role === "owner" });
+  }
+  for (const [name, { peer }] of rooms) if (!peer && !me.rooms.includes(name)) rooms.delete(name);
+  emit("looked");
+  emit("draw");
+}
