@@ -25,13 +25,17 @@ pub(super) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
 
 /// The control stream. Each draft of WebTransport has another setting, and browsers differ in their drafts.
 const CONTROL: &[u8] = &[
-    0x00, 0x04, 28, // the type of the stream, SETTINGS, their length
+    0x00, 0x04, 58, // the type of the stream, SETTINGS, their length
     0x08, 1, // ENABLE_CONNECT_PROTOCOL
     0x33, 1, // H3_DATAGRAM
     0xab, 0x60, 0x37, 0x42, 1, // ENABLE_WEBTRANSPORT
     0xc0, 0, 0, 0, 0xc6, 0x71, 0x70, 0x6a, 1, // WEBTRANSPORT_MAX_SESSIONS
     0x94, 0xe9, 0xcd, 0x29, 1, // WT_MAX_SESSIONS
     0xac, 0x7c, 0xf0, 0x00, 1, // WT_ENABLED
+    // Safari neither opens a stream nor sends without these. They are 2^60, so no capsule has to raise them: QUIC has the limits.
+    0x6b, 0x61, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_DATA
+    0x6b, 0x64, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_STREAMS_UNI
+    0x6b, 0x65, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_STREAMS_BIDI
 ];
 
 const HEADERS: u8 = 1;
@@ -54,7 +58,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Ready when the client has ended the session. The capsule with its reason is skipped.
+    /// Ready when the client has ended the session. Capsules are skipped: that with its reason, and those of flow control.
     pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while let Ok(1..) = ready!(Pin::new(&mut self.request).poll_read(cx, &mut [0; 256])) {}
         Poll::Ready(())
@@ -117,6 +121,20 @@ fn has_path(headers: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_settings_fill_their_frame_and_give_safari_its_limits() {
+        let (mut rest, mut settings) = (&CONTROL[3..], Vec::new());
+        assert_eq!(rest.len(), usize::from(CONTROL[2]));
+        while !rest.is_empty() {
+            settings.push([(); 2].map(|()| varint(&mut rest).expect("a number")));
+        }
+        for wanted in
+            [[0x14e9_cd29, 1], [0xc671_706a, 1], [0x2b61, 1 << 60], [0x2b64, 1 << 60], [0x2b65, 1 << 60]]
+        {
+            assert!(settings.contains(&wanted), "{wanted:x?}");
+        }
+    }
 
     #[test]
     fn a_request_is_found_behind_unknown_frames_once_it_is_complete() {
