@@ -2,6 +2,8 @@
 //! Faces depend on this module and on nothing else of the node.
 
 mod advice;
+#[cfg(feature = "history")]
+mod attachments;
 mod body;
 mod broker;
 #[cfg(feature = "pairing")]

@@ -160,11 +160,12 @@ impl Bodies {
 
     /// A large value was said in a room.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
-        let Reference { room, body, author, claim, own } = reference;
+        let Reference { room, body, author, claim, own, is_attachment } = reference;
         let at = self.shelf.enter(&room, body, author_of(&author), view.now);
         let entry = &mut self.shelf.entries[at];
         if entry.source.is_none() {
-            entry.author = author_of(&author);
+            // Attachments are a share of their own, so that their author's camera does not push them out.
+            entry.author = author_of(&author) | u64::from(is_attachment);
         }
         (entry.source, entry.time) = (Some(author), entry.time.max(claim.time));
         if claim.subject == 0 {

@@ -3,6 +3,8 @@
 // The node and the client each use a part of them.
 #[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod archive;
+#[cfg_attr(not(any(feature = "history", feature = "transfers")), allow(dead_code))]
+pub(crate) mod name;
 #[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod traits;
 

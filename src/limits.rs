@@ -28,6 +28,7 @@ mod nat;
 #[cfg(any(feature = "kad", feature = "pairing"))]
 mod pairing;
 mod ports;
+mod presence;
 mod private;
 mod relay;
 mod store;
@@ -48,7 +49,9 @@ pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
-pub(crate) use self::{bodies::*, clients::*, contacts::*, delivery::*, embed::*, ports::*, store::*};
+pub(crate) use self::{
+    bodies::*, clients::*, contacts::*, delivery::*, embed::*, ports::*, presence::*, store::*,
+};
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
 

@@ -104,6 +104,7 @@ pub struct Node {
     connections: Connections,
     rooms: Rooms,
     large: LargeValues,
+    traffic: transport::traffic::Traffic,
     seen: Seen,
     paired: Paired,
     #[cfg(feature = "pairing")]
@@ -234,7 +235,8 @@ impl Node {
         let local = key.public().to_peer_id();
         let built =
             transport::build(&key, config.transports).map_err(|e| StartFault::Transport(e.to_string()))?;
-        let Built { transport, driver, circuits: mut relay_client, side, handshakes, budget } = built;
+        let Built { transport, driver, circuits: mut relay_client, side, handshakes, traffic, budget } =
+            built;
         task::spawn(&executor, driver).detach();
         relay_client.set_named(config.relays.iter().cloned());
         let stream_behaviour = streams::Behaviour::default();
@@ -278,6 +280,7 @@ impl Node {
                 now,
             ),
             large: LargeValues::new(config, &streams, now),
+            traffic,
             seen,
             paired: Paired::open(kept),
             #[cfg(feature = "pairing")]

@@ -10,8 +10,6 @@
 #[cfg(all(feature = "transfers", any(test, feature = "fuzzing")))]
 pub(crate) mod fuzzing;
 #[cfg(feature = "transfers")]
-mod name;
-#[cfg(feature = "transfers")]
 mod part;
 #[cfg(feature = "transfers")]
 mod record;

@@ -42,6 +42,7 @@ pub mod quic;
 mod quic_preference;
 pub(crate) mod readiness;
 pub mod tcp;
+pub(crate) mod traffic;
 mod waiting;
 #[cfg(feature = "websocket")]
 pub(crate) mod websocket;
@@ -144,6 +145,7 @@ pub struct Built {
     pub side: Option<Side>,
     /// For admission.
     pub(crate) handshakes: Handshakes,
+    pub(crate) traffic: traffic::Traffic,
     /// Limits the bytes that this node has not read.
     pub(crate) budget: Arc<Budget>,
 }
@@ -187,7 +189,8 @@ pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildErro
     let (transport, driver, side) = with_quic::add(key, transports, transport, (&handshakes, &budget))?;
     let transport = with_quic::prefer(dns::Transport::system(transport, circuits.resolved_names()));
     let transport = Endable::new(transport.boxed(), handshakes.clone()).boxed();
-    Ok(Built { transport, driver, circuits, side, handshakes, budget })
+    let traffic = traffic::Traffic::default();
+    Ok(Built { transport: traffic.count(transport), driver, circuits, side, handshakes, traffic, budget })
 }
 
 /// Direct connections by TCP and QUIC for any swarm, or for dials beside that of a node, and a driver that has to run until the transport is

@@ -82,6 +82,19 @@ impl Handle {
         })
     }
 
+    /// Does the client's own part of a [large](Command::is_large) command, and returns what is left for the node.
+    pub(super) fn prepare(
+        &self,
+        command: Command,
+        _is_remote: bool,
+    ) -> BoxFuture<'_, Result<Command, Refusal>> {
+        #[cfg(feature = "history")]
+        if let Command::Chore(chore) = command {
+            return self.do_chore(chore, _is_remote);
+        }
+        self.stow(command)
+    }
+
     /// Has the node hold the bytes of a [large](Command::is_large) command, and returns the command that publishes them. This
     /// is work of the client's own task, so that no other client waits for it.
     pub(crate) fn stow(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
@@ -140,7 +153,7 @@ impl Handle {
         self.ask_node(Command::Body(command))
     }
 
-    async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
+    pub(super) async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
         self.requests.send(command, answer, false).await?;
         receiver.recv().await.unwrap_or(Err(Refusal::Ended))
@@ -148,12 +161,14 @@ impl Handle {
 }
 
 impl Command {
-    /// Whether it has a value that needs a body.
+    /// Whether it has a value that needs a body, or reads or writes a file.
     pub(super) fn is_large(&self) -> bool {
         match self {
             Command::Send { content: content @ Content::Data(data), .. } => {
                 content.size() > limits::TEXT_BYTES && !data.is_batch()
             }
+            #[cfg(feature = "history")]
+            Command::Chore(_) => true,
             command => matches!(command, Command::SendLarge { .. }),
         }
     }

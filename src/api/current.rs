@@ -4,8 +4,6 @@
 use async_channel::Receiver;
 use libp2p::{Multiaddr, PeerId};
 
-#[cfg(feature = "history")]
-pub(crate) use super::body::Pieces;
 #[cfg(feature = "pairing")]
 pub(crate) use super::contacts::{ContactCommand, Holder};
 #[cfg(feature = "pairing")]
@@ -13,6 +11,8 @@ pub(crate) use super::pairing::{PairOutcome, PairWish};
 #[cfg(feature = "history")]
 pub(crate) use super::part::{Part, Upload};
 pub(crate) use super::transfers::obstacle;
+#[cfg(feature = "history")]
+pub(crate) use super::{attachments::Chore, body::Pieces};
 pub(crate) use super::{
     body::{Body, BodyCommand},
     broker::WholeEnvelope,
@@ -46,6 +46,14 @@ pub(crate) enum Command {
     /// A part of a large value, in JSON lines.
     #[cfg(feature = "history")]
     Part(Part),
+    /// What a [`Handle`] does with a file. The node never gets one.
+    #[cfg(feature = "history")]
+    Chore(Chore),
+    /// Return this answer, which a face has made itself, in the order of all answers.
+    #[cfg(any(feature = "history", feature = "qr"))]
+    Echo(Box<Answer>),
+    /// Tell a room that the user is typing.
+    Typing(Room),
     /// Join a room.
     Join(Room),
     /// Join the room of an invitation, and dial the members that it names.
@@ -98,7 +106,7 @@ pub(crate) enum Command {
     /// List the joined rooms and their members.
     Rooms,
     /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
-    History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier },
+    History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, has_attachments: bool },
     /// Receive the messages and gaps of a room, or of the first one joined, as [`Event::At`], at the client's own pace.
     /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
     /// `is_joined`: in JSON, the lines of an envelope may be one event.
@@ -143,12 +151,17 @@ impl Command {
         if let Command::Contact(_) = self {
             return !self.grants();
         }
+        #[cfg(any(feature = "history", feature = "qr"))]
+        if let Command::Echo(_) = self {
+            return true;
+        }
         matches!(
             self,
             Command::Send { .. }
                 | Command::SendLines { .. }
                 | Command::SendLarge { .. }
                 | Command::Body(_)
+                | Command::Typing(_)
                 | Command::Join(_)
                 | Command::Accept(_)
                 | Command::Invite { .. }
@@ -214,10 +227,19 @@ pub(crate) enum Answer {
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>> },
     /// To [`Command::Body`].
     Body(Body),
-    /// To [`Command::Peers`].
-    Peers(Vec<PeerInfo>),
-    /// To [`Command::Rooms`].
-    Rooms(Vec<RoomInfo>),
+    /// To [`Chore::Save`]: the path.
+    #[cfg(feature = "history")]
+    Saved(String),
+    /// To [`Chore::Download`].
+    #[cfg(feature = "history")]
+    Bytes(Vec<u8>),
+    /// The rows of a QR code, with `1` for a dark module.
+    #[cfg(feature = "qr")]
+    Qr(Vec<String>),
+    /// To [`Command::Peers`], with the bytes from and to each.
+    Peers(Vec<PeerInfo>, Vec<[u64; 2]>),
+    /// To [`Command::Rooms`], with what this node is in each private one.
+    Rooms(Vec<RoomInfo>, Vec<Option<Role>>),
     /// To [`Command::History`], the oldest first.
     History(Room, Vec<Message>),
     /// To [`Command::Follow`]: the cursor from which the events go on.
@@ -232,11 +254,19 @@ pub(crate) enum Answer {
     WhoAmI(WhoAmI),
     /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
     Transfers(Vec<Transfer>),
-    /// To [`Command::Stats`], with the lines that the gaps of each room have reported, and the mainline DHT if it is on.
-    Stats(Box<Stats>, Vec<(Room, u64)>, Option<Box<MainlineStatus>>),
-    /// To [`Command::Status`], with the bytes that all history may take, how far back that of each room reaches, and
-    /// the mainline DHT if it is on.
-    Status(WhoAmI, Box<Stats>, Diagnosis, Option<usize>, Vec<(Room, Reach)>, Option<Box<MainlineStatus>>),
+    /// To [`Command::Stats`], with the bytes in and out, the lines that the gaps of each room have reported, and the mainline DHT if it is on.
+    Stats(Box<Stats>, [u64; 2], Vec<(Room, u64)>, Option<Box<MainlineStatus>>),
+    /// To [`Command::Status`], with the bytes in and out, those that all history may take, how far back that of each
+    /// room reaches, and the mainline DHT if it is on.
+    Status(
+        WhoAmI,
+        Box<Stats>,
+        Diagnosis,
+        [u64; 2],
+        Option<usize>,
+        Vec<(Room, Reach)>,
+        Option<Box<MainlineStatus>>,
+    ),
     /// To [`Command::Nat`].
     Nat(NatInfo),
     /// To [`Command::Invite`], with whether it works in the local network only.
@@ -394,6 +424,8 @@ pub(crate) enum Event {
     MemberRenamed { room: Room, peer: PeerId, nick: Nick },
     /// A member left a room.
     MemberLeft { room: Room, peer: PeerId, nick: Option<Nick> },
+    /// A member of a room is typing.
+    RoomTyping { room: Room, peer: PeerId, nick: Option<Nick> },
     /// A chat message was received.
     Message(Message),
     /// Data was received, or another client of this node sent it.
@@ -491,7 +523,7 @@ impl Handle {
         }
         let command = match features::HAS_LARGE && command.is_large() {
             false => command,
-            true => match self.stow(command).await {
+            true => match self.prepare(command, is_remote).await {
                 Ok(command) => command,
                 Err(refusal) => {
                     // The channel is new, so it has room.

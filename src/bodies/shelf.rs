@@ -36,7 +36,7 @@ pub(super) enum Rank {
 pub(super) struct Entry {
     pub(super) room: Room,
     pub(super) id: BodyId,
-    /// In whose share it counts.
+    /// In whose share it counts. The lowest bit is set for an attachment.
     pub(super) author: Author,
     /// The peer that had it first.
     pub(super) source: Option<PeerId>,
@@ -134,7 +134,7 @@ impl Entry {
 
     /// Whether it is worth more than a snapshot of a camera.
     pub(super) fn is_precious(&self) -> bool {
-        self.rank() == Rank::Current || self.id.size >= limits::BODY_PRECIOUS_BYTES
+        self.rank() == Rank::Current || self.author & 1 == 1 || self.id.size >= limits::BODY_PRECIOUS_BYTES
     }
 
     pub(super) fn is_whole(&self) -> bool {

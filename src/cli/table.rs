@@ -91,7 +91,7 @@ options! {
     /// peer ID of a node whose direct messages this one holds, sealed, while that is away; may be repeated
     mailbox_for: Vec<String> = value("peer").needs(features::MAIL);
 
-    /// do not send or show typing marks in conversations with one peer
+    /// do not send or show typing marks
     no_typing: bool = switch().only(Mode::Run);
 
     /// members of a room with which this node exchanges its messages, from 2 to 9: fewer spare a narrow uplink, more

@@ -166,7 +166,7 @@ impl Room {
 
     /// The other members that are online, as far as this node knows.
     pub async fn members(&self) -> Result<Vec<Peer>> {
-        let Answer::Rooms(rooms) = self.node.ask(Command::Rooms).await? else {
+        let Answer::Rooms(rooms, _) = self.node.ask(Command::Rooms).await? else {
             return Err(Error::unexpected());
         };
         let room = rooms.into_iter().find(|info| info.room == self.client.room);

@@ -286,7 +286,15 @@ pub(super) fn current_room(view: &View<'_>) -> Vec<String> {
 }
 
 pub(super) fn history(view: &View<'_>) -> Vec<String> {
-    view.each("messages", &|one| date(one) + &message_in(one, view.is_private))
+    let mut lines = view.each("messages", &|one| date(one) + &message_in(one, view.is_private));
+    for one in view.answer.list("large").iter().filter(|_| features::HAS_LARGE) {
+        let handle = one.text("messageId").get(..6).unwrap_or_default();
+        let words = text::attachment(one.text("name"), count(one, "size"), handle);
+        let room = text::room_name(one.text("room"), view.is_private);
+        let line = date(one) + &text::message(&room, Some(label(one)), true, &words);
+        lines.insert((count(one, "index") as usize).min(lines.len()), line);
+    }
+    lines
 }
 
 pub(super) fn inbox(view: &View<'_>) -> Vec<String> {
@@ -409,7 +417,15 @@ mod tests {
         let dht = MainlineStatus { nodes: 31, external, ..MainlineStatus::default() };
         let text = formatted(
             "status",
-            Answer::Status(me.clone(), Box::new(stats), diagnosis, None, Vec::new(), Some(Box::new(dht))),
+            Answer::Status(
+                me.clone(),
+                Box::new(stats),
+                diagnosis,
+                [0; 2],
+                None,
+                Vec::new(),
+                Some(Box::new(dht)),
+            ),
         );
         let parts = [
             format!("ada ({})", me.peer),
@@ -425,8 +441,8 @@ mod tests {
         parts.iter().for_each(|part| assert!(text.contains(part.as_str()), "{part} in {text}"));
         let dht = "mainline    on, 31 nodes answer; they see this node at 192.0.2.7:4001\n";
         assert_eq!(text.contains(dht), features::MAINLINE.is_built, "{text}");
-        assert_eq!(formatted("peers", Answer::Peers(vec![])), "nobody is connected");
-        assert_eq!(formatted("rooms", Answer::Rooms(vec![])), "in no room");
+        assert_eq!(formatted("peers", Answer::Peers(vec![], vec![])), "nobody is connected");
+        assert_eq!(formatted("rooms", Answer::Rooms(vec![], vec![])), "in no room");
         let mut info = NatInfo::default();
         info.relays.push(me.peer);
         let nat = formatted("nat", Answer::Nat(info));

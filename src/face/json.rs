@@ -35,7 +35,7 @@ use crate::{
         RoomInfo, RouterReport, Stats, Support, UplinkInfo, WhoAmI,
     },
     base64, features,
-    model::{Content, Invitation, Nick, Reach, Room},
+    model::{Content, Invitation, Nick, Reach, Role, Room, Secret},
     nat_report::NatReport,
 };
 
@@ -85,6 +85,7 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::MemberJoined { room, peer, nick } => member("member_joined", room, peer, nick.as_ref()),
         Event::MemberRenamed { room, peer, nick } => member("member_renamed", room, peer, Some(nick)),
         Event::MemberLeft { room, peer, nick } => member("member_left", room, peer, nick.as_ref()),
+        Event::RoomTyping { room, peer, nick } => member("room_typing", room, peer, nick.as_ref()),
         Event::Transfer { .. } if !features::TRANSFERS.is_built => String::new(),
         Event::Transfer { transfer, is_progress } => {
             transfers::transfer(Object::event(if *is_progress { "file_progress" } else { "file" }), transfer)
@@ -158,8 +159,19 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
                 .show("room", room)
                 .raw("messageIds", &["\"", &ids.join(" "), "\""].concat())
         }
-        Answer::Peers(peers) => ok.array("peers", peers.iter().map(peer_info)),
-        Answer::Rooms(rooms) => ok.array("rooms", rooms.iter().map(room_info)),
+        #[cfg(feature = "history")]
+        Answer::Saved(path) => ok.text("path", path),
+        #[cfg(feature = "history")]
+        Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
+        #[cfg(feature = "qr")]
+        Answer::Qr(rows) => ok.array("rows", rows.iter().map(|row| string(row))),
+        Answer::Peers(peers, bytes) => {
+            ok.array("peers", peers.iter().enumerate().map(|(at, info)| peer_info(info, bytes.get(at))))
+        }
+        Answer::Rooms(rooms, roles) => ok.array(
+            "rooms",
+            rooms.iter().enumerate().map(|(at, info)| room_info(info, roles.get(at).copied().flatten())),
+        ),
         Answer::History(room, messages) if features::HAS_LARGE => {
             large::history(ok.show("room", room), messages)
         }
@@ -171,10 +183,10 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
-        Answer::Stats(stats, ..) => self::stats(ok, stats),
-        Answer::Status(me, stats, diagnosis, budget, reaches, dht) => {
+        Answer::Stats(stats, bytes, ..) => traffic(self::stats(ok, stats), Some(bytes)),
+        Answer::Status(me, stats, diagnosis, bytes, budget, reaches, dht) => {
             let ok = if features::MAINLINE.is_built { mainline(ok, dht.as_deref()) } else { ok };
-            self::diagnosis(self::stats(who_am_i(ok, me), stats), diagnosis)
+            self::diagnosis(traffic(self::stats(who_am_i(ok, me), stats), Some(bytes)), diagnosis)
                 .maybe_number("keepBytes", budget.map(|bytes| bytes as f64))
                 .array("histories", reaches.iter().map(reach))
         }
@@ -187,10 +199,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         #[cfg(feature = "pairing")]
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
-        Answer::Invitation(invitation, is_local) => ok
-            .show("room", &invitation.room)
-            .show("invitation", invitation)
-            .flag_if("localOnly", features::MAINLINE.is_built && *is_local),
+        Answer::Invitation(invitation, is_local) => {
+            self::invitation(ok, invitation).flag_if("localOnly", features::MAINLINE.is_built && *is_local)
+        }
         Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
         Answer::Mainline { choice, is_wanted, is_local } => ok
             .text("state", if *choice == Some(true) { "on" } else { "off" })
@@ -334,16 +345,33 @@ pub(super) fn page_config(addrs: &[&str], invitation: Option<&str>) -> String {
         .line()
 }
 
-fn peer_info(info: &PeerInfo) -> String {
-    Object::new()
+fn invitation(object: Object, invitation: &Invitation) -> Object {
+    let object = object.show("room", &invitation.room).show("invitation", invitation);
+    match invitation.secret.as_ref().map(Secret::expires) {
+        Some(seconds @ 1..) if features::PRIVATE.is_built => {
+            object.number("expiresMs", u64::from(seconds) * 1000)
+        }
+        _ => object,
+    }
+}
+
+fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
+    match bytes.filter(|_| features::WEB.is_built) {
+        Some([from, to]) => object.number("bytesIn", *from).number("bytesOut", *to),
+        None => object,
+    }
+}
+
+fn peer_info(info: &PeerInfo, bytes: Option<&[u64; 2]>) -> String {
+    let object = Object::new()
         .show("peerId", &info.peer)
         .maybe("nick", info.nick.as_ref())
         .array("addrs", addresses(&info.addrs))
         .text("direction", direction(info.inbound))
         .text("path", path(info.is_relayed))
         .maybe_number("rttMs", info.rtt.map(|rtt| (rtt.as_secs_f64() * 1e5).round() / 100.0))
-        .maybe("agent", info.agent.as_ref())
-        .line()
+        .maybe("agent", info.agent.as_ref());
+    traffic(object, bytes).line()
 }
 
 fn named_peer((peer, nick): &(PeerId, Option<Nick>)) -> String {
@@ -354,8 +382,9 @@ fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
     object.maybe("nick", nick).flag_if("nickTaken", nick.is_some_and(Nick::is_taken))
 }
 
-fn room_info(info: &RoomInfo) -> String {
+fn room_info(info: &RoomInfo, role: Option<Role>) -> String {
     let object = Object::new().show("room", &info.room).flag_if("private", info.is_private);
+    let object = object.maybe("role", role.filter(|_| features::PRIVATE.is_built).map(Role::word).as_ref());
     object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh).line()
 }
 

@@ -85,7 +85,7 @@ async fn snapshot(handle: &Handle) -> Option<Box<Snapshot>> {
 async fn own_metrics(handle: &Handle) -> Option<String> {
     // The types of a snapshot are those of 0.2, and have no place for this.
     let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Stats)).await?;
-    let Ok(Answer::Stats(_, lost, mainline)) = answer else { return None };
+    let Ok(Answer::Stats(_, _, lost, mainline)) = answer else { return None };
     encode::encode(snapshot(handle).await?, lost, mainline, process::Usage::now()).ok()
 }
 

@@ -25,6 +25,13 @@ pub(super) fn code(text: &str) -> Option<String> {
     Some(lines)
 }
 
+/// The modules of a code for a page, without the light ones around it. `None` if no code holds the text.
+pub(super) fn rows(text: &str) -> Option<Vec<String>> {
+    let code = QrCode::encode_text(text, QrCodeEcc::Low).ok()?;
+    let row = |y| (0..code.size()).map(|x| if code.get_module(x, y) { '1' } else { '0' }).collect();
+    Some((0..code.size()).map(row).collect())
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -24,6 +24,11 @@ pub(super) fn message(room: &str, author: Option<String>, is_action: bool, text:
     }
 }
 
+/// What the author of an attachment did. `handle`: what tells it from others of its name.
+pub(super) fn attachment(name: &str, size: u64, handle: &str) -> String {
+    format!("attached '{}', {size} bytes; /save {handle}", crate::files::name::safe(name))
+}
+
 /// Says that messages are missing.
 pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
     let from = author.map(|author| format!(" from {author}")).unwrap_or_default();

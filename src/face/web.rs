@@ -8,6 +8,7 @@
 mod compact;
 mod socket;
 mod token;
+mod wording;
 
 use std::{
     convert::Infallible,

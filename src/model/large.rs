@@ -12,8 +12,11 @@ use std::{
     sync::OnceLock,
 };
 
-use super::Data;
+use super::{Content, Data};
 use crate::features;
+
+/// The subject of the files that people send in a conversation.
+pub(crate) const ATTACHMENT: &str = "attachment";
 
 /// Names a body, and proves each piece of it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,6 +40,13 @@ pub(crate) struct Large {
     pub(crate) name: String,
     /// In a private room, the key that encrypts this body and no other.
     pub(crate) key: Option<[u8; 32]>,
+}
+
+impl Content {
+    /// Its reference, if it is an attachment.
+    pub(crate) fn attachment(&self) -> Option<Large> {
+        self.data().filter(|data| features::HAS_LARGE && data.subject.as_str() == ATTACHMENT)?.large()
+    }
 }
 
 impl Data {

@@ -45,7 +45,11 @@ impl Node {
             }
             Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
             #[cfg(feature = "history")]
-            Command::Part(_) => Err(Refusal::LocalOnly),
+            Command::Part(_) | Command::Chore(_) => Err(Refusal::LocalOnly),
+            #[cfg(any(feature = "history", feature = "qr"))]
+            Command::Echo(answer) => Ok(*answer),
+            Command::Typing(_) if !features::MAIL.is_built => Err(Refusal::NotBuilt(features::MAIL.noun)),
+            Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
             Command::Join(room) => self.join_named(room),
             Command::Accept(_)
             | Command::Invite { .. }
@@ -93,25 +97,28 @@ impl Node {
                 self.rooms.set_nick(nick);
                 Ok(Answer::Done)
             }
-            Command::Peers => {
-                Ok(Answer::Peers(self.connections.table.infos(|peer| self.rooms.name_of(peer))))
-            }
-            Command::History { room, before, limit, wanted } => {
-                self.rooms.list_history(room, before, limit, &wanted)
+            Command::Peers => Ok(self.peers()),
+            Command::History { room, before, limit, wanted, has_attachments } => {
+                self.rooms.list_history(room, before, limit, (&wanted, has_attachments))
             }
             Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
             #[cfg(feature = "mqtt")]
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
             Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
-            Command::Rooms => Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh))),
+            Command::Rooms => {
+                Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh), self.rooms.roles()))
+            }
             Command::File(command, details) => {
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
                 return self.transfers.on_command(command, details, answer, directory);
             }
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
-            Command::Stats => {
-                Ok(Answer::Stats(Box::new(self.stats()), self.api.metrics.losses(), self.mainline_status()))
-            }
+            Command::Stats => Ok(Answer::Stats(
+                Box::new(self.stats()),
+                self.bytes(),
+                self.api.metrics.losses(),
+                self.mainline_status(),
+            )),
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.nat_info())),
             Command::Reload => return self.reload(answer),
@@ -135,6 +142,17 @@ impl Node {
         Answer::Done
     }
 
+    fn peers(&self) -> Answer {
+        let peers = self.connections.table.infos(|peer| self.rooms.name_of(peer));
+        let counted = peers.iter().filter(|_| features::WEB.is_built);
+        let bytes = counted.map(|info| self.traffic.of(Some(&info.peer))).collect();
+        Answer::Peers(peers, bytes)
+    }
+
+    fn bytes(&self) -> [u64; 2] {
+        if features::WEB.is_built { self.traffic.of(None) } else { [0; 2] }
+    }
+
     fn status(&mut self) -> Answer {
         self.connections.check_named(&self.swarm, Instant::now());
         let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
@@ -142,6 +160,7 @@ impl Node {
             self.who_am_i(),
             stats,
             self.diagnosis(),
+            self.bytes(),
             budget,
             self.rooms.reaches(),
             self.mainline_status(),

@@ -48,6 +48,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         },
         deny: &config.deny,
         author_rate: config.author_rate,
+        has_typing: config.mail.has_typing,
         logs_problems: config.json || !config.stdin,
         never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| &mqtt.room),
         mqtt_room: config.mqtt.as_ref().map(|mqtt| &mqtt.room),

@@ -13,7 +13,7 @@
 //!   string  room    = 3;  // the topic, so that a message cannot be replayed into another room
 //!   string  nick    = 4;
 //!   fixed64 time    = 5;  // hybrid logical clock: 48 bits of ms since 1970, 16 bits of count
-//!   uint32  kind    = 6;  // 1 text, 2 action, 3 here, 4 gone, 5 data, 6 letter
+//!   uint32  kind    = 6;  // 1 text, 2 action, 3 here, 4 gone, 5 data, 6 letter; 7 typing, 8 missing: see `marks.rs`
 //!   string  text    = 7;  // for kinds 1, 2 and 6
 //!   repeated bytes addrs = 8;  // for kind 3: multiaddrs at which the author may be reached
 //!   string  subject = 9;  // for kind 5, as the next two
@@ -36,6 +36,7 @@
 //! of the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is valid for any content.
 
 mod large;
+pub(crate) mod marks;
 
 use libp2p::{
     Multiaddr, PeerId,
@@ -120,7 +121,7 @@ impl Body {
     pub fn class(&self) -> Class {
         match self {
             Body::Said(Said::Data(data)) if data.is_retained && data.bytes.is_empty() => Class::Deletion,
-            Body::Said(said) if !said.is_chat() => Class::Data,
+            Body::Said(said) if !said.is_conversation() => Class::Data,
             _ => Class::Chat,
         }
     }
@@ -251,7 +252,7 @@ pub(crate) fn seal_at(
     let said = if let Body::Said(said) = body { Some(said) } else { None };
     let text = if let Body::Letter(text) = body { text } else { said.map_or("", |said| said.text().0) };
     let data = said.and_then(Said::data);
-    let content = Content {
+    Content {
         version: VERSION,
         author: key.public().encode_protobuf(),
         room: room.as_str().into(),
@@ -270,9 +271,15 @@ pub(crate) fn seal_at(
         large: Vec::new(),
     }
     .pack_large()
-    .encode_to_vec();
-    let signature = key.sign(&signed_bytes(&content))?;
-    Ok(Sealed { content, signature }.encode_to_vec())
+    .sign(key)
+}
+
+impl Content {
+    fn sign(self, key: &Keypair) -> Result<Vec<u8>, SigningError> {
+        let content = self.encode_to_vec();
+        let signature = key.sign(&signed_bytes(&content))?;
+        Ok(Sealed { content, signature }.encode_to_vec())
+    }
 }
 
 /// A message whose signature has not been checked: any peer may have written it.

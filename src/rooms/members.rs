@@ -7,6 +7,8 @@
 //! Anybody can make up members. In a full table the peers of each network get equal shares for the members that they deliver, and
 //! there, a member that has spoken stays rather than a silent one, and an older member rather than a newcomer.
 
+mod doubts;
+
 use std::{
     cmp::Reverse,
     net::IpAddr,
@@ -20,7 +22,7 @@ use crate::{
     flat::FlatMap,
     limits,
     model::{
-        Nick,
+        Nick, Timestamp,
         names::{Look, UsedNames},
     },
     shares,
@@ -36,6 +38,7 @@ pub struct Members {
     renamings: u32,
     /// A member that had to make room, with its nickname.
     evicted: Option<(PeerId, Option<Nick>)>,
+    doubts: doubts::Doubts,
 }
 
 /// What is known of a member.
@@ -49,6 +52,10 @@ pub struct Member {
     last_message: Instant,
     /// When its last chat message arrived.
     last_chat: Option<Instant>,
+    /// When its last typing mark that counted arrived.
+    typed: Option<Instant>,
+    /// The time of its last announcement, or 0 if it does not answer those that ask for it.
+    announced: Timestamp,
     /// The address of the peer that delivered its first message.
     from: Option<IpAddr>,
     /// Whether it is a neighbour. Then its subscription or its connection shows when it leaves.
@@ -125,6 +132,13 @@ impl Members {
         self.all.values().any(|member| member.is_older || is_new(member))
     }
 
+    /// Whether a typing mark counts: the last one is old enough. `None`: the peer is no member.
+    pub(crate) fn on_typing(&mut self, peer: &PeerId, now: Instant) -> Option<bool> {
+        let typed = &mut self.all.get_mut(peer)?.typed;
+        typed.take_if(|last| now >= *last + limits::ROOM_TYPING_SHOWN);
+        Some(typed.is_none() && typed.replace(now).is_none())
+    }
+
     /// Whether another member used a nickname before a peer did, or one that looks like it.
     pub(super) fn is_taken(&self, look: Look, peer: &PeerId) -> bool {
         let own = self.all.get(peer).and_then(|member| member.names.since(look));
@@ -145,7 +159,7 @@ impl Members {
     }
 
     /// A neighbour disconnected. It may still be in the room through other peers, so it stays a member until it
-    /// expires.
+    /// expires, or fails to answer a doubt.
     pub fn disconnected(&mut self, peer: &PeerId) {
         if let Some(member) = self.all.get_mut(peer) {
             self.neighbours -= usize::from(std::mem::take(&mut member.neighbour));
@@ -221,6 +235,8 @@ impl Members {
             joined,
             last_message,
             last_chat: None,
+            typed: None,
+            announced: Timestamp::default(),
             from: None,
             neighbour: false,
             is_older: false,
@@ -275,6 +291,11 @@ impl Announcer {
     pub fn answer(&mut self, now: Instant, delay: Duration) {
         let earliest = self.last.map_or(now, |last| last + limits::PRESENCE_INTERVAL);
         self.due = self.due.min((now + delay).max(earliest));
+    }
+
+    /// A member asks whether this node is still there.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.due = self.due.min(self.last.map_or(now, |last| last + limits::MISSING_ANSWER));
     }
 
     /// Whether an announcement is due.

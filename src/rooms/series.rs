@@ -121,6 +121,11 @@ impl Content {
         self.data().is_none_or(|data| data.series == [1] && data.is_batch())
     }
 
+    /// Whether it is chat or an attachment, which last equally long.
+    pub(crate) fn is_conversation(&self) -> bool {
+        self.is_chat() || self.attachment().is_some()
+    }
+
     /// How many numbers it takes.
     pub(crate) fn lines(&self) -> u32 {
         self.batch().map_or(1, |data| data.values().count().max(1) as u32)

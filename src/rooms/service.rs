@@ -9,6 +9,7 @@ mod joined;
 mod joining;
 mod lagging;
 pub(super) mod large;
+mod marks;
 mod moderation;
 mod muting;
 mod outlet;
@@ -72,6 +73,8 @@ pub struct Rooms {
     /// Large values that have had their turns, for the bodies.
     references: Vec<large::Reference>,
     outlet: Outlet,
+    /// Typing marks are sent and shown.
+    has_typing: bool,
 }
 
 /// What rooms work with.
@@ -134,6 +137,7 @@ impl Rooms {
             confirmations: Vec::new(),
             references: Vec::new(),
             outlet: Outlet::new(event_bus, settings.logs_problems),
+            has_typing: settings.has_typing,
         }
     }
 
@@ -252,6 +256,7 @@ impl Rooms {
         self.remember(cx);
         self.poll_order(cx);
         self.poll_readers();
+        self.poll_doubts(cx);
         if self.publisher.next_timeout(now).is_some_and(|due| due <= now) {
             self.retry(cx);
         }

@@ -25,6 +25,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) deny: &'a [PeerId],
     /// Messages a second that are accepted from each author.
     pub(crate) author_rate: Option<u32>,
+    /// Typing marks are sent and shown.
+    pub(crate) has_typing: bool,
     /// No person reads the events, so warnings go to the log, too.
     pub(crate) logs_problems: bool,
     /// No public room of this name is ever joined.
@@ -52,6 +54,7 @@ impl Settings<'_> {
             state_key: None,
             deny: &[],
             author_rate: None,
+            has_typing: true,
             logs_problems: false,
             never_public: None,
             mqtt_room: None,

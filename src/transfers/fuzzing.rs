@@ -10,7 +10,6 @@ use std::{
 use libp2p::PeerId;
 
 use super::{
-    name,
     record::Record,
     unpacker::Unpacker,
     wire::{self, HASH_BYTES, Offer, OfferStatus},
@@ -18,6 +17,7 @@ use super::{
 };
 use crate::{
     api::{Transfer, TransferState},
+    files::name,
     limits,
 };
 

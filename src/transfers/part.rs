@@ -17,13 +17,13 @@ use rustix::{
 };
 
 use super::{
-    name,
     record::Record,
     unpacker::{self, Unpacker},
     wire::{self, HASH_BYTES, PIECE},
 };
 use crate::{
     api::TransferState,
+    files::name,
     files::{self, traits::Kind},
     limits, store,
 };
@@ -208,10 +208,9 @@ fn rename(
     is_folder: bool,
     before: &mut dyn FnMut(&str),
 ) -> io::Result<()> {
-    let (stem, extension) = if is_folder { (name, "") } else { name::split(name) };
+    let parts = if is_folder { (name, "") } else { name::split(name) };
     for attempt in 1..=limits::FILE_NAME_TRIES {
-        let number = if attempt == 1 { String::new() } else { format!("-{attempt}") };
-        let path = format!("{dir}/{stem}{number}{extension}");
+        let path = name::numbered(dir, parts, attempt);
         if fs::symlink_metadata(&path).is_ok() {
             continue;
         }

@@ -10,7 +10,7 @@ use smol::future;
 
 use self::slot::{Lane, Slot, StreamProgress, Wait};
 use super::{
-    name, part,
+    part,
     record::{NOT_ALLOWED, Record},
     wire::{self, Offer, OfferStatus},
     worker::{Job, Report, Worker},
@@ -25,7 +25,7 @@ use crate::{
     config::{FileRule, Grantee},
     directory::Directory,
     features,
-    files::{archive, traits::Kind},
+    files::{archive, name, traits::Kind},
     flat::FlatMap,
     limits,
     net::CircuitLimit,

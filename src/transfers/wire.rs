@@ -20,8 +20,7 @@ use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt};
 use libp2p::{Stream, StreamProtocol};
 use sha2::{Digest, Sha256};
 
-use super::name;
-use crate::{files::traits::Traits, limits};
+use crate::{files::name, files::traits::Traits, limits};
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/2.0.0");
 pub(super) const OLD_PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/1.0.0");

@@ -239,15 +239,16 @@ twins! {
         Send { room, content }, Join(a), Accept(a), Invite { room, role }, Revoke { room, keepers },
         Remove { room, peer }, Leave(a), Visit(a; None), Listen { own; live: None }, Disconnected, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
-        History { room, before, limit, wanted }, WhoAmI, Stats, Status, Nat, Reload, Quit,
+        History { room, before, limit, wanted; has_attachments: false }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
     _ => Option<Command>: None
 }
 
 twins! {
     enum Answer, current::Answer {
-        Done, Sent { room, id }, Peers(a), Rooms(a), History(a, b), WhoAmI(a), Transfers(a), Stats(a; Vec::new(), None),
-        Status(a, b, c; None, Vec::new(), None), Nat(a), Invitation(a; false), Joined { room, is_private },
+        Done, Sent { room, id }, Peers(a; Vec::new()), Rooms(a; Vec::new()), History(a, b), WhoAmI(a), Transfers(a),
+        Stats(a; [0; 2], Vec::new(), None),
+        Status(a, b, c; [0; 2], None, Vec::new(), None), Nat(a), Invitation(a; false), Joined { room, is_private },
         Removed(a, b), Peer(a, b), Direct(a), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
     _ => Answer: Answer::Done

@@ -244,7 +244,7 @@ impl Rooms {
         limit: usize,
         wanted: &Earlier,
     ) -> Result<Answer, Refusal> {
-        convert(self.list_history(room, before, limit, wanted))
+        convert(self.list_history(room, before, limit, (wanted, false)))
     }
 
     /// Sends a message of a client, and answers when it has left.

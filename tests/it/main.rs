@@ -2,6 +2,8 @@
 
 #[cfg(feature = "moderation")]
 mod access;
+#[cfg(feature = "default")]
+mod attachments;
 #[cfg(feature = "autonat")]
 mod autonat;
 #[cfg(feature = "default")]

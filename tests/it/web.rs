@@ -553,6 +553,11 @@ fn the_page_uploads_files_and_names_no_path() {
         client.until(|event| event.text("id") == "it").text("error").to_owned()
     };
     assert_eq!(ask(r#""cmd":"send_file","path":"/etc/passwd""#), "file");
+    for fields in
+        [r#""cmd":"attach","path":"/etc/passwd""#, r#""slash":"/attach /etc/passwd""#, r#""cmd":"save""#]
+    {
+        assert_eq!(ask(fields), "not_owner");
+    }
     assert!(ada.done("files", &[]).list("files").is_empty());
     assert_eq!(ask(r#""cmd":"send_copy","name":"/etc/passwd","path":"/etc/passwd","size":2"#), "");
     assert_eq!(ask(r#""cmd":"upload","transfer":1,"bytes":"aGk=""#), "");

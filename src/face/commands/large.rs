@@ -1,7 +1,7 @@
-//! The fields of the commands that carry a large value in parts.
+//! The fields of the commands that carry a large value in parts, or a file.
 
 use crate::{
-    api::current::{Command, Part, Upload},
+    api::current::{Chore, Command, Part, Upload},
     base64,
     face::json::{BadLine, Fields},
     model::{Data, large::Large},
@@ -34,4 +34,15 @@ pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
         room,
         offset,
     }))
+}
+
+pub(super) fn save(fields: &Fields) -> Result<Command, BadLine> {
+    let dir = if fields.optional("path")?.is_some() { fields.path()? } else { ".".into() };
+    let name = fields.optional("name")?.unwrap_or_default().into();
+    Ok(Command::Chore(Chore::Save { room: fields.room()?, name, dir }))
+}
+
+pub(super) fn download(fields: &Fields) -> Result<Command, BadLine> {
+    let (transfer, offset) = (fields.whole("transfer")?, fields.number("offset")?.unwrap_or(0));
+    Ok(Command::Chore(Chore::Download { transfer, offset }))
 }

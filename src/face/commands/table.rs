@@ -5,12 +5,14 @@ use super::{
     chat,
     row::{Row, command, operand, option, switch, variant_of},
 };
+#[cfg(feature = "history")]
+use crate::api::current::Chore;
 use crate::{
     api::current::{Command, Earlier, FileCommand, MailCommand, UploadDetails},
     cli::current::{Spec, Times},
     face::{
         display,
-        json::{BadLine, Fields},
+        json::{BadLine, Fields, Reading},
     },
     features::{MAIL, MAINLINE, TRANSFERS},
     limits,
@@ -52,7 +54,13 @@ pub(super) const HISTORY: Row = command("history", |f| {
     let (before, wanted) = (f.number("before")?, f.earlier()?);
     // Only their bytes limit the retained values.
     let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
-    Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted })
+    Ok(Command::History {
+        room,
+        limit: limit.min(most as u64) as usize,
+        before,
+        wanted,
+        has_attachments: f.has_attachments(),
+    })
 })
 .takes(&[option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit"), ANY_ROOM])
 .lists(display::history)
@@ -117,6 +125,31 @@ pub(super) static TABLE: &[Row] = &[
     command("append", super::large::append),
     #[cfg(feature = "history")]
     command("read", super::large::read),
+    #[cfg(feature = "history")]
+    command("attach", |f| Ok(Command::Chore(Chore::Attach { room: f.room()?, path: f.path()? })))
+        .takes(&[IN_ROOM, operand("file", "path of the file").fills("path")])
+        .shell("attach", "Send a file to all members of a room, as it is.")
+        .says("attached in {@room}")
+        .chat("attach", "send a file to the room"),
+    #[cfg(feature = "history")]
+    command("save", super::large::save)
+        .takes(&[
+            IN_ROOM,
+            option("dir", "path", "where to save it (default: the current directory)").fills("path"),
+            operand("name", "its name, or the six digits that the history shows (default: the latest)")
+                .fills("name")
+                .times(Times::Optional),
+        ])
+        .shell("save", "Save an attachment of a room. A name that is taken gets a number.")
+        .says("saved as {path}")
+        .chat("save", "save an attachment"),
+    #[cfg(feature = "history")]
+    command("download", super::large::download).needs(TRANSFERS),
+    #[cfg(feature = "qr")]
+    command("qr", |f| {
+        let bad = || BadLine::new("bad_value", "'text' is too long for a QR code; pass it on as it is".into());
+        Ok(Command::Echo(Box::new(crate::api::current::Answer::Qr(crate::face::qr::rows(f.text("text")?).ok_or_else(bad)?))))
+    }),
     command("listen", |f| Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live") }))
         .takes(&[
             option("room", "name", "room whose messages to print; may be repeated (default: all that the node is in)")
@@ -179,7 +212,11 @@ pub(super) static TABLE: &[Row] = &[
         .everyday("msg", "Send a message to one peer. The node keeps it until that peer has it.")
         .chat("msg", "write to one peer")
         .needs(MAIL),
-    command("typing", |f| Ok(Command::Mail(MailCommand::Typing(f.peer()?)))).needs(MAIL),
+    command("typing", |f| match f.value.has("room") && f.peer_if_any()?.is_none() {
+        true => Ok(Command::Typing(f.parsed("room")?)),
+        false => Ok(Command::Mail(MailCommand::Typing(f.peer()?))),
+    })
+    .needs(MAIL),
     command("inbox", |f| Ok(Command::Mail(MailCommand::Inbox { peer: f.peer_if_any()?, peek: f.flag("peek")? })))
         .takes(&[operand("peer", "peer ID or nickname of the peer (default: all)").fills("nick").times(Times::Optional)])
         .lists(display::inbox)

@@ -35,6 +35,23 @@ pub(super) fn send(client: &mut ControlClient, room: &Room, data: &Data) -> Resu
     answer
 }
 
+/// The command for a file, with a path that the node finds from its own directory.
+#[cfg(feature = "history")]
+pub(super) fn for_node(
+    chore: &crate::api::current::Chore,
+    client: &mut ControlClient,
+) -> Result<Object, CtlError> {
+    use crate::api::current::Chore;
+    let (call, room, path) = match chore {
+        Chore::Attach { room, path } => (Object::command("attach"), room, path),
+        Chore::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
+        Chore::Download { .. } => return Err(CtlError::Usage("only programs download".into())),
+    };
+    client.patience = limits::CONTROL_TIMEOUT + limits::BODY_PATIENCE_MOST;
+    let whole = std::path::absolute(path).map_err(|e| CtlError::Failed(format!("'{path}': {e}")))?;
+    Ok(call.maybe("room", room.as_ref()).text("path", &whole.to_string_lossy()))
+}
+
 /// The events that were in the socket when a value had its turn. The node holds later ones back until that is read.
 #[derive(Default)]
 pub(super) struct Backlog {

@@ -80,6 +80,9 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         Command::Join(room) => client.warn_of(room),
         // A node of 0.2 does not read an invitation that a mail program has wrapped.
         Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
+        Command::History { .. } if features::HAS_LARGE => call = call.flag("attachments", true),
+        #[cfg(feature = "history")]
+        Command::Chore(chore) => call = super::large::for_node(chore, &mut client)?,
         _ => {}
     }
     let wait = waiting(&"the node's answer");

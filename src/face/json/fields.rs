@@ -186,6 +186,11 @@ impl Fields {
         })
     }
 
+    /// Whether a history is to have attachments, as it has for people. To a program of 0.2, a field of that name is its own.
+    pub(in crate::face) fn has_attachments(&self) -> bool {
+        self.is_typed || self.flag_if_any("attachments") == Some(true)
+    }
+
     pub(in crate::face) fn text(&self, name: &str) -> Result<&str, BadLine> {
         self.optional(name)?.ok_or_else(|| {
             BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a string"))

@@ -62,10 +62,20 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         // The latest ones: a terminal has few lines, and /history shows more.
         Event::History(messages) => {
-            let latest = &messages[messages.len().saturating_sub(limits::HISTORY_JOINED)..];
-            let first = latest.first().filter(|message| message.content.data().is_none())?;
-            style.answer(&Asked::history(), Answer::History(first.room.clone(), latest.to_vec()))
+            let mut latest = messages.clone();
+            latest.retain(|message| message.content.is_conversation());
+            latest.drain(..latest.len().saturating_sub(limits::HISTORY_JOINED));
+            style.answer(&Asked::history(), Answer::History(latest.first()?.room.clone(), latest))
         }
+        #[cfg(feature = "history")]
+        Event::Data(message) => {
+            let large = message.content.attachment()?;
+            let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
+            let words = text::attachment(&large.name, large.size as u64, &message.handle());
+            text::message(&style.room(&message.room), author, true, &words)
+        }
+        #[cfg(not(feature = "history"))]
+        Event::Data(_) => return None,
         Event::Said(message) => {
             let (text, is_action) = message.content.text();
             text::message(&style.room(&message.room), Some("you".into()), is_action, text)
@@ -85,7 +95,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         Event::Problem(text) => format!("! {}", printable(text)),
         // These are for programs.
-        Event::Data(_)
+        Event::RoomTyping { .. }
         | Event::At(..)
         | Event::RetainedEnd(_)
         | Event::Envelope(_)

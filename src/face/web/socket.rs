@@ -165,7 +165,7 @@ struct LineWriter<'a> {
 impl Sink for LineWriter<'_> {
     async fn write_lines(&self, lines: &str) -> io::Result<()> {
         for line in lines.split_terminator('\n') {
-            self.socket.frames().push(line)?;
+            self.socket.frames().push(&super::wording::for_page(line))?;
         }
         in_time(limits::WEB_WRITE, self.socket.flush()).await
     }

@@ -57,6 +57,10 @@ pub enum Incoming {}
 pub struct PrivateRooms;
 
 impl Access {
+    pub fn is_owner(&self) -> bool {
+        false
+    }
+
     pub fn is_keeper(&self) -> bool {
         match self.0 {}
     }

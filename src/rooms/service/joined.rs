@@ -37,6 +37,8 @@ pub(super) struct JoinedRoom {
     pub(super) former: Option<(TopicId, Instant)>,
     pub(super) members: Members,
     pub(super) announcer: Announcer,
+    /// When this node last sent a typing mark.
+    pub(super) typed: Option<Instant>,
     pub(super) joined: Instant,
     /// Messages from before it was joined are wanted. A visitor only says something, or listens.
     pub(super) has_history: bool,
@@ -194,9 +196,10 @@ impl JoinedRooms {
         true
     }
 
-    /// When members may expire, or a former topic is to be left.
+    /// When members may expire, a doubt is due, or a former topic is to be left.
     pub(super) fn next_timeout(&self) -> Instant {
-        self.values().filter_map(|state| Some(state.former?.1)).fold(self.expire_due, Instant::min)
+        let times = |state: &JoinedRoom| [state.former.map(|(_, until)| until), state.members.next_doubt()];
+        self.values().flat_map(times).flatten().fold(self.expire_due, Instant::min)
     }
 }
 
@@ -208,6 +211,7 @@ impl JoinedRoom {
             former: None,
             members,
             announcer: Announcer::new(now),
+            typed: None,
             joined: now,
             has_history: true,
             compared: now,

@@ -18,6 +18,7 @@ pub(crate) struct Reference {
     pub(crate) claim: Claim,
     /// The number of its line, if this node has just said it.
     pub(crate) own: Option<u32>,
+    pub(crate) is_attachment: bool,
 }
 
 /// Names the message of a reference.
@@ -96,6 +97,13 @@ impl Rooms {
         let subject = if data.is_retained { data.subject.hash() } else { 0 };
         let claim = Claim { subject, time: post.time, id: message.id };
         let own = post.is_own().then_some(post.place.number);
-        Some(Reference { room: room.clone(), body, author: post.author, claim, own })
+        Some(Reference {
+            room: room.clone(),
+            body,
+            author: post.author,
+            claim,
+            own,
+            is_attachment: message.content.attachment().is_some(),
+        })
     }
 }

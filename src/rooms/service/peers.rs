@@ -40,7 +40,7 @@ impl Rooms {
     /// Visits the authors of the latest messages, with the nicknames that they had then.
     pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
         for room in self.joined.order() {
-            for message in self.latest(room, None, limits::HISTORY_SHOWN, &Earlier::Conversation) {
+            for message in self.latest(room, None, limits::HISTORY_SHOWN, (&Earlier::Conversation, false)) {
                 message.author.iter().for_each(|author| visit(author, message.nick.as_ref()));
             }
         }

@@ -8,9 +8,9 @@ use super::{Context, RoomEvent, Rooms};
 use crate::{
     api::current::{Event, EventBus, RoomInfo},
     mesh::{Router, TopicId},
-    model::{Nick, Room, cursor::Place},
+    model::{Nick, Role, Room, cursor::Place},
     rooms::{
-        envelope::{Body, Envelope},
+        envelope::{Body, Envelope, marks},
         members::{self, Announcer, MemberChange, Members, Sign},
     },
 };
@@ -47,7 +47,10 @@ impl Rooms {
         let mut left = Vec::new();
         for (room, state) in self.joined.iter_mut() {
             let had_neighbour = state.members.has_neighbour();
-            state.members.disconnected(peer);
+            if state.members.is_neighbour(peer) {
+                state.members.disconnected(peer);
+                state.members.on_lost(peer, self.now);
+            }
             if had_neighbour && !state.members.has_neighbour() {
                 self.memory.exchanges.on_alone(room);
                 state.order.unsettle();
@@ -79,6 +82,16 @@ impl Rooms {
         self.order().iter().map(info).collect()
     }
 
+    /// What this node is in each of its rooms that is private and open.
+    pub(crate) fn roles(&self) -> Vec<Option<Role>> {
+        let role = |room| {
+            let access = self.privacy.keys.get(room)?;
+            let role = if access.is_owner() { Role::Owner } else { Role::Member };
+            Some(if access.is_keeper() { Role::Keeper } else { role })
+        };
+        self.order().iter().map(role).collect()
+    }
+
     pub(super) fn announce(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
         let due = self.joined.iter().filter(|(_, state)| state.announcer.is_due(now));
         let rooms: Vec<Room> = due.map(|(room, _)| room.clone()).collect();
@@ -99,6 +112,9 @@ impl Rooms {
                 Ok(_) => state.announcer.done(now),
                 // All queues are full.
                 Err(_) => state.announcer.postpone(now),
+            }
+            if published.is_ok() && state.members.take_cut_off() {
+                self.publish_mark(&room, marks::MISSING, &[], cx);
             }
             self.publish_first(&room, cx);
         }

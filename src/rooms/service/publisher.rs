@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{
-    Multiaddr,
+    Multiaddr, PeerId,
     identity::{Keypair, SigningError},
 };
 
@@ -244,6 +244,24 @@ impl Publisher {
             _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, place), body, self.is_broker(room))?,
         };
         Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, place }))
+    }
+
+    /// The same for a [mark](envelope::marks). `None`: it cannot be sent.
+    pub(super) fn seal_mark(
+        &self,
+        target: &mut Target<'_>,
+        kind: u32,
+        peers: &[PeerId],
+    ) -> Option<SealedMessage> {
+        let topic =
+            target.privacy.topic(target.room).filter(|_| !self.is_plain() && !target.clock.is_unsure())?;
+        let time = target.clock.tick();
+        let data = envelope::marks::seal(&self.key, (&topic, &self.nick, time), kind, peers).ok()?;
+        Some(SealedMessage {
+            data: target.encrypt(&Body::Unknown(kind), time, data).ok()?,
+            time,
+            place: Place::default(),
+        })
     }
 
     /// Seals again what waits for a room.

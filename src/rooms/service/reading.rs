@@ -192,7 +192,7 @@ impl Rooms {
         room: Option<Room>,
         before: Option<u64>,
         limit: usize,
-        wanted: &Earlier,
+        wanted: (&Earlier, bool),
     ) -> Result<Answer, Refusal> {
         let room = self.joined.named(room)?;
         self.want_history(&room);
@@ -200,12 +200,13 @@ impl Rooms {
         Ok(Answer::History(room, messages))
     }
 
+    /// `has_attachments`: they count as wanted, too.
     pub(super) fn latest(
         &self,
         room: &Room,
         before: Option<u64>,
         limit: usize,
-        wanted: &Earlier,
+        (wanted, has_attachments): (&Earlier, bool),
     ) -> Vec<Message> {
         let history = &self.memory.history;
         let entries = match wanted {
@@ -224,7 +225,9 @@ impl Rooms {
             };
             self.present(room, &mut post);
             let Some(message) = post.message else { continue };
-            if message.content.is_chat() == matches!(wanted, Earlier::Conversation) {
+            if has_attachments && message.content.attachment().is_some() {
+                messages.push(*message);
+            } else if message.content.is_chat() == matches!(wanted, Earlier::Conversation) {
                 message.unpack(&mut |line| {
                     messages.extend(wanted.includes(&line.content).then(|| line.clone()))
                 });

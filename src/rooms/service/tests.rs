@@ -13,5 +13,6 @@ mod examples;
 mod network;
 mod node;
 mod pipe;
+mod presence;
 mod promise;
 mod story;

@@ -16,7 +16,7 @@ use crate::{
         post::{Origin, Post},
     },
     rooms::{
-        envelope::{Body, Envelope, OpenError, Unverified},
+        envelope::{Body, Envelope, OpenError, Unverified, marks},
         members::Sign,
         plain,
         private::Source,
@@ -78,7 +78,7 @@ impl Rooms {
             self.replay.has(&message.author(), message.time())
                 || self.memory.history.has(room, message.time(), &delivery.id)
         };
-        let mut is_broker = false;
+        let (mut is_broker, mut missing) = (false, Vec::new());
         let opened = match self.privacy.read(room, data, delivery.source) {
             Ok((message, _)) if is_known(&message) => {
                 cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
@@ -86,7 +86,7 @@ impl Rooms {
             }
             Ok((message, admission)) => {
                 let place = message.place();
-                is_broker = message.is_broker();
+                (is_broker, missing) = (message.is_broker(), message.missing());
                 let verified =
                     message.verify_signature().map_err(|error| self.privacy.signature_error(room, error));
                 verified.map(|envelope| (envelope, place, admission))
@@ -113,6 +113,9 @@ impl Rooms {
         let (counter, validation) = match self.check_time(&envelope, from, is_live) {
             Freshness::Fresh => {
                 let (author, id) = (envelope.author, delivery.id);
+                if let Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) = envelope.body {
+                    return self.on_mark(&envelope, kind, &missing).map(|()| Some(author));
+                }
                 if !self.moderation.take(&author, envelope.body.lines(), self.now) {
                     self.ignore(Post::new(envelope, place, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
@@ -130,6 +133,9 @@ impl Rooms {
                 if self.note(room, &envelope, from, cx) {
                     if let Some(state) = self.joined.get_mut(room) {
                         state.members.set_older(&author, place.run == 0);
+                        if matches!(envelope.body, Body::Here(..)) {
+                            state.members.announced(&author, (place.run != 0).then_some(envelope.time));
+                        }
                     }
                     self.note_broker(&envelope, place, is_broker);
                     self.post(room, Post::new(envelope, place, id, Origin::Gossip), is_new, cx);

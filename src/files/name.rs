@@ -4,7 +4,7 @@ use crate::{limits, model::is_invisible};
 
 /// A name that is one entry of a directory, also on FAT, is not hidden, is no option of a command, and looks like what it is.
 /// Other characters become `_`. One that is too long keeps its extension.
-pub(super) fn safe(name: &str) -> String {
+pub(crate) fn safe(name: &str) -> String {
     let (mut safe, mut before) = (String::new(), ' ');
     for c in name.chars() {
         // Joiners, variation selectors and tags belong to the spelling of Persian, Indic and Mongolian words, and of emoji.
@@ -21,10 +21,16 @@ pub(super) fn safe(name: &str) -> String {
 }
 
 /// The stem, and an extension such as `.pdf` or `.tar.gz`.
-pub(super) fn split(name: &str) -> (&str, &str) {
+pub(crate) fn split(name: &str) -> (&str, &str) {
     let dot = name.rfind('.').filter(|dot| name.len() - dot <= limits::FILE_EXTENSION_BYTES);
     let stem = &name[..dot.unwrap_or(name.len())];
     name.split_at(stem.strip_suffix(".tar").unwrap_or(stem).len())
+}
+
+/// The path that a file gets at an attempt, from 1 on, to find one that is free.
+pub(crate) fn numbered(dir: &str, (stem, extension): (&str, &str), attempt: u32) -> String {
+    let number = if attempt == 1 { String::new() } else { format!("-{attempt}") };
+    format!("{dir}/{stem}{number}{extension}")
 }
 
 #[cfg(test)]

@@ -1,0 +1,121 @@
+//! Members that may be gone without a goodbye. Pure.
+//!
+//! Who loses a neighbour asks the room for it, and it is gone unless it answers with an announcement. So a quiet room has no
+//! traffic for this, and a member that asks for a live one achieves nothing. Members of 0.1 and 0.2 do not answer: only their own
+//! neighbours doubt them, and only in a small room.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use super::{Member, Members};
+use crate::{limits, model::Timestamp};
+
+#[derive(Default)]
+pub(super) struct Doubts {
+    all: Vec<Doubt>,
+    /// When this node asks for those for which nobody has.
+    ask: Option<Instant>,
+    /// When a doubt last ended a membership.
+    dropped: Option<Instant>,
+    /// That may have been because this node itself was cut off.
+    was_cut_off: bool,
+}
+
+struct Doubt {
+    peer: PeerId,
+    /// [`Member::announced`] when it began.
+    announced: Timestamp,
+    end: Instant,
+    is_unasked: bool,
+}
+
+impl Member {
+    fn answers(&self) -> bool {
+        self.announced != Timestamp::default()
+    }
+}
+
+impl Doubt {
+    /// Whether the member has shown no sign since. This is looked at late, so that a message costs nothing more.
+    fn holds(&self, member: &Member) -> bool {
+        let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.end;
+        !member.neighbour && member.announced == self.announced && is_silent
+    }
+}
+
+impl Members {
+    /// A member has announced itself. `time`: none for one that does not answer.
+    pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>) {
+        self.all.get_mut(peer).into_iter().for_each(|member| member.announced = time.unwrap_or_default());
+    }
+
+    /// A neighbour has [disconnected](Self::disconnected). Those that are no neighbours may have hung on it.
+    pub(crate) fn on_lost(&mut self, lost: &PeerId, now: Instant) {
+        let (count, doubts) = (self.all.len(), &mut self.doubts);
+        doubts.was_cut_off |=
+            self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + limits::DEAD_LINK);
+        doubts.all.retain(|doubt| doubt.peer != *lost);
+        for (peer, member) in self.all.iter().filter(|_| count <= limits::WATCHED_MEMBERS) {
+            let (is_lost, is_few) = (peer == lost, count <= limits::FEW_MEMBERS);
+            if member.answers() && (is_lost || is_few) {
+                doubts.add(peer, member, now + 3 * limits::MISSING_DELAY, true);
+            } else if is_lost && is_few {
+                doubts.add(peer, member, now, false);
+            }
+        }
+        let delay = limits::MISSING_DELAY + limits::MISSING_DELAY / 50 * fastrand::u32(..100);
+        doubts.ask.get_or_insert(now + delay);
+    }
+
+    /// This node or another one has asked the room for a member, at `time` by the asker's clock.
+    pub(crate) fn on_asked(&mut self, peer: &PeerId, time: Timestamp, now: Instant) {
+        if let Some(member) = self.all.get(peer).filter(|member| member.answers() && member.announced < time)
+        {
+            self.doubts.all.retain(|doubt| doubt.peer != *peer || !doubt.is_unasked);
+            self.doubts.add(peer, member, now, false);
+        }
+    }
+
+    pub(crate) fn next_doubt(&self) -> Option<Instant> {
+        self.doubts.all.iter().map(|doubt| doubt.end).chain(self.doubts.ask).min()
+    }
+
+    /// The members to ask for now. They come again until [`Self::on_asked`] has had them.
+    pub(crate) fn to_ask(&mut self, now: Instant) -> Vec<PeerId> {
+        let (all, doubts, mut peers) = (&self.all, &mut self.doubts, Vec::new());
+        doubts.all.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
+        if doubts.ask.take_if(|ask| *ask <= now).is_some() {
+            for doubt in doubts.all.iter().filter(|doubt| doubt.is_unasked).take(limits::PRESENCE_ADDRESSES) {
+                peers.push(doubt.peer);
+                doubts.ask = Some(now + limits::MISSING_DELAY);
+            }
+        }
+        peers
+    }
+
+    /// A member whose time to answer is over. To be called after [`Self::to_ask`].
+    pub(crate) fn next_gone(&mut self, now: Instant) -> Option<PeerId> {
+        let doubts = &mut self.doubts;
+        let at = doubts.all.iter().position(|doubt| doubt.end <= now)?;
+        doubts.dropped = Some(now);
+        doubts.was_cut_off |= self.neighbours == 0;
+        Some(doubts.all.swap_remove(at).peer)
+    }
+
+    /// Whether this node may have dropped members only because it was cut off itself. True once.
+    pub(crate) fn take_cut_off(&mut self) -> bool {
+        std::mem::take(&mut self.doubts.was_cut_off)
+    }
+}
+
+impl Doubts {
+    /// A doubt that is running is not prolonged.
+    fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, is_unasked: bool) {
+        self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
+        if !member.neighbour && self.all.iter().all(|doubt| doubt.peer != *peer) {
+            let end = since + limits::MISSING_WAIT;
+            self.all.push(Doubt { peer: *peer, announced: member.announced, end, is_unasked });
+        }
+    }
+}

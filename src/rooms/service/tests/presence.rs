@@ -1,0 +1,115 @@
+//! Who is gone, and who is typing.
+
+use std::time::Duration;
+
+use super::network::{Network, room};
+use crate::{
+    api::{
+        current::Event,
+        event_bus::{EventReader, Item},
+    },
+    limits,
+    rooms::envelope::marks,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Four members in a row, which know each other.
+fn row(is_private: bool) -> Network {
+    fastrand::seed(1);
+    let mut network = Network::new(&[1 << 20; 4], &[[0, 1], [1, 2], [2, 3]], is_private);
+    network.run(25 * SECOND);
+    assert!((0..4).all(|at| members(&network, at).len() == 3));
+    network
+}
+
+fn members(network: &Network, at: usize) -> Vec<usize> {
+    let members = network.machines[at].node.rooms.members(&room()).expect("it is there");
+    (0..4).filter(|other| members.member(&network.machines[*other].id).is_some()).collect()
+}
+
+fn reader(network: &Network, at: usize) -> EventReader {
+    network.machines[at].node.event_bus.subscribe(1 << 20, 9)
+}
+
+fn count(reader: &EventReader, fits: fn(&Event) -> bool) -> usize {
+    std::iter::from_fn(|| reader.try_recv())
+        .filter(|item| matches!(item, Item::Event(event) if fits(event)))
+        .count()
+}
+
+fn is_left(event: &Event) -> bool {
+    matches!(event, Event::MemberLeft { .. })
+}
+
+#[test]
+fn a_dead_member_is_gone_within_a_minute_also_for_those_that_were_not_connected_to_it() {
+    for is_private in [false, cfg!(feature = "private")] {
+        let mut network = row(is_private);
+        let first = reader(&network, 0);
+        network.kill(3, true);
+        network.run(50 * SECOND);
+        assert_eq!([0, 1, 2].map(|at| members(&network, at)), [[1, 2], [0, 2], [0, 1]]);
+        assert_eq!(count(&first, is_left), 1);
+    }
+}
+
+#[test]
+fn members_behind_a_dead_one_are_gone_until_it_is_back() {
+    let mut network = row(false);
+    network.kill(2, false);
+    network.run(20 * SECOND);
+    assert_eq!([0, 1, 3].map(|at| members(&network, at)), [vec![1], vec![0], vec![]]);
+    network.start(2);
+    network.run(25 * SECOND);
+    assert!((0..4).all(|at| members(&network, at).len() == 3));
+}
+
+#[test]
+fn a_member_that_asks_for_a_live_one_again_and_again_removes_nobody() {
+    let mut network = row(false);
+    let (readers, victim) = ([0, 1, 2].map(|at| reader(&network, at)), network.machines[3].id);
+    for _ in 0..30 {
+        let asker = &mut network.machines[1].node;
+        assert!(
+            asker.in_rooms(|rooms, cx| rooms.publish_mark(&room(), marks::MISSING, &[victim], cx)).is_some()
+        );
+        network.run(SECOND);
+    }
+    network.run(2 * limits::MISSING_WAIT);
+    assert_eq!(readers.map(|reader| count(&reader, is_left)), [0; 3]);
+}
+
+#[test]
+fn a_short_outage_removes_no_distant_member() {
+    let mut network = row(false);
+    let (last, distant) = (reader(&network, 3), network.machines[0].id);
+    network.kill(2, false);
+    network.run(5 * SECOND);
+    network.start(2);
+    network.run(40 * SECOND);
+    assert_eq!(count(&last, is_left), 1, "only its neighbour");
+    assert!(network.machines[3].node.rooms.nick_of(&distant).is_some());
+}
+
+#[test]
+#[cfg(feature = "mail")]
+fn typing_marks_have_a_rate_and_leave_no_trace() {
+    let mut network = row(true);
+    let last = reader(&network, 3);
+    let is_typing = |event: &Event| matches!(event, Event::RoomTyping { nick: Some(_), .. });
+    for _ in 0..10 {
+        network.machines[0].node.in_rooms(|rooms, cx| rooms.send_typing(room(), cx)).expect("it is there");
+        network.run(SECOND);
+    }
+    assert_eq!(count(&last, is_typing), 4);
+    // A member that does not hold back.
+    network.run(2 * SECOND);
+    for _ in 0..10 {
+        network.machines[0].node.in_rooms(|rooms, cx| rooms.publish_mark(&room(), marks::TYPING, &[], cx));
+    }
+    network.run(SECOND);
+    assert_eq!(count(&last, is_typing), 1);
+    assert_eq!(network.machines[0].node.rooms.lines_sent(&room()), 0);
+    assert!(network.machines.iter().all(|machine| machine.node.rooms.reaches()[0].1.messages == 0));
+}
