@@ -11,7 +11,11 @@ impl Message {
         let (mut single, is_chat) = (self.clone(), self.content.is_chat());
         for (index, value) in batch.values().enumerate() {
             match &mut single.content {
-                _ if is_chat => single.content = Content::Text(String::from_utf8_lossy(value.bytes).into()),
+                content if is_chat => {
+                    let text = str::from_utf8(value.bytes)
+                        .map_or_else(|_| String::from_utf8_lossy(value.bytes), Into::into);
+                    *content = Content::Text(text.into());
+                }
                 Content::Data(data) if index > 0 && data.subject.as_str() == value.subject => {
                     value.bytes.clone_into(&mut data.bytes);
                 }

@@ -304,6 +304,7 @@ async fn write(
     replies: Receiver<Shown>,
     output: Output,
 ) -> io::Result<()> {
+    events.want_batches();
     while let Some(next) = next(&events, &replies, style).await {
         let Shown::Text(first) = next else { continue };
         // Events that are ready are written together.

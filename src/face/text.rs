@@ -3,7 +3,10 @@
 
 use std::fmt::Display;
 
-use crate::model::{is_invisible, unprintable};
+use crate::{
+    model::{is_invisible, unprintable},
+    scan,
+};
 
 /// The name of a room, with whether it is private if that is given. No name can pass for this, since it has a space.
 pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
@@ -71,6 +74,9 @@ pub(super) fn short(peer: &dyn Display) -> String {
 /// Makes received text safe for a terminal: continued lines are indented, so that none can pass for a message of
 /// another author, and characters that move the cursor or hide text are replaced.
 pub(super) fn printable(text: &str) -> String {
+    if text.is_ascii() && scan::plain_length(text.as_bytes(), [0x7f; 3], false) == text.len() {
+        return text.into();
+    }
     let lines: Vec<String> = text.trim_end_matches(['\n', '\r']).lines().map(one_line).collect();
     lines.join("\n    ")
 }

@@ -6,7 +6,7 @@ use libp2p::PeerId;
 
 use super::Style;
 use crate::{
-    api::current::{Answer, Event, MailEvent, Transfer, TransferState},
+    api::current::{Answer, Event, MailEvent, Message, Transfer, TransferState},
     face::{
         commands::Asked,
         display, json,
@@ -57,8 +57,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         Event::Message(message) => {
             let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
-            let (text, is_action) = message.content.text();
-            text::message(&style.room(&message.room), author, is_action, text)
+            said(message, author, style)
         }
         // The latest ones: a terminal has few lines, and /history shows more.
         Event::History(messages) => {
@@ -76,10 +75,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         #[cfg(not(feature = "history"))]
         Event::Data(_) => return None,
-        Event::Said(message) => {
-            let (text, is_action) = message.content.text();
-            text::message(&style.room(&message.room), Some("you".into()), is_action, text)
-        }
+        Event::Said(message) => said(message, Some("you".into()), style),
         Event::Gap { room, peer, nick, count } => {
             let author = peer.as_ref().map(|peer| label(peer, nick.as_ref(), style));
             format!("! {}", text::gap(&style.room(room), author, *count))
@@ -104,6 +100,15 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             return None;
         }
     })
+}
+
+/// A line for each text of a message.
+fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
+    let heading = text::message(&style.room(&message.room), author, message.content.text().1, "");
+    let mut lines = String::new();
+    message.unpack(&mut |line| lines.extend([&heading, &printable(line.content.text().0), "\n"]));
+    lines.pop();
+    lines
 }
 
 /// Whether an event is about the network, which `/status`, `/whoami` and `/peers` show when they are asked.

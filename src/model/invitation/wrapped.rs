@@ -51,7 +51,7 @@ impl Collector {
         }
         // Most lines of a pipe end here.
         let end = &self.text.as_bytes()[before.saturating_sub(LETTERS)..];
-        if !was_open && !end.contains(&b'A') && !end.contains(&b'?') {
+        if !was_open && scan::plain_length(end, *b"A??", false) == end.len() {
             return None;
         }
         // A line may end within `?a=` or `#AW`.
