@@ -270,5 +270,7 @@ impl Rooms {
 
 /// Nothing may wait for the answer any more.
 fn reply(to: Option<Sender<Result<Answer, Refusal>>>, answer: Result<Answer, Refusal>) {
-    drop(to.map(|to| to.try_send(answer)));
+    if let Some(to) = to {
+        drop(to.try_send(answer));
+    }
 }
