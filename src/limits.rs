@@ -382,7 +382,7 @@ pub(crate) const HOST_NAME_BYTES: usize = 253;
 /// 2^53 on.
 pub const ID_NUMBER: f64 = (1_u64 << 53) as f64;
 
-/// Commands queued for the node. A face waits when the queue is full.
+/// Commands of a face, other than short messages, that wait for the node. The face waits when there are more.
 pub const COMMANDS: usize = 32;
 
 /// How long after its start a terminal says why no peer is there. Peers need a few seconds to find each other.

@@ -148,9 +148,6 @@ pub const MQTT_TURN_BYTES: usize = 512 * 1024;
 /// Envelopes that wait for the room, of up to 16 kB. Publishers are slowed down while there are more.
 pub const MQTT_OUTBOX: usize = 8;
 
-/// Unused: an envelope never waits for further messages.
-pub const MQTT_LINGER: Duration = Duration::from_millis(20);
-
 /// The pause after the room refused an envelope, after a failed accept, and for an address after a wrong password.
 pub const MQTT_RETRY: Duration = Duration::from_secs(1);
 

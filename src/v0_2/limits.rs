@@ -18,3 +18,6 @@ pub const MQTT_HELD_BYTES: usize = limits::ORDER_BYTES;
 
 /// Bytes of a PUBLISH that is skipped without a disconnect, at least.
 pub const MQTT_SKIPPED_BYTES: usize = limits::LARGE_BYTES;
+
+/// How long an envelope of the MQTT server waits for further messages.
+pub const MQTT_LINGER: Duration = Duration::ZERO;
