@@ -77,7 +77,7 @@ pub(crate) struct Queue {
     has_all: bool,
     /// It unpacks batches itself. Other readers get an event for each line.
     pub(super) has_batches: bool,
-    /// It has no use for data.
+    /// It has no use for data, except attachments.
     is_for_chat: bool,
     /// It belongs to the MQTT server.
     pub(super) is_broker: bool,
@@ -335,7 +335,7 @@ impl EventReader {
         lock(&self.0).queue.has_batches = true;
     }
 
-    /// This reader receives no data.
+    /// This reader receives no data but attachments.
     pub(crate) fn want_chat(&self) {
         lock(&self.0).queue.is_for_chat = true;
     }
@@ -375,7 +375,7 @@ impl Reader {
 impl Queue {
     /// Whether it gets a post, unless it follows the room.
     pub(super) fn wants(&self, post: &Post) -> bool {
-        post.message.as_ref().is_some_and(|message| !self.is_for_chat || message.content.is_chat())
+        post.message.as_ref().is_some_and(|message| !self.is_for_chat || message.content.is_conversation())
             && self.filter.is_none()
             && !self.is_broker()
             && match post.origin {
