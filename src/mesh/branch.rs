@@ -25,7 +25,10 @@ pub(super) struct Branch {
 pub(super) struct Awaited {
     pub(super) topic: TopicId,
     pub(super) id: u64,
-    pub(super) since: Instant,
+    /// When to ask for it.
+    pub(super) due: Instant,
+    /// Another peer had its chance to answer.
+    pub(super) is_postponed: bool,
 }
 
 impl Branch {

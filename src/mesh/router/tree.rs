@@ -26,6 +26,7 @@ use crate::{
         peer::Peer,
         queue::Origin,
         score::Score,
+        seen::Seen,
         store::StoredMessage,
         topics::{TopicId, Topics},
         wire::{self, Note},
@@ -132,7 +133,12 @@ impl Router {
                 Note::Have => {
                     let is_new = peer.on_has(key);
                     if !self.seen.contains(key) {
-                        peer.branch.awaited.push(Awaited { topic, id, since: now });
+                        peer.branch.awaited.push(Awaited {
+                            topic,
+                            id,
+                            due: now + limits::AWAITED,
+                            is_postponed: false,
+                        });
                     } else if is_new {
                         peer.score.on_forwarded();
                     }
@@ -150,48 +156,30 @@ impl Router {
             }
         }
         self.is_dirty |= note != Note::Have;
-        if !peer.branch.awaited.is_empty() {
-            self.ask(now);
+        if peer.branch.awaited.len() > limits::AWAITED_IDS {
+            peer.ask(limits::AWAITED_IDS / 2, &self.seen, &mut self.wanted, &self.topics, now);
+            self.is_dirty = true;
+            self.expect_heartbeat(now);
+        }
+        if note == Note::Have && self.peers.get(from).is_some_and(|peer| !peer.branch.awaited.is_empty()) {
+            self.wake_at(now + limits::AWAITED);
         }
     }
 
-    /// Asks for the messages that were announced and have not come. Of the peers that have announced one, the first is asked
-    /// first, and then all others.
+    /// Asks for the messages that were announced and have not come.
     pub(super) fn ask(&mut self, now: Instant) {
         let mut next = None;
         for peer in self.peers.values_mut().filter(|peer| !peer.branch.awaited.is_empty()) {
-            let mut awaited = std::mem::take(&mut peer.branch.awaited);
-            let is_trusted = peer.score.value(now) >= Score::GOSSIP;
-            let mut left = awaited.len();
-            awaited.retain(|&Awaited { topic, id, since }| {
-                left -= 1;
-                let key = topic.key(id);
-                if self.seen.contains(key) || !is_trusted {
-                    return false;
-                }
-                let is_asked = now >= since + limits::AWAITED && self.wanted.contains(&key);
-                let due = since + if is_asked { limits::AWAITED_AGAIN } else { limits::AWAITED };
-                if now < due && left < limits::AWAITED_IDS {
-                    next = Some(next.map_or(due, |next: Instant| next.min(due)));
-                    return true;
-                }
-                let budget = peer.budget(now);
-                if budget.wanted < limits::WANTED_OF_PEER {
-                    budget.wanted += 1;
-                    peer.note(Note::Want, topic, id, AT_ONCE, &self.topics);
-                    peer.promise.get_or_insert(now);
-                    self.is_dirty = true;
-                    self.heartbeat.get_or_insert(now + limits::GOSSIP_HEARTBEAT);
-                    if self.wanted.len() < limits::WANTED {
-                        self.wanted.push(key);
-                    }
-                }
-                false
-            });
-            awaited.shrink_to(limits::AWAITED_IDS.min(2 * awaited.len()));
-            peer.branch.awaited = awaited;
+            peer.ask(limits::AWAITED_IDS, &self.seen, &mut self.wanted, &self.topics, now);
+            next = peer.branch.awaited.iter().map(|awaited| awaited.due).chain(next).min();
         }
-        next.into_iter().chain(self.heartbeat).for_each(|due| self.wake_at(due));
+        if let Some(next) = next {
+            // A peer must not make this node look for each ID anew.
+            self.wake_at(next.max(now + limits::AWAITED / 8));
+        }
+        if !self.wanted.is_empty() {
+            self.expect_heartbeat(now);
+        }
     }
 
     /// A message has come from the history of a peer, and so is not passed on by gossip. Other peers may get it by themselves.
@@ -250,6 +238,36 @@ impl Peer {
             self.note(Note::Have, topic, entry.short, message.size(), topics);
         }
         !is_pushed && !self.branch.notes.is_empty()
+    }
+
+    /// Asks for what is due, and for all but the latest `most`. Of the peers that have announced a message, one is asked first, and
+    /// then all others.
+    fn ask(&mut self, most: usize, seen: &Seen, wanted: &mut Vec<u64>, topics: &Topics, now: Instant) {
+        let mut all = std::mem::take(&mut self.branch.awaited);
+        let (is_trusted, mut left) = (self.score.value(now) >= Score::GOSSIP, all.len());
+        all.retain_mut(|awaited| {
+            left -= 1;
+            let key = awaited.topic.key(awaited.id);
+            if seen.contains(key) || !is_trusted {
+                return false;
+            }
+            if now >= awaited.due
+                && !std::mem::replace(&mut awaited.is_postponed, true)
+                && wanted.contains(&key)
+            {
+                awaited.due += limits::AWAITED_AGAIN - limits::AWAITED;
+            }
+            let waits = now < awaited.due && left < most;
+            if !waits && self.budget(now).wanted < limits::WANTED_OF_PEER {
+                self.budget.wanted += 1;
+                self.note(Note::Want, awaited.topic, awaited.id, AT_ONCE, topics);
+                self.promise.get_or_insert(now);
+                wanted.extend((wanted.len() < limits::WANTED).then_some(key));
+            }
+            waits
+        });
+        all.shrink_to(2 * all.len());
+        self.branch.awaited = all;
     }
 
     /// `bytes`: of the message that it is about.

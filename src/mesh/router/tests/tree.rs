@@ -160,6 +160,15 @@ fn a_peer_that_announces_and_does_not_answer_delays_little() {
 }
 
 #[test]
+fn a_flood_loses_nothing_when_a_parent_begins_to_withhold() {
+    let (mut network, parent) = Network::diamond();
+    network.talk(&[0], 100, Duration::from_millis(1));
+    network.nodes[parent].withholds = true;
+    network.talk(&[0], 4 * limits::AWAITED_IDS, Duration::from_micros(200));
+    assert!(network.has_all(3));
+}
+
+#[test]
 fn announcements_and_chokes_without_end_take_bounded_memory() {
     let mut network = Network::of(2, &[(0, 1)]);
     let peer = network.nodes[1].id;
