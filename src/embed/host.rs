@@ -6,7 +6,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     thread::{self, JoinHandle},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use libp2p::identity::Keypair;
@@ -54,7 +54,20 @@ impl Host {
     /// Runs `work` and all tasks on this thread. It is on the heap, since a move of a node over the stack would touch half
     /// a megabyte of that, which stays resident.
     pub(crate) fn run(&self, mut work: Pin<Box<dyn Future<Output = ()> + '_>>) {
-        warren_timer::block_on(self.executor.run(WhenWoken::new(work.as_mut())));
+        // `Executor::run` would pause only after 200 tasks, and until then no other socket is heard.
+        let tasks = async {
+            loop {
+                self.executor.tick().await;
+                let until = Instant::now() + limits::TASKS_AT_ONCE;
+                while self.executor.try_tick() {
+                    if Instant::now() > until {
+                        future::yield_now().await;
+                        break;
+                    }
+                }
+            }
+        };
+        warren_timer::block_on(future::or(WhenWoken::new(work.as_mut()), tasks));
     }
 
     /// Lets the tasks of a node that has ended close their sockets, for a process that goes on.
