@@ -1,4 +1,6 @@
 // The peer as a whole, without a document: connections, gossip and rooms.
+import { Bodies } from "./bodies/bodies.js";
+import { PROTOCOL as BODY } from "./bodies/wire.js";
 import { base64url, ensure, equal, fromBase64url } from "./bytes.js";
 import { identity } from "./keys.js";
 import * as limits from "./limits.js";
@@ -18,10 +20,13 @@ import { attempt, debug, timeout } from "./tasks.js";
 export class Client {
   rooms = new Map();
   clock = new Clock();
+  bodies = new Bodies();
   /** Names of the private rooms that were left, the latest last: a public room of such a name gets a warning. */
   leftPrivate = [];
   /** Is called with the name before a public room is joined, and throws to prevent that. */
   checkPublic = () => {};
+  /** @type {(room: Room, peer: string, nick: string) => void} */
+  onTyping = () => {};
 
   /** `secret`: 32 bytes. `onChange()`: there is something to show and to save. */
   constructor(secret, onChange) {
@@ -34,6 +39,7 @@ export class Client {
       const serve = (stream, connection) => timeout(limits.HISTORY_TIMEOUT, answer(stream, connection, [...this.rooms.values()]));
       this.swarm.handlers.set(protocol, serve);
     }
+    this.swarm.handlers.set(BODY, (stream, connection) => this.bodies.answer(stream, connection, [...this.rooms.values()]));
   }
 
   /** What outlasts the page, as JSON can hold it. */
@@ -98,6 +104,7 @@ export class Client {
 
   leave(room) {
     room.leave();
+    this.bodies.onLeft(room);
     this.rooms.delete(room.name);
     if (room.access) this.leftPrivate = [...this.leftPrivate.filter((name) => name !== room.name), room.name].slice(-limits.ROOMS);
     this.onChange();

@@ -51,6 +51,28 @@ export const HISTORY_STEPS = 64;
 export const HISTORY_TIMEOUT = 64 * SECOND;
 export const HISTORY_RETRY = 2 * SECOND;
 export const HISTORY_TRIES = 12;
+export const STREAMS_PER_PEER = 2;
+export const LARGE_BYTES = 16 * KIB * KIB;
+export const LARGE_LABEL_BYTES = 255;
+export const BODY_PIECE_BYTES = 16 * KIB;
+export const BODY_LOOK = 200;
+export const BODY_SILENCE = 10 * SECOND;
+export const BODY_TURN = 30 * SECOND;
+export const BODY_PATIENCE = 15 * SECOND;
+export const BODY_PATIENCE_MOST = 10 * MINUTE;
+export const BODY_OFFERED = 512;
+
+// ---- typing marks and lost members: nodes keep to the same numbers ----
+/** The least time between two typing marks of this page in a room, and between two of one member that are shown. */
+export const TYPING_SENT = 3 * SECOND, TYPING_SHOWN = 2 * SECOND;
+/** A lost member is asked for after this delay and a random part of the jitter, so that one witness speaks for all. */
+export const DOUBT_DELAY = SECOND, DOUBT_JITTER = 2 * SECOND;
+/** It is gone if it has not announced itself by then: ANSWER_DELAY, and time for a slow path. */
+export const DOUBT_PATIENCE = 12 * SECOND;
+/** The least time between an announcement and an answer, so that questions cannot make the page flood its room. */
+export const ANSWER_DELAY = 5 * SECOND;
+/** In a larger room nobody is asked for, since members come and go all the time. In a small one, all who are no neighbours. */
+export const DOUBT_MEMBERS = 128, DOUBT_ALL_MEMBERS = 16;
 
 // ---- a page's own ----
 /** A phone is no hub. Half of them may be inbound, so that strangers cannot keep the page from dialling. */
@@ -91,8 +113,28 @@ export const SAVED_BYTES = 128 * KIB;
 export const STORAGE_PROBE_CHARS = 4 * KIB;
 /** Signatures checked before the page may draw again. */
 export const VALIDATED_PER_TURN = 16;
-/** Lines of a room on the screen: more make a phone slow. */
-export const LINES = 500;
+/** Lines in an answer to `history`, as at a node: by default, and at most. */
+export const HISTORY_LINES = 50, HISTORY_LINES_MOST = 1000;
+/** Changes within this time become events together, since each look at the rooms sorts their lines. */
+export const REPORT_DELAY = 30;
+/** Pieces of a body that are hashed or decrypted before the page may draw again: 1 MiB. */
+export const PIECES_PER_TURN = 64;
+/** Pieces that are asked for and have not arrived: 40 Mbit/s at 100 ms, and a quarter of STREAM_BYTES. */
+export const BODY_WINDOW = 32;
+/** They are fewer while they wait longer than this on the path. A page's own pauses last longer than a node's. */
+export const BODY_QUEUE = 100;
+/** Streams of bodies that are served to one peer: twice what an honest one opens. */
+export const BODY_STREAMS = 2 * STREAMS_PER_PEER;
+/** For so long after it was said, a body may be on its way to the neighbours. */
+export const BODY_YOUNG = 2 * MINUTE;
+/** How long an older one is looked for while all neighbours lack it: further ones connect after a start. */
+export const BODY_PATIENCE_OLD = 3 * SECOND;
+/** How often a neighbour is asked whether it has a body that this page is sending. */
+export const BODY_OFFER_REPEAT = SECOND;
+/** Bodies in memory, and files that are being sent: a phone ends a tab that takes several times as much. */
+export const BODY_MEMORY_BYTES = 3 * LARGE_BYTES;
+/** Bodies in the browser's database: some hundred photographs as the page shrinks them. */
+export const BODY_STORED_BYTES = 8 * LARGE_BYTES;
 /** A missing message may still be on its way by gossip for so long. Then neighbours are asked for it. */
 export const GAP_DELAY = 200;
 /** They are asked for so long without progress before the page says that it did not arrive. */

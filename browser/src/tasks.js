@@ -5,6 +5,23 @@ export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 /** For failures that peers cause and users cannot mend. */
 export const debug = (error) => console.debug("warren:", error.message);
 
+/** An error with a code of docs/json.md. */
+export class Refusal extends Error {
+  /**
+   * @param {string} error
+   * @param {string} message
+   */
+  constructor(error, message) {
+    super(message);
+    this.error = error;
+  }
+}
+
+/** @type {(condition: unknown, error: string, message: string) => void} */
+export function refuseUnless(condition, error, message) {
+  if (!condition) throw new Refusal(error, message);
+}
+
 export function timeout(ms, promise) {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(new Error("no answer in time")), ms);

@@ -1,11 +1,15 @@
 // Signed messages, their names and their times: src/rooms/envelope.rs, plain.rs and clock.rs.
+import { readReference, writeReference } from "../bodies/body.js";
 import { EMPTY, base58, bigEndian, concat, ensure, fromBase58, hex, text, utf8 } from "../bytes.js";
 import { verify } from "../keys.js";
 import * as limits from "../limits.js";
 import { Message } from "../net/gossip.js";
 import { bool, bytes, canonical, fixed64, message, repeated, string, uint } from "../protobuf.js";
+import { attempt } from "../tasks.js";
 
-export const TEXT = 1, ACTION = 2, HERE = 3, GONE = 4, DATA = 5;
+export const TEXT = 1, ACTION = 2, HERE = 3, GONE = 4, DATA = 5, TYPING = 7, MISSING = 8;
+/** The subject of a large value that belongs to the conversation. */
+export const ATTACHMENT = "attachment";
 const DOMAIN = "warren-envelope:", PLAIN_DOMAIN = "libp2p-pubsub:";
 const UNPRINTABLE = /[\p{Cc}\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/u;
 const Sealed = message({ content: [1, bytes], signature: [2, bytes] });
@@ -24,6 +28,7 @@ const Content = message({
   retain: [11, bool],
   card: [12, bytes],
   place: [13, bytes],
+  large: [14, bytes],
   series: [15, bytes],
 });
 
@@ -59,6 +64,15 @@ export function open(data, topic) {
   ensure(content.version === 1 && content.topic === topic, "a message is of another version or room");
   ensure(isNick(content.nick) && utf8(content.text).length <= limits.TEXT_BYTES, "a message is malformed");
   return { ...content, nick: content.nick.trim(), author: verify(content.key, concat(DOMAIN, sealed.content), sealed.signature) };
+}
+
+/** The fields of an attachment. They hide its subject from 0.2: src/rooms/envelope/large.rs. */
+export const packAttachment = (reference) => ({ kind: DATA, subject: "$batch", text: ATTACHMENT, large: writeReference(reference) });
+
+/** The reference of an attachment. Undefined for other messages, and for a malformed one, as at a node. */
+export function attachmentOf({ kind, subject, text, retain, large }) {
+  const isAttachment = kind === DATA && large?.length && (retain ? subject : text) === ATTACHMENT;
+  return isAttachment ? attempt(() => readReference(large)) : undefined;
 }
 
 /** A gossipsub message under the policy StrictSign. Its number is a time in nanoseconds. */

@@ -2,8 +2,11 @@
 import { compare, hex, utf8 } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";
-import { DATA, TEXT, msOf } from "./envelope.js";
+import { DATA, TEXT, attachmentOf, msOf } from "./envelope.js";
 import { shownAt, textsOf } from "./order.js";
+
+/** The ID of a line, from that of its envelope: `line_id` in src/model/message.rs. */
+const lineId = (id, index) => id.with(30, id[30] ^ (index >> 8)).with(31, id[31] ^ (index & 255));
 
 export class Log {
   /** By time and ID. Those of plain rooms have no `data`, and are not handed on. */
@@ -23,21 +26,24 @@ export class Log {
     return this.#known.has(hex(hash(data)));
   }
 
-  /** Returns whether a verified message is new. A member of a private room can wrap another one's in many frames. */
+  /** Returns the entry of a verified message if that is new. A member of a private room can wrap another one's in many frames. */
   add(message, data, now = Date.now()) {
     const { author, nick, time, text, seqno } = message;
-    const parts = textsOf(message)?.map((text) => ({ author, nick, time, kind: TEXT, text }));
-    const kind = parts ? TEXT : message.kind;
     const name = `${author} ${seqno ?? time}`, id = hash(data ?? name);
-    if (this.#known.has(name)) return false;
+    if (this.#known.has(name)) return undefined;
+    const large = attachmentOf(message), texts = large ? undefined : textsOf(message);
+    const parts = texts?.map((text, at) => ({ author, nick, time, kind: TEXT, text, id: lineId(id, at) }));
+    // An attachment is part of the conversation.
+    const kind = parts || large ? TEXT : message.kind;
     this.#known.add(name).add(hex(id));
     while (this.#known.size > 8 * limits.HISTORY_ENTRIES) this.#known.delete(this.#known.values().next().value);
     const share = kind === DATA ? `${author} data` : author, size = (data ?? utf8(text)).length;
     const before = this.entries.findLastIndex((other) => (Number(other.time - time) || compare(other.id, id)) < 0);
-    this.entries.splice(before + 1, 0, { author, nick, time, shownAt: shownAt(time, now), kind, text, parts, id, share, size, data: data?.slice() });
+    const entry = { author, nick, time, shownAt: shownAt(time, now), kind, text, parts, large, id, share, size, data: data?.slice() };
+    this.entries.splice(before + 1, 0, entry);
     this.#count(share, size);
     while (this.entries.length > limits.HISTORY_ENTRIES || this.#bytes > limits.LOG_BYTES) this.#evict();
-    return true;
+    return entry;
   }
 
   /** The data of the latest chat, within so many bytes. */

@@ -125,7 +125,7 @@ export class Order {
   }
 
   /**
-   * The latest lines for the screen, each author's in its order, with a notice in place of those that did not arrive.
+   * The lines for the screen, each author's in its order, with a notice in place of those that did not arrive.
    * @param {Line[]} messages Sorted by time.
    * @returns {Line[]}
    */
@@ -144,7 +144,7 @@ export class Order {
       if (line.missing && last?.missing && last.author === line.author) last.missing += line.missing;
       else lines.push(line);
     }
-    return lines.slice(-limits.LINES).flatMap((line) => line.parts ?? line).slice(-limits.LINES);
+    return lines.flatMap((line) => line.parts ?? line);
   }
 
   /** @param {boolean} isTold */

@@ -3,14 +3,17 @@ import { ensure, random, utf8 } from "../bytes.js";
 import * as limits from "../limits.js";
 import * as address from "../net/address.js";
 import { addressesOf } from "../net/connection.js";
-import { attempt, debug, pause, remember } from "../tasks.js";
-import { ACTION, DATA, GONE, HERE, TEXT, msOf, open, openPlain, seal, sealPlain } from "./envelope.js";
+import { attempt, debug, pause, refuseUnless } from "../tasks.js";
+import { ACTION, DATA, GONE, HERE, MISSING, TEXT, TYPING, msOf, open, openPlain, packAttachment, seal, sealPlain } from "./envelope.js";
 import * as history from "./history.js";
 import { Log } from "./log.js";
+import { Members } from "./members.js";
 import * as notices from "./notices.js";
 import { Order, runOf } from "./order.js";
 
 const isSaid = (kind) => [TEXT, ACTION, DATA].includes(kind);
+/** Such a message has no place, and makes nobody a member. */
+const isMark = (kind) => kind === TYPING || kind === MISSING;
 
 export class Room {
   log = new Log();
@@ -24,8 +27,7 @@ export class Room {
   outOfTime;
   #client;
   #order = new Order(Date.now());
-  /** By peer, from its latest message: `{ nick, time, heard, isGone }`, and the `run` of its latest announcement. */
-  #members = new Map();
+  #members = new Members();
   /** When the peers of connections proved that they have the present key. */
   #proven = new WeakMap();
   #comparing = new WeakSet();
@@ -35,7 +37,12 @@ export class Room {
   #asking = 0;
   #asked = 0;
   #announced = 0;
-  #isAnnouncementDue = false;
+  /** The time between the last announcement and the next one. */
+  #interval = limits.PRESENCE_REPEAT;
+  /** Members were dropped while nobody could be asked for them. */
+  #owesQuestion = false;
+  #hasSaidGoodbye = false;
+  #typed = 0;
   #isLeft = false;
 
   constructor(client, name) {
@@ -56,7 +63,14 @@ export class Room {
   }
 
   sayGoodbye() {
+    this.#hasSaidGoodbye = true;
     if (this.isReady && !this.isPlain) this.#publish({ kind: GONE });
+  }
+
+  sayTyping(now) {
+    if (now - this.#typed < limits.TYPING_SENT || !this.isReady || this.isPlain) return;
+    this.#typed = now;
+    this.#publish({ kind: TYPING });
   }
 
   #setTopic(topic) {
@@ -84,10 +98,10 @@ export class Room {
   }
 
   /** Nicknames by peer, without this page. */
-  members(now) {
+  members() {
     const all = new Map(this.access ? [] : this.neighbours.map(({ peer }) => [peer, undefined]));
-    for (const [peer, { nick, heard, isGone }] of this.#members) {
-      if (all.has(peer) || (!isGone && now - heard < limits.MEMBER_SILENCE && !this.access?.isRemoved(peer))) all.set(peer, nick);
+    for (const [peer, { nick, isGone }] of this.#members) {
+      if (all.has(peer) || (!isGone && !this.access?.isRemoved(peer))) all.set(peer, nick);
     }
     return all;
   }
@@ -97,25 +111,36 @@ export class Room {
     return this.#order.lines(this.log.entries);
   }
 
-  /** Publishes chat as soon as a member is connected, or throws. */
+  /** Publishes chat as soon as a member is connected, and returns its line; or throws. */
   async say(text, kind) {
-    const size = utf8(text).length, giveUp = Date.now() + limits.PUBLISH_PATIENCE;
-    ensure(size <= limits.TEXT_BYTES, `the message has ${size} bytes; shorten it to ${limits.TEXT_BYTES}`);
-    // Each waits for the one before it, or whichever looks first would go first.
-    const sent = this.#saying.then(() => this.#sayWhenReady(text, kind, giveUp));
-    this.#saying = sent.catch(debug);
-    await sent;
+    const size = utf8(text).length;
+    refuseUnless(size <= limits.TEXT_BYTES, "too_long", `the message has ${size} bytes; shorten it to ${limits.TEXT_BYTES}`);
+    return this.#sayInTurn({ kind, text });
   }
 
-  async #sayWhenReady(text, kind, giveUp) {
+  /** The same for the reference to a body that the page holds. */
+  attach(reference) {
+    return this.#sayInTurn(packAttachment(reference));
+  }
+
+  #sayInTurn(body) {
+    const giveUp = Date.now() + limits.PUBLISH_PATIENCE;
+    // Each waits for the one before it, or whichever looks first would go first.
+    const sent = this.#saying.then(() => this.#sayWhenReady(body, giveUp));
+    this.#saying = sent.catch(debug);
+    return sent;
+  }
+
+  async #sayWhenReady(body, giveUp) {
     while (!this.isReady) {
-      ensure(!this.access?.isRefused && !this.#isLeft, `not sent: you are no member of '${this.name}'`);
-      ensure(Date.now() < giveUp, `not sent: no member of '${this.name}' is connected`);
+      refuseUnless(!this.access?.isRefused && !this.#isLeft, "not_in_room", `not sent: you are no member of '${this.name}'`);
+      refuseUnless(Date.now() < giveUp, "no_peers", `not sent: no member of '${this.name}' is connected`);
       await pause(limits.TICK / 10);
     }
-    ensure(kind === TEXT || !this.isPlain, "a plain room carries only text");
-    this.#publish({ kind, text });
+    refuseUnless(body.kind === TEXT || !this.isPlain, "no_actions", "a plain room carries only text");
+    const line = this.#publish(body);
     this.#client.onChange();
+    return line;
   }
 
   #publish(body) {
@@ -123,19 +148,19 @@ export class Room {
     const content = { topic, nick, time: clock.tick(Date.now()), author: own.peer, ...body };
     if (this.isPlain) {
       gossip.publish(sealPlain(own, content));
-      this.log.add(content);
-      return;
+      return this.log.add(content);
     }
-    const envelope = seal(own, { ...content, place: this.#order.place(content.time, random(2)) });
+    const place = isMark(body.kind) ? undefined : this.#order.place(content.time, random(2));
+    const envelope = seal(own, { ...content, place });
     const data = this.access ? this.access.seal(envelope, content.time, isSaid(body.kind)) : envelope;
     gossip.publish({ topic, data });
     if (!isSaid(body.kind)) return;
     this.#order.next++;
-    this.log.add(content, data);
+    return this.log.add(content, data);
   }
 
-  announceSoon() {
-    this.#isAnnouncementDue = true;
+  announceSoon(interval = limits.PRESENCE_DELAY) {
+    this.#interval = Math.min(this.#interval, interval);
   }
 
   poll(now) {
@@ -143,12 +168,46 @@ export class Room {
     this.#mend(now);
     const isStranded = !this.neighbours.length && !this.access?.isRefused;
     if (now - this.#asked >= (isStranded ? limits.NOTICE_RETRY : limits.PRESENCE_REPEAT)) this.askAll();
-    const interval = this.#isAnnouncementDue ? limits.PRESENCE_DELAY : limits.PRESENCE_REPEAT;
-    if (now - this.#announced < interval || !this.isReady || this.isPlain) return;
-    if (!this.#isAnnouncementDue) this.#compare(this.neighbours[now % this.neighbours.length]);
+    this.#doubt(now);
+    this.#announce(now);
+  }
+
+  #announce(now) {
+    if (now - this.#announced < this.#interval || !this.isReady || this.isPlain) return;
+    if (this.#interval === limits.PRESENCE_REPEAT) this.#compare(this.neighbours[now % this.neighbours.length]);
     this.#announced = now;
-    this.#isAnnouncementDue = false;
+    this.#interval = limits.PRESENCE_REPEAT;
     this.#publish({ kind: HERE, addrs: this.#client.swarm.reservations.addrs().map(address.encode) });
+    if (this.#owesQuestion) this.#publish({ kind: MISSING });
+    this.#owesQuestion = false;
+  }
+
+  // Asks the room for lost members. A neighbour that has yet to prove itself again is not lost.
+  #doubt(now) {
+    const peers = this.#client.gossip.neighbours(this.topic).map(({ peer }) => peer);
+    const { missing, hasNews } = this.#members.poll(peers, now, Math.random());
+    if (hasNews) this.#client.onChange();
+    if (missing.length && !this.isReady) this.#owesQuestion = true;
+    else {
+      const addrs = missing.map((peer) => address.encode(`/p2p/${peer}`));
+      for (let at = 0; at < addrs.length; at += limits.PRESENCE_ADDRESSES) {
+        this.#publish({ kind: MISSING, addrs: addrs.slice(at, at + limits.PRESENCE_ADDRESSES) });
+      }
+    }
+  }
+
+  #onMark(message, now) {
+    const { author, nick, time, kind, addrs } = message;
+    if (kind === TYPING) {
+      if (this.#members.onTyping(message, now)) this.#client.onTyping(this, author, nick);
+      return;
+    }
+    const named = addrs.slice(0, limits.PRESENCE_ADDRESSES).map((addr) => attempt(() => address.peerOf(address.decode(addr))));
+    this.#members.onMissing(named, time, now);
+    if (named.length && !named.includes(this.#client.own.peer)) return;
+    this.announceSoon(limits.ANSWER_DELAY);
+    // The timers of a hidden tab are slow.
+    this.#announce(now);
   }
 
   // Asks for missing messages: their author if it is free, or else one neighbour after the other.
@@ -164,6 +223,7 @@ export class Room {
     this.#chooseFormat();
     this.announceSoon();
     this.#compare(connection);
+    this.#client.bodies.onNeighbour(this, connection);
   }
 
   /** Takes a message of gossipsub. Returns whether it is new; throws if it is invalid. */
@@ -178,15 +238,20 @@ export class Room {
     if (author === from.peer) this.outOfTime = isTimely ? undefined : nick;
     this.#client.onChange();
     if (author === own.peer || !isTimely) return false;
-    const isFresh = isLatest && (author === from.peer || msOf(time) > now - limits.STALE_AFTER);
+    const isRecent = author === from.peer || msOf(time) > now - limits.STALE_AFTER, isFresh = isLatest && isRecent;
+    if (isMark(kind)) {
+      if (isRecent) this.#onMark(message, now);
+      return isRecent;
+    }
+    if (isRecent && !isLatest) this.#members.confirm(message);
     if (!(isSaid(kind) ? this.log.add(message, isPlain ? undefined : raw.data) : isFresh)) return false;
     clock.follow(time, now);
     this.#order.add(message, now, isFresh);
-    const run = kind === HERE ? runOf(message) : known?.run;
-    if (isFresh) remember(this.#members, limits.MEMBERS, author, { nick, time, run, heard: now, isGone: kind === GONE });
+    if (isFresh) this.#members.hear(message, now);
+    this.#members.confirm(message);
     if (kind === HERE) {
       // A member with a new run has restarted, and knows nobody.
-      if (!known || known.isGone || run !== known.run) this.announceSoon();
+      if (!known || known.isGone || runOf(message) !== known.run) this.announceSoon();
       swarm.book.learn(addressesOf(author, message.addrs.slice(0, limits.PRESENCE_ADDRESSES)), this.name, from);
     }
     return true;
@@ -247,6 +312,9 @@ export class Room {
 
   /** The device may have slept while an owner changed the key. */
   onWake() {
+    // The browser may bring back a page that the user had left.
+    if (this.#hasSaidGoodbye) this.announceSoon();
+    this.#hasSaidGoodbye = false;
     this.#proven = new WeakMap();
     this.askAll();
   }
