@@ -119,7 +119,7 @@ function storageWithFamily() {
 test("the state of 0.2, which names no version, opens", () => {
   const items = storageWithFamily(), { nick, rooms, book } = JSON.parse(items["warren.state"]);
   const { store, client } = visit({ ...items, "warren.state": JSON.stringify({ nick, rooms, book, accepted: [], isNew: false }) });
-  assert.deepEqual([store.problem, client.privateNames()], [undefined, ["family"]]);
+  assert.deepEqual([store.problem, Boolean(client.rooms.get("family").access)], [undefined, true]);
 });
 
 test("a damaged key or state is never overwritten, and makes no room public", () => {
@@ -163,5 +163,5 @@ test("the name of a private room is remembered after the room is left", () => {
   const items = storageWithFamily(), { client, save } = visit(items);
   client.leave(client.rooms.get("family"));
   save();
-  assert.deepEqual(visit(items).client.privateNames(), ["family"]);
+  assert.deepEqual(visit(items).client.leftPrivate, ["family"]);
 });

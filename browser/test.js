@@ -1,6 +1,8 @@
 // What honest nodes never send. bench/web/peers checks the rest.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import "./bodies.test.js";
+import "./face.test.js";
 import "./order.test.js";
 import "./privacy.test.js";
 import { base58, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";
@@ -11,8 +13,6 @@ import { NAMED } from "./src/net/book.js";
 import { Stream } from "./src/net/stream.js";
 import { upgrade } from "./src/net/transports.js";
 import { Yamux } from "./src/net/yamux.js";
-import { offerLink } from "./src/page/controls.js";
-import { $, linked } from "./src/page/dom.js";
 import { Access } from "./src/rooms/access.js";
 import { HERE, TEXT, open, openPlain, seal, sealPlain } from "./src/rooms/envelope.js";
 import { PROTOCOL as HISTORY } from "./src/rooms/history.js";
@@ -28,8 +28,6 @@ const addrOf = (ip, peer) => `/ip4/${ip}/tcp/80/ws/p2p/${peer}`;
 const invented = () => base58(concat([0, 36, 8, 1, 18, 32], random(32)));
 const router = { peer: ada.peer, addr: addrOf("192.168.1.1", ada.peer) };
 
-const elements = {};
-globalThis.document = { getElementById: (id) => (elements[id] ??= {}), createElement: () => ({ append() {} }) };
 globalThis.location = { protocol: "http:" };
 
 function reloaded(client) {
@@ -198,24 +196,6 @@ test("forged invitations neither close a room nor keep out a later true one", ()
   assert.ok(room.topic, "an invitation that came before its notice");
   room.onNotice(noticeFor(third, 3));
   assert.ok(!room.topic && client.join(invitation(third)).topic, "one that came after it");
-});
-
-test("a link joins only after a click", () => {
-  Object.assign(globalThis, { top: globalThis, self: globalThis, history: { replaceState() {} } });
-  location.hash = "#warren:shed";
-  for (const [button, expected] of [["decline", []], ["accept", ["warren:shed"]]]) {
-    const joined = [];
-    offerLink({ turnTo() {} }, (line) => joined.push(line));
-    $(button).onclick();
-    assert.deepEqual(joined, expected);
-  }
-});
-
-test("links have no user name, and are found in linear time", () => {
-  const isLink = (text) => linked(text)[1].href === text;
-  assert.deepEqual(["http://a.example/@b", "http://a@b.example", "http://\\/a@b.example"].map(isLink), [true, false, false]);
-  // A quadratic search would take hours.
-  assert.ok(isLink("http://" + "\\".repeat(3_000_000) + "a"));
 });
 
 test("ranges find each difference, also beyond one message", () => {

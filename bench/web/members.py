@@ -5,6 +5,7 @@ import queue
 import re
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 from browser import ENTER, Failed, Node, Tab, until
@@ -25,7 +26,33 @@ class Page(Tab):
         self.go(url)
         self.shows("#state", "Connected")
         self.enter(f"/nick {nick}")
-        self.shows("#members", f"{nick} (you)")
+        self.until("the new name", "return document.querySelector('#nick').value == arguments[0]", nick)
+
+    def network(self):
+        """The text of the network view, with its addresses."""
+        self.run("document.querySelector('#views [data-to=net]').click()")
+        self.shows("#facts", "Peer ID")
+        time.sleep(0.3)
+        text = self.text("#net")
+        self.run("document.querySelector('#side [data-to=talk]').click()")
+        return text
+
+    def connects(self, word):
+        until(f"'{word}' in the network view", lambda: word in self.network())
+
+    def peer(self):
+        return re.search(r"Peer ID(\w{52})", self.network())[1]
+
+    def attach(self, path):
+        """Sends a file, and waits until the page has nothing more to do for it."""
+        self.type("#attached", str(path))
+        self.shows("#tray", path.stem)
+        self.click("#send")
+        until(f"the end of the upload of {path.name}", lambda: not self.text("#tray"))
+
+    def pictures(self):
+        """The sizes of the pictures that are shown."""
+        return self.run("return [...document.querySelectorAll('#log img')].map(e => [e.naturalWidth, e.naturalHeight])")
 
     def say(self, room, text):
         self.shows("#h-talk", room)

@@ -324,7 +324,7 @@ def storage(user: User, owner: Node, picture: Callable[[str], None]) -> None:
     ]:
         for changes in [{"warren.state": state}, None]:
             reload(changes)
-            user.shows("#storage:not([hidden])", warning)
+            user.shows("#banners", warning)
             join("cellar")
             user.shows("#room-error", "cannot tell whether 'cellar' was a private room")
         is_kept = stored()["warren.state"] == state
@@ -333,14 +333,14 @@ def storage(user: User, owner: Node, picture: Callable[[str], None]) -> None:
             is_kept and not user.public_rooms(),
         )
     picture("damaged")
-    tab.click("#aside")
+    tab.click(".question .main")
     join("garden")
     user.shows("#heading", "garden public")
     reload()
     user.shows("#roomlist", "garden public")
     check(
         "the user sets it aside, where it stays, and the page saves again",
-        state in stored().values() and not user.text("#problem"),
+        state in stored().values() and not user.text(".question, #trouble:not([hidden])"),
     )
 
     tab.run(FILL)
@@ -348,13 +348,13 @@ def storage(user: User, owner: Node, picture: Callable[[str], None]) -> None:
     user.shows("#heading", "cellar private")
     check(
         "the user is told when a full storage does not take a private room",
-        "Keep the invitations" in user.text("#problem"),
+        "Keep the invitations" in user.text("#trouble:not([hidden])"),
     )
     reload()
     join("cellar")
     question = tab.call("GET", "/alert/text")
     tab.call("POST", "/alert/dismiss")
-    user.shows("#room-error", "Not joined")
+    user.shows("#room-error", "not joined")
     check(
         "after a reload the page asks before that name is public",
         "public room 'cellar'" in question and not user.public_rooms(),

@@ -110,11 +110,6 @@ export class Client {
     this.onChange();
   }
 
-  /** Names of the private rooms that this page is in, or was in. */
-  privateNames() {
-    return [...[...this.rooms.values()].filter(({ access }) => access).map(({ name }) => name), ...this.leftPrivate];
-  }
-
   rename(nick) {
     ensure(isNick(nick), `'${nick}' is no name: use 1 to ${limits.NICK_BYTES} bytes of visible characters`);
     this.nick = nick;

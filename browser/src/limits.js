@@ -117,6 +117,8 @@ export const VALIDATED_PER_TURN = 16;
 export const HISTORY_LINES = 50, HISTORY_LINES_MOST = 1000;
 /** Changes within this time become events together, since each look at the rooms sorts their lines. */
 export const REPORT_DELAY = 30;
+/** Within this time after the page has entered a room, a private one opens and its members answer: a node may wait 10 s. */
+export const ARRIVAL = 15 * SECOND;
 /** Pieces of a body that are hashed or decrypted before the page may draw again: 1 MiB. */
 export const PIECES_PER_TURN = 64;
 /** Pieces that are asked for and have not arrived: 40 Mbit/s at 100 ms, and a quarter of STREAM_BYTES. */

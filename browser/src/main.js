@@ -1,23 +1,23 @@
 // The life of the page: what the browser keeps, which tab is the peer, and when it rests.
+import { start } from "../../src/face/web/page/app.js";
+import { findInvitation } from "../../src/face/web/page/privacy.js";
 import { ensure, hex, random } from "./bytes.js";
 import { Client } from "./client.js";
+import { Backend } from "./face/backend.js";
 import { hash } from "./keys.js";
 import * as limits from "./limits.js";
 import { nearness } from "./net/address.js";
 import { NAMED } from "./net/book.js";
-import { bindControls, offerLink } from "./page/controls.js";
-import { $, sentence, setText } from "./page/dom.js";
-import { View } from "./page/view.js";
-import { readInvitation } from "./rooms/invitation.js";
+import { isInvitation, readInvitation } from "./rooms/invitation.js";
 import { Store } from "./storage.js";
 
 const TAB = "warren.tab";
 
-const config = JSON.parse($("config")?.textContent ?? "{}");
+const config = JSON.parse(document.getElementById("config")?.textContent ?? "{}");
 const store = new Store(() => localStorage);
 const client = new Client(store.secret, onChange);
-const view = new View(client);
-let isUnsaved = false, roomNames = "";
+const backend = new Backend(client, () => (backend.isReplaced ? location.reload() : wake()));
+let isUnsaved = false, roomNames = "", toldProblem;
 const saved = store.load((state) => client.restore(state));
 /** Hashes of the files whose invitations were accepted: a room that the user has left stays left. */
 const accepted = saved?.accepted ?? [];
@@ -34,36 +34,42 @@ function onChange() {
   isUnsaved = true;
   // The user learns at once if a room that was just joined cannot be saved.
   queueMicrotask(() => String([...client.rooms.keys()]) === roomNames || save());
-  view.drawSoon();
+  backend.reportSoon();
 }
 
 function save() {
-  if (view.isReplaced) return;
+  if (backend.isReplaced) return;
   isUnsaved = false;
   roomNames = String([...client.rooms.keys()]);
-  store.save({ ...client.save(Date.now()), current: view.room?.name, accepted: accepted.slice(-limits.ROOMS), isNew });
-  $("storage").hidden = !store.problem;
-  $("aside").hidden = store.unreadable !== "damaged";
-  setText("problem", store.problem ? `${store.problem}.` : "");
+  store.save({ ...client.save(Date.now()), accepted: accepted.slice(-limits.ROOMS), isNew });
+  if (store.problem !== toldProblem) tellProblem();
 }
 
-function setAside() {
-  if (view.isReplaced) return;
+function tellProblem() {
+  toldProblem = store.problem;
+  const text = `${store.problem}.`;
+  if (store.unreadable === "damaged") backend.emit({ event: "question", text, yes: "Set it aside", answer: setAside });
+  else if (store.problem) backend.warn(text);
+}
+
+function setAside(isYes) {
+  if (!isYes || backend.isReplaced || store.unreadable !== "damaged") return;
   try {
     store.setAside();
     save();
   } catch (error) {
-    view.warn(sentence(error));
+    backend.warn(`Not set aside: ${error.message}.`);
+    queueMicrotask(tellProblem);
   }
 }
 
-function join(line) {
-  try {
-    view.show(client.join(line));
-    return true;
-  } catch (error) {
-    view.warn(sentence(error));
-  }
+/** Takes an invitation from behind the page's address. */
+function offerLink() {
+  const line = findInvitation(location.hash) ?? location.hash.slice(1);
+  // A site that frames the page could steer the click.
+  if (!isInvitation(line) || top !== self) return;
+  history.replaceState(null, "", location.pathname);
+  backend.offer(line);
 }
 
 // The host that served the page is tried first. If it is not this machine, its loopback addresses are of no use.
@@ -81,46 +87,50 @@ function tick() {
   }
   // A first visit begins in the first room of the node.
   isNew &&= !rooms.length && !store.problem;
-  if (isNew && client.nearby().length) join(client.nearby()[0]);
+  if (isNew && client.nearby().length) backend.enter(client.nearby()[0]);
   client.poll(now);
+  if (rooms.some((room) => !room.topic)) backend.reportSoon();
   if (isUnsaved) save();
   // A plain room has no history from which the page could catch up.
-  if (now - lookedAt >= limits.REST_AFTER && !rooms.some((room) => room.isPlain)) rest();
+  const mustStay = rooms.some((room) => room.isPlain) || client.bodies.isSending;
+  if (now - lookedAt >= limits.REST_AFTER && !mustStay) rest();
 }
 
 function rest() {
   clearInterval(ticker);
   client.swarm.stop();
+  backend.reportSoon();
   save();
 }
 
 function wake() {
-  if (view.isReplaced) return;
+  if (backend.isReplaced) return;
   clearInterval(ticker);
   ticker = setInterval(tick, limits.TICK);
   client.wake();
 }
 
-view.show(client.rooms.get(saved?.current));
+client.swarm.wake();
+start(backend);
 const mark = hex(hash(JSON.stringify(config))), isRevisit = accepted.includes(mark);
-if (isRevisit) view.show(client.rooms.get(readInvitation(config.invitation).name));
-else if (config.invitation && join(config.invitation)) accepted.push(mark);
+// 0.2 kept the room in sight with its state.
+const named = isRevisit ? readInvitation(config.invitation).name : saved?.current;
+if (client.rooms.has(named)) backend.emit({ event: "show", room: named });
+if (!isRevisit && config.invitation && backend.enter(config.invitation)) accepted.push(mark);
 // A file that was opened before names older certificates than the address book.
 if (!isRevisit || !client.swarm.book.size) learnAddresses(config.addrs ?? []);
-offerLink(view, join);
-bindControls(client, view, wake);
-$("aside").onclick = setAside;
 save();
+offerLink();
 
 // One key is one peer: the latest tab takes over.
 store.write(TAB, hex(random(8)));
 addEventListener("storage", ({ key }) => {
   if (key !== TAB) return;
-  view.isReplaced = true;
+  backend.isReplaced = true;
   rest();
-  view.drawSoon();
 });
-addEventListener("hashchange", () => offerLink(view, join));
+addEventListener("hashchange", offerLink);
+addEventListener("beforeunload", (event) => client.bodies.isSending && event.preventDefault());
 addEventListener("online", wake);
 addEventListener("pagehide", () => {
   for (const room of client.rooms.values()) room.sayGoodbye();

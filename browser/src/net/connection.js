@@ -41,12 +41,16 @@ export class Connection {
   addrs = [];
   isPage = false;
   isOpen = true;
+  isInbound = false;
   checked = Date.now();
+  /** Milliseconds that the latest ping took. */
+  rtt;
   #session;
 
   constructor(session, addr, handlers) {
     this.#session = session;
     this.addr = addr;
+    this.traffic = session.traffic;
     this.peer = address.peerOf(addr);
     this.isRelayed = address.relayOf(addr) !== undefined;
     this.closed = session.run((stream) => this.#serve(stream, handlers)).catch((error) => this.close(error));
@@ -80,9 +84,10 @@ export class Connection {
   check(ms) {
     this.checked = Date.now();
     const ping = async (stream) => {
-      const sent = random(PING_BYTES);
+      const sent = random(PING_BYTES), began = performance.now();
       stream.write(sent);
       ensure(equal(await stream.read(PING_BYTES), sent), "the answer to a ping is wrong");
+      this.rtt = performance.now() - began;
     };
     this.ask(PING, ping, ms).catch((error) => error instanceof Unsupported || this.close(error));
   }

@@ -8,11 +8,16 @@ import * as circuits from "./circuits.js";
 import { Connection, basicProtocols } from "./connection.js";
 import { canDial, dial, upgrade } from "./transports.js";
 
+const withTraffic = (sum, { isRelayed, traffic }) =>
+  (isRelayed ? sum : { bytesIn: sum.bytesIn + traffic.bytesIn, bytesOut: sum.bytesOut + traffic.bytesOut });
+
 export class Swarm {
   isRunning = false;
   #all = new Set();
   #dials = new Map();
   #inbound = 0;
+  /** Of the connections that have ended. */
+  #past = { bytesIn: 0, bytesOut: 0 };
   #own;
   #events;
 
@@ -28,6 +33,11 @@ export class Swarm {
 
   get connections() {
     return [...this.#all].filter((connection) => connection.isOpen);
+  }
+
+  /** Bytes since the start. Those of a circuit count at its relay. */
+  get traffic() {
+    return [...this.#all].reduce(withTraffic, this.#past);
   }
 
   /** Starts, or makes sure of all connections after the device may have slept. */
@@ -121,7 +131,9 @@ export class Swarm {
     this.#inbound++;
     try {
       const peer = await circuits.accept(stream);
-      await this.#add(await upgrade(stream, this.#own, peer, false), `${relay.addr}/p2p-circuit/p2p/${peer}`).closed;
+      const connection = this.#add(await upgrade(stream, this.#own, peer, false), `${relay.addr}/p2p-circuit/p2p/${peer}`);
+      connection.isInbound = true;
+      await connection.closed;
     } finally {
       this.#inbound--;
     }
@@ -140,6 +152,7 @@ export class Swarm {
     });
     connection.closed.then(() => {
       this.#all.delete(connection);
+      this.#past = withTraffic(this.#past, connection);
       const entry = this.book.get(connection.peer);
       if (entry && Date.now() - began > limits.REDIAL_SETTLED) entry.failures = 0;
       this.poll(Date.now());

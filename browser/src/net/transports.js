@@ -75,6 +75,7 @@ async function webTransport(url, hashes, own, peer) {
 }
 
 class WebTransportSession {
+  traffic = { bytesIn: 0, bytesOut: 0 };
   #transport;
 
   constructor(url, multihashes) {
@@ -85,7 +86,7 @@ class WebTransportSession {
 
   async open() {
     await this.#transport.ready;
-    return adapt(await this.#transport.createBidirectionalStream());
+    return adapt(await this.#transport.createBidirectionalStream(), this.traffic);
   }
 
   close() {
@@ -96,17 +97,18 @@ class WebTransportSession {
     for (const incoming = this.#transport.incomingBidirectionalStreams.getReader(); ; ) {
       const { value, done } = await incoming.read();
       ensure(!done, "the connection is closed");
-      onStream(adapt(value));
+      onStream(adapt(value, this.traffic));
     }
   }
 }
 
-function adapt({ readable, writable }) {
+function adapt({ readable, writable }, traffic) {
   const reader = readable.getReader(), writer = writable.getWriter();
   let unsent = 0;
   const stream = new Stream({
     write(bytes) {
       unsent += bytes.length;
+      traffic.bytesOut += bytes.length;
       if (unsent > limits.STREAM_BYTES) return stream.reset(new Error("the peer does not read"));
       writer.write(bytes).then(() => (unsent -= bytes.length), debug);
     },
@@ -114,7 +116,10 @@ function adapt({ readable, writable }) {
     reset: () => Promise.allSettled([writer.abort(), reader.cancel()]),
   });
   const receive = async () => {
-    for (let chunk; (chunk = (await reader.read()).value); ) stream.push(chunk);
+    for (let chunk; (chunk = (await reader.read()).value); ) {
+      traffic.bytesIn += chunk.length;
+      stream.push(chunk);
+    }
   };
   receive().then(() => stream.end(), (error) => stream.end(error));
   return stream;

@@ -8,6 +8,8 @@ const SYN = 1, ACK = 2, FIN = 4, RST = 8;
 
 /** A session: `open()`, `close()`, and `run(onStream)`, which throws at the end. */
 export class Yamux {
+  /** Bytes of its streams. */
+  traffic = { bytesIn: 0, bytesOut: 0 };
   #below;
   #channels = new Map();
   #next;
@@ -42,6 +44,7 @@ export class Yamux {
         continue;
       }
       const data = type === DATA ? await this.#below.read(length) : EMPTY;
+      this.traffic.bytesIn += data.length;
       if (flags & SYN) {
         ensure(id % 2 !== this.#next % 2 && !this.#channels.has(id), "a stream has a wrong number");
         if (this.#channels.size < limits.YAMUX_STREAMS) onStream(this.#add(id, ACK));
@@ -59,6 +62,7 @@ export class Yamux {
   }
 
   #send(id, type, flags, length, data = EMPTY) {
+    this.traffic.bytesOut += data.length;
     if (!this.#isClosed) this.#below.write(concat([0, type, 0, flags], bigEndian(id, 4), bigEndian(length, 4), data));
   }
 }

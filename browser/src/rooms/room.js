@@ -123,6 +123,7 @@ export class Room {
     return this.#sayInTurn(packAttachment(reference));
   }
 
+  /** @returns {Promise<any>} The entry of the log, to which a message of this page is always new. */
   #sayInTurn(body) {
     const giveUp = Date.now() + limits.PUBLISH_PATIENCE;
     // Each waits for the one before it, or whichever looks first would go first.
@@ -271,7 +272,7 @@ export class Room {
     for (const data of all) {
       if (this.log.has(data)) continue;
       const message = attempt(() => this.#open(data));
-      if (message && isSaid(message.kind) && this.#isTimely(message, Date.now()) && this.log.add(message, data)) {
+      if (message && isSaid(message.kind) && this.#isTimely(message, Date.now()) && this.log.add({ ...message, isRecovered: true }, data)) {
         this.#order.add(message, Date.now());
         hasNews = true;
       }

@@ -1,0 +1,175 @@
+// The peer as a back end of the interface: src/face/web/page/backend.js.
+import { readReference } from "../bodies/body.js";
+import { fromBase64url, hex } from "../bytes.js";
+import * as limits from "../limits.js";
+import { isRoomName } from "../rooms/envelope.js";
+import { readInvitation } from "../rooms/invitation.js";
+import { attempt, refuseUnless } from "../tasks.js";
+import { COMMANDS, adviceOn, roomOf, troubleIn } from "./commands.js";
+import { Events, inRoom } from "./events.js";
+
+/**
+ * @typedef {import("../../../src/face/web/page/backend.js").Fields} Fields
+ * @typedef {import("../../../src/face/web/page/backend.js").Attachment} Attachment
+ * @typedef {import("../client.js").Client} Client
+ */
+
+/** @type {(text: string) => string} */
+const capital = (text) => text[0].toUpperCase() + text.slice(1);
+
+export class Backend {
+  /** @type {"member"} */
+  kind = "member";
+  /** Another tab has taken over. */
+  isReplaced = false;
+  /** @type {(event: Fields) => void} */
+  emit = () => {};
+  #client;
+  #events;
+  #retry;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer;
+  #link = "";
+  /** @type {string[]} Each is told when it begins. */
+  #troubles = [];
+
+  /**
+   * @param {Client} client
+   * @param {() => void} retry Connects at once.
+   */
+  constructor(client, retry) {
+    this.#client = client;
+    this.#events = new Events(client);
+    this.#retry = retry;
+    client.onTyping = (room, peerId, nick) => this.emit({ event: "room_typing", room: room.name, peerId, nick });
+  }
+
+  /** @param {string} cmd */
+  can(cmd) {
+    return Object.hasOwn(COMMANDS, cmd) || cmd === "send_large" || cmd === "read";
+  }
+
+  /** @param {(event: Fields) => void} onEvent */
+  listen(onEvent) {
+    this.emit = onEvent;
+    this.report();
+    this.emit({ event: "started", ...COMMANDS.status(this.#client, {}) });
+  }
+
+  /**
+   * @param {Fields} command
+   * @returns {Promise<Fields>}
+   */
+  ask(command) {
+    const { cmd } = command;
+    return this.#answer(cmd, () => {
+      refuseUnless(Object.hasOwn(COMMANDS, cmd), "bad_command", `this page has no command '${cmd}'; a node has`);
+      if (["send", "join", "leave", "nick", "connect"].includes(cmd)) this.#mustBePeer();
+      return COMMANDS[cmd](this.#client, command);
+    });
+  }
+
+  /**
+   * Resolves when the page may be closed, and the progress reaches the size only then.
+   * @param {Attachment} file
+   * @param {(bytes: number) => void} onProgress
+   */
+  upload(file, onProgress) {
+    return this.#answer("send_large", async () => {
+      this.#mustBePeer();
+      const room = roomOf(this.#client, file.room), { id } = await this.#client.bodies.send(room, file, onProgress);
+      return { ...inRoom(room), messageId: hex(id) };
+    });
+  }
+
+  /**
+   * @param {Fields} large
+   * @param {(bytes: number) => void} onProgress
+   * @returns {Promise<Uint8Array<ArrayBuffer>>}
+   */
+  async download({ room, reference }, onProgress) {
+    const read = async () => {
+      const large = readReference(fromBase64url(reference));
+      return { bytes: await this.#client.bodies.read(roomOf(this.#client, room), large, onProgress) };
+    };
+    return (await this.#answer("read", read)).bytes;
+  }
+
+  #mustBePeer() {
+    refuseUnless(!this.isReplaced, "ended", "this page is open in another tab; use that one");
+  }
+
+  /**
+   * @param {string} cmd
+   * @param {() => Fields | void | Promise<Fields>} work
+   * @returns {Promise<Fields>}
+   */
+  async #answer(cmd, work) {
+    try {
+      return { event: "ok", cmd, ...(await work()) };
+    } catch (thrown) {
+      const { error = "bad_value", message } = /** @type {Fields} */ (thrown);
+      throw { event: "error", cmd, error, message };
+    }
+  }
+
+  /**
+   * Shows a sentence until the user closes it.
+   * @param {string} message
+   */
+  warn(message) {
+    this.emit({ event: "error", error: "trouble", message });
+  }
+
+  /**
+   * Joins a room and shows it. Returns whether that has worked; if not, the user is told.
+   * @param {string} line
+   */
+  enter(line) {
+    try {
+      this.#mustBePeer();
+      this.emit({ event: "show", room: this.#client.join(line).name });
+      return true;
+    } catch (error) {
+      this.warn(`${capital(/** @type {Error} */ (error).message)}.`);
+      return false;
+    }
+  }
+
+  /**
+   * Asks whether to join by the invitation of a link, which any site can send the user to.
+   * @param {string} line
+   */
+  offer(line) {
+    const { name = "", secret } = attempt(() => readInvitation(line)) ?? {};
+    if (!isRoomName(name)) return this.warn("The invitation in this link is damaged; copy the whole line again.");
+    const text = `A link invites you to the ${secret ? "private" : "public"} room '\u2068${name}\u2069'. `
+      + "Join only if you trust its sender, whose peers can then read and write in your public rooms.";
+    const answer = (/** @type {boolean} */ isYes) => isYes && this.enter(line);
+    this.emit({ event: "question", text, yes: "Join", no: "Ignore", answer });
+  }
+
+  reportSoon() {
+    this.#timer ??= setTimeout(() => this.report(), limits.REPORT_DELAY);
+  }
+
+  /** Turns what has changed into events. */
+  report() {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    const link = this.#linkNow(), before = this.#troubles;
+    if (link.text !== this.#link) this.emit({ event: "link", ...link });
+    this.#link = link.text;
+    for (const event of this.#events.take(Date.now())) this.emit(event);
+    this.#troubles = [...this.#client.rooms.values()].map((room) => troubleIn(this.#client, room)).filter(Boolean);
+    for (const trouble of this.#troubles) if (!before.includes(trouble)) this.warn(trouble);
+  }
+
+  #linkNow() {
+    const { connections, isRunning } = this.#client.swarm, retry = this.#retry;
+    if (this.isReplaced) return { state: "off", text: "This page is open in another tab", retry };
+    if (connections.length) return { state: "on", text: "Connected" };
+    if (!isRunning) return { state: "off", text: "Resting", retry };
+    return { state: "trying", text: capital(adviceOn(this.#client) || "connecting …"), retry };
+  }
+}

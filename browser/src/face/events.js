@@ -1,0 +1,141 @@
+// The events of docs/json.md, from what has changed in the client since the last look.
+import { writeReference } from "../bodies/body.js";
+import { base64url, hex } from "../bytes.js";
+import * as limits from "../limits.js";
+import { ACTION, ATTACHMENT, msOf } from "../rooms/envelope.js";
+
+/**
+ * @typedef {import("../../../src/face/web/page/backend.js").Fields} Fields
+ * @typedef {import("../client.js").Client} Client
+ * @typedef {import("../rooms/room.js").Room} Room
+ *
+ * @typedef {object} Told What the interface knows of a room.
+ * @property {WeakSet<object>} lines
+ * @property {WeakSet<object>} gaps The messages before which a gap was told.
+ * @property {Map<string, string | undefined>} members
+ * @property {number} since When the page entered it.
+ * @property {string | undefined} topic
+ * @property {number} closedNote When to say that it has not opened.
+ */
+
+/** @type {(bytes: Uint8Array) => string} */
+function base64(bytes) {
+  const word = base64url(bytes).replaceAll("-", "+").replaceAll("_", "/");
+  return word.padEnd(4 * Math.ceil(word.length / 4), "=");
+}
+
+/** @type {(room: Room) => Fields} */
+export const inRoom = (room) => ({ room: room.name, ...(room.access && { private: true }) });
+
+/**
+ * A line of the conversation as `message` or `large` have it.
+ * @type {(room: Room, line: Fields) => Fields}
+ */
+export function fieldsOf(room, { author, nick, time, kind, text, large, id }) {
+  const from = { ...inRoom(room), peerId: author, nick, timeMs: msOf(time) };
+  if (!large) return { ...from, kind: kind === ACTION ? "action" : "text", text, messageId: hex(id) };
+  const { size, mediaType, name } = large, labels = { ...(mediaType && { mediaType }), ...(name && { name }) };
+  const reference = base64(writeReference(large));
+  return { event: "large", ...from, subject: ATTACHMENT, size, ...labels, reference, messageId: hex(id) };
+}
+
+/**
+ * A node tells a `gap` in its turn, and the interface shows it at the end. A page has shown the later lines already, so
+ * its note comes as a line of the history, which has a place.
+ * @type {(room: Room, line: Fields) => Fields}
+ */
+function noteOf(room, { author, nick, time, missing }) {
+  const from = `\u2068${nick}\u2069 (…${author.slice(-6)})`;
+  const note = `${missing} message${missing > 1 ? "s" : ""} from ${from} did not arrive`;
+  return { event: "message", ...inRoom(room), history: true, timeMs: msOf(time) - 1, note };
+}
+
+/** @type {(room: Room, now: number) => Told} */
+const newTold = (room, now) => ({
+  lines: new WeakSet(room.lines()),
+  gaps: new WeakSet(),
+  members: new Map(),
+  since: now,
+  topic: room.topic,
+  closedNote: now + limits.ARRIVAL,
+});
+
+export class Events {
+  /** @type {WeakMap<Room, Told>} */
+  #told = new WeakMap();
+  /** @type {Set<string>} */
+  #peers = new Set();
+  #client;
+
+  /** @param {Client} client */
+  constructor(client) {
+    this.#client = client;
+  }
+
+  /**
+   * @param {number} now
+   * @returns {Generator<Fields>}
+   */
+  *take(now) {
+    const { rooms, swarm } = this.#client, before = this.#peers;
+    this.#peers = new Set(swarm.connections.map(({ peer }) => peer));
+    for (const peerId of before) if (!this.#peers.has(peerId)) yield { event: "peer_disconnected", peerId };
+    for (const { peer, addr, isRelayed } of swarm.connections) {
+      if (!before.has(peer)) yield { event: "peer_connected", peerId: peer, addr, path: isRelayed ? "relayed" : "direct" };
+    }
+    for (const room of rooms.values()) {
+      // The interface asks a new room for its history.
+      const told = this.#told.get(room) ?? newTold(room, now);
+      this.#told.set(room, told);
+      if (room.topic && !told.topic) yield { event: "room_opened", room: room.name };
+      told.topic = room.topic;
+      if (room.topic || room.access?.isRefused) told.closedNote = Infinity;
+      if (now >= told.closedNote) {
+        told.closedNote = Infinity;
+        yield { event: "error", error: "closed", message: `The room '${room.name}' opens when one of its members is connected.` };
+      }
+      const changes = [...this.#members(room, told)];
+      // Those who answer the page's first announcement have not just come. The interface only has to look again.
+      if (now >= told.since + limits.ARRIVAL) yield* changes;
+      else if (changes.length) yield { event: "room_opened", room: room.name };
+      yield* this.#lines(room, told);
+    }
+  }
+
+  /**
+   * @param {Room} room
+   * @param {Told} told
+   */
+  *#members(room, told) {
+    const before = told.members, { name } = room;
+    // A neighbour is announced when its nickname is known. The members of a plain room have none.
+    told.members = new Map([...room.members()].filter(([, nick]) => nick || room.isPlain));
+    for (const [peerId, nick] of told.members) {
+      if (!before.has(peerId)) yield { event: "member_joined", room: name, peerId, nick };
+      else if (before.get(peerId) !== nick) yield { event: "member_renamed", room: name, peerId, nick };
+    }
+    for (const [peerId, nick] of before) if (!told.members.has(peerId)) yield { event: "member_left", room: name, peerId, nick };
+  }
+
+  /**
+   * A line whose place is before one that was told counts as history, so that the interface puts it there.
+   * @param {Room} room
+   * @param {Told} told
+   */
+  *#lines(room, told) {
+    /** @type {Fields[]} */
+    const lines = room.lines(), last = lines.findLastIndex((line) => told.lines.has(line));
+    for (const [at, line] of lines.entries()) {
+      const [known, key] = line.hole ? [told.gaps, line.hole.next] : [told.lines, line];
+      if (known.has(key)) continue;
+      known.add(key);
+      if (line.missing) {
+        yield noteOf(room, line);
+        continue;
+      }
+      const isLate = at < last || (line.isRecovered && msOf(line.time) < told.since);
+      const event = line.author === this.#client.own.peer && !line.isRecovered ? "said" : "message";
+      yield { event, ...fieldsOf(room, line), ...(isLate && { history: true }) };
+    }
+  }
+}
