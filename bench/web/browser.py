@@ -1,4 +1,4 @@
-"""Drives a headless Chromium by the WebDriver protocol, and nodes by their JSON lines. Standard library only."""
+"""Drives a headless Chromium or Firefox by the WebDriver protocol, and nodes by their JSON lines. Standard library only."""
 import base64
 import json
 import os
@@ -15,6 +15,11 @@ import urllib.request
 PATIENCE = 40  # s that no step needs
 TAB, ENTER, SHIFT = "\ue004", "\ue007", "\ue008"
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
+# Beside what geckodriver turns off. No name is resolved, so nothing reaches Mozilla's servers.
+FIREFOX = {"network.dns.disabled": True, "network.proxy.type": 0, "network.trr.mode": 5, "toolkit.telemetry.enabled": False,
+           "toolkit.telemetry.unified": False, "datareporting.policy.dataSubmissionEnabled": False,
+           "network.captive-portal-service.enabled": False, "network.connectivity-service.enabled": False,
+           "network.manage-offline-status": False, "fission.autostart": False, "dom.ipc.processPrelaunch.enabled": False}
 
 
 class Failed(Exception):
@@ -34,20 +39,23 @@ def until(what, look):
 
 
 class Driver:
-    """A chromedriver, which ends with its sessions when this does."""
+    """A chromedriver or geckodriver, which ends with its sessions when this does."""
 
     def __init__(self, chromedriver, chromium):
         self.chromium = chromium
+        self.is_firefox = "gecko" in os.path.basename(chromedriver)
+        # `Tab.look` needs the system's side of Firefox.
+        options = ["--websocket-port=0", "--allow-system-access"] if self.is_firefox else []
         self.process = subprocess.Popen(
-            [chromedriver, "--port=0"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+            [chromedriver, "--port=0", *options], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         self.url = None
         for line in self.process.stdout:
-            port = re.search(r"started successfully on port (\d+)", line)
+            port = re.search(r"(?:started successfully on port |Listening on 127.0.0.1:)(\d+)", line)
             if port:
                 self.url = f"http://127.0.0.1:{port[1]}"
                 break
         if not self.url:
-            raise Failed("chromedriver does not start")
+            raise Failed(f"{chromedriver} does not start")
         threading.Thread(target=self.process.stdout.read, daemon=True).start()
 
     def call(self, method, path, body=None):
@@ -65,7 +73,7 @@ class Driver:
 
 
 class Tab:
-    """A browser of its own with one page."""
+    """A browser of its own with one page. A geckodriver has one at a time, and neither `cdp` nor `complaints`."""
 
     def __init__(self, driver, is_confined=False):
         """`is_confined`: it runs in a network that leads nowhere, and may dial each address there."""
@@ -80,8 +88,13 @@ class Tab:
             options.append("--no-sandbox")
         always = {"browserName": "chrome", "goog:chromeOptions": {"binary": driver.chromium, "args": options},
                   "goog:loggingPrefs": {"browser": "ALL"}}
+        if driver.is_firefox:
+            if not is_confined:
+                raise Failed("Firefox runs only in a network that leads nowhere")
+            always = {"moz:firefoxOptions": {"binary": driver.chromium, "args": ["-headless"], "prefs": FIREFOX}}
         session = driver.call("POST", "/session", {"capabilities": {"alwaysMatch": always}})
         self.path = "/session/" + session["sessionId"]
+        self.pid = session["capabilities"].get("moz:processID" if driver.is_firefox else "goog:processID")
 
     def call(self, method, path, body=None):
         return self.driver.call(method, self.path + path, body)
@@ -132,6 +145,16 @@ class Tab:
                                             ".some(e => e.textContent == arguments[0])", text)
 
     def look(self, width, height, dark, is_phone=False):
+        if self.driver.is_firefox:
+            # Its window cannot be as narrow as a phone, but the page in it can.
+            self.call("POST", "/window/rect", {"width": max(width, 600), "height": height + 150})
+            self.call("POST", "/moz/context", {"context": "chrome"})
+            self.run("const [width, height, dark] = arguments, page = gBrowser.selectedBrowser;"
+                     "Object.assign(page.style, {width, maxWidth: width, minWidth: width, height, maxHeight: height});"
+                     "page.browsingContext.prefersColorSchemeOverride = dark ? 'dark' : 'light'",
+                     f"{width}px", f"{height}px", dark)
+            self.call("POST", "/moz/context", {"context": "content"})
+            return
         self.cdp("Emulation.setDeviceMetricsOverride", width=width, height=height, mobile=is_phone,
                  deviceScaleFactor=2 if is_phone else 1)
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
