@@ -14,8 +14,6 @@ use crate::{limits, model::Timestamp};
 #[derive(Default)]
 pub(super) struct Doubts {
     all: Vec<Doubt>,
-    /// When this node asks for those for which nobody has.
-    ask: Option<Instant>,
     /// When a doubt last ended a membership.
     dropped: Option<Instant>,
     /// That may have been because this node itself was cut off.
@@ -27,7 +25,10 @@ struct Doubt {
     /// [`Member::announced`] when it began.
     announced: Timestamp,
     end: Instant,
-    is_unasked: bool,
+    /// When this node asks for it. It does so twice, since the first question may find the room still in parts.
+    ask: Option<Instant>,
+    /// Somebody has asked for it, so the end is fixed.
+    is_asked: bool,
 }
 
 impl Member {
@@ -56,45 +57,46 @@ impl Members {
         doubts.was_cut_off |=
             self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + limits::DEAD_LINK);
         doubts.all.retain(|doubt| doubt.peer != *lost);
+        let ask = now + limits::MISSING_DELAY + limits::MISSING_DELAY / 50 * fastrand::u32(..100);
         for (peer, member) in self.all.iter().filter(|_| count <= limits::WATCHED_MEMBERS) {
             let (is_lost, is_few) = (peer == lost, count <= limits::FEW_MEMBERS);
-            if member.answers() && (is_lost || is_few) {
-                doubts.add(peer, member, now + 3 * limits::MISSING_DELAY, true);
-            } else if is_lost && is_few {
-                doubts.add(peer, member, now, false);
+            if is_lost && is_few || member.answers() && (is_lost || is_few) {
+                doubts.add(peer, member, if member.answers() { ask } else { now }, member.answers());
             }
         }
-        let delay = limits::MISSING_DELAY + limits::MISSING_DELAY / 50 * fastrand::u32(..100);
-        doubts.ask.get_or_insert(now + delay);
     }
 
-    /// This node or another one has asked the room for a member, at `time` by the asker's clock.
-    pub(crate) fn on_asked(&mut self, peer: &PeerId, time: Timestamp, now: Instant) {
-        if let Some(member) = self.all.get(peer).filter(|member| member.answers() && member.announced < time)
-        {
-            self.doubts.all.retain(|doubt| doubt.peer != *peer || !doubt.is_unasked);
-            self.doubts.add(peer, member, now, false);
+    /// The room was asked for a member. `time`: that of another member's question, which a later announcement has answered.
+    pub(crate) fn on_asked(&mut self, peer: &PeerId, time: Option<Timestamp>, now: Instant) {
+        let is_open = |member: &&Member| member.answers() && time.is_none_or(|time| member.announced < time);
+        let Some(member) = self.all.get(peer).filter(is_open) else { return };
+        let Some(doubt) = self.doubts.add(peer, member, now, false) else { return };
+        if !std::mem::replace(&mut doubt.is_asked, true) {
+            doubt.end = now + limits::MISSING_WAIT;
+            doubt.ask = time.is_none().then_some(now + limits::MISSING_WAIT / 2);
+        } else if time.is_none() {
+            doubt.ask = None;
         }
     }
 
     pub(crate) fn next_doubt(&self) -> Option<Instant> {
-        self.doubts.all.iter().map(|doubt| doubt.end).chain(self.doubts.ask).min()
+        self.doubts.all.iter().map(|doubt| doubt.ask.map_or(doubt.end, |ask| ask.min(doubt.end))).min()
     }
 
     /// The members to ask for now. They come again until [`Self::on_asked`] has had them.
-    pub(crate) fn to_ask(&mut self, now: Instant) -> Vec<PeerId> {
-        let (all, doubts, mut peers) = (&self.all, &mut self.doubts, Vec::new());
-        doubts.all.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
-        if doubts.ask.take_if(|ask| *ask <= now).is_some() {
-            for doubt in doubts.all.iter().filter(|doubt| doubt.is_unasked).take(limits::PRESENCE_ADDRESSES) {
+    pub(crate) fn take_missing(&mut self, now: Instant) -> Vec<PeerId> {
+        let (all, doubts, mut peers) = (&self.all, &mut self.doubts.all, Vec::new());
+        doubts.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
+        for doubt in doubts {
+            if doubt.ask.is_some_and(|ask| ask <= now) && peers.len() < limits::PRESENCE_ADDRESSES {
                 peers.push(doubt.peer);
-                doubts.ask = Some(now + limits::MISSING_DELAY);
+                doubt.ask = Some(now + limits::MISSING_DELAY);
             }
         }
         peers
     }
 
-    /// A member whose time to answer is over. To be called after [`Self::to_ask`].
+    /// A member whose time to answer is over. To be called after [`Self::take_missing`].
     pub(crate) fn next_gone(&mut self, now: Instant) -> Option<PeerId> {
         let doubts = &mut self.doubts;
         let at = doubts.all.iter().position(|doubt| doubt.end <= now)?;
@@ -110,12 +112,13 @@ impl Members {
 }
 
 impl Doubts {
-    /// A doubt that is running is not prolonged.
-    fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, is_unasked: bool) {
+    /// Begins a doubt at `since`, unless one is running. A neighbour gets none: its connection shows when it is gone.
+    fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Doubt> {
         self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
         if !member.neighbour && self.all.iter().all(|doubt| doubt.peer != *peer) {
-            let end = since + limits::MISSING_WAIT;
-            self.all.push(Doubt { peer: *peer, announced: member.announced, end, is_unasked });
+            let (end, ask) = (since + limits::MISSING_WAIT, asks.then_some(since));
+            self.all.push(Doubt { peer: *peer, announced: member.announced, end, ask, is_asked: false });
         }
+        self.all.iter_mut().find(|doubt| doubt.peer == *peer)
     }
 }

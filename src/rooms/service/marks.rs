@@ -55,7 +55,7 @@ impl Rooms {
             if *peer == self.local {
                 state.announcer.hurry(now);
             } else if is_believed {
-                state.members.on_asked(peer, *time, now);
+                state.members.on_asked(peer, Some(*time), now);
             }
         }
         if kind == MISSING && missing.is_empty() {
@@ -72,15 +72,12 @@ impl Rooms {
             if state.members.next_doubt().is_none_or(|due| now < due) {
                 continue;
             }
-            let (room, peers) = (room.clone(), state.members.to_ask(now));
+            let (room, peers) = (room.clone(), state.members.take_missing(now));
             if !peers.is_empty()
-                && let Some(time) = self.publish_mark(&room, MISSING, &peers, cx)
+                && self.publish_mark(&room, MISSING, &peers, cx)
                 && let Some(state) = self.joined.get_mut(&room)
             {
-                // Their clocks may be ahead.
-                peers
-                    .iter()
-                    .for_each(|peer| state.members.on_asked(peer, time.ahead(limits::CLOCK_AHEAD), now));
+                peers.iter().for_each(|peer| state.members.on_asked(peer, None, now));
             }
             while let Some(peer) = self.joined.get_mut(&room).and_then(|state| state.members.next_gone(now)) {
                 self.remove_member(room.clone(), peer);

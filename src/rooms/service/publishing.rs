@@ -241,17 +241,17 @@ impl Rooms {
         publisher.hand_over(&target, &sealed, body, cx).map(|id| (sealed, id))
     }
 
-    /// Publishes a [mark](crate::rooms::envelope::marks), if a peer takes it now. Returns its time.
+    /// Publishes a [mark](crate::rooms::envelope::marks), if a peer takes it now. Returns whether one has.
     pub(super) fn publish_mark(
         &mut self,
         room: &Room,
         kind: u32,
         peers: &[libp2p::PeerId],
         cx: &mut Context<'_>,
-    ) -> Option<crate::model::Timestamp> {
-        let (publisher, mut target) = self.target(room)?;
-        let sealed = publisher.seal_mark(&mut target, kind, peers)?;
-        publisher.hand_over(&target, &sealed, &Body::Unknown(kind), cx).ok().map(|_| sealed.time)
+    ) -> bool {
+        let Some((publisher, mut target)) = self.target(room) else { return false };
+        let sealed = publisher.seal_mark(&mut target, kind, peers);
+        sealed.is_some_and(|sealed| publisher.hand_over(&target, &sealed, &Body::Unknown(kind), cx).is_ok())
     }
 
     /// A room has another key, or another message has taken the number: what waits is sealed again.

@@ -131,12 +131,7 @@ impl Rooms {
                     self.joined.answer_newcomer(room, self.now);
                 }
                 if self.note(room, &envelope, from, cx) {
-                    if let Some(state) = self.joined.get_mut(room) {
-                        state.members.set_older(&author, place.run == 0);
-                        if matches!(envelope.body, Body::Here(..)) {
-                            state.members.announced(&author, (place.run != 0).then_some(envelope.time));
-                        }
-                    }
+                    self.note_version(&envelope, place);
                     self.note_broker(&envelope, place, is_broker);
                     self.post(room, Post::new(envelope, place, id, Origin::Gossip), is_new, cx);
                 }
@@ -212,6 +207,15 @@ impl Rooms {
             self.outlet.push(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
         }
         true
+    }
+
+    /// Notes whether an author is of 0.1 or 0.2, which number no lines and do not answer who asks for them.
+    fn note_version(&mut self, Envelope { author, room, time, body, .. }: &Envelope, place: Place) {
+        let Some(state) = self.joined.get_mut(room) else { return };
+        state.members.set_older(author, place.run == 0);
+        if matches!(body, Body::Here(..)) {
+            state.members.announced(author, (place.run != 0).then_some(*time));
+        }
     }
 
     /// Shows a message of a plain room, which has neither names nor numbers.

@@ -71,9 +71,7 @@ fn a_member_that_asks_for_a_live_one_again_and_again_removes_nobody() {
     let (readers, victim) = ([0, 1, 2].map(|at| reader(&network, at)), network.machines[3].id);
     for _ in 0..30 {
         let asker = &mut network.machines[1].node;
-        assert!(
-            asker.in_rooms(|rooms, cx| rooms.publish_mark(&room(), marks::MISSING, &[victim], cx)).is_some()
-        );
+        assert!(asker.in_rooms(|rooms, cx| rooms.publish_mark(&room(), marks::MISSING, &[victim], cx)));
         network.run(SECOND);
     }
     network.run(2 * limits::MISSING_WAIT);
