@@ -527,7 +527,7 @@ fn an_address_in_use_is_waited_for_and_an_invalid_one_quoted() {
     drop(taken);
     assert!(get(&page(&node).at, "/", "").starts_with("HTTP/1.1 200 "));
     for command in ["run", "relay"] {
-        for word in ["8080", "localhost:8080", "127.0.0.1", ""] {
+        for word in ["router:8080", "127.0.0.1", ""] {
             let ended = finish(&dir, &[command, "--web", word]);
             assert_eq!(ended.code, Some(2), "{word}: {ended:?}");
             assert!(ended.stderr.contains(&format!("--web '{word}'")), "{ended:?}");

@@ -29,12 +29,13 @@ fn the_docs_have_each_command() {
     }
 }
 
-/// The page that is a peer itself has no node to ask, so it has commands of its own.
+/// The pages read some commands themselves, since one of them has no node to ask.
 #[test]
+#[cfg(feature = "default")]
 fn browsers_spell_their_commands_as_the_table_does() {
-    let source = include_str!("../../../browser/src/page/controls.js");
-    let (_, list) = source.split_once("  return {\n    say,\n").expect("the commands");
-    let lines = list.lines().take_while(|line| *line != "  };").filter_map(|line| line.strip_prefix("    "));
+    let source = include_str!("../web/page/commands.js");
+    let (_, list) = source.split_once("const commands = {\n").expect("the commands");
+    let lines = list.lines().take_while(|line| *line != "};").filter_map(|line| line.strip_prefix("  "));
     let names: Vec<&str> = lines
         .filter_map(|line| line.split([':', '(']).next())
         .filter(|name| name.starts_with(char::is_alphabetic))
