@@ -32,7 +32,7 @@ fn reader(network: &Network, at: usize) -> EventReader {
     network.machines[at].node.event_bus.subscribe(1 << 20, 9)
 }
 
-fn count(reader: &EventReader, fits: fn(&Event) -> bool) -> usize {
+fn count(reader: &EventReader, fits: impl Fn(&Event) -> bool) -> usize {
     std::iter::from_fn(|| reader.try_recv())
         .filter(|item| matches!(item, Item::Event(event) if fits(event)))
         .count()
@@ -86,7 +86,9 @@ fn a_short_outage_removes_no_distant_member() {
     network.run(5 * SECOND);
     network.start(2);
     network.run(40 * SECOND);
-    assert_eq!(count(&last, is_left), 1, "only its neighbour");
+    let neighbour = network.machines[2].id;
+    let is_other = |event: &Event| matches!(event, Event::MemberLeft { peer, .. } if *peer != neighbour);
+    assert_eq!(count(&last, is_other), 0);
     assert!(network.machines[3].node.rooms.nick_of(&distant).is_some());
 }
 
