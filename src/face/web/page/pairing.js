@@ -47,7 +47,7 @@ on("link", ({ state }) => {
   if (pairing.number && state !== "on") showPairing("The pairing has ended with the connection to the node.");
 });
 on("started", async () => {
-  // A new connection has no pairing to cancel, so this only tells whether the page may grant.
-  app.mayGrant = !(await ask("pair", { cancel: true })).why;
+  // A new connection has no pairing to cancel, so the refusal only tells whether the page may grant.
+  app.mayGrant = (await ask("pair", { cancel: true })).error === "contact";
   look();
 });
