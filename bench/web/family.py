@@ -1,0 +1,283 @@
+"""A family uses the node's page by its buttons: a private room, pictures and files, members, contacts and the network.
+
+`check` calls `family`. The photos are painted by the browser.
+"""
+
+import base64
+import contextlib
+import struct
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from browser import ENTER, Node, Tab, until
+from privacy import check
+
+ROOM = "family"
+PLACE = b"52.5163N 13.3777E"
+SVG = b'<svg xmlns="http://www.w3.org/2000/svg" onload="window.pwned=1"><script>window.pwned=1</script></svg>'
+PART = 48 * 1024
+
+# Hills under a sun, as a JPEG. With grain it is as large as a camera's.
+PAINT = """
+const [width, height, grain, hue] = arguments;
+const canvas = Object.assign(document.createElement("canvas"), { width, height }), pen = canvas.getContext("2d");
+const fill = (colour, draw) => { pen.fillStyle = colour; pen.beginPath(); draw(); pen.fill(); };
+fill(`hsl(${hue} 70% 82%)`, () => pen.rect(0, 0, width, height));
+fill("#ffd866", () => pen.arc(width * 0.74, height * 0.27, height * 0.12, 0, 7));
+["#9ccb86", "#63ab6c", "#35805a"].forEach((green, i) =>
+  fill(green, () => pen.ellipse(width * [0.2, 0.85, 0.3][i], height * (1 + i / 6), width * 0.7, height / 2, 0, 0, 7)));
+if (grain) {
+  const pixels = pen.getImageData(0, 0, width, height);
+  for (let at = 0; at < pixels.data.length; at += 4) pixels.data[at + 1] += (Math.random() - 0.5) * grain;
+  pen.putImageData(pixels, 0, 0);
+}
+return canvas.toDataURL("image/jpeg", 0.92).split(",")[1];
+"""
+# Notes the type of all that gets a URL, each notification, and the page's socket.
+WATCH = """
+window.types = new Set(), window.notified = [];
+const { createObjectURL } = URL, { send } = WebSocket.prototype;
+URL.createObjectURL = (blob) => (types.add(blob.type), createObjectURL(blob));
+WebSocket.prototype.send = function (data) { window.socket = this; send.call(this, data); };
+window.Notification = class extends Notification {
+  constructor(title, options) { super(title, options); notified.push([title, options.body]); }
+};
+"""
+HAND_OVER = """
+const [how, name] = arguments, data = new DataTransfer(), options = { bubbles: true, cancelable: true };
+data.items.add(new File(["milk, bread"], name, { type: "text/plain" }));
+document.querySelector("#text").dispatchEvent(how == "paste"
+  ? new ClipboardEvent(how, { clipboardData: data, ...options }) : new DragEvent(how, { dataTransfer: data, ...options }));
+"""
+FIND_BUTTON = """
+const place = [...document.querySelectorAll("dialog[open]")].at(-1) || document;
+const button = [...place.querySelectorAll("button")].find((button) =>
+  button.checkVisibility() && (button.ariaLabel || button.textContent).trim().startsWith(arguments[0]));
+button?.click();
+return Boolean(button);
+"""
+
+
+def painted(tab: Tab, width: int, height: int, grain: int = 0, hue: int = 200) -> bytes:
+    return base64.b64decode(tab.run(PAINT, width, height, grain, hue))
+
+
+def from_a_phone(jpeg: bytes) -> bytes:
+    """With EXIF that says where it was taken, and that the phone was held upright."""
+    tiff = b"MM\0*" + struct.pack(">IHHHIHHI", 8, 1, 0x112, 3, 1, 6, 0, 0) + PLACE
+    return jpeg[:2] + b"\xff\xe1" + struct.pack(">H", len(tiff) + 8) + b"Exif\0\0" + tiff + jpeg[2:]
+
+
+def attach(node: Node, room: str, name: str, media_type: str, data: bytes) -> None:
+    node.tell("send_large", room=room, subject="attachment", name=name, mediaType=media_type, size=len(data))
+    for at in range(0, len(data), PART):
+        node.tell("append", bytes=base64.b64encode(data[at : at + PART]).decode())
+
+
+def content(node: Node, large: dict[str, Any]) -> bytes:
+    data = b""
+    while len(data) < large["size"]:
+        data += base64.b64decode(node.tell("read", room=ROOM, reference=large["reference"], offset=len(data))["bytes"])
+    return data
+
+
+def press(tab: Tab, name: str) -> None:
+    tab.until(f"the button '{name}'", FIND_BUTTON, name)
+
+
+def shows(tab: Tab, selector: str, text: str) -> None:
+    script = "return document.querySelector(arguments[0])?.textContent.includes(arguments[1])"
+    tab.until(f"'{text}' in {selector}", script, selector, text)
+
+
+def downloaded(tab: Tab, button: str, folder: Path) -> bytes:
+    """The file that a button saves into a new folder."""
+    folder.mkdir()
+    tab.cdp("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(folder))
+    press(tab, button)
+    whole = until("a saved file", lambda: [path for path in folder.glob("[!.]*") if path.suffix != ".crdownload"])
+    return bytes(whole[0].read_bytes())
+
+
+def found(tab: Tab, guests: list[Node]) -> None:
+    press(tab, "New private room")
+    tab.type("#title", ROOM + ENTER)
+    shows(tab, "#h-invitation", "private room " + ROOM)
+    shows(tab, "#terms", " until ")
+    shows(tab, "#no-link", "loopback only")
+    for guest in guests:
+        guest.tell("join", room=tab.run("return document.querySelector('#line').value"))
+    press(tab, "Close")
+    shows(tab, "#count", f"{len(guests) + 1} online")
+    check("a button founds a private room; its invitation has an end, and tells that no phone reaches loopback", True)
+    hues = tab.run("return [...document.querySelectorAll('#members .avatar')].map(e => e.style.cssText)")
+    check("the members differ in colour", len(set(hues)) == len(guests) + 1, hues)
+
+
+def talk(tab: Tab, bob: Node, cleo: Node, picture: Callable[[str], None]) -> None:
+    for node, text in [(cleo, "Did you get to the top?"), (bob, "Just now. Look at this view!")]:
+        node.tell("send", room=ROOM, text=text)
+        tab.says(text)
+    attach(bob, ROOM, "summit.jpg", "image/jpeg;w=1600;h=1000", painted(tab, 1600, 1000))
+    tab.until("a preview", "return document.querySelector('.picture img')?.naturalWidth == 1600")
+    tab.type("#text", "Beautiful. Dinner is at seven, so start down soon." + ENTER)
+    tab.says("Beautiful. Dinner is at seven, so start down soon.")
+    attach(cleo, ROOM, "bus timetable.pdf", "application/pdf", bytes(84_000))
+    shows(tab, "#log", "bus timetable.pdf")
+    bob.tell("typing", room=ROOM)
+    shows(tab, "#typing", "bob is typing")
+    check("a picture has a preview, and a member a typing mark", True)
+    picture("room")
+
+
+def photos(tab: Tab, bob: Node, home: Path, picture: Callable[[str], None]) -> None:
+    path = home / "IMG_0001.jpg"
+    path.write_bytes(from_a_phone(painted(tab, 3200, 2400, grain=50)))
+    tab.type("#attached", str(path))
+    shows(tab, "#tray", "without location")
+    picture("tray")
+    press(tab, "Send")
+    large = bob.wait("large")
+    sent = content(bob, large)
+    check(
+        f"a photo of {path.stat().st_size // 1000} kB leaves upright, with {len(sent) // 1000} kB and no location",
+        large["mediaType"] == "image/jpeg;w=1200;h=1600" and len(sent) < 1e6 and PLACE not in sent,
+        large,
+    )
+    press(tab, "View " + path.name)
+    tab.until("the larger view", "return document.querySelector('#viewer[open] img')?.naturalWidth == 1200")
+    picture("viewer")
+    check("it opens larger, and is saved as it was sent", downloaded(tab, "Download", home / "photo") == sent)
+    press(tab, "Close")
+
+    path = home / "IMG_0002.heic"
+    path.write_bytes(b"\0\0\0\x18ftypheic" + PLACE)
+    tab.type("#attached", str(path))
+    shows(tab, "#sure[open]", "cannot take out where")
+    press(tab, "Cancel")
+    for how in ["paste", "drop"]:
+        tab.run(HAND_OVER, how, how + ".txt")
+        shows(tab, "#tray", how + ".txt")
+    press(tab, "Send")
+    names = [bob.wait("large")["name"] for _ in range(2)]
+    check("pasted and dropped files leave, but no unread photo without a yes", names == ["paste.txt", "drop.txt"], names)
+
+
+def strangers_files(tab: Tab, bob: Node, home: Path) -> None:
+    pictures = "return document.querySelectorAll('#log img').length"
+    before = tab.run(pictures)
+    attach(bob, ROOM, "<img src=x onerror=pwned=1>.svg", "image/svg+xml", SVG)
+    attach(bob, ROOM, "page.html", "text/html", b"<script>window.pwned=1</script>")
+    attach(bob, ROOM, "disguised.png", "image/png;w=999999;h=1", SVG)
+    shows(tab, "#log", "<img src=x onerror=pwned=1>.svg")
+    shows(tab, "#log", "no picture that can be shown")
+    check("an SVG is saved", downloaded(tab, "Download <img", home / "svg") == SVG)
+    seen = [tab.run(pictures), *tab.run("return [window.pwned, ...types]")]
+    check("no file is shown or has a URL as what it claims", seen == [before, None, "application/octet-stream"], seen)
+
+
+def unread(tab: Tab, bob: Node) -> None:
+    tab.cdp("Browser.grantPermissions", permissions=["notifications"])
+    tab.run("Object.defineProperty(document, 'hidden', { value: true, configurable: true })")
+    bob.tell("send", room=ROOM, text="Anybody home?")
+    tab.until("a count in the title", "return document.title.startsWith('(1) family (private)')")
+    notified = tab.run("return notified")
+    check("a hidden page counts and notifies", notified == [["private room family", "bob: Anybody home?"]], notified)
+    tab.run("delete document.hidden; document.dispatchEvent(new Event('visibilitychange'))")
+    tab.until("a title without a count", "return document.title.startsWith('family')")
+    tab.type("#text", "the door code is")
+    press(tab, "lobby")
+    moved = tab.run("return document.querySelector('#text').value")
+    press(tab, ROOM)
+    kept = tab.run("const field = document.querySelector('#text'), { value } = field; field.value = ''; return value")
+    check("a draft stays in its room", (moved, kept) == ("", "the door code is"), (moved, kept))
+
+
+def members(tab: Tab, ada: Node, cleo: Node, picture: Callable[[str], None]) -> None:
+    for choice, muted in [("Mute", [cleo.peer]), ("Unmute", [])]:
+        press(tab, "cleo")
+        press(tab, choice)
+        shows(tab, f"#members [data-key^='{cleo.peer}']", "muted" if muted else "online")
+        check(f"{choice} is a button", [peer["peerId"] for peer in ada.tell("muted")["muted"]] == muted)
+    press(tab, "cleo")
+    picture("member")
+    press(tab, "Remove from room")
+    press(tab, "Remove")
+    shows(tab, "#log", "cleo was removed")
+    tab.until("a list without her", "return !document.querySelector('#members').textContent.includes('cleo')")
+    room = next(room for room in ada.tell("rooms")["rooms"] if room["room"] == ROOM)
+    check("a member is removed by buttons", cleo.peer not in str(room["members"]), room)
+
+
+def contacts(tab: Tab, ada: Node, bob: Node, picture: Callable[[str], None]) -> None:
+    def rights() -> list[list[str]]:
+        return [peer["rights"] for peer in ada.tell("contacts")["peers"]]
+
+    press(tab, "Contacts")
+    tab.type("#called", "shed")
+    press(tab, "Show a code")
+    bob.tell("pair", code=tab.until("a code", "return document.querySelector('#paired').textContent").split()[0])
+    press(tab, "shed")
+    tab.type("#right", "files" + ENTER)
+    shows(tab, "#rights", "send files")
+    check("a code makes a contact, which gets a right", rights() == [["files"]], rights())
+    picture("contact")
+    press(tab, "Withdraw")
+    shows(tab, "#rights", "Nothing but")
+    check("the right is withdrawn", rights() == [[]], rights())
+    press(tab, "Close")
+    picture("contacts")
+    press(tab, "shed")
+    press(tab, "Remove contact")
+    press(tab, "Remove")
+    shows(tab, "#contacts", "No contacts")
+
+
+def network(tab: Tab, picture: Callable[[str], None]) -> None:
+    press(tab, "Network")
+    tab.until("plots", "return document.querySelector('#total path') && document.querySelector('#peerlist path')")
+    text = tab.run("return document.querySelector('#net').innerText")
+    is_plain = text.index("Advice") < text.index("direct") and "/ip4/" not in text and "NaN" not in text
+    check("the network view has advice on top, plots, and no raw address in sight", is_plain, text)
+    picture("network")
+
+
+def family(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str], None]) -> None:
+    began = time.monotonic()
+    folder = Path(home, "family")
+
+    def picture(name: str) -> None:
+        looks = [(390, 844, True), (1280, 800, False)]
+        if name == "room":
+            looks = [(390, 844, False), (1280, 800, True), *looks]
+        for width, height, is_dark in looks:
+            tab.look(width, height, is_dark, width < 500)
+            what = f"family-{name}-{width}-{'dark' if is_dark else 'light'}"
+            tab.picture(Path(out, what + ".png"))
+            examine(what)
+
+    with contextlib.ExitStack() as ends:
+        nodes: list[Node] = []
+        for name in ["ada", "bob", "cleo"]:
+            nodes.append(Node(warren, str(folder), name, *(["--bootstrap", nodes[0].addr] if nodes else [])))
+            ends.callback(nodes[-1].end)
+        ada, bob, cleo = nodes
+        tab.look(1280, 800, False)
+        tab.go(ada.page)
+        shows(tab, "#ask:not([hidden])", "Join as a member")
+        picture("welcome")
+        tab.type("#token", ada.url + ENTER)
+        tab.connected()
+        tab.run(WATCH)
+        found(tab, [bob, cleo])
+        talk(tab, bob, cleo, picture)
+        photos(tab, bob, folder, picture)
+        strangers_files(tab, bob, folder)
+        unread(tab, bob)
+        members(tab, ada, cleo, picture)
+        contacts(tab, ada, bob, picture)
+        network(tab, picture)
+        tab.go("about:blank")
+    print(f"      ({time.monotonic() - began:.0f} s for all this)", flush=True)
