@@ -111,7 +111,7 @@ export function say(text) {
   if (hasCode && !/^\/(pair|msg)\s/.test(text) && !peer) {
     return "Not sent: this looks like a pairing code. /pair CODE pairs. If it is something else, put it in quotes";
   }
-  if (loneInvitation(text)) return join(text);
+  if (loneInvitation(text) && !text.startsWith("//")) return join(text);
   if (isPaste(text)) {
     // As a text it would reach the room, which its author did not mean.
     if (!/^\s*\/msg\s/.test(text)) return refusal(text) || send(text);

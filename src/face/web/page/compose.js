@@ -47,7 +47,7 @@ async function stage(room, chosen) {
   /** @type {Fields} */
   const file = await prepared(chosen);
   const { name, blob: { size } } = file;
-  if (!room.peer && size > LARGE_BYTES) throw Error("a room takes up to 16 MB. Send it to one member, under Files");
+  if (!room.peer && size > LARGE_BYTES) throw Error("a room takes up to 16 MB. Choose one member to send it to");
   if (!size) throw Error("it is empty");
   const question = `This browser cannot read ${name}, so it cannot take out where the picture was taken.`;
   if (file.isUnread && !(await isSure(question, "Attach it as it is"))) return;

@@ -1,15 +1,13 @@
 // Files between this node and one peer.
 import { save, urlOf } from "./attachments.js";
 import { readParts, writeParts } from "./bytes.js";
-import { $, button, complain, el, fill, icon, list, press, sized, toast, write } from "./dom.js";
+import { $, button, el, icon, list, sized, toast, write } from "./dom.js";
 import { fileName, label } from "./names.js";
 import { view } from "./rooms.js";
-import { app, ask, on, rooms, want } from "./state.js";
+import { app, ask, emit, on, want } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 
-/** Peers to choose from. */
-const SHOWN = 512;
 /** Ms that a browser gets to begin saving a file. */
 const SAVING = 60_000;
 
@@ -116,28 +114,14 @@ function update(file) {
   draw();
 }
 
-/** A chosen peer that has left is not replaced by another. */
-function drawReceivers() {
-  const peers = new Map([...rooms.values()].flatMap(({ members }) => members).map((peer) => [peer.peerId, peer]));
-  const { value } = $("to");
-  const options = [...peers].slice(0, SHOWN).map(([peerId, peer]) => new Option(label(peer), peerId));
-  fill("to", [new Option("Member …", ""), ...options]);
-  $("to").value = peers.has(value) ? value : "";
-}
-
-press("pick", () => ($("to").value ? chooseFile($("to").value) : complain("to", "Choose a member first.")));
-$("to").onchange = () => {
-  receiver = $("to").value;
-  complain("to");
-};
 $("file").onchange = async ({ target }) => {
   const [peerId, files] = [receiver, [...target.files]];
-  let errors = "";
   target.value = "";
   view("files");
   for (const file of files) {
-    await sendFile(peerId, file.name, file).catch(({ message }) => (errors += `${file.name}: ${plain(message)}. `));
-    complain("to", errors);
+    await sendFile(peerId, file.name, file).catch(({ message }) => {
+      emit("error", { error: "trouble", message: `${file.name} was not sent: ${plain(message)}` });
+    });
   }
 };
 on("file_progress", update);
@@ -152,5 +136,4 @@ on("looked", async () => {
   $("to-files").hidden = false;
   transfers = new Map(files.map((file) => [file.transfer, file]));
   draw();
-  drawReceivers();
 });

@@ -7,8 +7,8 @@ import { lookOf } from "./privacy.js";
 
 /** Nicknames that are compared with each other, and colours that a room remembers. */
 const NAMES = 4096;
-/** Hues that are told apart at a glance. Further members get the ones between them. */
-const HUES = 8;
+/** Degrees between hues that are told apart at a glance. */
+const APART = 80;
 
 /** @type {Map<string, Set<string>>} How a nickname looks, and the peers that have used it. */
 const faces = new Map();
@@ -63,7 +63,7 @@ export function named({ peerId, nick, nickTaken }) {
 }
 
 /**
- * Gives an element the colour of a peer. It follows from the peer ID, unless another one in the room has it.
+ * Gives an element the colour of a peer. It follows from the peer ID, unless that is close to another one in the room.
  * @param {HTMLElement} node
  * @param {Fields} peer
  * @param {Room} [room]
@@ -72,12 +72,13 @@ export function tinted(node, { peerId = "" }, room) {
   const hues = room?.hues || new Map();
   let hue = hues.get(peerId);
   if (hue === undefined) {
-    const taken = new Set(hues.values());
-    hue = [...(peerId || "")].reduce((sum, c) => sum + c.charCodeAt(0), 0) * (360 / HUES) % 360;
-    for (let i = 1; i < 360 && taken.has(hue); i++) hue = (hue + 3 * (360 / HUES) + (i % HUES ? 0 : 22)) % 360;
+    const taken = [...new Set(hues.values())];
+    const gap = (hue) => Math.min(APART, ...taken.map((other) => 180 - Math.abs(Math.abs(hue - other) - 180)));
+    const own = (hue = ([...(peerId || "")].reduce((sum, c) => sum + c.charCodeAt(0), 0) * 35) % 360);
+    for (let turn = 5; turn < 360; turn += 5) if (gap((own + turn) % 360) > gap(hue)) hue = (own + turn) % 360;
     if (hues.size < NAMES) hues.set(peerId, hue);
   }
-  node.style.setProperty("--hue", hue + 20);
+  node.style.setProperty("--hue", hue);
   return node;
 }
 

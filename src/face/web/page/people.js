@@ -45,7 +45,6 @@ function rowOf(peer, about, room) {
   const open = () => {
     chosen = { peer, room };
     complain("right");
-    complain("alias");
     drawPerson();
     $("person").showModal();
   };
@@ -112,7 +111,7 @@ function drawPerson() {
     ...rights.map((right) => el("div.row", el("span.lines", worded(right)), app.mayGrant && withdraw(right))),
     ...configured.map((right) => el("div", worded(right), " (by the configuration)")),
   ], "Nothing but to write and to offer files.");
-  reveal({ holder, allowing: app.mayGrant, aliasing: name && app.mayGrant });
+  reveal({ holder, allowing: app.mayGrant });
 }
 
 function drawContacts() {
@@ -126,10 +125,6 @@ function drawContacts() {
 }
 
 submit("allowing", "right", (rights) => want("allow", { peer: keyOf(chosen.peer), rights }));
-submit("aliasing", "alias", (name) => want("contacts", { action: "rename", peer: chosen.peer.peerId, name }, () => {
-  chosen.peer = { ...chosen.peer, nick: name };
-  look();
-}));
 on("typing room_typing", (event) => {
   const { typing } = rooms.get(event.room ?? "@ " + event.peerId) || {};
   if (!typing || typing.size >= SHOWN) return;
