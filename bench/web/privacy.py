@@ -340,7 +340,7 @@ def storage(user: User, owner: Node, picture: Callable[[str], None]) -> None:
     user.shows("#roomlist", "garden public")
     check(
         "the user sets it aside, where it stays, and the page saves again",
-        state in stored().values() and not user.text(".question, #trouble:not([hidden])"),
+        state in stored().values() and "is damaged" not in user.text("#banners"),
     )
 
     tab.run(FILL)
