@@ -46,6 +46,9 @@ pub const WEBTRANSPORT_REQUEST_BYTES: usize = 4096;
 /// Unidirectional streams of a client: the least that HTTP/3 allows (RFC 9114, section 6.2).
 pub const WEBTRANSPORT_UNI_STREAMS: u32 = 3;
 
+/// Streams of a session that this node has dropped, and whose end it still waits for. They count among the browser's streams.
+pub(crate) const WEBTRANSPORT_LINGERING: usize = 8;
+
 /// Bytes of a datagram frame. WebTransport requires that they are accepted; they are discarded at once.
 pub const WEBTRANSPORT_DATAGRAM_BYTES: usize = 1500;
 

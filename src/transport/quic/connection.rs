@@ -146,10 +146,11 @@ impl Connection {
     ) -> Poll<Result<Stream, Error>> {
         let id = ready!(self.connection.with(poll).ok_or(Error::Gone)?).map_err(Error::Lost)?;
         let stream = Stream::new(self.connection.reference(), id);
-        Poll::Ready(Ok(if self.session.is_some() {
-            stream.in_session(id.initiator().is_client())
-        } else {
-            stream
+        Poll::Ready(Ok(match &self.session {
+            Some(session) => {
+                stream.in_session(id.initiator().is_client(), Arc::downgrade(&session.lingering))
+            }
+            None => stream,
         }))
     }
 }

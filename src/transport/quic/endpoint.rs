@@ -319,6 +319,7 @@ impl Drop for ConnectionGuard {
 }
 
 /// A reference to a connection that may be gone.
+#[derive(Clone)]
 pub(super) struct ConnectionRef {
     endpoint: Arc<Endpoint>,
     id: Id,

@@ -5,8 +5,8 @@ use std::{
     io,
     net::SocketAddr,
     pin::Pin,
-    sync::Arc,
-    task::{Context, Poll, ready},
+    sync::{Arc, Mutex, PoisonError, Weak},
+    task::{Context, Poll, Waker, ready},
     time::SystemTime,
 };
 
@@ -55,6 +55,25 @@ pub(super) struct Session {
     request: Stream,
     /// That of Noise: js-libp2p fails if it is asked to stop sending on it.
     _handshake: Box<dyn Send + Sync>,
+    pub(super) lingering: Arc<Lingering>,
+}
+
+/// Dropped streams that the browser has yet to end. If Firefox is asked to stop sending on a stream, it also discards what it has
+/// received there, such as the answer to its question.
+#[derive(Default)]
+pub(super) struct Lingering(Mutex<Vec<Stream>>);
+
+impl Lingering {
+    /// Those on which more than the end arrives are asked to stop after all, and so is the oldest of too many.
+    pub(super) fn add(&self, stream: Stream) {
+        let mut streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        streams.push(stream);
+        let cx = &mut Context::from_waker(Waker::noop());
+        streams.retain_mut(|stream| Pin::new(stream).poll_read(cx, &mut [0]).is_pending());
+        if streams.len() > limits::WEBTRANSPORT_LINGERING {
+            streams.remove(0);
+        }
+    }
 }
 
 impl Session {
@@ -87,11 +106,11 @@ pub(super) async fn accept(
         return Err(io::Error::other("its request is not for libp2p"));
     }
     request.write_all(OK).await?;
-    let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(true);
+    let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(true, Weak::new());
     let noise = server.noise(SystemTime::now()).map_err(io::Error::other)?;
     let (peer, mut stream) = noise.upgrade_inbound(stream, "").await.map_err(io::Error::other)?;
     stream.close().await?;
-    connection.session = Some(Session { request, _handshake: Box::new(stream) });
+    connection.session = Some(Session { request, _handshake: Box::new(stream), lingering: Arc::default() });
     server.handshakes.on_browser(quic_multiaddr(remote).with(Protocol::WebTransport));
     Ok((peer, connection))
 }

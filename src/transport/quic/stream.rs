@@ -1,14 +1,20 @@
 use std::{
     fmt, io,
     pin::Pin,
+    sync::Weak,
     task::{Context, Poll, ready},
 };
 
 use futures::io::{AsyncRead, AsyncWrite};
 use quinn_proto::StreamId;
 
-use super::{Error, core::ConnectionState, endpoint::ConnectionRef, session::STREAM_HEADER};
-use crate::unread::bulk;
+use super::{
+    Error,
+    core::ConnectionState,
+    endpoint::ConnectionRef,
+    session::{Lingering, STREAM_HEADER},
+};
+use crate::{features, unread::bulk};
 
 /// A stream of a QUIC connection.
 ///
@@ -24,6 +30,8 @@ pub struct Stream {
     /// What is left to read of the header of a stream of WebTransport, and to write.
     unread_header: &'static [u8],
     unwritten_header: &'static [u8],
+    /// Where a stream of WebTransport waits for its end when it is dropped.
+    lingering: Weak<Lingering>,
 }
 
 impl Stream {
@@ -35,11 +43,13 @@ impl Stream {
             is_written: false,
             unread_header: &[],
             unwritten_header: &[],
+            lingering: Weak::new(),
         }
     }
 
     /// Makes it a stream of WebTransport, which its initiator begins with a header.
-    pub(super) fn in_session(mut self, is_inbound: bool) -> Self {
+    pub(super) fn in_session(mut self, is_inbound: bool, lingering: Weak<Lingering>) -> Self {
+        self.lingering = lingering;
         *if is_inbound { &mut self.unread_header } else { &mut self.unwritten_header } = STREAM_HEADER;
         self
     }
@@ -115,8 +125,14 @@ impl AsyncWrite for Stream {
 impl Drop for Stream {
     fn drop(&mut self) {
         let (reading, writing) = (!self.is_read, !self.is_written);
+        let lingering = self.lingering.upgrade().filter(|_| features::WEBTRANSPORT.is_built && reading);
         // A connection that is gone has no streams.
-        let _ = self.with(|state| state.drop_stream(self.id, reading, writing));
+        let _ = self.with(|state| state.drop_stream(self.id, reading && lingering.is_none(), writing));
+        if let Some(lingering) = lingering {
+            let mut rest = Stream::new(self.connection.clone(), self.id);
+            rest.is_written = true;
+            lingering.add(rest);
+        }
     }
 }
 
