@@ -35,21 +35,25 @@ if (grain) {
 }
 return canvas.toDataURL("image/jpeg", 0.92).split(",")[1];
 """
-# Notes the type of all that gets a URL, each notification, and the page's socket.
+# Notes the type of all that gets a URL, and each notification. While `isLost`, the node seems to find no file.
 WATCH = """
 window.types = new Set(), window.notified = [];
 const { createObjectURL } = URL, { send } = WebSocket.prototype;
 URL.createObjectURL = (blob) => (types.add(blob.type), createObjectURL(blob));
-WebSocket.prototype.send = function (data) { window.socket = this; send.call(this, data); };
+WebSocket.prototype.send = function (data) {
+  const { cmd, id } = JSON.parse(data);
+  if (cmd != "read" || !window.isLost) return send.call(this, data);
+  this.dispatchEvent(new MessageEvent("message", { data: JSON.stringify({ event: "error", error: "no_body", id }) }));
+};
 window.Notification = class extends Notification {
   constructor(title, options) { super(title, options); notified.push([title, options.body]); }
 };
 """
 HAND_OVER = """
-const [how, name] = arguments, data = new DataTransfer(), options = { bubbles: true, cancelable: true };
+const [how, name] = arguments, data = new DataTransfer();
+const options = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
 data.items.add(new File(["milk, bread"], name, { type: "text/plain" }));
-document.querySelector("#text").dispatchEvent(how == "paste"
-  ? new ClipboardEvent(how, { clipboardData: data, ...options }) : new DragEvent(how, { dataTransfer: data, ...options }));
+document.querySelector("#text").dispatchEvent(new (how == "paste" ? ClipboardEvent : DragEvent)(how, options));
 """
 FIND_BUTTON = """
 const place = [...document.querySelectorAll("dialog[open]")].at(-1) || document;
@@ -162,7 +166,7 @@ def photos(tab: Tab, bob: Node, home: Path, picture: Callable[[str], None]) -> N
         shows(tab, "#tray", how + ".txt")
     press(tab, "Send")
     names = [bob.wait("large")["name"] for _ in range(2)]
-    check("pasted and dropped files leave, but no unread photo without a yes", names == ["paste.txt", "drop.txt"], names)
+    check("pasted and dropped files leave, and a declined photo does not", names == ["paste.txt", "drop.txt"], names)
 
 
 def strangers_files(tab: Tab, bob: Node, home: Path) -> None:
@@ -176,6 +180,19 @@ def strangers_files(tab: Tab, bob: Node, home: Path) -> None:
     check("an SVG is saved", downloaded(tab, "Download <img", home / "svg") == SVG)
     seen = [tab.run(pictures), *tab.run("return [window.pwned, ...types]")]
     check("no file is shown or has a URL as what it claims", seen == [before, None, "application/octet-stream"], seen)
+
+
+def lost_picture(tab: Tab, bob: Node) -> None:
+    frame = "document.querySelector('[aria-label=\"View lost.jpg\"]')"
+    tab.run("window.isLost = true")
+    attach(bob, ROOM, "lost.jpg", "image/jpeg;w=400;h=300", painted(tab, 400, 300))
+    shows(tab, "#log", "No member who is online has this file")
+    height = tab.run(f"window.isLost = false; return {frame}.offsetHeight")
+    press(tab, "View lost.jpg")
+    shows(tab, "#viewer[open]", "lost.jpg")
+    press(tab, "Close")
+    is_placed = tab.run(f"return {frame}.querySelector('img').offsetHeight") == height
+    check("a picture that nobody has says so, and a click fetches it into the place that was kept", is_placed)
 
 
 def unread(tab: Tab, bob: Node) -> None:
@@ -221,7 +238,7 @@ def contacts(tab: Tab, ada: Node, bob: Node, picture: Callable[[str], None]) -> 
     bob.tell("pair", code=tab.until("a code", "return document.querySelector('#paired').textContent").split()[0])
     press(tab, "shed")
     tab.type("#right", "files" + ENTER)
-    shows(tab, "#rights", "send files")
+    shows(tab, "#rights .row", "files")
     check("a code makes a contact, which gets a right", rights() == [["files"]], rights())
     picture("contact")
     press(tab, "Withdraw")
@@ -275,9 +292,11 @@ def family(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str], 
         talk(tab, bob, cleo, picture)
         photos(tab, bob, folder, picture)
         strangers_files(tab, bob, folder)
+        lost_picture(tab, bob)
         unread(tab, bob)
+        network(tab, picture)
+        press(tab, ROOM)
         members(tab, ada, cleo, picture)
         contacts(tab, ada, bob, picture)
-        network(tab, picture)
         tab.go("about:blank")
     print(f"      ({time.monotonic() - began:.0f} s for all this)", flush=True)

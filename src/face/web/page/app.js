@@ -27,6 +27,12 @@ export function start(backend) {
   for (const dialog of document.querySelectorAll("dialog")) {
     // The dialog's content has padding of its own, so only a click beside it has the dialog as its target.
     dialog.onmousedown = ({ target }) => void (target === dialog && dialog.close());
+    // Chromium gives the focus back to the field without its caret, so that keys would be lost.
+    dialog.addEventListener("close", () => {
+      const node = Object(document.activeElement);
+      node.blur();
+      node.focus();
+    });
     dialog.querySelector("[data-icon=close]")?.addEventListener("click", () => dialog.close());
   }
   const isServed = !isNode && location.pathname === "/peer";

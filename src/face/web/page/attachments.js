@@ -128,7 +128,7 @@ export function attachment(large) {
     const file = await get();
     frame.classList.toggle("missing", !file);
     if (!file) return void problem.append(" Click to try again.");
-    const img = el("img", { alt: name, decoding: "async" });
+    const img = el("img", { alt: name });
     const isFit = file.isPicture && await new Promise((done) => {
       img.onload = img.onerror = () => done(img.naturalWidth && img.naturalWidth * img.naturalHeight <= PIXELS);
       img.src = file.url;

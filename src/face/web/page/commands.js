@@ -3,7 +3,6 @@ import { $, isSure, press, submit, toast } from "./dom.js";
 import { invite } from "./invite.js";
 import { toEnd } from "./log.js";
 import { talkWith, tell } from "./messages.js";
-import { label, withKind } from "./names.js";
 import { showPairing } from "./pairing.js";
 import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "./privacy.js";
 import { enter, view } from "./rooms.js";
@@ -55,9 +54,6 @@ const pair = (words = "") => want(undefined, { slash: "/pair " + words }, ({ sho
   showPairing(shown, pairing);
 });
 
-/** @param {import("./state.js").Room} room */
-const names = (room) => `${withKind(room)}: ${[app.me, ...room.members].map(label).join(", ")}`;
-
 const diagnose = () => {
   $("node").open = true;
   view("net");
@@ -79,10 +75,7 @@ const commands = {
   leave: [leave, () => leave()],
   invite: [(room) => invite(room), () => invite(app.room?.name)],
   private: [(room) => invite(room, "member")],
-  names: [null, () => (app.room ? tell(names(app.room)) : NO_ROOM)],
-  rooms: [null, () => tell([...rooms.values()].map(names).join("\n") || NO_ROOM)],
   peers: [null, diagnose],
-  whoami: [null, diagnose],
 };
 
 /**

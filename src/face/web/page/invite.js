@@ -1,5 +1,5 @@
 // New private rooms, invitations as QR code, link, line and pairing code, and the question about the mainline DHT.
-import { $, copy, drawing, fill, isSure, press, reveal, submit, toast, write } from "./dom.js";
+import { $, copy, drawing, fill, press, reveal, submit, write } from "./dom.js";
 import { pair, pairing } from "./pairing.js";
 import { refusal } from "./privacy.js";
 import { enter } from "./rooms.js";
@@ -54,7 +54,7 @@ export const invite = (room, role) => want("invite", { room, role }, async (answ
   fill("qr", [rows && qrCode(rows)]);
   $("url").value = link || "";
   $("line").value = invitation;
-  reveal({ scan: rows, linked: link, "code-room": isPrivate && app.mayGrant, revoke: isPrivate });
+  reveal({ scan: rows, linked: link, "code-room": isPrivate && app.mayGrant });
   if (!dialog.open) dialog.showModal();
   await offerMainline();
 });
@@ -82,13 +82,6 @@ press("no", () => chooseMainline("off"));
 press("copy", () => copy($("line")));
 press("copy-url", () => copy($("url")));
 press("code-room", () => pair({ room: shown.room }));
-press("revoke", async () => {
-  if (!(await isSure(`End all invitations to ${shown.room}? Its members stay.`, "End them"))) return;
-  return want("revoke", { room: shown.room }, () => {
-    dialog.close();
-    toast("The invitations have ended.");
-  });
-});
 press("new", () => $("founding").showModal());
 submit("found", "title", async (text) => {
   // No room has a space in its name.

@@ -58,7 +58,7 @@ function lineOf(item) {
     : [el("div.text", { dir: "auto" }, isAction && label(item) + " ", ...linked(text))];
   // A long text scrolls, also by keyboard.
   if (text?.length > 400 || text?.split("\n").length > 9) body[0].tabIndex = 0;
-  const when = el("div.when", time(timeMs), el("span.state"));
+  const when = el("div.when", time(timeMs), " ", el("span.state"));
   const bubble = el("div.bubble", el("div.from", ...named(item)), ...body, when);
   const line = el(`li.said${item.isOwn ? ".own" : ""}${isAction ? ".action" : ""}`, avatar(item, app.room), bubble);
   line.dataset.id = item.messageId;
@@ -72,6 +72,9 @@ const endOf = (items) => (last && items.lastIndexOf(last) + 1) || items.length;
 function draw() {
   const { items = [], mark } = app.room || {};
   const end = endOf(items);
+  const { scrollTop } = log;
+  const anchor = [...lines.children].find((line) => line.dataset.id && line.offsetTop > scrollTop);
+  const top = anchor?.offsetTop;
   const next = new Map();
   const put = (key, make) => next.set(key, next.get(key) || drawn.get(key) || make()).get(key);
   let before, day;
@@ -88,9 +91,6 @@ function draw() {
     before = item;
   }
   const kept = new Set(next.values());
-  const { scrollTop } = log;
-  const anchor = [...lines.children].find((line) => kept.has(line) && line.dataset.id && line.offsetTop > scrollTop);
-  const top = anchor?.offsetTop;
   for (const line of [...lines.children]) if (!kept.has(line)) line.remove();
   let place = lines.firstChild;
   for (const line of kept) {
@@ -99,7 +99,7 @@ function draw() {
   }
   drawn = next;
   if (!reading.isBack) log.scrollTop = log.scrollHeight;
-  else if (anchor && anchor.offsetTop !== top) log.scrollTop = scrollTop + anchor.offsetTop - top;
+  else if (kept.has(anchor) && anchor.offsetTop !== top) log.scrollTop = scrollTop + anchor.offsetTop - top;
 }
 
 /** Screen readers must not announce old messages as new ones. */

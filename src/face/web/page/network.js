@@ -65,7 +65,7 @@ function rowOf(peer) {
   const relay = /\/p2p\/([^/]+)\/p2p-circuit/.exec(addr);
   const way = isRelayed ? "relayed" + (relay ? " by " + nameOf(relay[1]) : "") : "direct";
   const rtt = rttMs >= 0 ? rttMs.toFixed(+(rttMs < 10)) + " ms · " : "";
-  return el(isRelayed ? "div.card.relayed" : "div.card.online", ...card(peer, rtt + way + by), traffic(peer));
+  return el("div.card", ...card(peer, rtt + way + by), traffic(peer));
 }
 
 /**
@@ -73,13 +73,13 @@ function rowOf(peer) {
  * @param {number} ms
  */
 function lasting(ms) {
-  const step = [6e4, 36e5, 864e5].filter((size) => ms >= 2 * size).length;
-  return `${Math.round(ms / [1e3, 6e4, 36e5, 864e5][step])} ${["s", "min", "h", "days"][step]}`;
+  const step = [6e4, 36e5].filter((size) => ms >= 2 * size).length;
+  return `${Math.round(ms / 1e3 / 60 ** step)} ${["s", "min", "h"][step]}`;
 }
 
 /** @param {Fields} nat */
 function drawFacts({ nats = [], relays = [] }) {
-  const { peerId, named = [], external = [], listening = [], uptimeMs, sent, delivered } = app.me;
+  const { peerId, named = [], external = [], listening = [] } = app.me;
   const fact = (name, ...values) => (values.length ? [el("dt", name), ...values.map((value) => el("dd", value))] : []);
   const copied = (text) => {
     const code = el("code", text);
@@ -98,7 +98,6 @@ function drawFacts({ nats = [], relays = [] }) {
     ...fact("External addresses", ...external.map(full)),
     ...fact("Listen addresses", ...listening.map(full)),
     ...peers.slice(0, SHOWN).flatMap((peer) => fact("Addresses of " + label(peer), ...peer.addrs || [])),
-    ...(sent >= 0 ? fact("Up for " + lasting(uptimeMs), `${sent} messages sent and ${delivered} received`) : []),
   ]);
 }
 

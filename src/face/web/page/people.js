@@ -32,10 +32,6 @@ const isMuted = ({ peerId }) => muted.some((other) => other.peerId === peerId);
  */
 const keyOf = ({ peerId, room }) => peerId || "room " + room;
 
-/** @param {string} right */
-const worded = (right) =>
-  ({ files: "send files unasked", operator: "control this node" })[right] || "connect to " + right;
-
 /**
  * @param {Fields} peer
  * @param {string} about
@@ -108,8 +104,8 @@ function drawPerson() {
   const withdraw = (right) =>
     iconButton("close", () => want("disallow", { peer: keyOf(chosen.peer), rights: right }), "Withdraw: " + right);
   list("rights", [
-    ...rights.map((right) => el("div.row", el("span.lines", worded(right)), app.mayGrant && withdraw(right))),
-    ...configured.map((right) => el("div", worded(right), " (by the configuration)")),
+    ...rights.map((right) => el("div.row", el("span.lines", right), app.mayGrant && withdraw(right))),
+    ...configured.map((right) => el("div", right, " (by the configuration)")),
   ], "Nothing but to write and to offer files.");
   reveal({ holder, allowing: app.mayGrant });
 }
@@ -117,7 +113,7 @@ function drawPerson() {
 function drawContacts() {
   list("contacts", holders.map((holder) => {
     const { peerId, name, room, connected, rights, configured } = holder;
-    const about = [room ? "room" : connected ? "online" : "away", ...[...rights, ...configured].map(worded)];
+    const about = [room ? "room" : connected ? "online" : "away", ...rights, ...configured];
     return rowOf({ peerId, room, nick: name || room }, about.join(" · "));
   }), "No contacts yet. Pair with a machine to make one.");
   list("muted", muted.map((peer) => rowOf(peer, "muted")), "Nobody is muted.");
