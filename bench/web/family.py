@@ -11,8 +11,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from browser import ENTER, Node, Tab, until
 from privacy import check
+
+from browser import ENTER, Node, Tab, until
 
 ROOM = "family"
 PLACE = b"52.5163N 13.3777E"
