@@ -61,6 +61,17 @@ impl Story {
 }
 
 #[test]
+fn an_attachment_is_precious_and_outlasts_the_camera_of_its_author() {
+    let mut story = Story::new();
+    story.keep(4 | 1, 300, Rank::Passing).expect("there is room");
+    for _ in 0..20 {
+        story.keep(4, 200, Rank::Passing).expect("there is room");
+    }
+    let [attachment, .., snapshot] = &story.shelf.entries[..] else { panic!("too few") };
+    assert!(attachment.is_whole() && attachment.is_precious() && !snapshot.is_precious());
+}
+
+#[test]
 fn replaced_values_go_first_and_a_camera_evicts_nothing_that_is_retained() {
     let mut story = Story::new();
     for (kb, rank) in [(400, Rank::Current), (200, Rank::Passing), (200, Rank::Spare), (200, Rank::Current)] {

@@ -35,7 +35,7 @@ use crate::{
         RoomInfo, RouterReport, Stats, Support, UplinkInfo, WhoAmI,
     },
     base64, features,
-    model::{Content, Invitation, Nick, Reach, Role, Room, Secret},
+    model::{Content, Invitation, Nick, Reach, Role, Room},
     nat_report::NatReport,
 };
 
@@ -347,12 +347,11 @@ pub(super) fn page_config(addrs: &[&str], invitation: Option<&str>) -> String {
 
 fn invitation(object: Object, invitation: &Invitation) -> Object {
     let object = object.show("room", &invitation.room).show("invitation", invitation);
-    match invitation.secret.as_ref().map(Secret::expires) {
-        Some(seconds @ 1..) if features::PRIVATE.is_built => {
-            object.number("expiresMs", u64::from(seconds) * 1000)
-        }
-        _ => object,
+    #[cfg(feature = "private")]
+    if let Some(seconds @ 1..) = invitation.secret.as_ref().map(|secret| secret.expires()) {
+        return object.number("expiresMs", u64::from(seconds) * 1000);
     }
+    object
 }
 
 fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {

@@ -17,7 +17,6 @@ pub const FILE_BYTES: u64 = 1 << 50;
 pub const FILE_NAME_BYTES: usize = 240;
 
 /// Bytes of an extension with its dot, which a name keeps when it is shortened or numbered.
-#[cfg(feature = "transfers")]
 pub(crate) const FILE_EXTENSION_BYTES: usize = 24;
 
 /// Names in a path inside a folder. The sender has a descriptor open for each.

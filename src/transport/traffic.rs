@@ -24,7 +24,9 @@ type Meter = Arc<Mutex<[Bytes; 2]>>;
 
 /// The meters of the peers, and the direct bytes of those that are gone. Only a build with the page counts.
 #[derive(Clone, Default)]
-pub(crate) struct Traffic(Arc<Mutex<(Vec<(PeerId, Meter)>, Bytes)>>);
+pub(crate) struct Traffic(Arc<Mutex<Meters>>);
+
+type Meters = (Vec<(PeerId, Meter)>, Bytes);
 
 /// A connection, or one of its streams.
 struct Counted<T> {
