@@ -165,13 +165,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
         #[cfg(feature = "qr")]
         Answer::Qr(rows) => ok.array("rows", rows.iter().map(|row| string(row))),
-        Answer::Peers(peers, bytes) => {
-            ok.array("peers", peers.iter().enumerate().map(|(at, info)| peer_info(info, bytes.get(at))))
-        }
-        Answer::Rooms(rooms, roles) => ok.array(
-            "rooms",
-            rooms.iter().enumerate().map(|(at, info)| room_info(info, roles.get(at).copied().flatten())),
-        ),
+        Answer::Peers(peers, bytes) => self::peers(ok, peers, bytes),
+        Answer::Rooms(rooms, roles) => self::rooms(ok, rooms, roles),
         Answer::History(room, messages) if features::HAS_LARGE => {
             large::history(ok.show("room", room), messages)
         }
@@ -199,9 +194,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         #[cfg(feature = "pairing")]
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
-        Answer::Invitation(invitation, is_local) => {
-            self::invitation(ok, invitation).flag_if("localOnly", features::MAINLINE.is_built && *is_local)
-        }
+        Answer::Invitation(invitation, is_local) => self::invitation(ok, invitation, *is_local),
         Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
         Answer::Mainline { choice, is_wanted, is_local } => ok
             .text("state", if *choice == Some(true) { "on" } else { "off" })
@@ -345,8 +338,20 @@ pub(super) fn page_config(addrs: &[&str], invitation: Option<&str>) -> String {
         .line()
 }
 
-fn invitation(object: Object, invitation: &Invitation) -> Object {
+fn peers(ok: Object, all: &[PeerInfo], bytes: &[[u64; 2]]) -> Object {
+    ok.array("peers", all.iter().enumerate().map(|(at, info)| peer_info(info, bytes.get(at))))
+}
+
+fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>]) -> Object {
+    ok.array(
+        "rooms",
+        all.iter().enumerate().map(|(at, info)| room_info(info, roles.get(at).copied().flatten())),
+    )
+}
+
+fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object {
     let object = object.show("room", &invitation.room).show("invitation", invitation);
+    let object = object.flag_if("localOnly", features::MAINLINE.is_built && is_local);
     #[cfg(feature = "private")]
     if let Some(seconds @ 1..) = invitation.secret.as_ref().map(|secret| secret.expires()) {
         return object.number("expiresMs", u64::from(seconds) * 1000);
