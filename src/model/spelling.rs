@@ -254,7 +254,7 @@ pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
         if letter.is_some() {
             meant.pop();
         }
-        meant.push(letter.unwrap_or(c));
+        meant.push(letter.or(narrow(c)).unwrap_or(c));
     }
     let has_accents =
         |name: &str| name.contains(|c| matches!(c, '\u{300}'..='\u{36f}' | '\u{3099}' | '\u{309a}'));
@@ -265,6 +265,11 @@ pub(crate) fn doubt(what: &str, name: &str) -> Option<String> {
         false => (["'", &meant, "'"].concat(), "write it so"),
     };
     Some(format!("the {what} '{name}' is used as written{why}; if you mean {other}, {advice}"))
+}
+
+/// The ASCII for a letter or digit of full width, as keyboards for Chinese and Japanese write them.
+fn narrow(c: char) -> Option<char> {
+    char::from_u32(u32::from(c).checked_sub(0xfee0)?).filter(char::is_ascii_alphanumeric)
 }
 
 /// The one character of Latin-1 for a letter and the accent behind it.

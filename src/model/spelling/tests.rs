@@ -178,8 +178,9 @@ fn a_name_that_looks_like_another_one_stays_and_the_other_is_offered() {
             "{name}"
         );
     }
+    assert!(doubt("room", "ａｔｔｉｃ２").is_some_and(|doubt| doubt.contains("mean 'attic2'")));
     assert!(doubt("room", "c\u{30c}aj").is_some_and(|doubt| doubt.contains("accents")));
-    for name in ["attic", "büro", "c#", "#", "f(x)", "a.b", "❤\u{fe0f}", "..."] {
+    for name in ["attic", "büro", "c#", "#", "f(x)", "a.b", "家！", "❤\u{fe0f}", "..."] {
         assert_eq!(doubt("room", name), None, "{name}");
     }
     assert_eq!(Room::read("\u{feff} attic\u{200b}\u{a0}\r\n"), "attic".parse());
