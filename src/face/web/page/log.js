@@ -26,15 +26,19 @@ let isLoading = false;
 let quietTimer;
 
 /**
- * A text with its web addresses as links. Signs that end a sentence are not part of them.
- * @param {string} text
+ * A text with its web addresses as links. Signs that end a sentence are not part of them. Characters that reverse
+ * their neighbours are replaced, since they could disguise an address.
+ * @param {string} written
  */
-function linked(text) {
+function linked(written) {
+  const text = written.replace(/[\u202d\u202e]/g, "\ufffd");
   const parts = [];
   let end = 0;
   for (const { 0: found, index } of text.matchAll(/\bhttps?:\/\/[^\s<>"\p{C}]+/giu)) {
-    let word = found;
-    while (/[.,:;!?'*)\]}…]$/.test(word) && !(word.endsWith(")") && word.includes("("))) word = word.slice(0, -1);
+    const signs = found.includes("(") ? ".,:;!?'*]}…" : ".,:;!?'*]}…)";
+    let { length } = found;
+    while (signs.includes(found[length - 1])) length -= 1;
+    const word = found.slice(0, length);
     try {
       const { href, username, password } = new URL(word);
       // The part before '@' can look like the name of another site.
