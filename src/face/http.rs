@@ -11,7 +11,7 @@ mod tests;
 use std::{
     cmp::Reverse,
     io,
-    net::{IpAddr, Shutdown, SocketAddr, TcpListener},
+    net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -19,10 +19,10 @@ use std::{
     time::Duration,
 };
 
+use async_io::Async;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use smol::{Executor, Task, future};
-use warren_timer::Delay;
-use warren_timer::{Direction, Watched};
+use warren_timer::{Delay, Direction, Watched};
 
 pub use self::message::{Request, Response, take_request};
 use crate::{limits, task, timeout::timeout_or, transport::tcp};
@@ -42,7 +42,7 @@ pub enum Outcome {
 
 /// Takes over a connection, with the bytes that followed the request. It has to spawn its work and to limit it: the
 /// connection no longer counts for the server.
-pub type Upgrade = Box<dyn FnOnce(tcp::Stream, Vec<u8>) + Send>;
+pub type Upgrade = Box<dyn FnOnce(Async<TcpStream>, Vec<u8>) + Send>;
 
 impl HttpServer {
     /// Listens at this address.
@@ -148,7 +148,7 @@ where
         };
         match with_timeout(limits::HTTP_ANSWER_TIME, answer, "the client does not read the response").await? {
             Some(upgrade) => {
-                upgrade(stream, buffer);
+                upgrade(Async::new(stream.get_ref().try_clone()?)?, buffer);
                 return Ok(());
             }
             None if keeps => is_answered.store(false, Ordering::Relaxed),

@@ -22,7 +22,7 @@ fn server() -> SocketAddr {
             async move {
                 match request.path() {
                     "/echo" => {
-                        let echo = move |mut stream: tcp::Stream, early: Vec<u8>| {
+                        let echo = move |mut stream: Async<TcpStream>, early: Vec<u8>| {
                             let task = async move {
                                 let mut bytes = [0; 64];
                                 let mut length = early.len();

@@ -15,12 +15,12 @@ use std::{
 };
 
 use async_channel::Sender;
+use async_io::Async;
 use tungstenite::{
     Error, Message, WebSocket,
     protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode},
 };
 use warren_timer::Delay;
-use warren_timer::{Direction, Watched};
 
 use crate::{
     api::current::{Command, Handle},
@@ -30,12 +30,15 @@ use crate::{
     },
     limits,
     timeout::timeout,
-    transport::tcp,
 };
 
 /// Serves one client until it disconnects or the node ends. Then `slot` is free again.
-pub(super) async fn serve(stream: tcp::Stream, early: Vec<u8>, handle: Handle, slot: Sender<Infallible>) {
-    let stream = stream.into_watched();
+pub(super) async fn serve(
+    stream: Async<TcpStream>,
+    early: Vec<u8>,
+    handle: Handle,
+    slot: Sender<Infallible>,
+) {
     let is_local = stream.get_ref().peer_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
     let handle = handle.granting(is_local);
     let events = handle.subscribe_limited(limits::WEB_EVENT_BYTES);
@@ -75,7 +78,7 @@ fn close_frame(run: &io::Result<()>) -> Option<CloseFrame> {
 
 /// A connection, shared by its reader and its writer. Both are parts of one task, so the lock is always free.
 struct SharedSocket {
-    stream: Watched<TcpStream>,
+    stream: Async<TcpStream>,
     frames: Mutex<Frames<TcpStream>>,
 }
 
@@ -91,7 +94,7 @@ impl SharedSocket {
             if is_written {
                 return Ok(());
             }
-            self.stream.ready(Direction::Write).await?;
+            self.stream.writable().await?;
         }
     }
 
@@ -108,7 +111,7 @@ impl SharedSocket {
                 Ok(0) => return Ok(()),
                 // A client that sends without end must not starve other tasks.
                 Ok(_) => Delay::new(limits::READ_PAUSE).await,
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.stream.ready(Direction::Read).await?,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.stream.readable().await?,
                 Err(e) => return Err(e),
             }
         }
@@ -141,12 +144,12 @@ impl LineSource for LineReader<'_> {
                     self.socket.frames().end_pause();
                     continue;
                 }
-                Next::WaitRead => Direction::Read,
+                Next::WaitRead => wait(&self.socket.stream, true),
                 // A client that does not read is not read either, so that the pongs to it do not pile up.
-                Next::WaitWrite => Direction::Write,
+                Next::WaitWrite => wait(&self.socket.stream, false),
             };
             let limit = if self.is_pinged { limits::WEB_PONG } else { limits::WEB_PING };
-            match in_time(limit, self.socket.stream.ready(wait)).await {
+            match in_time(limit, wait).await {
                 Err(e) if e.kind() == io::ErrorKind::TimedOut && !self.is_pinged => {
                     self.is_pinged = true;
                     self.socket.frames().ping()?;
@@ -155,6 +158,10 @@ impl LineSource for LineReader<'_> {
             }
         }
     }
+}
+
+async fn wait(stream: &Async<TcpStream>, is_reader: bool) -> io::Result<()> {
+    if is_reader { stream.readable().await } else { stream.writable().await }
 }
 
 /// Lines to the client.

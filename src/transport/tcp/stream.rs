@@ -52,12 +52,6 @@ impl Stream {
         self.io.get_ref()
     }
 
-    /// For a caller that reads and writes the socket itself.
-    #[cfg(feature = "web")]
-    pub(crate) fn into_watched(self) -> Watched<TcpStream> {
-        self.io
-    }
-
     /// The next byte, which stays unread. `None` at the end of the stream.
     pub(crate) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
         let mut byte = [0];
