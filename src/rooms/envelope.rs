@@ -112,9 +112,12 @@ impl Body {
         matches!(self, Body::Said(_))
     }
 
-    /// As how many messages it counts.
+    /// As how many messages it counts, in statistics and against a rate. An envelope of MQTT is one, as in 0.2.
     pub(crate) fn lines(&self) -> u32 {
-        if let Body::Said(said) = self { said.lines() } else { 1 }
+        match self {
+            Body::Said(said) if !said.is_of_series() => said.lines(),
+            _ => 1,
+        }
     }
 
     /// In which of its author's shares of the history it counts.

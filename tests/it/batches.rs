@@ -149,6 +149,7 @@ fn nothing_is_sent_behind_a_line_that_is_refused() {
 fn an_authors_rate_counts_lines() {
     let (ada, mut bob) = Home::pair(&[], &["--author-rate", "1"]);
     assert_eq!(ada.publish(&["lobby/x"], &lines(0..3)).0, Some(0));
+    until("the first lines", || (bob.node.stat("delivered") == 3.0).then_some(()));
     assert_eq!(ada.publish(&["lobby/x"], &lines(3..103)).0, Some(0));
     until("the refusal", || (bob.node.stat("ignored") >= 100.0).then_some(()));
     assert_eq!(bob.node.stat("delivered"), 3.0);

@@ -181,9 +181,7 @@ impl Rooms {
         (id, origin): (MessageId, Origin),
         cx: &mut Context<'_>,
     ) {
-        // As in 0.2, an envelope of the MQTT server counts once.
-        let is_of_series = matches!(&body, Body::Said(content) if content.is_of_series());
-        cx.stats.sent = cx.stats.sent.wrapping_add(if is_of_series { 1 } else { body.lines() });
+        cx.stats.sent = cx.stats.sent.wrapping_add(body.lines());
         if self.publisher.is_plain()
             && let Body::Said(content) = &body
         {
