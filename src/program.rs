@@ -109,7 +109,7 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     let is_check = args.check;
     let config = configure(args)?;
     // A node warns of a room when it joins it.
-    for room in config.rooms.iter().filter(|_| is_check) {
+    for room in config.rooms.iter().filter(|_| is_check).chain(&config.batch_texts) {
         spelling::doubt("room", room.as_str()).inspect(|doubt| print_error(doubt));
     }
     if let Some(nick) = config.nick.as_ref().filter(|nick| nick.as_str().starts_with(spelling::is_quote)) {

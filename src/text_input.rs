@@ -9,11 +9,14 @@ mod stream;
 
 use std::{borrow::Cow, path::Path};
 
+#[cfg(feature = "control")]
+pub(crate) use self::encoding::is_utf16;
 pub(crate) use self::{encoding::to_utf8, stream::Splitter};
 use crate::files;
 
 /// Why bytes are no text, and what to do. It follows "is" or "it is".
-pub(crate) const NOT_TEXT: &str = "not UTF-8, but perhaps Windows-1252 (ANSI) or binary; save it as UTF-8";
+pub(crate) const NOT_TEXT: &str =
+    "not UTF-8, but perhaps Windows-1252 (ANSI), a mix with UTF-16, or binary; save it as UTF-8";
 
 /// Reads a file or a pipe of at most `most` bytes, as [`decode`] does.
 ///

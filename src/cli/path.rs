@@ -21,6 +21,9 @@ pub(crate) fn path(text: &str) -> String {
     // A file such as `~notes.txt` is no home directory.
     let is_home = first == "~" || first.starts_with('~') && first != text;
     let is_kept = if meant == text { is_home } else { Path::new(first).exists() };
+    if first.contains('\\') {
+        print_error(&format!("'{text}' is one name in the working directory; paths have / and ~ here"));
+    }
     if !is_kept {
         return meant;
     }

@@ -81,6 +81,12 @@ pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     for (number, line) in entries(&text) {
         let room = [without_comment(line).to_owned()];
         rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;
+        let is_option =
+            matches!(room[0].strip_prefix("room").and_then(|rest| rest.get(..1)), Some("=" | ":"));
+        if (is_option || room[0].contains(',')) && room[0].len() <= limits::ROOM_NAME_BYTES {
+            let name = &room[0];
+            print_error(&format!("'{path}', line {number}: all of '{name}' is one room; give each a line"));
+        }
         lines.extend(room);
     }
     Ok(lines)

@@ -1,5 +1,7 @@
 //! Tells UTF-16 from UTF-8, and converts it. Pure.
 
+use std::mem;
+
 /// The byte-order mark in UTF-8.
 pub(super) const MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -45,6 +47,19 @@ pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {
     })
 }
 
+/// Whether a line is UTF-16 that PowerShell has appended to UTF-8.
+#[cfg(feature = "control")]
+pub(crate) fn is_utf16(line: &[u8]) -> bool {
+    line.contains(&0) && order(line, true).is_some()
+}
+
+/// Whether two characters are the end of a line in ASCII, which a shell has appended to the UTF-16 of Windows. As UTF-16 they
+/// would be Chinese with a letter of Gurmukhi right behind it.
+fn is_appended(before: char, last: char) -> bool {
+    let [before, last] = [before, last].map(|c| u32::from(c).to_le_bytes());
+    matches!((before, last), ([b' '..=b'~', b' '..=b'~', 0, 0], [b'\r' | b' '..=b'~', b'\n', 0, 0]))
+}
+
 /// Adds UTF-16 to a text in UTF-8, and returns how many bytes it took: a character that is cut waits for its rest, unless the
 /// input has ended. For what is no character it adds a byte that is no UTF-8.
 pub(super) fn convert(bytes: &[u8], order: Order, is_last: bool, text: &mut Vec<u8>) -> usize {
@@ -54,8 +69,10 @@ pub(super) fn convert(bytes: &[u8], order: Order, is_last: bool, text: &mut Vec<
     {
         units = whole;
     }
+    let mut before = '\0';
     for c in char::decode_utf16(units.iter().map(|unit| order(*unit))) {
         match c {
+            Ok(c) if is_appended(mem::replace(&mut before, c), c) => text.extend_from_slice(b"\xff\n"),
             Ok(c) => text.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
             Err(_) => text.push(0xff),
         }

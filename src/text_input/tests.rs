@@ -35,6 +35,15 @@ fn read_bytes(bytes: &[u8]) -> Result<String, String> {
     read(&dir.0.join("file"), 100)
 }
 
+#[test]
+fn ascii_behind_utf_16_is_refused_but_gurmukhi_is_not() {
+    for appended in ["kitchen\n", "cellar\n", "cellar\r\n", "hall\nkitchen\n"] {
+        let read = read_bytes(&[&saved("den\n", "\r\n", true, 1), appended.as_bytes()].concat());
+        assert!(read.as_ref().is_err_and(|why| why.starts_with("line 2")), "{appended:?}: {read:?}");
+    }
+    assert_eq!(read_bytes(&saved("ਘਰ 家 ਘਰ", "\n", true, 1)), Ok("ਘਰ 家 ਘਰ".into()));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

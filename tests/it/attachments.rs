@@ -44,8 +44,8 @@ fn an_attachment_outlasts_its_sender_and_is_saved_under_a_safe_new_name() {
     let mut eve = Program::start("eve", &dir, &["run", "--listen", LOOPBACK, "--bootstrap", &bob.addr]);
     let line = eve.line_with("attached '_._.a_[2J_.txt', 2 bytes; /save ");
     assert!(line.contains("] * ada (…") && line.ends_with(&large[0].text("messageId")[..6]), "{line}");
-    eve.write("/attach /nowhere\n/save dog.jpg\n");
-    eve.line_with("! cannot attach '/nowhere'");
+    eve.write("/attach /no\\ where\n/save “dog.jpg”\n");
+    eve.line_with("! cannot attach '/no where'");
     eve.line_with("no such attachment as 'dog.jpg'");
 
     let (mut late, place) = (Node::beside(&bob, "late", &[]), dir.path("saved"));

@@ -262,7 +262,7 @@ fn an_address_in_use_is_waited_for_and_an_invalid_one_quoted() {
     drop(taken);
     node.program.until_logged(&format!("metrics are at http://{addr}/metrics"));
     for command in ["run", "relay"] {
-        for word in ["9464", ":9464", "localhost:9464", "127.0.0.1", "127.0.0.1:65536", ""] {
+        for word in ["router:9464", "127.0.0.1", "127.0.0.1:65536", ""] {
             let ended = finish(&dir, &[command, "--metrics", word]);
             assert_eq!(ended.code, Some(2), "{word}: {ended:?}");
             let quoted = format!("--metrics '{word}'");

@@ -67,6 +67,7 @@ fn an_error_of_a_file_names_file_line_and_cause() {
     for (option, content, cause) in [
         ("--config", &b"nick ada\r\nroom K\xfcche\r\n"[..], "Windows-1252"),
         ("--room-file", b"attic\rK\xfcche\r", "Windows-1252"),
+        ("--room-file", b"\xff\xfed\0e\0n\0\n\0kitchen\n", "a mix with UTF-16"),
         ("--room-file", b"attic\nshed yard\n", "' '"),
         ("--config", b"nick ada\n[rooms]\n", "section"),
         ("--config", b"tcp-only\nquic-only\nnick ada\n", "cannot be used together"),
@@ -81,6 +82,20 @@ fn an_error_of_a_file_names_file_line_and_cause() {
     }
     let doubtful = finish(&dir, &["run", "--check", "--config", &dir.file("odd", "\nnick ada #me\n", 0o600)]);
     assert!(doubtful.code == Some(0) && doubtful.stderr.contains("line 2: all of 'ada #me'"), "{doubtful:?}");
+}
+
+#[test]
+fn what_may_be_meant_otherwise_is_kept_with_a_warning() {
+    let dir = Dir::new();
+    for (option, content, warning) in [
+        ("--room-file", "attic\nden,shed\n", "line 2: all of 'den,shed' is one room"),
+        ("--room-file", "room=den\n", "line 1: all of 'room=den' is one room"),
+        ("--config", "room den\nbatch-texts “den”\n", "if you mean 'den'"),
+        ("--config", "history C:\\Users\\ada\n", "is one name in the working directory"),
+    ] {
+        let ended = finish(&dir, &["run", "--check", option, &dir.file("odd", content, 0o600)]);
+        assert!(ended.code == Some(0) && ended.stderr.contains(warning), "{ended:?}");
+    }
 }
 
 #[test]
@@ -104,6 +119,8 @@ fn piped_lines_are_the_same_messages_however_they_are_saved() {
     }
     assert_eq!(piped(&dir, &["pub", "attic", "--file", "-"], &ways("a\nb")[1]).code, Some(0));
     assert_eq!(sub.next_line().as_deref(), Some(r"a\r\nb"));
+    let mixed = piped(&dir, &["pub", "attic"], b"one\r\nt\0w\0o\0\r\0\n\0");
+    assert!(mixed.stderr.contains("line 2") && mixed.stderr.contains("UTF-16"), "{mixed:?}");
     let ansi = piped(&dir, &["pub", "attic"], b"\nGr\xfc\xdfe\n");
     assert!(ansi.stderr.contains("line 2") && ansi.stderr.contains("Windows-1252"), "{ansi:?}");
 }

@@ -17,7 +17,8 @@ use crate::{
     base64,
     cli::current::NodeOptions,
     limits,
-    model::Pattern,
+    model::{Pattern, spelling::is_quote},
+    standard_streams::print_error,
     text_input::{self, entries, without_comment},
 };
 
@@ -128,6 +129,9 @@ fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> 
             None => continue,
         };
         let name = name.trim();
+        if name.starts_with(is_quote) {
+            print_error(&format!("'{path}', line {number}: the quotes are a part of the user name {name}"));
+        }
         // The hash is not quoted: it may be a password.
         access.users.push(user(name, hash.split(':').next().unwrap_or(hash).trim()).ok_or_else(|| {
             format!(

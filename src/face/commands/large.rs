@@ -38,7 +38,7 @@ pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
 
 pub(super) fn save(fields: &Fields) -> Result<Command, BadLine> {
     let dir = if fields.optional("path")?.is_some() { fields.path()? } else { ".".into() };
-    let name = fields.optional("name")?.unwrap_or_default().into();
+    let name = fields.unquoted(fields.optional("name")?.unwrap_or_default());
     Ok(Command::Chore(Chore::Save { room: fields.room()?, name, dir }))
 }
 

@@ -7,7 +7,7 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use super::{CtlError, escape};
 use crate::{
     limits,
-    text_input::{NOT_TEXT, Splitter},
+    text_input::{NOT_TEXT, Splitter, is_utf16},
 };
 
 /// The lines that are not empty. A line costs no allocation and no system call.
@@ -56,9 +56,11 @@ impl InputLines {
             line = Some(&self.unescaped);
         }
         let may_be_binary = self.splitter.is_data && self.splitter.is_escaped;
+        let is_literal = self.splitter.is_data || self.splitter.is_escaped;
+        let is_text = |line| str::from_utf8(line).is_ok() && (is_literal || !is_utf16(line));
         match line.filter(|line| line.len() <= self.most) {
             None => bad(format!("it has more than {} bytes", self.most)),
-            Some(line) if may_be_binary || str::from_utf8(line).is_ok() => Some(Ok((self.number, line))),
+            Some(line) if may_be_binary || is_text(line) => Some(Ok((self.number, line))),
             Some(_) => bad(format!("it is {NOT_TEXT}")),
         }
     }

@@ -83,9 +83,17 @@ impl Fields {
         if !self.is_typed {
             return Ok(path::path(path));
         }
-        // A terminal quotes a file that is dropped on it.
-        let path = path.strip_prefix('\'').and_then(|path| path.strip_suffix('\'')).unwrap_or(path);
-        Ok(path::expanded(path))
+        Ok(path::expanded(&self.unquoted(path)))
+    }
+
+    /// The name of a file. A terminal quotes one that is dropped on it, or puts a backslash before its blanks.
+    pub(in crate::face) fn unquoted(&self, name: &str) -> String {
+        match name.strip_prefix(spelling::is_quote).and_then(|name| name.strip_suffix(spelling::is_quote)) {
+            _ if !self.is_typed => name.into(),
+            Some(inside) => inside.into(),
+            None if name.contains("\\ ") => name.replace('\\', ""),
+            None => name.into(),
+        }
     }
 
     /// A cursor outranks a time, so that a client can resume by adding it to its first command.
