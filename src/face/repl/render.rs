@@ -83,12 +83,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
         Event::Mail(_) => return None,
         #[cfg(feature = "pairing")]
-        Event::Pairing(outcome) => {
-            let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
-            let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));
-            let mark = if outcome.contact.is_some() { '*' } else { '!' };
-            format!("{mark} {}{}", lines.join("\n  "), hint.unwrap_or_default())
-        }
+        Event::Pairing(outcome) => paired(outcome),
         Event::Problem(text) => format!("! {}", printable(text)),
         // These are for programs.
         Event::RoomTyping { .. }
@@ -100,6 +95,14 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             return None;
         }
     })
+}
+
+#[cfg(feature = "pairing")]
+fn paired(outcome: &crate::api::current::PairOutcome) -> String {
+    let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
+    let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));
+    let mark = if outcome.contact.is_some() { '*' } else { '!' };
+    format!("{mark} {}{}", lines.join("\n  "), hint.unwrap_or_default())
 }
 
 /// A line for each text of a message.
