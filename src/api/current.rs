@@ -72,7 +72,7 @@ pub(crate) enum Command {
     /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
     /// it sends itself, as [`Event::Said`], in the order of all messages. `live`: whether it does without
     /// [`Event::History`]; `None` leaves that as it is.
-    Listen { own: bool, live: Option<bool> },
+    Listen { own: bool, live: Option<bool>, keep: bool },
     /// The client has disconnected. Not a command of users.
     Disconnected,
     /// Dial an address once.

@@ -67,6 +67,8 @@ pub(crate) struct Queue {
     client: u32,
     /// The reader shows messages to its user.
     pub(super) is_listening: bool,
+    /// Its client's own messages are for whoever comes later, if nobody is there.
+    keeps: bool,
     /// It shows those of one room only.
     pub(super) room: Option<Room>,
     /// The reader receives the messages of its own client, too.
@@ -262,6 +264,11 @@ impl EventBus {
         self.change(client, &|queue| (queue.is_listening, queue.has_own) = (true, own));
     }
 
+    /// Whether a client counts as a receiver of its own messages.
+    pub(crate) fn set_keeps(&self, client: u32, keeps: bool) {
+        self.change(client, &|queue| queue.keeps = keeps);
+    }
+
     /// Whether the readers of a client do without messages from before.
     pub(crate) fn set_live(&self, client: u32, is_live: bool) {
         self.change(client, &|queue| queue.is_live = is_live);
@@ -283,7 +290,7 @@ impl EventBus {
         let mut has_other = false;
         self.each(&mut |Reader { queue, .. }| {
             let is_here = queue.room.as_ref().map_or(!is_visited, |visited| visited == room);
-            has_other |= queue.is_listening && is_here && queue.client != client;
+            has_other |= queue.is_listening && is_here && (queue.client != client || queue.keeps);
         });
         has_other
     }
@@ -487,111 +494,4 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn trouble(text: &str) -> Event {
-        Event::Problem(text.into())
-    }
-
-    fn text(item: Option<Item>) -> String {
-        match item {
-            Some(Item::Event(event)) => match &*event {
-                Event::Problem(text) => text.clone(),
-                other => panic!("unexpected {other:?}"),
-            },
-            other => panic!("unexpected {other:?}"),
-        }
-    }
-
-    #[test]
-    fn every_reader_gets_every_event_from_its_start_on() {
-        let bus = EventBus::default();
-        let early = bus.subscribe(limits::EVENT_BYTES, 0);
-        bus.emit(trouble("one"));
-        let late = bus.subscribe(limits::EVENT_BYTES, 0);
-        bus.emit(trouble("two"));
-        assert_eq!(text(early.try_recv()), "one");
-        assert_eq!(text(early.try_recv()), "two");
-        assert_eq!(text(late.try_recv()), "two");
-        assert!(late.try_recv().is_none());
-    }
-
-    #[test]
-    fn a_slow_reader_receives_the_number_of_dropped_events() {
-        let bus = EventBus::default();
-        let reader = bus.subscribe(limits::EVENT_BYTES, 0);
-        for i in 0..limits::EVENTS + 3 {
-            bus.emit(trouble(&i.to_string()));
-        }
-        for i in 0..limits::EVENTS {
-            assert_eq!(text(reader.try_recv()), i.to_string());
-        }
-        assert!(matches!(reader.try_recv(), Some(Item::Missed(3))));
-        assert_eq!(bus.missed(), 3);
-        bus.emit(trouble("again"));
-        assert_eq!(text(reader.try_recv()), "again");
-    }
-
-    #[test]
-    fn the_queue_is_limited_by_bytes_too() {
-        let bus = EventBus::default();
-        let reader = bus.subscribe(limits::EVENT_BYTES, 0);
-        let long = "x".repeat(limits::TEXT_BYTES);
-        let fits = limits::EVENT_BYTES / (limits::TEXT_BYTES + size_of::<Event>());
-        for _ in 0..fits + 5 {
-            bus.emit(trouble(&long));
-        }
-        for _ in 0..fits {
-            assert!(matches!(reader.try_recv(), Some(Item::Event(_))));
-        }
-        assert!(matches!(reader.try_recv(), Some(Item::Missed(5))));
-    }
-
-    #[test]
-    fn a_client_receives_its_own_messages_only_if_it_wants_them() {
-        let bus = EventBus::default();
-        let (one, other) = (bus.subscribe(limits::EVENT_BYTES, 1), bus.subscribe(limits::EVENT_BYTES, 2));
-        bus.emit_except(Some(1), trouble("first"));
-        bus.listen(1, true);
-        bus.emit_except(Some(1), trouble("second"));
-        bus.emit_except(Some(2), trouble("third"));
-        assert_eq!([text(one.try_recv()), text(one.try_recv())], ["second", "third"]);
-        assert_eq!([text(other.try_recv()), text(other.try_recv())], ["first", "second"]);
-        assert!(one.try_recv().is_none() && other.try_recv().is_none());
-    }
-
-    #[test]
-    fn each_client_can_override_whether_it_receives_messages_from_before() {
-        let bus = EventBus::default();
-        let mut readers = vec![bus.subscribe(limits::EVENT_BYTES, 0), bus.subscribe(limits::EVENT_BYTES, 1)];
-        bus.set_live_default(true);
-        readers.extend([2, 3, 4].map(|client| bus.subscribe(limits::EVENT_BYTES, client)));
-        bus.set_live(1, true);
-        bus.set_live(3, false);
-        readers[4].want_history();
-        bus.emit(Event::History(Vec::new()));
-        let received: Vec<bool> = readers.iter().map(|reader| reader.try_recv().is_some()).collect();
-        assert_eq!((received, bus.missed()), (vec![true, false, false, true, true], 0));
-    }
-
-    #[test]
-    fn a_closed_bus_ends_after_what_was_queued() {
-        let bus = EventBus::default();
-        let reader = bus.subscribe(limits::EVENT_BYTES, 0);
-        bus.emit(trouble("last"));
-        bus.close();
-        smol::block_on(async {
-            assert_eq!(text(reader.recv().await), "last");
-            assert!(reader.recv().await.is_none());
-        });
-    }
-
-    #[test]
-    fn the_queue_of_a_dropped_reader_is_removed() {
-        let bus = EventBus::default();
-        drop(bus.subscribe(limits::EVENT_BYTES, 0));
-        bus.emit(trouble("x"));
-        assert!(lock(&bus.0).queues.is_empty());
-    }
-}
+mod tests;

@@ -63,7 +63,7 @@ impl Node {
                 self.api.event_bus.visit(client, &room);
                 self.in_rooms(|rooms, cx| rooms.visit_room(room, client, cx)).map(|()| Answer::Done)
             }
-            Command::Listen { own, live } => Ok(self.add_listener(client, own, live)),
+            Command::Listen { own, live, keep } => Ok(self.add_listener(client, own, live, keep)),
             #[cfg(feature = "pairing")]
             Command::Pair(wish) => return self.pair(wish, client, answer),
             Command::Disconnected => {
@@ -134,8 +134,9 @@ impl Node {
             .map_err(|why| Refusal::Dial { addr, why })
     }
 
-    fn add_listener(&mut self, client: u32, own: bool, live: Option<bool>) -> Answer {
+    fn add_listener(&mut self, client: u32, own: bool, live: Option<bool>, keep: bool) -> Answer {
         self.api.event_bus.listen(client, own);
+        self.api.event_bus.set_keeps(client, keep);
         if let Some(is_live) = live {
             self.api.event_bus.set_live(client, is_live);
         }

@@ -334,6 +334,20 @@ fn clients_of_one_node_talk_in_one_order() {
 }
 
 #[test]
+fn what_a_page_says_to_an_empty_room_waits_for_the_next_member() {
+    let (node, page) = served("node", &[]);
+    let mut phone = Client::of_page(&page);
+    for (keep, answer) in [(false, "error"), (true, "ok")] {
+        phone.say(&format!(r#"{{"cmd":"listen","keep":{keep}}}"#));
+        phone.until(|event| event.text("cmd") == "listen");
+        phone.say(r#"{"cmd":"send","text":"dinner is at seven"}"#);
+        assert_eq!(phone.until(|event| event.text("cmd") == "send").text("event"), answer);
+    }
+    let mut late = Node::start("late", &["--bootstrap", &node.addr]);
+    late.wait("the message", |event| event.text("text") == "dinner is at seven");
+}
+
+#[test]
 fn other_machines_need_the_token() {
     let node = Node::start("node", &["--web", "0.0.0.0:0"]);
     let Page { at: elsewhere, token } = page(&node);

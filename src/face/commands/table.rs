@@ -150,7 +150,10 @@ pub(super) static TABLE: &[Row] = &[
         let bad = || BadLine::new("bad_value", "'text' is too long for a QR code; pass it on as it is".into());
         Ok(Command::Echo(Box::new(crate::api::current::Answer::Qr(crate::face::qr::rows(f.text("text")?).ok_or_else(bad)?))))
     }),
-    command("listen", |f| Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live") }))
+    command("listen", |f| {
+        let keep = f.flag_if_any("keep") == Some(true);
+        Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live"), keep })
+    })
         .takes(&[
             option("room", "name", "room whose messages to print; may be repeated (default: all that the node is in)")
                 .times(Times::Many),

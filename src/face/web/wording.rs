@@ -27,7 +27,7 @@ const PHRASES: [[&str; 3]; 8] = [
     [
         "no bootstrap peer was named, and none",
         "type an invitation",
-        "nobody else is here: invite others, or join by an invitation",
+        "invite others, or join by an invitation",
     ],
     ["; leave --room out", ": the end", ": the end"],
 ];

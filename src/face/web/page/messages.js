@@ -214,9 +214,13 @@ on("gap", ({ room, peerId, nick, count }) => {
 on("member_joined member_left member_renamed", (event) => {
   const room = rooms.get(event.room);
   if (!room) return;
-  meet(room, event);
+  // A member that comes back says its name only after it has joined.
+  const known = room.known.get(event.peerId);
+  const member = event.nick ? event : { ...known, ...event };
+  meet(room, member);
+  if (event.event === "member_renamed" && known?.nick === event.nick) return;
   const what = { member_joined: "is here", member_left: "left" }[event.event];
-  tell(`${label(event)} ${what || `is the name of ${short(event.peerId)} now`}`, room);
+  tell(`${label(member)} ${what || `is the name of ${short(event.peerId)} now`}`, room);
 });
 on("looked", () => rooms.forEach((room) => room.refresh || remember(room)));
 on("started lagged", async () => {

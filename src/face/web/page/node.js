@@ -46,7 +46,7 @@ function open() {
     tries = 0;
     emit({ event: "link", state: "on", text: "Connected" });
     // This page shows what it sends when the node reports it, so that all pages have the same order.
-    ws.send('{"cmd":"listen","own":true}');
+    ws.send('{"cmd":"listen","own":true,"keep":true}');
     emit({ event: "started" });
   };
   ws.onmessage = ({ data }) => {
@@ -77,7 +77,7 @@ async function lost(wasUp) {
 
 /** @param {string} why */
 function needToken(why) {
-  emit({ event: "link", state: "off", text: "No access" });
+  emit({ event: "link", state: "off", text: "Not connected" });
   $("ask").hidden = false;
   complain("token", why);
 }

@@ -20,7 +20,7 @@ let holders = [];
 let muted = [];
 /** @type {Set<string>} Peer ID and room of those whom this page has removed. */
 const removed = new Set();
-/** @type {{peer: Fields, room?: Room}} Whom the dialog is about, and in which room. */
+/** @type {{peer: Fields, room?: Room, isBrowser?: boolean}} Whom the dialog is about, and in which room. */
 let chosen = { peer: {} };
 
 /** @param {Fields} peer */
@@ -38,11 +38,16 @@ const keyOf = ({ peerId, room }) => peerId || "room " + room;
  * @param {Room} [room]
  */
 function rowOf(peer, about, room) {
-  const open = () => {
+  const open = async () => {
     chosen = { peer, room };
     complain("right");
     drawPerson();
     $("person").showModal();
+    const { peers = [] } = await ask("peers");
+    const isBrowser = peers.some(({ peerId, agent }) => peerId === peer.peerId && agent?.startsWith("warren-page/"));
+    if (!isBrowser || chosen.peer !== peer) return;
+    chosen.isBrowser = true;
+    drawPerson();
   };
   const className = "card" + (/^(online|typing)/.test(about) ? " online" : "");
   return button(keyOf(peer) + room?.name, open, { className }, ...card(peer, about, room));
@@ -82,7 +87,7 @@ async function remove(peer, room) {
 }
 
 function drawPerson() {
-  const { peer, room } = chosen;
+  const { peer, room, isBrowser } = chosen;
   const { peerId } = peer;
   const holder = holders.find((other) => keyOf(other) === keyOf(peer));
   const { name, rights = [], configured = [] } = holder || {};
@@ -95,8 +100,9 @@ function drawPerson() {
   const muting = isMuted(peer) ? "Unmute" : "Mute";
   fill("person-name", card(peer, peerId || "Its members"));
   fill("choices", [
-    peerId && app.hasMail && choice("Write a message", () => enter(talkWith(peer).name)),
-    peerId && can("send_copy") && choice("Send a file", () => chooseFile(peerId)),
+    // A browser takes neither direct messages nor files.
+    peerId && !isBrowser && app.hasMail && choice("Write a message", () => enter(talkWith(peer).name)),
+    peerId && !isBrowser && can("send_copy") && choice("Send a file", () => chooseFile(peerId)),
     peerId && can("mute") && choice(muting, () => want(muting.toLowerCase(), { peerId })),
     room?.isOwner && choice("Remove from room", () => remove(peer, room), "danger"),
     name && app.mayGrant && choice("Remove contact", forget, "danger"),

@@ -85,7 +85,7 @@ function drawHead() {
   write("twin", kind === "public" ? lookAlikeWarning(name, privateNames) : "");
   // A node that has peers lacks nothing but guests.
   const isAlone = room && !peer && !members.length && me.advice && !me.connections && me.uptimeMs > ALONE;
-  write("advice", isAlone ? `No other node is in this room: ${me.advice}.` : "");
+  write("advice", isAlone ? `You are alone here; ${me.advice}.` : "");
   reveal({ invite: can("invite") && (kind === "public" || isOwner), leave: room && !peer, attach: room });
 }
 
