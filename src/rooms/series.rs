@@ -204,6 +204,7 @@ mod tests {
         assert_eq!(batch.bytes, b"\x02\0\x01\0\x02\0\x02a\x01\x01on\0\0\x01\0\0\0\0b");
         assert!(batch.position() == Some(position));
         assert!(batch.values().map(|value| value.subject).eq(["a", "b"]));
+        assert_eq!(crate::rooms::envelope::Body::Said(Content::Data(batch.clone())).lines(), 1, "as in 0.2");
         batch.bytes.pop();
         assert_eq!(batch.values().count(), 1);
     }
