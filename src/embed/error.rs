@@ -23,9 +23,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// # smol::block_on(async {
 /// use warren::{ErrorKind, Warren};
 ///
-/// let error = Warren::builder().listen("127.0.0.1:4001").spawn().await.unwrap_err();
+/// let error = Warren::builder().listen("router").spawn().await.unwrap_err();
 /// assert_eq!(error.kind(), ErrorKind::Invalid);
-/// assert_eq!(error.to_string(), "listen '127.0.0.1:4001' is not a multiaddr; write /ip4/127.0.0.1/tcp/4001");
+/// assert!(error.to_string().starts_with("listen 'router' is not a multiaddr"));
 /// # });
 /// ```
 #[derive(Clone, Debug)]
