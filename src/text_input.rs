@@ -9,9 +9,10 @@ mod stream;
 
 use std::{borrow::Cow, path::Path};
 
-#[cfg(feature = "control")]
-pub(crate) use self::encoding::is_utf16;
-pub(crate) use self::{encoding::to_utf8, stream::Splitter};
+pub(crate) use self::{
+    encoding::{is_utf16, to_utf8},
+    stream::Splitter,
+};
 use crate::files;
 
 /// Why bytes are no text, and what to do. It follows "is" or "it is".

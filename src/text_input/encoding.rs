@@ -48,7 +48,6 @@ pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {
 }
 
 /// Whether a line is UTF-16 that PowerShell has appended to UTF-8.
-#[cfg(feature = "control")]
 pub(crate) fn is_utf16(line: &[u8]) -> bool {
     line.contains(&0) && order(line, true).is_some()
 }
