@@ -193,8 +193,14 @@ fn nodes_pair_that_are_not_connected() -> Result {
         bob.process.line(r#"{"cmd":"leave","room":"x"}"#)?;
         ada.process.line(r#"{"cmd":"pair"}"#)?;
         let made = ada.process.wait("a code", PATIENCE, |event| event.str("cmd") == "pair")?;
-        bob.process.line(&format!(r#"{{"cmd":"disconnect","peerId":"{}"}}"#, ada.peer))?;
-        bob.process.wait_for("peer_disconnected")?;
+        // Both have dialled, and a connection that is still under way outlasts the command.
+        let disconnect = format!(r#"{{"cmd":"disconnect","peerId":"{}"}}"#, ada.peer);
+        let is_apart = (0..PATIENCE.as_secs()).any(|_| {
+            let second = Duration::from_secs(1);
+            bob.process.line(&disconnect).is_ok()
+                && bob.process.wait("the end", second, |event| event.is("peer_disconnected")).is_ok()
+        });
+        assert!(is_apart);
         bob.process.line(&format!(r#"{{"cmd":"pair","code":"{}"}}"#, made.str("code")))?;
         assert_eq!(bob.process.wait_for("paired")?.str("peerId"), ada.peer);
         assert_eq!(ada.process.wait_for("paired")?.str("peerId"), bob.peer);

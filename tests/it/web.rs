@@ -9,7 +9,7 @@ use std::{
 use socket2::{Domain, Socket, Type};
 use warren::limits;
 
-use crate::net::{Dir, Json, Node, PATIENCE, finish, nested, until};
+use crate::net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, nested, until};
 
 /// Where a page is, and what its clients need.
 struct Page {
@@ -37,8 +37,12 @@ fn served(name: &str, options: &[&str]) -> (Node, Page) {
 
 /// What a node says of its page.
 fn page(node: &Node) -> Page {
+    page_of(&node.program)
+}
+
+fn page_of(program: &Program) -> Page {
     let url = until("the address of the page", || {
-        let log = node.program.log();
+        let log = program.log();
         let (_, rest) = log.split_once("the page is at http://")?;
         Some(rest.split_once('\n')?.0.to_owned())
     });
@@ -335,15 +339,19 @@ fn clients_of_one_node_talk_in_one_order() {
 
 #[test]
 fn what_a_page_says_to_an_empty_room_waits_for_the_next_member() {
-    let (node, page) = served("node", &[]);
-    let mut phone = Client::of_page(&page);
+    // A reader of its output would be a receiver.
+    let dir = Dir::new();
+    let words = ["run", "--no-stdin", "--no-discovery", "--listen", LOOPBACK, "--web", "127.0.0.1:0"];
+    let node = Program::start("node", &dir, &words);
+    let mut phone = Client::of_page(&page_of(&node));
     for (keep, answer) in [(false, "error"), (true, "ok")] {
         phone.say(&format!(r#"{{"cmd":"listen","keep":{keep}}}"#));
         phone.until(|event| event.text("cmd") == "listen");
         phone.say(r#"{"cmd":"send","text":"dinner is at seven"}"#);
         assert_eq!(phone.until(|event| event.text("cmd") == "send").text("event"), answer);
     }
-    let mut late = Node::start("late", &["--bootstrap", &node.addr]);
+    let mut late = Node::start("late", &[]);
+    phone.say(&format!(r#"{{"cmd":"connect","addr":"{}"}}"#, late.addr));
     late.wait("the message", |event| event.text("text") == "dinner is at seven");
 }
 

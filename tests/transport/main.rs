@@ -10,7 +10,6 @@ mod tcp;
 
 use std::{pin::Pin, time::Duration};
 
-use async_io::Timer;
 use futures::future::poll_fn;
 use libp2p::{Multiaddr, Transport, core::transport::TransportEvent};
 
@@ -24,7 +23,7 @@ fn multiaddr(text: &str) -> Multiaddr {
 async fn next<T: Transport + Unpin>(transport: &mut T) -> TransportEvent<T::ListenerUpgrade, T::Error> {
     let event = poll_fn(|cx| Pin::new(&mut *transport).poll(cx));
     let late = async {
-        Timer::after(Duration::from_secs(20)).await;
+        warren_timer::Delay::new(Duration::from_secs(20)).await;
         panic!("no event");
     };
     smol::future::or(event, late).await
