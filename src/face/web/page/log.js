@@ -26,12 +26,10 @@ let isLoading = false;
 let quietTimer;
 
 /**
- * A text with its web addresses as links. Signs that end a sentence are not part of them. Characters that reverse
- * their neighbours are replaced, since they could disguise an address.
- * @param {string} written
+ * A text with its web addresses as links. Signs that end a sentence are not part of them.
+ * @param {string} text
  */
-function linked(written) {
-  const text = written.replace(/[\u202d\u202e]/g, "\ufffd");
+function linked(text) {
   const parts = [];
   let end = 0;
   for (const { 0: found, index } of text.matchAll(/\bhttps?:\/\/[^\s<>"\p{C}]+/giu)) {
