@@ -285,7 +285,7 @@ impl HolePunch {
                 attempts.dialled = Some(view.now);
                 // The next attempt waits until the outcome of this one is known.
                 attempts.due = attempts.due.map(|due| due.max(view.now + limits::DCUTR_RETRY));
-                match dials(peer, role, addrs, view) {
+                match dials(peer, role, addrs, attempts.count > 1, view) {
                     dials if dials.is_empty() => {
                         metrics.punched(PunchMethod::Dcutr, PunchOutcome::Failed);
                         log::debug!("no direct connection to {peer}: it sent no address that may be dialled");
@@ -374,7 +374,13 @@ impl HolePunch {
 }
 
 /// The dials of this node's role, at the addresses that may be dialled. The peer dials at the same moment.
-fn dials(peer: PeerId, role: DcutrRole, mut addrs: Vec<Multiaddr>, view: &View<'_>) -> Vec<DialOpts> {
+fn dials(
+    peer: PeerId,
+    role: DcutrRole,
+    mut addrs: Vec<Multiaddr>,
+    is_retry: bool,
+    view: &View<'_>,
+) -> Vec<DialOpts> {
     addrs.retain(|addr| !scope::is_circuit(addr) && view.networks.may_dial_peer(addr));
     if !view.connections.is_relayed(&peer) || addrs.is_empty() {
         return Vec::new();
@@ -382,6 +388,7 @@ fn dials(peer: PeerId, role: DcutrRole, mut addrs: Vec<Multiaddr>, view: &View<'
     log::debug!("dialling {peer} directly at {addrs:?}");
     let opts = |addrs| DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
     let quic: Vec<Multiaddr> = addrs.iter().filter(|addr| scope::is_quic(addr)).cloned().collect();
+    let tcp: Vec<Multiaddr> = addrs.iter().filter(|addr| !scope::is_quic(addr)).cloned().collect();
     let mut dials = match role {
         DcutrRole::A => vec![opts(addrs).build()],
         DcutrRole::B => vec![opts(addrs).override_role().build()],
@@ -390,6 +397,10 @@ fn dials(peer: PeerId, role: DcutrRole, mut addrs: Vec<Multiaddr>, view: &View<'
     // then B's own dial succeeds if A's NAT admits it.
     if role == DcutrRole::B && !quic.is_empty() {
         dials.push(opts(quic).build());
+    }
+    // If A has no NAT, its listener may accept B's TCP connection, and then each end waits for the other to begin.
+    if role == DcutrRole::B && is_retry && !tcp.is_empty() {
+        dials.push(opts(tcp).allocate_new_port().build());
     }
     dials
 }
