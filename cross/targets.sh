@@ -34,7 +34,7 @@ LLVM_ARGS+=' inline-max-stacksize=160'
 # Crates whose derived `Debug` prints names without fields. Every `dyn Error` links it, but warren shows their errors by
 # `Display`. Not rustls, libp2p-core and tinyjson, whose `Display` quotes values by `Debug`.
 SHALLOW_DEBUG='asn1_der bs58 der libp2p-identity libp2p-noise multiaddr multihash prost quinn-proto ring rustls-webpki
-snow tungstenite'
+tungstenite'
 
 ROOT=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")/.." && pwd)
 # Tools, compiler caches and the like live outside the checkout, so that a fresh one builds quickly.

@@ -4,5 +4,6 @@
 pub use crate::mail::fuzzing::mail;
 #[cfg(feature = "transfers")]
 pub use crate::transfers::fuzzing::{archive, file};
+pub use crate::transport::noise::fuzzing::noise;
 #[cfg(feature = "forward")]
 pub use crate::tunnels::fuzzing::tunnel;

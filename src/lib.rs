@@ -197,7 +197,9 @@ mod pairing;
 mod ports;
 #[doc(hidden)]
 pub mod program;
+mod protobuf;
 mod protocols;
+mod random;
 mod rate_limit;
 #[doc(hidden)]
 pub mod relay;

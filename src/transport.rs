@@ -36,6 +36,7 @@ mod interfaces;
 mod listeners;
 pub(crate) mod nat64;
 pub(crate) mod netlink;
+pub(crate) mod noise;
 #[cfg(feature = "quic")]
 pub mod quic;
 #[cfg(feature = "quic")]
@@ -43,6 +44,7 @@ mod quic_preference;
 pub(crate) mod readiness;
 pub mod tcp;
 pub(crate) mod traffic;
+mod upgrade;
 mod waiting;
 #[cfg(feature = "websocket")]
 pub(crate) mod websocket;
@@ -63,43 +65,35 @@ pub use self::{
     with_quic::{Datagrams, WebTransport},
 };
 
-use std::{
-    net::{IpAddr, Ipv4Addr},
-    sync::Arc,
-};
+use std::sync::Arc;
 
-use futures::{AsyncRead, AsyncWrite, future::BoxFuture};
+use futures::future::BoxFuture;
 use libp2p::{
     PeerId, Transport as _,
     core::{
-        ConnectedPoint,
-        muxing::StreamMuxerBox,
+        muxing::{StreamMuxerBox, SubstreamBox},
         transport::{Boxed, OptionalTransport},
-        upgrade::Version,
     },
     identity::Keypair,
-    multiaddr::Protocol,
-    noise,
 };
 
-use self::handshakes::{Endable, Handshakes};
 #[cfg_attr(
     not(any(feature = "fleet", feature = "forward", feature = "requests")),
     expect(unused_imports)
 )]
 pub(crate) use self::with_quic::{Carrier, Carriers, Route};
-use crate::{features, limits, net::scope, rate_limit::Rate, relay::client as circuit, unread::Budget};
+use self::{
+    handshakes::{Endable, Handshakes},
+    upgrade::secured,
+};
+use crate::{features, limits, rate_limit::Rate, relay::client as circuit, unread::Budget};
 
 /// A transport that is ready for a swarm: every connection is authenticated and multiplexed.
 pub type Authenticated = Boxed<(PeerId, StreamMuxerBox)>;
 
-/// A byte stream without security. Boxed, so that Noise and yamux are in the program once and not once for TCP and once
-/// for circuits: 40 kB.
-pub(crate) type Unsecured = Box<dyn ByteStream>;
-
-pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
+/// Any byte stream, such as one without security. It is boxed, and by the type of the swarm's streams, so that what reads
+/// and writes it is in the program once.
+pub(crate) type Unsecured = SubstreamBox;
 
 /// Streams that a peer opens on one connection.
 const STREAM_PACE: Rate = Rate { burst: limits::STREAM_BURST, interval: limits::STREAM_INTERVAL };
@@ -127,10 +121,16 @@ impl TransportSet {
 /// Why no transport could be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    #[error(transparent)]
-    Noise(#[from] noise::Error),
+    #[error("cannot prepare Noise: this node's key does not sign, or the system has no random numbers")]
+    Noise(libp2p::noise::Error),
     #[error(transparent)]
     Quic(#[from] with_quic::Error),
+}
+
+impl From<libp2p::noise::Error> for BuildError {
+    fn from(error: libp2p::noise::Error) -> Self {
+        BuildError::Noise(error)
+    }
 }
 
 /// A transport, and what has to run beside it.
@@ -181,7 +181,7 @@ impl Side {
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
     let budget = Budget::new(limits::UNREAD_BYTES);
     let (relayed, circuits) = circuit::new(key.public().to_peer_id());
-    let relayed = relayed.map(|stream, _| Box::new(stream) as Unsecured);
+    let relayed = relayed.map(|stream, _| Unsecured::new(stream));
     let handshakes = Handshakes::default();
     let tcp = tcp(transports, &handshakes);
     let unsecured = relayed.or_transport(tcp).map(|either, _| either.into_inner());
@@ -213,34 +213,4 @@ fn tcp(transports: TransportSet, handshakes: &Handshakes) -> OptionalTransport<B
     let mut tcp = tcp::Transport::new(tcp::Config::default());
     tcp.set_handshakes(handshakes.clone());
     OptionalTransport::some(websocket::add(tcp, handshakes))
-}
-
-/// Adds Noise XX and yamux.
-fn secured(
-    unsecured: Boxed<Unsecured>,
-    key: &Keypair,
-    budget: Arc<Budget>,
-) -> Result<Authenticated, noise::Error> {
-    let secured = unsecured
-        .upgrade(Version::V1Lazy)
-        .authenticate(noise::Config::new(key)?)
-        .multiplex_ext(move |_, endpoint| yamux::Config { origin: origin(endpoint), budget })
-        .timeout(limits::HANDSHAKE_TIMEOUT);
-    Ok(secured.boxed())
-}
-
-/// The IP address from which a connection's packets come: for a circuit that of the relay.
-fn origin(endpoint: &ConnectedPoint) -> IpAddr {
-    let addr = match endpoint {
-        ConnectedPoint::Dialer { address, .. } => address,
-        ConnectedPoint::Listener { local_addr, .. } if scope::is_circuit(local_addr) => local_addr,
-        ConnectedPoint::Listener { send_back_addr, .. } => send_back_addr,
-    };
-    let ip = addr.iter().find_map(|part| match part {
-        Protocol::Ip4(ip) => Some(ip.into()),
-        Protocol::Ip6(ip) => Some(ip.into()),
-        _ => None,
-    });
-    // A relay that was dialled by its name.
-    ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into())
 }

@@ -28,6 +28,8 @@ mod splitter;
 use std::{ops::Range, time::Duration};
 
 pub(super) use self::splitter::Splitter;
+pub(super) use crate::protobuf::Fields;
+use crate::protobuf::{MOST_VARINT, Value, take, varint, write_bytes, write_key, write_varint};
 
 /// The tag of a receipt: a large one, which the specification will not need.
 const RECEIPT: u64 = 0x77_7272;
@@ -44,17 +46,6 @@ pub(super) enum Note {
     /// Only announce the messages of these authors, or push them again.
     Choke,
     Unchoke,
-}
-
-/// The fields of a protobuf message, in the order of their bytes. Ends early at a malformed field.
-#[derive(Clone, Copy)]
-pub(super) struct Fields<'a>(&'a [u8]);
-
-/// The value of a field.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value<'a> {
-    Number(u64),
-    Bytes(&'a [u8]),
 }
 
 /// A message as it travels. An absent field is empty.
@@ -87,54 +78,6 @@ pub(super) enum ControlMessage<'a> {
 pub(super) struct Ids<'a> {
     fields: Fields<'a>,
     tag: u64,
-}
-
-impl<'a> Fields<'a> {
-    /// `None` if a field is malformed. Messages inside of fields are not looked at.
-    pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
-        let mut rest = Fields(bytes);
-        while rest.next().is_some() {}
-        rest.0.is_empty().then_some(Fields(bytes))
-    }
-
-    fn bytes(mut self, wanted: u64) -> &'a [u8] {
-        let value = self.find_map(|(tag, value)| (tag == wanted).then_some(value));
-        if let Some(Value::Bytes(bytes)) = value { bytes } else { &[] }
-    }
-
-    fn number(mut self, wanted: u64) -> Option<u64> {
-        let value = self.find_map(|(tag, value)| (tag == wanted).then_some(value));
-        if let Some(Value::Number(number)) = value { Some(number) } else { None }
-    }
-
-    /// The well-formed messages in the fields with this tag.
-    fn messages(self, wanted: u64) -> impl Iterator<Item = Fields<'a>> {
-        self.filter_map(move |(tag, value)| match value {
-            Value::Bytes(bytes) if tag == wanted => Fields::read(bytes),
-            _ => None,
-        })
-    }
-}
-
-impl<'a> Iterator for Fields<'a> {
-    type Item = (u64, Value<'a>);
-
-    fn next(&mut self) -> Option<(u64, Value<'a>)> {
-        let mut rest = self.0;
-        let key = varint(&mut rest)?;
-        let value = match key & 7 {
-            0 => Value::Number(varint(&mut rest)?),
-            1 => Value::Bytes(take(&mut rest, 8)?),
-            2 => {
-                let length = varint(&mut rest)?;
-                Value::Bytes(take(&mut rest, usize::try_from(length).ok()?)?)
-            }
-            5 => Value::Bytes(take(&mut rest, 4)?),
-            _ => return None,
-        };
-        self.0 = rest;
-        Some((key >> 3, value))
-    }
 }
 
 impl<'a> Iterator for Ids<'a> {
@@ -347,28 +290,6 @@ pub(super) fn next_rpc<'a>(bytes: &mut &'a [u8], limit: usize) -> Result<Option<
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TooLong;
 
-/// Bytes of the longest varint.
-const MOST_VARINT: usize = 10;
-
-/// Reads a number. As other protobuf readers do, this accepts one that is longer than necessary.
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for (at, byte) in bytes.iter().take(MOST_VARINT).enumerate() {
-        number |= u64::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            *bytes = &bytes[at + 1..];
-            return Some(number);
-        }
-    }
-    None
-}
-
-fn take<'a>(bytes: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
-    let (taken, rest) = bytes.split_at_checked(length)?;
-    *bytes = rest;
-    Some(taken)
-}
-
 fn varint_length(number: usize) -> usize {
     (1 + number.checked_ilog2().unwrap_or(0) as usize / 7).max(1)
 }
@@ -376,25 +297,6 @@ fn varint_length(number: usize) -> usize {
 /// Bytes of an encoded field; an empty one is left out.
 fn field_length(bytes: &[u8]) -> usize {
     if bytes.is_empty() { 0 } else { 1 + varint_length(bytes.len()) + bytes.len() }
-}
-
-fn write_varint(into: &mut Vec<u8>, mut number: u64) {
-    while number > 0x7f {
-        into.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    into.push(number as u8);
-}
-
-/// The key of a field of bytes.
-fn write_key(into: &mut Vec<u8>, tag: u64) {
-    write_varint(into, tag << 3 | 2);
-}
-
-fn write_bytes(into: &mut Vec<u8>, tag: u64, bytes: &[u8]) {
-    write_key(into, tag);
-    write_varint(into, bytes.len() as u64);
-    into.extend_from_slice(bytes);
 }
 
 fn write_topic_entry(control: &mut Vec<u8>, tag: u64, topic: &str, rest: impl FnOnce(&mut Vec<u8>)) {

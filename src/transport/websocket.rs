@@ -69,7 +69,7 @@ impl libp2p::Transport for Transport {
         })?;
         Ok(Box::pin(async move {
             let stream = dial.await.map_err(io::Error::other)?;
-            if is_websocket { open(stream).await } else { Ok(Box::new(stream) as Unsecured) }
+            if is_websocket { open(stream).await } else { Ok(Unsecured::new(stream)) }
         }))
     }
 
@@ -88,13 +88,13 @@ async fn open(mut stream: tcp::Stream) -> io::Result<Unsecured> {
     stream.write_all(request.as_bytes()).await?;
     let (io, head) = read_head(stream).await?;
     handshake::check_response(&head, &key).map_err(io::Error::other)?;
-    Ok(Box::new(Framed::new(Box::new(io), true, limits::WEBSOCKET_FRAME_BYTES)))
+    Ok(Unsecured::new(Framed::new(Unsecured::new(io), true, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
 async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes) -> io::Result<Unsecured> {
     let mut stream = stream.map_err(io::Error::other)?;
     if poll_fn(|cx| stream.poll_peek(cx)).await? != Some(b'G') {
-        return Ok(Box::new(stream));
+        return Ok(Unsecured::new(stream));
     }
     let (mut io, head) = read_head(stream).await?;
     let answer = handshake::answer(&head, Some(&handshakes.web_origins()), &handshake::LIBP2P);
@@ -107,7 +107,7 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
         sockopt::set_tcp_keepidle(socket, limits::BROWSER_KEEP_IDLE)?;
         sockopt::set_tcp_user_timeout(socket, limits::BROWSER_UNACKED.as_millis() as u32)?;
     }
-    Ok(Box::new(Framed::new(Box::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
+    Ok(Unsecured::new(Framed::new(Unsecured::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
 /// Answers the request of an MQTT client, and returns the stream in its frames. `origins`: as for [`handshake::answer`].
@@ -127,7 +127,7 @@ pub(crate) fn for_mqtt(
     let _ = Pin::new(&mut io).poll_flush(cx);
     answer.map_err(|refusal| io::Error::new(io::ErrorKind::InvalidData, refusal.why))?;
     // The server bounds the packets.
-    Ok(Box::new(Framed::new(io, false, u32::MAX)))
+    Ok(Unsecured::new(Framed::new(io, false, u32::MAX)))
 }
 
 /// Reads up to the empty line, or [`limits::WEBSOCKET_HEAD_BYTES`]. What follows stays in the reader.

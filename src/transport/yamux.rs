@@ -32,10 +32,7 @@ mod stream;
 mod tests;
 
 use std::{
-    convert::Infallible,
-    fmt,
-    future::{Ready, ready},
-    io, iter,
+    fmt, io,
     net::IpAddr,
     pin::Pin,
     sync::{Arc, Mutex, PoisonError},
@@ -44,10 +41,7 @@ use std::{
 };
 
 use futures::{AsyncRead, AsyncWrite};
-use libp2p::core::{
-    muxing::{StreamMuxer, StreamMuxerEvent},
-    upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade, UpgradeInfo},
-};
+use libp2p::core::muxing::{StreamMuxer, StreamMuxerEvent};
 use warren_timer::Delay;
 
 use self::{
@@ -72,7 +66,7 @@ pub(super) struct Config {
 }
 
 impl Config {
-    fn muxer<C>(self, io: C, is_client: bool) -> Ready<Result<Muxer<C>, Infallible>> {
+    pub(super) fn muxer<C>(self, io: C, is_client: bool) -> Muxer<C> {
         let shared = Arc::new(Shared {
             core: Mutex::new(Core::new(is_client)),
             unread: Share::new(self.budget),
@@ -80,36 +74,7 @@ impl Config {
         });
         let holder = Arc::downgrade(&shared);
         shared.unread.budget().add(holder);
-        ready(Ok(Muxer { io, shared, frame: Vec::new(), written: 0, unflushed: 0, closing: None }))
-    }
-}
-
-impl UpgradeInfo for Config {
-    type Info = &'static str;
-    type InfoIter = iter::Once<&'static str>;
-
-    fn protocol_info(&self) -> Self::InfoIter {
-        iter::once("/yamux/1.0.0")
-    }
-}
-
-impl<C> InboundConnectionUpgrade<C> for Config {
-    type Output = Muxer<C>;
-    type Error = Infallible;
-    type Future = Ready<Result<Muxer<C>, Infallible>>;
-
-    fn upgrade_inbound(self, io: C, _: &'static str) -> Self::Future {
-        self.muxer(io, false)
-    }
-}
-
-impl<C> OutboundConnectionUpgrade<C> for Config {
-    type Output = Muxer<C>;
-    type Error = Infallible;
-    type Future = Ready<Result<Muxer<C>, Infallible>>;
-
-    fn upgrade_outbound(self, io: C, _: &'static str) -> Self::Future {
-        self.muxer(io, true)
+        Muxer { io, shared, frame: Vec::new(), written: 0, unflushed: 0, closing: None }
     }
 }
 

@@ -23,7 +23,10 @@ const LAYERS: [(&str, &str); 9] = [
         "services",
         "files identity logs metrics named_hosts on_thread shares signals standard_streams store text_input",
     ),
-    ("floor", "backoff base64 bell features flat limits model net rate_limit scan sort task timeout"),
+    (
+        "floor",
+        "backoff base64 bell features flat limits model net protobuf random rate_limit scan sort task timeout",
+    ),
 ];
 
 /// The names in a path from the crate's root.

@@ -30,7 +30,7 @@ impl Link {
         socket.set_tcp_nodelay(true)?;
         // For clients without a keep alive of their own.
         socket.set_keepalive(true)?;
-        let io: Unsecured = Box::new(tcp::Stream::new(socket.into())?);
+        let io = Unsecured::new(tcp::Stream::new(socket.into())?);
         Ok(Link { io: Some(io), head: Some(Vec::new()) })
     }
 

@@ -5,7 +5,7 @@ use libp2p::{Transport as _, core::transport::Boxed};
 use super::{Unsecured, handshakes::Handshakes, tcp};
 
 pub(super) fn add(tcp: tcp::Transport, _: &Handshakes) -> Boxed<Unsecured> {
-    tcp.map(|stream, _| Box::new(stream) as Unsecured).boxed()
+    tcp.map(|stream, _| Unsecured::new(stream)).boxed()
 }
 
 #[cfg(feature = "mqtt")]

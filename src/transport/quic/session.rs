@@ -11,14 +11,14 @@ use std::{
 };
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use libp2p::{
-    PeerId,
-    core::{muxing::StreamMuxerExt, upgrade::InboundConnectionUpgrade},
-    multiaddr::Protocol,
-};
+use libp2p::{PeerId, core::muxing::StreamMuxerExt, multiaddr::Protocol};
 
 use super::{Connection, Stream, webtransport::WebTransport};
-use crate::{limits, net::address::quic_multiaddr};
+use crate::{
+    limits,
+    net::address::quic_multiaddr,
+    transport::{Unsecured, noise},
+};
 
 /// Each stream begins with the signal 0x41 and the session's ID. That is the ID of the request's stream, the first one.
 pub(super) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
@@ -54,7 +54,7 @@ const PATHS: [&[u8]; 2] = [
 pub(super) struct Session {
     request: Stream,
     /// That of Noise: js-libp2p fails if it is asked to stop sending on it.
-    _handshake: Box<dyn Send + Sync>,
+    _handshake: Mutex<Unsecured>,
     pub(super) lingering: Arc<Lingering>,
 }
 
@@ -107,10 +107,10 @@ pub(super) async fn accept(
     }
     request.write_all(OK).await?;
     let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(true, Weak::new());
-    let noise = server.noise(SystemTime::now()).map_err(io::Error::other)?;
-    let (peer, mut stream) = noise.upgrade_inbound(stream, "").await.map_err(io::Error::other)?;
+    let identity = server.noise(SystemTime::now()).map_err(io::Error::other)?;
+    let (peer, mut stream) = noise::secure(Unsecured::new(stream), identity, false).await?;
     stream.close().await?;
-    connection.session = Some(Session { request, _handshake: Box::new(stream), lingering: Arc::default() });
+    connection.session = Some(Session { request, _handshake: Mutex::new(stream), lingering: Arc::default() });
     server.handshakes.on_browser(quic_multiaddr(remote).with(Protocol::WebTransport));
     Ok((peer, connection))
 }

@@ -14,7 +14,7 @@ use std::{
     time::SystemTime,
 };
 
-use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol, multihash::Multihash, noise};
+use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol, multihash::Multihash};
 use rustls::{
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
@@ -22,7 +22,10 @@ use rustls::{
 use sha2::{Digest, Sha256};
 
 use super::tls;
-use crate::{limits, transport::handshakes::Handshakes};
+use crate::{
+    limits,
+    transport::{handshakes::Handshakes, noise},
+};
 
 pub(super) const ALPN: &[u8] = b"h3";
 
@@ -46,7 +49,7 @@ struct Period {
     certificate: Arc<CertifiedKey>,
     suffix: Multiaddr,
     /// Confirms the hashes of the certificates of this period, the one before and the next.
-    noise: noise::Config,
+    noise: Arc<noise::Identity>,
 }
 
 impl WebTransport {
@@ -63,8 +66,8 @@ impl WebTransport {
     }
 
     /// What secures a session at this time.
-    pub(super) fn noise(&self, now: SystemTime) -> Result<noise::Config, &'static str> {
-        self.period(now).map(|period| period.noise.clone())
+    pub(super) fn noise(&self, now: SystemTime) -> Result<Arc<noise::Identity>, &'static str> {
+        self.period(now).map(|period| Arc::clone(&period.noise))
     }
 
     fn period(&self, now: SystemTime) -> Result<Arc<Period>, &'static str> {
@@ -90,8 +93,7 @@ impl WebTransport {
             .with(Protocol::WebTransport)
             .with(Protocol::Certhash(present))
             .with(Protocol::Certhash(next));
-        let noise =
-            noise::Config::new(&self.key).ok()?.with_webtransport_certhashes([before, present, next].into());
+        let noise = noise::Identity::new(&self.key, &[before, present, next]).ok()?;
         Some(Period { number, certificate, suffix, noise })
     }
 

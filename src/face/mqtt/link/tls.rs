@@ -24,7 +24,7 @@ struct Unblocked<'a, 'b>(&'a mut Unsecured, &'a mut Context<'b>);
 
 pub(super) fn accept(io: Unsecured, config: &Arc<ServerConfig>) -> io::Result<Unsecured> {
     let session = ServerConnection::new(config.clone()).map_err(|_| ErrorKind::InvalidInput)?;
-    Ok(Box::new(Tls { io, session, unopened: 0 }))
+    Ok(Unsecured::new(Tls { io, session, unopened: 0 }))
 }
 
 impl Tls {

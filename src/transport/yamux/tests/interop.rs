@@ -7,7 +7,10 @@ use futures::{
     channel::{mpsc, oneshot},
     future::{join, join_all, poll_fn},
 };
-use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox};
+use libp2p::core::{
+    muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox},
+    upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade},
+};
 use smol::{Async, Task};
 
 use super::super::*;
@@ -80,7 +83,7 @@ impl Peer {
 
 fn ours(budget: &Arc<Budget>, io: Socket, is_client: bool) -> StreamMuxerBox {
     let config = Config { origin: Ipv4Addr::LOCALHOST.into(), budget: Arc::clone(budget) };
-    StreamMuxerBox::new(config.muxer(io, is_client).now_or_never().expect("ready").expect("a muxer"))
+    StreamMuxerBox::new(config.muxer(io, is_client))
 }
 
 fn theirs(io: Socket, is_client: bool) -> StreamMuxerBox {
