@@ -118,14 +118,15 @@ fn a_home_that_slept_has_a_direct_connection_again() -> Result {
     let woken = Instant::now();
     ada.line(r#"{"cmd":"send","text":"good morning"}"#)?;
     homes[1].1.wait("the message of ada", SOON, has_text("good morning"))?;
-    let ada = &mut homes[0].1;
+    // Ada may still believe in the old connection. Only a new one has her new address.
+    let renewed = format!("/ip4/{}/", homes[0].0.public[0]);
     loop {
-        let reply = ada.command(r#"{"cmd":"peers"}"#.parse()?)?;
+        let reply = homes[1].1.command(r#"{"cmd":"peers"}"#.parse()?)?;
         let peers = reply.body["peers"].as_array().ok_or("no list of peers")?;
-        if peers.iter().any(|peer| peer["peerId"] == *bob && peer["path"] == "direct") {
+        if peers.iter().any(|peer| peer["path"] == "direct" && peer["addrs"].to_string().contains(&renewed)) {
             return Ok(());
         }
-        assert!(woken.elapsed() < SOON, "still not direct: {reply}");
+        assert!(woken.elapsed() < PATIENCE, "still not direct: {reply}");
         thread::sleep(Duration::from_millis(100));
     }
 }

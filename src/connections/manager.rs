@@ -42,7 +42,7 @@ use crate::{
     protocols::{Leases, Streams},
     relay,
     rooms::{RoomEvent, Rooms, history},
-    transport::egress,
+    transport::{egress, tcp},
 };
 
 /// The manager's access to the swarm.
@@ -487,6 +487,7 @@ impl Connections {
         } else if !is_alive {
             log::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
             connection.is_closing = true;
+            tcp::give_up(&connection.addr);
             network.close(id);
         }
     }

@@ -51,6 +51,9 @@ pub const TCP_KEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// just before that starts the time anew: 29 s. An outage of 6 s is always survived, one of 14 s while sending.
 pub const TCP_UNACKED: Duration = Duration::from_secs(14);
 
+/// Dead TCP connections that wait to be reset. Unit: connections. Any more are closed in the orderly way.
+pub(crate) const TCP_GIVEN_UP: usize = 32;
+
 /// Bytes that the kernel accepts for a connection beyond those that it has sent. Unit: bytes.
 ///
 /// The rest waits in the multiplexer, where streams take turns. So a ping waits for two frames rather than for a whole window,

@@ -16,7 +16,7 @@ pub mod udp;
 
 use std::time::Instant;
 
-use heapless::Deque;
+use heapless::{Deque, deque::DequeView};
 use libp2p::{
     Multiaddr, PeerId, Stream,
     multiaddr::Protocol as Part,
@@ -347,7 +347,7 @@ impl HolePunch {
     /// The addresses for the peer to dial: the observed external ones, and those of the local network.
     fn own_addresses(&self, view: &View<'_>) -> Vec<Multiaddr> {
         let mut addrs: Vec<Multiaddr> = Vec::new();
-        let (guessed, own) = (self.guessed_tcp(view), view.addresses());
+        let (guessed, own) = (guessed_tcp(&self.observed, &view.listeners), view.addresses());
         let all = self.observed.iter().chain(&guessed).chain(&own);
         for addr in all.filter(|addr| !scope::is_circuit(addr)) {
             if !addrs.contains(addr) {
@@ -357,20 +357,20 @@ impl HolePunch {
         addrs.truncate(limits::DCUTR_ADDRESSES);
         addrs
     }
+}
 
-    /// A guess of the external TCP address, if no peer has reported one since all connections use QUIC: many NATs keep
-    /// the port (RFC 7857, section 3.1), and a peer whose firewall blocks UDP has no other way.
-    fn guessed_tcp(&self, view: &View<'_>) -> Option<Multiaddr> {
-        let is_tcp = |addr: &&Multiaddr| addr.iter().any(|part| matches!(part, Part::Tcp(_)));
-        let is_ipv4 = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4());
-        if self.observed.iter().any(|addr| is_ipv4(&addr) && is_tcp(&addr)) {
-            return None;
-        }
-        let external = self.observed.iter().find(is_ipv4).and_then(scope::ip_of)?;
-        let mut listeners = view.listeners.iter().filter(|addr| !scope::is_circuit(addr) && is_tcp(addr));
-        let port = listeners.find(is_ipv4)?.iter().find(|part| matches!(part, Part::Tcp(_)))?;
-        Some(Multiaddr::from(external).with(port))
+/// A guess of the external TCP address, if no peer has reported one since all connections use QUIC: many NATs keep
+/// the port (RFC 7857, section 3.1), and a peer whose firewall blocks UDP has no other way.
+fn guessed_tcp(observed: &DequeView<Multiaddr>, listeners: &[Multiaddr]) -> Option<Multiaddr> {
+    let port_of = |addr: &Multiaddr| addr.iter().find(|part| matches!(part, Part::Tcp(_))).map(Part::acquire);
+    let ipv4_of = |addr: &Multiaddr| scope::ip_of(addr).filter(|ip| ip.is_ipv4() && !scope::is_circuit(addr));
+    let external = observed.iter().find_map(ipv4_of)?;
+    // One at another IP address may be from before the provider changed it.
+    if observed.iter().any(|addr| port_of(addr).is_some() && ipv4_of(addr) == Some(external)) {
+        return None;
     }
+    let port = listeners.iter().find_map(|addr| ipv4_of(addr).and(port_of(addr)))?;
+    Some(Multiaddr::from(external).with(port))
 }
 
 /// The dials of this node's role, at the addresses that may be dialled. The peer dials at the same moment.
@@ -403,4 +403,22 @@ fn dials(
         dials.push(opts(tcp).allocate_new_port().build());
     }
     dials
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_for_tcp_is_guessed_unless_one_is_known_at_the_latest_ip_address() {
+        let addr = |text: &str| text.parse::<Multiaddr>().expect("an address");
+        let listeners = ["/ip6/::1/tcp/1", "/ip4/10.0.0.2/udp/2/quic-v1", "/ip4/10.0.0.2/tcp/3"].map(addr);
+        let guess = |other| {
+            let mut observed = Deque::<_, 2>::new();
+            observed.extend(["/ip4/11.0.0.1/udp/2/quic-v1", other].map(addr));
+            guessed_tcp(&observed, &listeners)
+        };
+        assert_eq!(guess("/ip4/11.0.0.1/tcp/7"), None);
+        assert_eq!(guess("/ip4/11.0.0.9/tcp/7"), Some(addr("/ip4/11.0.0.1/tcp/3")));
+    }
 }

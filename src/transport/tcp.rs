@@ -34,6 +34,8 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::stream::give_up;
+
 use std::{
     io,
     net::{IpAddr, SocketAddr},

@@ -2,13 +2,38 @@ use std::{
     io::{self, IoSlice, IoSliceMut, Read, Write},
     net::{IpAddr, Shutdown, SocketAddr, TcpStream},
     pin::Pin,
+    sync::Mutex,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::io::{AsyncRead, AsyncWrite};
-use rustix::io::Errno;
+use libp2p::Multiaddr;
+use rustix::{io::Errno, net::sockopt};
 use socket2::{Domain, Socket, Type};
 use warren_timer::{Direction, Watched};
+
+use crate::{
+    limits,
+    net::{address, scope},
+};
+
+/// The far ends of connections that are dead and not yet dropped, the oldest first.
+static GIVEN_UP: Mutex<Vec<Multiaddr>> = Mutex::new(Vec::new());
+
+/// Has the connection to `addr` reset when it is dropped, if it is one of TCP. After an orderly close the kernel would
+/// repeat the last bytes for [`limits::TCP_UNACKED`] and keep the pair of ports, which a hole punch to that peer needs.
+pub(crate) fn give_up(addr: &Multiaddr) {
+    if let Ok(mut given_up) = GIVEN_UP.lock()
+        && !scope::is_circuit(addr)
+        && !scope::is_quic(addr)
+    {
+        if given_up.len() == limits::TCP_GIVEN_UP {
+            given_up.remove(0);
+        }
+        given_up.push(addr.clone());
+    }
+}
 
 /// A TCP connection.
 ///
@@ -62,6 +87,20 @@ impl Stream {
     #[cfg(test)]
     pub(super) fn is_readable(&self) -> bool {
         !self.io.is_blocked(Direction::Read)
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        if let Ok(mut given_up) = GIVEN_UP.lock()
+            && !given_up.is_empty()
+            && let Ok(peer) = self.get_ref().peer_addr().map(address::tcp_multiaddr)
+            && let Some(at) = given_up.iter().position(|addr| addr.starts_with(&peer))
+        {
+            given_up.remove(at);
+            // Failing that, it is closed like any other.
+            let _ = sockopt::set_socket_linger(self.get_ref(), Some(Duration::ZERO));
+        }
     }
 }
 

@@ -496,3 +496,16 @@ fn the_swarm_can_own_it() {
     assert::<Stream>();
     let _ = Transport::default().boxed();
 }
+
+#[test]
+fn a_connection_that_was_given_up_is_reset_and_no_other() {
+    smol::block_on(async {
+        let (dead, mut far) = connected(LOOPBACKS[0]).await;
+        let (alive, mut other) = connected(LOOPBACKS[0]).await;
+        let addr = address::tcp_multiaddr(dead.get_ref().peer_addr().expect("a peer"));
+        give_up(&addr.with(Protocol::P2p(libp2p::PeerId::random())));
+        drop((alive, dead));
+        assert_eq!(other.read(&mut [0]).await.expect("an orderly end"), 0);
+        assert_eq!(far.read(&mut [0]).await.map_err(|e| e.kind()), Err(io::ErrorKind::ConnectionReset));
+    });
+}
