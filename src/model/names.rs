@@ -1,6 +1,7 @@
 //! Nicknames: which of them look alike, and which peer a user means by one. Pure.
 
 use std::{
+    cell::RefCell,
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
     str::FromStr,
@@ -133,24 +134,29 @@ impl UsedNames {
 }
 
 pub(crate) fn look_of(nick: &Nick) -> Look {
-    let mut hasher = DefaultHasher::new();
-    look(nick.as_str()).hash(&mut hasher);
-    hasher.finish()
+    thread_local! {
+        /// Each message has its nickname compared, and often it is that of the last one.
+        static LATEST: RefCell<(String, Look)> = const { RefCell::new((String::new(), 0)) };
+    }
+    LATEST.with_borrow_mut(|latest| {
+        if latest.0 != nick.as_str() {
+            let mut hasher = DefaultHasher::new();
+            look(nick.as_str()).hash(&mut hasher);
+            *latest = (nick.as_str().into(), hasher.finish());
+        }
+        latest.1
+    })
 }
 
 /// Letters in lower case of other alphabets, and digits, before the Latin letter that each looks like. The web page has the
 /// same.
 const TWINS: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβbεeηhιlκkμmνvοoρpτtυuχxılil1l|l0oøołl5s";
 
-/// The pairs that begin with an ASCII character are within so many bytes at its end.
-const ASCII_TWINS_BYTES: usize = "il1l|l0oøołl5s".len();
-
 /// How a nickname looks at a glance: two with the same look are taken for each other.
 pub(crate) fn look(nick: &str) -> String {
     let mut look = String::with_capacity(nick.len());
     for c in nick.chars().filter(|c| !is_ignored(*c)).map(plain_form).map(lower_case) {
-        // Each message has its nickname compared, and most are ASCII.
-        let mut pairs = TWINS[if c.is_ascii() { TWINS.len() - ASCII_TWINS_BYTES } else { 0 }..].chars();
+        let mut pairs = TWINS.chars();
         look.push(loop {
             match (pairs.next(), pairs.next()) {
                 (Some(twin), Some(latin)) if twin == c => break latin,

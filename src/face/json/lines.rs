@@ -1,5 +1,9 @@
 //! The events of messages. What the lines of an envelope have in common is written once, and copied.
 
+use std::cell::RefCell;
+
+use libp2p::PeerId;
+
 use super::{Object, content, hex, large, nicknamed};
 use crate::{
     api::current::{Event, Message},
@@ -53,10 +57,20 @@ pub(super) fn of(event: &Event, end: Option<&Position>, is_joined: bool) -> Stri
 }
 
 pub(super) fn head(object: Object, message: &Message) -> Object {
-    nicknamed(
-        object.text("room", message.room.as_str()).maybe("peerId", message.author.as_ref()),
-        message.nick.as_ref(),
-    )
+    thread_local! {
+        /// The last author in base 58, which takes longer to write than the rest of a line.
+        static LATEST: RefCell<(Option<PeerId>, String)> = const { RefCell::new((None, String::new())) };
+    }
+    let mut object = object.text("room", message.room.as_str());
+    if let Some(author) = message.author {
+        object = LATEST.with_borrow_mut(|latest| {
+            if latest.0 != Some(author) {
+                *latest = (Some(author), author.to_string());
+            }
+            object.text("peerId", &latest.1)
+        });
+    }
+    nicknamed(object, message.nick.as_ref())
 }
 
 pub(super) fn body(head: Object, message: &Message) -> Object {

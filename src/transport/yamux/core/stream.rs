@@ -75,7 +75,9 @@ impl StreamState {
 
     /// Memory of the data that this node or the peer has not read. Unit: bytes.
     pub(super) fn unread(&self) -> usize {
-        self.unread.memory() + self.unsent.iter().map(Vec::capacity).sum::<usize>()
+        // Each call of each stream asks all of them, and most have nothing to send.
+        self.unread.memory()
+            + if self.unsent.is_empty() { 0 } else { self.unsent.iter().map(Vec::capacity).sum() }
     }
 
     /// What the peer can make it hold beyond the usual window. Unit: bytes.
