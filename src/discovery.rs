@@ -2,7 +2,7 @@
 
 pub mod hearsay;
 #[cfg(feature = "kad")]
-pub mod kad;
+pub(crate) mod kademlia;
 #[cfg(feature = "mainline")]
 pub(crate) mod mainline;
 #[cfg(feature = "mdns")]
@@ -15,3 +15,9 @@ pub mod rendezvous;
 pub use self::mainline::fuzzing::answers as mainline_answers;
 #[doc(hidden)]
 pub use crate::net::{own_addresses, scope};
+
+/// The DHT as a behaviour for a swarm of libp2p.
+#[cfg(all(feature = "kad", not(test)))]
+pub mod kad {
+    pub use crate::v0_2::kad::{Behaviour, Event};
+}

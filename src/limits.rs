@@ -17,6 +17,8 @@ mod delivery;
 mod discovery;
 mod embed;
 mod history;
+#[cfg(feature = "kad")]
+mod kademlia;
 mod mail;
 #[cfg(feature = "mainline")]
 mod mainline;
@@ -41,6 +43,8 @@ use std::time::Duration;
 
 #[cfg(feature = "stun")]
 pub(crate) use self::comebacks::*;
+#[cfg(feature = "kad")]
+pub(crate) use self::kademlia::*;
 #[cfg(any(feature = "kad", feature = "pairing"))]
 pub(crate) use self::pairing::*;
 #[cfg(feature = "mainline")]

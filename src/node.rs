@@ -218,6 +218,8 @@ enum Task {
     Pairing(crate::pairing::Event),
     #[cfg(feature = "mainline")]
     Meeting(crate::meeting::Event),
+    #[cfg(feature = "kad")]
+    Dht(dht::Event),
     Snapshot(SnapshotRequest),
     Timer,
 }
@@ -293,7 +295,7 @@ impl Node {
                 &streams,
                 &event_bus,
             ),
-            dht: Dht::new(),
+            dht: Dht::new(config, local, &streams),
             attestor: Attestor::new(&streams, config.is_relay),
             tunnels,
             reloads: Reloads::new(config),
@@ -308,7 +310,7 @@ impl Node {
     }
 
     fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
-        dht::set_hearsay(&mut self.swarm, self.connections.hearsay.clone());
+        self.begin_dht();
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
@@ -363,6 +365,8 @@ impl Node {
                 Some(Task::Pairing(event)) => self.on_pairing(event),
                 #[cfg(feature = "mainline")]
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
+                #[cfg(feature = "kad")]
+                Some(Task::Dht(event)) => self.on_dht(event),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
                 None if self.may_end(&mut was_held) => break,
                 Some(Task::Timer) | None => {}
@@ -408,6 +412,9 @@ impl Node {
             pin!(self.meeting.next().map(Task::Meeting)),
             pin!(api.event_bus.hungry().map(|()| Task::Timer)),
             pin!(api.errands.next().map(Task::Errand)),
+            // Last, since strangers can keep it busy.
+            #[cfg(feature = "kad")]
+            pin!(self.dht.next().map(Task::Dht)),
         ];
         let rest = future::poll_fn(|cx| {
             let first = others.iter_mut().map(|other| other.as_mut().poll(cx)).find(Poll::is_ready);
@@ -453,7 +460,7 @@ impl Node {
         self.renew_webtransport(self.timer.clocks.1);
         self.mail.poll(&mut self.connections, &mut self.seen, now);
         self.poll_connections(now);
-        self.dht.poll(&self.rooms, &mut self.swarm, now);
+        self.poll_dht(now);
         self.poll_meeting(now);
         self.poll_traversal(now);
         self.tunnels.set_seeking(self.meeting.is_on());
@@ -534,7 +541,7 @@ impl Node {
             circuits,
             connections: self.swarm.network_info().connection_counters().num_established(),
             known: self.connections.book.len() as u32,
-            routes: dht::routes(&self.swarm) as u32,
+            routes: self.dht.routes() as u32,
             history_bytes: self.rooms.history_bytes().try_into().unwrap_or(u32::MAX),
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()

@@ -115,6 +115,21 @@ impl<T: Send + 'static> Protocol<T> {
         Protocol(Runner::new(streams, name, limit, is_offered), PhantomData)
     }
 
+    /// For a protocol in which an honest peer has more than [`limits::STREAMS_PER_PEER`] streams at once. Call it before the
+    /// protocol is offered.
+    #[cfg(feature = "kad")]
+    pub(crate) fn with_share(mut self, streams: usize) -> Self {
+        self.0.serving.share = streams;
+        self
+    }
+
+    /// Has a connected peer learn at once that the offer has changed, and not only with the next use of its connection.
+    #[cfg(feature = "kad")]
+    pub(crate) fn tell_offer(&self, peer: PeerId) {
+        // A request that nobody waits for only wakes the connection, which then notices the change.
+        self.open(peer).now_or_never();
+    }
+
     /// Accepts inbound streams from now on, or refuses them.
     pub(crate) fn offer(&mut self, is_offered: bool) {
         self.0.offer(is_offered);
@@ -205,7 +220,9 @@ impl Runner {
 
     fn offer(&mut self, is_offered: bool) {
         match (std::mem::replace(&mut self.is_offered, is_offered), is_offered) {
-            (false, true) => self.streams.control.offer(self.name.clone(), self.bell.waker.clone()),
+            (false, true) => {
+                self.streams.control.offer(self.name.clone(), self.bell.waker.clone(), self.serving.share)
+            }
             (true, false) => self.streams.control.withdraw(&self.name),
             _ => {}
         }

@@ -69,6 +69,8 @@ pub(crate) mod config;
 pub(crate) mod ctl;
 mod handle;
 pub(crate) mod json;
+#[cfg(feature = "kad")]
+pub(crate) mod kad;
 pub(crate) mod limits;
 pub(crate) mod node;
 pub(crate) mod program;

@@ -70,7 +70,7 @@ pub const DHT_STEADY: Duration = Duration::from_secs(120);
 /// How long a room may stay split in two parts that do not know of each other.
 pub const DHT_LOOKUP_SATISFIED: Duration = Duration::from_secs(20 * 60);
 
-/// Queries for rooms in progress. Unit: queries, each with up to [`DHT_PATHS`] requests in progress.
+/// Queries for rooms in progress. Unit: queries, each with [`DHT_PATHS`] paths.
 pub const DHT_QUERIES: usize = 4;
 
 /// Queries for rooms that start in a row. Unit: queries, each of which opens up to two streams to a peer. In a small DHT they
@@ -93,14 +93,13 @@ pub const DHT_QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// libp2p's 20 is for records that have to last 48 h; these are renewed three times before they expire.
 pub const DHT_REPLICATION: usize = 8;
 
-/// Nodes in one bucket of the routing table: Kademlia's k. Unit: nodes, of 320 bytes. libp2p has memory for all 256
-/// buckets at once: 655 kB, and 1.6 MB with its own 20. BitTorrent's DHT has 8 as well.
+/// Nodes in one bucket of the routing table: Kademlia's k. Unit: nodes. BitTorrent's DHT has 8 as well.
 pub const DHT_BUCKET: usize = DHT_REPLICATION;
 
 /// Interval of refreshes of the routing table. Unit: time.
 pub const DHT_REFRESH: Duration = Duration::from_secs(30 * 60);
 
-/// Providers that are remembered while lookups run. Unit: peers, 39 bytes each.
+/// Providers that `discovery::kad::Behaviour` remembers while lookups run. Unit: peers, 39 bytes each.
 pub const DHT_FOUND: usize = DHT_QUERIES * DHT_PROVIDERS_PER_KEY;
 
 /// A node whose addresses have changed announces itself again, but not more often than this. Unit: time.
@@ -137,7 +136,6 @@ const _: () = assert!(
 const _: () = assert!(DHT_PROVIDE_MOST.as_secs() * 3 <= DHT_RECORD_TTL.as_secs());
 const _: () = assert!(DHT_LOOKUP_FIRST.as_secs() < DHT_LOOKUP_MOST.as_secs());
 const _: () = assert!(3 * DHT_STEADY.as_secs() / 2 < DHT_PROVIDE_FIRST.as_secs());
-const _: () = assert!(DHT_QUERIES * DHT_PATHS < PENDING_OUTBOUND as usize);
 const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
 
 // ---- dial candidates ----------------------------------------------------------------------------

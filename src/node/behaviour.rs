@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-#[cfg(any(feature = "kad", feature = "mdns", feature = "relay-server"))]
+#[cfg(any(feature = "mdns", feature = "relay-server"))]
 use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::{
     Multiaddr, PeerId, identify,
@@ -11,8 +11,6 @@ use libp2p::{
     swarm::{ConnectionId, NetworkBehaviour},
 };
 
-#[cfg(feature = "kad")]
-use crate::discovery::kad;
 #[cfg(feature = "mdns")]
 use crate::discovery::mdns;
 use crate::{
@@ -32,8 +30,6 @@ pub(super) struct Behaviour {
     /// First, so that no other protocol sees a connection that is over the limits.
     pub(super) admission: Admission,
     pub(super) mesh: mesh::Behaviour,
-    #[cfg(feature = "kad")]
-    pub(super) kad: Toggle<kad::Behaviour>,
     pub(super) identify: connections::identify::Behaviour,
     ping: connections::ping::Behaviour,
     pub(super) relay_client: relay::client::Behaviour,
@@ -78,8 +74,6 @@ impl Behaviour {
         Self {
             admission,
             mesh: mesh::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes),
-            #[cfg(feature = "kad")]
-            kad: kad(key, config).into(),
             identify: connections::identify::Behaviour::new(identify),
             ping: connections::ping::Behaviour::new(ping, handshakes),
             relay_client,
@@ -199,20 +193,6 @@ fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behavio
     }
     (features::PRIVATE.is_built && config.relays_for_members)
         .then(|| relay::server::Behaviour::for_members(local))
-}
-
-#[cfg(feature = "kad")]
-fn kad(key: &Keypair, config: &Config) -> Option<kad::Behaviour> {
-    let dht = config.dht?;
-    if dht == crate::config::DhtNetwork::Public {
-        log::warn!(
-            "--dht public: strangers see this node's address and a hash of its rooms' names, and lookups cost far \
-             more traffic than in the private DHT"
-        );
-    }
-    let mut kad = kad::Behaviour::new(key.public().to_peer_id(), dht);
-    kad.set_server(config.is_relay);
-    Some(kad)
 }
 
 /// `None` if the machine does not allow it: the node works without mDNS.

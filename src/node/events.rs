@@ -12,7 +12,6 @@ use libp2p::{
 use super::{
     Api, Node,
     behaviour::{Behaviour, BehaviourEvent},
-    dht,
 };
 use crate::{
     api::current::{Event, NatInfo, Reachability},
@@ -128,16 +127,6 @@ impl Node {
             }
             // The relay answers STUN, too.
             BehaviourEvent::RelayClient(relay::client::Event::Reserved { .. }) => self.ask_peers_for_stun(),
-            #[cfg(feature = "kad")]
-            BehaviourEvent::Kad(event) => {
-                let is_awaited = self.swarm.behaviour().relay_client.reservations().is_awaited();
-                if let Some((room, peers)) = self.dht.on_event(event, is_awaited, &mut self.api.metrics, now)
-                {
-                    #[cfg(feature = "pairing")]
-                    self.on_providers(&room, &peers, now);
-                    self.connections.on_found(&room, peers, &self.rooms, &mut self.swarm, now);
-                }
-            }
             #[cfg(feature = "mdns")]
             BehaviourEvent::Mdns(event) => match event {
                 crate::discovery::mdns::Event::Found { peer, addrs } => {
@@ -153,6 +142,7 @@ impl Node {
 
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
         self.relay_if_listed(peer);
+        self.dht.on_connected(&peer, now);
         let (addr, is_inbound) = match endpoint {
             ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
             // Through a relay, the peer's address says nothing, and ours is the relay's.
@@ -182,7 +172,7 @@ impl Node {
             self.traversal.autonat.is_private() && !self.exposure.is_relay && !self.exposure.is_external;
         if is_unaided && !is_private {
             // Which others can is for them to judge, by the published addresses.
-            dht::set_server(&mut self.swarm, true);
+            self.dht.set_server(true, &self.swarm);
         }
         let is_direct = !self.connections.table.is_relayed(&peer);
         self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
@@ -255,6 +245,10 @@ impl Node {
         if let Some(peer) = &peer {
             let cause = || dial_error::host_error(error);
             self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &cause, now);
+            // The peer may have moved, and a dial at its old address has ended after one at its new address.
+            if !self.swarm.is_connected(peer) {
+                self.dht.on_dial_failure(*peer, now);
+            }
         }
         if let Some((addr, why)) = self.connections.on_dial_failure(peer, id, error, &self.rooms, now) {
             event_bus.emit(Event::Problem(format!("no connection to {addr}: {why}")));
@@ -278,8 +272,7 @@ impl Node {
             behaviour.mesh.on_program(&peer, id, &info.agent_version);
         }
         self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_identified(peer, info, view));
-        let dialled = self.connections.table.dialled(&peer);
-        dht::on_identified(&mut self.swarm, (peer, id), info, dialled);
+        self.dht_on_identified(peer, info, now);
         if info.protocols.contains(&relay::HOP) {
             self.on_relay_found(peer, id, info);
         }
@@ -308,7 +301,7 @@ impl Node {
                 }
                 rooms::RoomEvent::Left(room) => {
                     self.review_relaying();
-                    self.dht.on_left(room, &mut self.swarm);
+                    self.dht.on_left(room);
                 }
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
@@ -365,7 +358,7 @@ impl Node {
         sort::by_key(&mut used, |(ip, len)| !has_gateway(Prefix::of(*ip, *len)));
         let networks = self.connections.set_networks(used, self.swarm.listeners(), now);
         self.swarm.behaviour_mut().set_networks(&networks);
-        dht::set_networks(&mut self.swarm, networks);
+        self.dht.set_networks(networks);
     }
 
     /// The published addresses have changed.
@@ -419,9 +412,9 @@ impl Node {
             nat::Action::Nat(summary) => self.api.event_bus.emit(Event::Nat(summary)),
             nat::Action::Reachability { verdict, addrs } => {
                 if !self.exposure.is_relay && verdict != Reachability::Unknown {
-                    dht::set_server(
-                        &mut self.swarm,
+                    self.dht.set_server(
                         self.exposure.is_external || verdict == Reachability::Reachable,
+                        &self.swarm,
                     );
                 }
                 self.api.event_bus.emit(Event::Reachability { verdict, addrs });

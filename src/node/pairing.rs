@@ -44,7 +44,7 @@ impl Node {
 
     fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
         let open = self.pairing.close(is_meant)?;
-        self.dht.on_left(&open.meeting_point, &mut self.swarm);
+        self.dht.on_left(&open.meeting_point);
         Some(open)
     }
 

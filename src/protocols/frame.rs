@@ -41,7 +41,7 @@ async fn read_length(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io:
     Err(malformed())
 }
 
-fn malformed() -> io::Error {
+pub(crate) fn malformed() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the peer sent a malformed message")
 }
 

@@ -49,7 +49,8 @@ impl Preferred {
         self.0.get(peer)?.last().map(|(id, _)| *id)
     }
 
-    /// Where a connected peer is.
+    /// Where a connected peer is. Only `v0_2` asks, which the unit tests are built without.
+    #[cfg_attr(test, allow(dead_code))]
     pub(crate) fn origin(&self, peer: &PeerId, networks: &Networks) -> Origin {
         self.0.get(peer)?.last()?.1.origin(networks)
     }

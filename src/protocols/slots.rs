@@ -25,6 +25,8 @@ pub(super) type SlotId = u32;
 /// Up to `most` slots, each with a `T` that ends the use of the slot when it is dropped.
 pub(super) struct Slots<T> {
     most: usize,
+    /// The most of one peer.
+    pub(super) share: usize,
     /// The oldest first.
     taken: Vec<Taken<T>>,
     next: SlotId,
@@ -40,7 +42,7 @@ struct Taken<T> {
 
 impl<T> Slots<T> {
     pub(super) fn new(most: usize) -> Self {
-        Slots { most, taken: Vec::new(), next: 0 }
+        Slots { most, share: limits::STREAMS_PER_PEER, taken: Vec::new(), next: 0 }
     }
 
     /// Takes a slot. `None`: there is none for this peer, and `content` is dropped. `patience`: see [`Protocol::serve_for`].
@@ -76,7 +78,7 @@ impl<T> Slots<T> {
         let mut own = self.taken.iter().enumerate().filter(|(_, taken)| taken.caller.peer == caller.peer);
         let oldest = own.next();
         if let Some((at, _)) = oldest
-            && 1 + own.count() >= limits::STREAMS_PER_PEER
+            && 1 + own.count() >= self.share
         {
             return Some(Some(at));
         }

@@ -101,10 +101,13 @@ impl Control {
         result.await.unwrap_or(Err(io::ErrorKind::NotConnected.into()))
     }
 
-    /// Offers a protocol until [`Self::withdraw`]. `signal` is woken when [`Self::accept`] has a stream.
-    pub(super) fn offer(&self, name: StreamProtocol, signal: Waker) {
+    /// Offers a protocol until [`Self::withdraw`]. `signal` is woken when [`Self::accept`] has a stream. `share`: the
+    /// streams of one peer that may wait.
+    pub(super) fn offer(&self, name: StreamProtocol, signal: Waker, share: usize) {
         self.withdraw(&name);
-        let offer = OfferedProtocol { name, waiting: Slots::new(limits::INBOUND_STREAMS), signal };
+        let mut waiting = Slots::new(limits::INBOUND_STREAMS * share / limits::STREAMS_PER_PEER);
+        waiting.share = share;
+        let offer = OfferedProtocol { name, waiting, signal };
         self.offers.lock().protocols.push(offer);
     }
 
@@ -262,7 +265,9 @@ impl ConnectionHandler for Handler {
     }
 
     fn on_behaviour_event(&mut self, request: OpenStream) {
-        self.requests.push_back(request);
+        if !request.reply.is_canceled() {
+            self.requests.push_back(request);
+        }
     }
 
     fn on_connection_event(

@@ -102,7 +102,8 @@ mod dht {
         swarm::{self, NetworkBehaviour, SwarmEvent},
     };
     use warren::{
-        discovery::rendezvous::RoomKey,
+        config::DhtNetwork,
+        discovery::rendezvous::{DhtQuery, RoomKey},
         limits,
         transport::{self, TransportSet},
     };
@@ -137,7 +138,7 @@ mod dht {
     /// ```
     #[test]
     fn a_hostile_dht_node_does_not_separate_members() {
-        let (relay, liar) = (relay(), Liar::start());
+        let (relay, liar) = (relay(), Liar::start(4000));
         let bootstrap = ["--room", "den", "--bootstrap", &relay.addr, "--bootstrap", &liar.addr];
         let [mut ada, mut bob] = ["ada", "bob"].map(|name| seeker(name, &bootstrap));
         ada.meets(&bob);
@@ -154,13 +155,94 @@ mod dht {
         }
     }
 
+    /// libp2p's Kademlia, in the behaviour that the library publishes.
+    #[derive(NetworkBehaviour)]
+    struct Upstream {
+        kad: warren::discovery::kad::Behaviour,
+        identify: identify::Behaviour,
+    }
+
+    fn swarm_of<B: NetworkBehaviour>(
+        executor: &smol::LocalExecutor<'_>,
+        key: &Keypair,
+        behaviour: B,
+    ) -> Swarm<B> {
+        let transport::Built { transport, driver, .. } =
+            transport::build(key, TransportSet::Tcp).expect("a transport");
+        executor.spawn(driver).detach();
+        let config = swarm::Config::with_executor(|task| smol::spawn(task).detach())
+            .with_idle_connection_timeout(Duration::from_secs(600));
+        let mut swarm = Swarm::new(transport, behaviour, key.public().to_peer_id(), config);
+        swarm.listen_on(LOOPBACK.parse().expect("a multiaddr")).expect("listens");
+        swarm
+    }
+
+    /// Dials `server`, starts all queries at once, and returns the members found when each has succeeded.
+    fn ask_upstream(server: &str, queries: &[DhtQuery]) -> Vec<PeerId> {
+        use warren::discovery::{kad::Event, scope::Networks};
+        let (executor, key) = (smol::LocalExecutor::new(), Keypair::generate_ed25519());
+        let mut kad = warren::discovery::kad::Behaviour::new(key.public().to_peer_id(), DhtNetwork::Private);
+        kad.set_networks(Networks::new([([127, 0, 0, 1].into(), 8)], &[]));
+        let identify = identify::Behaviour::new(identify::Config::new("/upstream".into(), key.public()));
+        let mut swarm = swarm_of(&executor, &key, Upstream { kad, identify });
+        swarm.dial(server.parse::<Multiaddr>().expect("a multiaddr")).expect("dials");
+        let (mut found, mut done) = (Vec::new(), 0);
+        let run = async {
+            while done < queries.len() {
+                let SwarmEvent::Behaviour(event) = swarm.select_next_some().await else { continue };
+                let kad = &mut swarm.behaviour_mut().kad;
+                match event {
+                    UpstreamEvent::Identify(identify::Event::Received { peer_id, connection_id, info }) => {
+                        kad.identified((peer_id, connection_id), &info.protocols, &info.listen_addrs, None);
+                    }
+                    UpstreamEvent::Kad(Event::Routes(1)) => {
+                        queries.iter().for_each(|query| kad.start(*query))
+                    }
+                    UpstreamEvent::Kad(Event::Found { peers, .. }) => found.extend(peers),
+                    UpstreamEvent::Kad(Event::Done { query, succeeded }) => {
+                        assert!(succeeded, "{query}");
+                        done += 1;
+                    }
+                    _ => {}
+                }
+            }
+        };
+        let late = async {
+            smol::Timer::after(PATIENCE).await;
+            panic!("the queries have not ended");
+        };
+        smol::block_on(executor.run(smol::future::or(run, late)));
+        found.into_iter().filter(|(_, addrs)| !addrs.is_empty()).map(|(peer, _)| peer).collect()
+    }
+
+    #[test]
+    fn upstream_kademlia_gets_answers_to_many_queries_at_once() {
+        let relay = relay();
+        let ada = seeker("ada", &["--room", "den", "--bootstrap", &relay.addr]);
+        let key = |name: &str| RoomKey::new(&name.parse().expect("a room"));
+        let mut queries: Vec<DhtQuery> =
+            (0..8).map(|n| DhtQuery::Provide(key(&format!("room{n}")))).collect();
+        queries.push(DhtQuery::Lookup(key("den")));
+        let is_ada = |peer: &PeerId| peer.to_string() == ada.peer;
+        until("ada is announced", || ask_upstream(&relay.addr, &queries).into_iter().find(is_ada));
+    }
+
+    #[test]
+    fn members_meet_through_upstream_kademlia_whose_answers_are_large() {
+        let server = Liar::start(0);
+        let [mut ada, mut bob] =
+            ["ada", "bob"].map(|name| seeker(name, &["--room", "den", "--bootstrap", &server.addr]));
+        ada.meets(&bob);
+        bob.meets(&ada);
+    }
+
     #[derive(NetworkBehaviour)]
     struct Lies {
         kad: kad::Behaviour<MemoryStore>,
         identify: identify::Behaviour,
     }
 
-    /// A node of the DHT that knows thousands of peers that do not exist, and that all of them are in the room.
+    /// A node of the DHT that knows many peers that do not exist, and that `lies` of them are in the room.
     struct Liar {
         addr: String,
         stop: Option<async_channel::Sender<()>>,
@@ -168,12 +250,12 @@ mod dht {
     }
 
     impl Liar {
-        fn start() -> Self {
+        fn start(lies: u32) -> Self {
             let (stop, stopped) = async_channel::bounded(1);
             let (tell, told) = std::sync::mpsc::channel();
             let thread = thread::spawn(move || {
                 let executor = smol::LocalExecutor::new();
-                smol::block_on(executor.run(smol::future::or(lie(&executor, tell), async {
+                smol::block_on(executor.run(smol::future::or(lie(&executor, tell, lies), async {
                     // Dropped: the test is over.
                     let _ = stopped.recv().await;
                 })));
@@ -206,29 +288,31 @@ mod dht {
         addr.parse().expect("a multiaddr")
     }
 
-    async fn lie(executor: &smol::LocalExecutor<'_>, tell: std::sync::mpsc::Sender<String>) {
+    async fn lie(executor: &smol::LocalExecutor<'_>, tell: std::sync::mpsc::Sender<String>, lies: u32) {
         let key = Keypair::generate_ed25519();
         let me = key.public().to_peer_id();
-        let transport::Built { transport, driver, .. } =
-            transport::build(&key, TransportSet::Tcp).expect("a transport");
-        executor.spawn(driver).detach();
         let config = MemoryStoreConfig { max_providers_per_key: 10_000, ..MemoryStoreConfig::default() };
         let mut config_kad = kad::Config::new(StreamProtocol::new("/warren/kad/1.0.0"));
-        config_kad.set_replication_factor(20.try_into().expect("not 0"));
+        config_kad.set_replication_factor(20.try_into().expect("not 0")).set_max_packet_size(1 << 20);
         let mut kad = kad::Behaviour::with_config(me, MemoryStore::with_config(me, config), config_kad);
         kad.set_mode(Some(kad::Mode::Server));
         let room = RecordKey::from(RoomKey::new(&"den".parse().expect("a room")).multihash());
-        for n in 0..4000 {
+        // Names are never dialled, and make each answer 100 kB.
+        for n in 0..5 {
+            let peer = PeerId::random();
+            for port in 1..100 {
+                let addr = format!("/dns4/{}.{n}.invalid/tcp/{port}", "a".repeat(160));
+                kad.add_address(&peer, addr.parse().expect("a multiaddr"));
+            }
+        }
+        for n in 0..lies {
             kad.add_address(&PeerId::random(), nowhere(n));
             let record = ProviderRecord::new(room.clone(), PeerId::random(), vec![nowhere(n)]);
             kad.store_mut().add_provider(record).expect("taken");
         }
         let identify = identify::Config::new("/liar".into(), key.public());
         let behaviour = Lies { kad, identify: identify::Behaviour::new(identify) };
-        let config = swarm::Config::with_executor(|task| smol::spawn(task).detach())
-            .with_idle_connection_timeout(Duration::from_secs(600));
-        let mut swarm = Swarm::new(transport, behaviour, me, config);
-        swarm.listen_on(LOOPBACK.parse().expect("a multiaddr")).expect("listens");
+        let mut swarm = swarm_of(executor, &key, behaviour);
         loop {
             if let SwarmEvent::NewListenAddr { address, .. } = swarm.select_next_some().await {
                 // The test may be over.

@@ -2,16 +2,20 @@
 
 use std::time::Instant;
 
-use libp2p::{Multiaddr, PeerId, Swarm, identify, swarm::ConnectionId};
+use libp2p::{PeerId, Swarm, identify};
 
-use super::behaviour::Behaviour;
-use crate::{discovery::hearsay::Hearsay, model::Room, net::scope::Networks, rooms::Rooms};
+use super::{Node, behaviour::Behaviour};
+use crate::{config::current::Config, model::Room, net::scope::Networks, protocols::Streams};
 
 pub(super) struct Dht;
 
 impl Dht {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(_: &Config, _: PeerId, _: &Streams) -> Self {
         Dht
+    }
+
+    pub(super) fn routes(&self) -> usize {
+        0
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -20,27 +24,23 @@ impl Dht {
 
     pub(super) fn on_joined(&mut self, _: &Room, _: &Room, _: Instant) {}
 
-    pub(super) fn on_left(&mut self, _: &Room, _: &mut Swarm<Behaviour>) {}
+    pub(super) fn on_left(&mut self, _: &Room) {}
 
     pub(super) fn on_moved(&mut self, _: Instant) {}
 
-    pub(super) fn poll(&mut self, _: &Rooms, _: &mut Swarm<Behaviour>, _: Instant) {}
+    pub(super) fn on_connected(&mut self, _: &PeerId, _: Instant) {}
+
+    pub(super) fn on_dial_failure(&mut self, _: PeerId, _: Instant) {}
+
+    pub(super) fn set_networks(&mut self, _: Networks) {}
+
+    pub(super) fn set_server(&mut self, _: bool, _: &Swarm<Behaviour>) {}
 }
 
-pub(super) fn routes(_: &Swarm<Behaviour>) -> usize {
-    0
-}
+impl Node {
+    pub(super) fn begin_dht(&mut self) {}
 
-pub(super) fn set_server(_: &mut Swarm<Behaviour>, _: bool) {}
+    pub(super) fn poll_dht(&mut self, _: Instant) {}
 
-pub(super) fn set_networks(_: &mut Swarm<Behaviour>, _: Networks) {}
-
-pub(super) fn set_hearsay(_: &mut Swarm<Behaviour>, _: Hearsay) {}
-
-pub(super) fn on_identified(
-    _: &mut Swarm<Behaviour>,
-    _: (PeerId, ConnectionId),
-    _: &identify::Info,
-    _: Option<&Multiaddr>,
-) {
+    pub(super) fn dht_on_identified(&mut self, _: PeerId, _: &identify::Info, _: Instant) {}
 }

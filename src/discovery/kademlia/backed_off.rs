@@ -9,11 +9,11 @@ use crate::{flat::FlatMap, limits};
 /// Peers that lookups do not dial for now: until the other nodes notice that a peer has left, they include it in every
 /// response, and every query would wait for it again.
 #[derive(Default)]
-pub(super) struct BackedOff(FlatMap<PeerId, Instant>);
+pub(crate) struct BackedOff(FlatMap<PeerId, Instant>);
 
 impl BackedOff {
     /// A dial of the peer failed.
-    pub(super) fn failed(&mut self, peer: PeerId, now: Instant) {
+    pub(crate) fn failed(&mut self, peer: PeerId, now: Instant) {
         if self.0.len() >= limits::DHT_BACKED_OFF {
             self.0.retain(|_, until| *until > now);
         }
@@ -24,11 +24,11 @@ impl BackedOff {
     }
 
     /// The peer was reached.
-    pub(super) fn connected(&mut self, peer: &PeerId) {
+    pub(crate) fn connected(&mut self, peer: &PeerId) {
         self.0.remove(peer);
     }
 
-    pub(super) fn contains(&self, peer: &PeerId, now: Instant) -> bool {
+    pub(crate) fn contains(&self, peer: &PeerId, now: Instant) -> bool {
         self.0.get(peer).is_some_and(|until| *until > now)
     }
 }

@@ -1,31 +1,18 @@
-//! The DHT in which the members of a room find each other: libp2p's Kademlia, with stricter rules for peers.
-//!
-//! - A **private** DHT (`/warren/kad/1.0.0`) by default: its nodes run warren. The **public** one of IPFS
-//!   (`/ipfs/kad/1.0.0`) is joined as a client only.
-//! - Provider records are the only data kept for other nodes. Networks share the room for them.
-//! - Addresses from other nodes are dialled only where [`Networks`] allows it.
-//! - The routing table accepts connected peers that support the protocol, at addresses that may be dialled, a few for
-//!   each IP prefix, and removes peers that cannot be reached.
-//! - Lookups use disjoint paths (S/Kademlia): one malicious node misleads one path only.
-//! - Dials for lookups have a budget, and those for refreshes of the table a smaller one: for each new peer, libp2p's
-//!   Kademlia looks for its own key and in each bucket, until it knows 20.
-
-mod backed_off;
-mod records;
-#[cfg(test)]
-mod tests;
+//! `discovery::kad`: libp2p's Kademlia behaviour with the rules of [`kademlia`], whose records and budgets it uses.
 
 use std::{
+    borrow::Cow,
     collections::{HashMap, HashSet, VecDeque},
+    iter,
     num::NonZeroUsize,
     task::{Context, Poll},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use libp2p::{
     Multiaddr, PeerId, StreamProtocol,
     core::{Endpoint, transport::PortUse},
-    kad::{self, GetProvidersOk, Mode, QueryId, QueryResult, RecordKey},
+    kad::{self, GetProvidersOk, Mode, ProviderRecord, QueryId, QueryResult, Record, RecordKey, store},
     multiaddr::Protocol,
     swarm::{
         CloseConnection, ConnectionDenied, ConnectionId, DialError, FromSwarm, NetworkBehaviour,
@@ -34,13 +21,13 @@ use libp2p::{
     },
 };
 
-use self::{backed_off::BackedOff, records::Records};
-use super::{
-    hearsay::Hearsay,
-    rendezvous::{DhtQuery, RoomKey},
-};
 use crate::{
     config::DhtNetwork,
+    discovery::{
+        hearsay::Hearsay,
+        kademlia::{self, BackedOff, DIALS, PACE, records::Records},
+        rendezvous::{DhtQuery, RoomKey},
+    },
     flat::FlatMap,
     limits,
     net::{
@@ -48,14 +35,8 @@ use crate::{
         scope::{self, Networks, Prefix},
     },
     protocols::preferred::Preferred,
-    rate_limit::{Bucket, Rate},
+    rate_limit::Bucket,
 };
-
-/// Of the messages on one connection, as of its streams.
-const PACE: Rate = Rate { burst: limits::STREAM_BURST, interval: limits::STREAM_INTERVAL };
-
-const PRIVATE: StreamProtocol = StreamProtocol::new("/warren/kad/1.0.0");
-const PUBLIC: StreamProtocol = StreamProtocol::new("/ipfs/kad/1.0.0");
 
 /// An event of the DHT.
 #[derive(Debug)]
@@ -70,7 +51,7 @@ pub enum Event {
 
 /// Kademlia.
 pub struct Behaviour {
-    inner: kad::Behaviour<Records>,
+    inner: kad::Behaviour<Store>,
     dht: DhtNetwork,
     protocol: StreamProtocol,
     networks: Networks,
@@ -82,8 +63,8 @@ pub struct Behaviour {
     /// Peers in the table at the last [`Event::Routes`].
     reported: usize,
     events: VecDeque<Event>,
-    lookup_dials: DialBudget,
-    refresh_dials: DialBudget,
+    /// For [`DIALS`].
+    dials: [Option<Bucket>; 2],
     backed_off: BackedOff,
     /// Reported providers of the keys that are looked up. Kademlia would query them as if they were nodes of the DHT,
     /// and wait; the dial candidates decide whether to dial them.
@@ -102,11 +83,8 @@ pub struct Behaviour {
 
 impl Behaviour {
     pub fn new(me: PeerId, dht: DhtNetwork) -> Self {
-        let protocol = match dht {
-            DhtNetwork::Private => PRIVATE,
-            DhtNetwork::Public => PUBLIC,
-        };
-        let mut inner = kad::Behaviour::with_config(me, Records::new(me), config(protocol.clone(), dht));
+        let protocol = kademlia::protocol(dht);
+        let mut inner = kad::Behaviour::with_config(me, Store::default(), config(protocol.clone(), dht));
         inner.set_mode(Some(Mode::Client));
         Behaviour {
             inner,
@@ -118,8 +96,7 @@ impl Behaviour {
             table: HashMap::new(),
             reported: 0,
             events: VecDeque::new(),
-            lookup_dials: DialBudget::new(limits::DHT_DIALS, Instant::now()),
-            refresh_dials: DialBudget::new(limits::DHT_UPKEEP_DIALS, Instant::now()),
+            dials: [None; 2],
             backed_off: BackedOff::default(),
             providers: HashSet::new(),
             circuits: FlatMap::default(),
@@ -244,6 +221,8 @@ impl Behaviour {
         match event {
             kad::Event::OutboundQueryProgressed { id, result, stats, step } => {
                 let Some(query) = self.queries.get(&id).copied() else { return };
+                let succeeded =
+                    stats.num_successes() > 0 && !matches!(result, QueryResult::StartProviding(Err(_)));
                 if let QueryResult::GetProviders(Ok(GetProvidersOk::FoundProviders { providers, .. })) =
                     result
                 {
@@ -254,7 +233,7 @@ impl Behaviour {
                     if self.queries.is_empty() {
                         self.providers.clear();
                     }
-                    self.events.push_back(Event::Done { query, succeeded: stats.num_successes() > 0 });
+                    self.events.push_back(Event::Done { query, succeeded });
                 }
             }
             kad::Event::InboundRequest {
@@ -262,7 +241,16 @@ impl Behaviour {
             } => {
                 // The peer itself sent it; Kademlia ignores others.
                 let origin = self.connections.origin(&record.provider, &self.networks);
-                self.inner.store_mut().add(record, origin);
+                let ProviderRecord { key, provider, mut addresses, .. } = record;
+                addresses.retain(|addr| addr.len() <= limits::ADDRESS_BYTES);
+                addresses.truncate(limits::DHT_ADDRESSES);
+                addresses.shrink_to_fit();
+                self.inner.store_mut().others.add(
+                    key.as_ref(),
+                    (provider, addresses),
+                    origin,
+                    Instant::now(),
+                );
             }
             kad::Event::RoutingUpdated { peer, is_new_peer, old_peer, .. } => {
                 if let Some(old) = old_peer {
@@ -323,7 +311,9 @@ impl Behaviour {
         let is_refresh = |query: &kad::QueryMut<'_>| matches!(query.info(), kad::QueryInfo::Bootstrap { .. });
         let mut pending = self.inner.iter_queries_mut().filter(is_refresh).peekable();
         // This runs at each turn of the node, and there is hardly ever a refresh.
-        if pending.peek().is_some() && !(self.queries.is_empty() && self.refresh_dials.has(Instant::now())) {
+        if pending.peek().is_some()
+            && !(self.queries.is_empty() && DIALS[0].take(self.dials[0], Instant::now()).is_some())
+        {
             pending.for_each(|mut query| query.finish());
         }
     }
@@ -335,8 +325,10 @@ impl Behaviour {
             self.backed_off.contains(&peer, now)
                 || self.providers.contains(&peer) && !self.table.contains_key(&peer)
         };
-        let budget = if self.queries.is_empty() { &mut self.refresh_dials } else { &mut self.lookup_dials };
-        !peer.is_some_and(is_futile) && budget.take(now)
+        let budget = usize::from(!self.queries.is_empty());
+        let bucket = DIALS[budget].take(self.dials[budget], now).filter(|_| !peer.is_some_and(is_futile));
+        self.dials[budget] = bucket.or(self.dials[budget]);
+        bucket.is_some()
     }
 
     /// Whether an address is announced. Kademlia itself announces only external addresses. In the private DHT, every
@@ -399,37 +391,57 @@ fn without_peer(addr: &Multiaddr) -> Multiaddr {
     addr.iter().filter(|part| !matches!(part, Protocol::P2p(_))).collect()
 }
 
-/// Dials that queries may make: `most` at once, and as many again each minute.
-struct DialBudget {
-    most: u8,
-    left: f64,
-    at: Instant,
+/// Provider records. Values are not kept.
+#[derive(Default)]
+struct Store {
+    /// Kademlia adds and removes only these.
+    own: Vec<ProviderRecord>,
+    others: Records,
 }
 
-impl DialBudget {
-    fn new(most: u8, now: Instant) -> Self {
-        DialBudget { most, left: f64::from(most), at: now }
+impl store::RecordStore for Store {
+    type RecordsIter<'a> = iter::Empty<Cow<'a, Record>>;
+    /// Only Kademlia's own republishing would read it.
+    type ProvidedIter<'a> = iter::Empty<Cow<'a, ProviderRecord>>;
+
+    fn get(&self, _: &RecordKey) -> Option<Cow<'_, Record>> {
+        None
     }
 
-    /// Whether a dial is left.
-    fn has(&mut self, now: Instant) -> bool {
-        let most = f64::from(self.most);
-        let grown = most * now.duration_since(self.at).as_secs_f64() / Duration::from_secs(60).as_secs_f64();
-        self.left = (self.left + grown).min(most);
-        self.at = now;
-        self.left >= 1.0
+    fn put(&mut self, _: Record) -> store::Result<()> {
+        Err(store::Error::MaxRecords)
     }
 
-    fn take(&mut self, now: Instant) -> bool {
-        let has = self.has(now);
-        self.left -= f64::from(u8::from(has));
-        has
+    fn remove(&mut self, _: &RecordKey) {}
+
+    fn records(&self) -> Self::RecordsIter<'_> {
+        iter::empty()
+    }
+
+    fn add_provider(&mut self, record: ProviderRecord) -> store::Result<()> {
+        self.remove_provider(&record.key, &record.provider);
+        self.own.push(record);
+        Ok(())
+    }
+
+    fn providers(&self, key: &RecordKey) -> Vec<ProviderRecord> {
+        let others = self.others.providers(key.as_ref(), Instant::now()).into_iter();
+        let own = self.own.iter().filter(|record| record.key == *key).cloned();
+        own.chain(others.map(|(peer, addrs)| ProviderRecord::new(key.clone(), peer, addrs))).collect()
+    }
+
+    fn provided(&self) -> Self::ProvidedIter<'_> {
+        iter::empty()
+    }
+
+    fn remove_provider(&mut self, key: &RecordKey, _: &PeerId) {
+        self.own.retain(|record| record.key != *key);
     }
 }
 
 impl NetworkBehaviour for Behaviour {
     // The handler is the same for every store; naming ours here would make it public.
-    type ConnectionHandler = <kad::Behaviour<kad::store::MemoryStore> as NetworkBehaviour>::ConnectionHandler;
+    type ConnectionHandler = <kad::Behaviour<store::MemoryStore> as NetworkBehaviour>::ConnectionHandler;
     type ToSwarm = Event;
 
     fn handle_established_inbound_connection(
