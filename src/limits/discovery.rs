@@ -351,8 +351,9 @@ pub const MDNS_TURN: Duration = Duration::from_secs(10);
 /// any Wi-Fi. Eight addresses fit.
 pub const MDNS_DATAGRAM_BYTES: usize = 1280 - 40 - 8;
 
-/// Bytes of a datagram that we read; upstream libp2p has the same. Longer ones count as malformed.
-pub const MDNS_RECEIVE_BYTES: usize = 4096;
+/// Bytes of a datagram that is too long to be read. go-libp2p lists the addresses of all its interfaces in one, about
+/// 110 bytes each, whatever RFC 6762 allows.
+pub const MDNS_RECEIVE_BYTES: usize = 32 * 1024;
 
 /// Addresses that we announce on one segment. Unit: addresses. TCP and QUIC at four of them.
 pub const MDNS_OWN_ADDRESSES: usize = 8;

@@ -5,15 +5,17 @@
 
 /// Types of records, and the type that asks for all.
 pub(crate) mod kind {
-    #[cfg(feature = "dns")]
     pub(crate) const A: u16 = 1;
     #[cfg(feature = "dns")]
     pub(crate) const CNAME: u16 = 5;
     #[cfg(feature = "mdns")]
     pub(crate) const PTR: u16 = 12;
     pub(crate) const TXT: u16 = 16;
-    #[cfg(feature = "dns")]
     pub(crate) const AAAA: u16 = 28;
+    #[cfg(feature = "mdns")]
+    pub(crate) const SRV: u16 = 33;
+    #[cfg(feature = "dns")]
+    pub(crate) const OPT: u16 = 41;
     #[cfg(feature = "mdns")]
     pub(crate) const ANY: u16 = 255;
 }
@@ -137,7 +139,7 @@ pub(crate) fn name(text: &str) -> Name {
     name
 }
 
-/// Writes a message. Sections must come in their order, each with fewer than 256 entries. Names are not compressed.
+/// Writes a message. Sections must come in their order, each with fewer than 256 entries.
 pub(crate) struct Writer(pub(crate) Vec<u8>);
 
 impl Writer {
@@ -151,7 +153,12 @@ impl Writer {
         self.begin(Section::Question, name, kind, IN);
     }
 
+    /// What stands for `name` from now on, if the latest record ends with it (section 4.1.4).
     #[cfg(feature = "mdns")]
+    pub(crate) fn pointer(&self, name: &[u8]) -> [u8; 2] {
+        (0xc000 | (self.0.len() - name.len() - 1) as u16).to_be_bytes()
+    }
+
     pub(crate) fn record(
         &mut self,
         section: Section,
@@ -169,7 +176,8 @@ impl Writer {
 
     fn begin(&mut self, section: Section, name: &[u8], kind: u16, class: u16) {
         self.0[count_at(section) + 1] += 1;
-        for part in [name, &[0], &kind.to_be_bytes(), &class.to_be_bytes()] {
+        let end: &[u8] = if let [0xc0..=0xff, _] = name { &[] } else { &[0] };
+        for part in [name, end, &kind.to_be_bytes(), &class.to_be_bytes()] {
             self.0.extend_from_slice(part);
         }
     }

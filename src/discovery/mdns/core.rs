@@ -222,6 +222,12 @@ impl Core {
         if !self.on(segment.index).any(|own| own.ip == source) {
             self.queue.on_received(segment);
         }
+        if bytes.len() >= limits::MDNS_RECEIVE_BYTES {
+            return log::debug!(
+                "ignored {source}'s datagram of {} bytes or more",
+                limits::MDNS_RECEIVE_BYTES
+            );
+        }
         match message::read(bytes) {
             Some(Message::Query(query)) => self.on_query(segment, from, &query, now),
             // Upstream libp2p answers from any port, although the RFC requires 5353 (section 6).
@@ -316,6 +322,10 @@ impl Core {
             let ip = subnet::dialable_ip(addr);
             ip.is_some_and(|ip| self.is_on_link(segment.index, ip)) && !self.listen.contains(addr)
         });
+        if addrs.len() > limits::MDNS_PEER_ADDRESSES {
+            log::debug!("only {} addresses of {peer} on this link are used", limits::MDNS_PEER_ADDRESSES);
+            addrs.truncate(limits::MDNS_PEER_ADDRESSES);
+        }
         let new_peers = &mut self.sources.of(source, now).new_peers;
         self.known.apply(Update { peer, addrs, ttl, segment, source }, new_peers, now, &mut self.events);
     }

@@ -2,12 +2,18 @@
 //!
 //! A node queries `_p2p._udp.local PTR`. The answer is such a record, which points to a random name, and in addition
 //! the TXT record of that name, whose strings are `dnsaddr=MULTIADDR`, each with the peer ID at its end.
+//! go-libp2p ignores an answer unless an SRV record leads from that name to a host with an A or AAAA record.
+
+use std::net::IpAddr;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use crate::{
     limits,
-    net::dns::{self, Entry, Section, Writer, kind},
+    net::{
+        dns::{self, Entry, Section, Writer, kind},
+        scope,
+    },
 };
 
 /// The service name of libp2p.
@@ -15,6 +21,8 @@ const SERVICE: &[u8] = b"\x04_p2p\x04_udp\x05local";
 
 /// The name for queries that enumerate services (RFC 6763, section 9).
 const SERVICES: &[u8] = b"\x09_services\x07_dns-sd\x04_udp\x05local";
+
+const LOCAL: &[u8] = b"\x05local";
 
 /// The prefix of an address in a TXT record.
 const KEY: &str = "dnsaddr=";
@@ -45,7 +53,7 @@ pub(super) struct Query {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PeerAnswer {
     pub(super) peer: PeerId,
-    /// Without the peer ID. At most [`limits::MDNS_PEER_ADDRESSES`].
+    /// Without the peer ID. Some programs list those of all their interfaces.
     pub(super) addrs: Vec<Multiaddr>,
     /// Lifetime in seconds; 0 is a goodbye.
     pub(super) ttl: u32,
@@ -97,8 +105,7 @@ fn answer(entries: &[Entry<'_>]) -> Option<PeerAnswer> {
         let pair =
             string.split_at_checked(KEY.len()).filter(|(key, _)| key.eq_ignore_ascii_case(KEY.as_bytes()));
         let Some((peer, addr)) = pair.and_then(|(_, value)| dnsaddr(value)) else { continue };
-        let is_more = addrs.len() < limits::MDNS_PEER_ADDRESSES && !addrs.contains(&addr);
-        if *found.get_or_insert(peer) == peer && is_more {
+        if *found.get_or_insert(peer) == peer {
             addrs.push(addr);
         }
     }
@@ -167,8 +174,21 @@ impl Announcement<'_> {
             point(SERVICES, SERVICE);
         }
         point(SERVICE, &own);
-        // The end of the name, type, class, lifetime and length.
-        let room = limits::MDNS_DATAGRAM_BYTES - message.0.len() - own.len() - 11;
+        let own = message.pointer(&own);
+        let class = if flush { dns::IN | CACHE_FLUSH } else { dns::IN };
+        if let Some((ip, port)) = self.addrs.iter().find_map(ip_and_port) {
+            let host = [&dns::name(self.name), LOCAL].concat();
+            // Priority and weight are zero (RFC 6763, section 5).
+            let service = [&[0; 4][..], &port.to_be_bytes(), &host, &[0]].concat();
+            message.record(Section::Additional, &own, kind::SRV, class, ttl, &service);
+            let (kind, octets) = match ip {
+                IpAddr::V4(ip) => (kind::A, &ip.octets()[..]),
+                IpAddr::V6(ip) => (kind::AAAA, &ip.octets()[..]),
+            };
+            message.record(Section::Additional, &message.pointer(&host), kind, class, ttl, octets);
+        }
+        // Type, class, lifetime and length.
+        let room = limits::MDNS_DATAGRAM_BYTES - message.0.len() - own.len() - 10;
         let strings = self.addrs.iter().map(|addr| format!("{KEY}{addr}/p2p/{}", self.peer));
         let mut text = Vec::new();
         for string in strings.filter(|string| string.len() <= STRING_BYTES).take(limits::MDNS_OWN_ADDRESSES) {
@@ -177,10 +197,14 @@ impl Announcement<'_> {
                 text.extend_from_slice(string.as_bytes());
             }
         }
-        let class = if flush { dns::IN | CACHE_FLUSH } else { dns::IN };
         message.record(Section::Additional, &own, kind::TXT, class, ttl, &text);
         if text.is_empty() { Vec::new() } else { message.0 }
     }
+}
+
+fn ip_and_port(addr: &Multiaddr) -> Option<(IpAddr, u16)> {
+    let (Protocol::Tcp(port) | Protocol::Udp(port)) = addr.iter().nth(1)? else { return None };
+    Some((scope::ip_of(addr)?, port))
 }
 
 /// A random name, which does not identify its owner. The specification requires at least 32 lower-case letters and
@@ -240,6 +264,31 @@ mod tests {
             assert_eq!(read, Some(Message::Answer(PeerAnswer { peer, addrs: addrs.clone(), ttl })));
         }
         assert_eq!(multicast(peer, &[], 360), [], "no address");
+    }
+
+    #[test]
+    fn an_announcement_leads_to_a_host_and_its_address() {
+        let longest = "fd12:3456:789a:bcde:f012:3456:789a:bcde";
+        for (family, ip) in [("ip4", "192.0.2.1"), ("ip6", longest)] {
+            let of_port = |port| [format!("udp/{port}/quic-v1"), format!("tcp/{port}")];
+            let addrs =
+                (40_000..40_004).flat_map(of_port).map(|rest| format!("/{family}/{ip}/{rest}").parse());
+            let (peer, addrs) = (PeerId::random(), addrs.collect::<Result<Vec<_>, _>>().expect("addresses"));
+            let bytes = multicast(peer, &addrs, 360);
+            let packet = Packet::parse(&bytes).expect("a message");
+            let [service, host, text] = &packet.additional_records[..] else { panic!("{packet:?}") };
+            let RData::SRV(data) = &service.rdata else { panic!("{service:?}") };
+            assert_eq!(service.name.to_string(), format!("{NAME}._p2p._udp.local"));
+            assert_eq!((data.port, &data.target, &text.name), (40_000, &host.name, &service.name));
+            assert_eq!(host.name.to_string(), format!("{NAME}.local"));
+            let address = match &host.rdata {
+                RData::A(data) => IpAddr::from(data.address.to_be_bytes()),
+                RData::AAAA(data) => IpAddr::from(data.address.to_be_bytes()),
+                other => panic!("{other:?}"),
+            };
+            assert_eq!(address.to_string(), ip);
+            assert_eq!(read(&bytes), Some(Message::Answer(PeerAnswer { peer, addrs, ttl: 360 })), "all fit");
+        }
     }
 
     #[test]

@@ -68,6 +68,8 @@ impl Known {
             let mut peer = LanPeer { id: update.peer, source: update.source, addrs: Vec::new() };
             events.extend(peer.apply(update, true, new_peers, now));
             self.peers.push(peer);
+        } else if !update.addrs.is_empty() {
+            log::debug!("ignored {}: too many peers are announced", update.peer);
         }
         self.update_due();
     }

@@ -374,3 +374,25 @@ proptest! {
         run(&mut [&mut ada], start, start + 10 * MINUTE, never);
     }
 }
+
+/// go-libp2p announces the addresses of all its interfaces on each of them.
+#[test]
+fn a_peer_with_many_bridges_is_found() {
+    use crate::net::dns::{self, Section, Writer, kind};
+
+    let now = Instant::now();
+    let (mut ada, peer) = (Node::local_networks(1, now), PeerId::random());
+    let bridges = (0..200).map(|n| multiaddr(&format!("/ip4/172.17.{n}.1/udp/4001/quic-v1")));
+    let mut text = Vec::new();
+    for addr in bridges.chain([addr(2)]) {
+        let string = format!("dnsaddr={addr}/p2p/{peer}");
+        text.push(string.len() as u8);
+        text.extend(string.bytes());
+    }
+    let (service, own) = (dns::name("_p2p._udp.local"), dns::name("go._p2p._udp.local"));
+    let mut message = Writer::new(0, 0x8400);
+    message.record(Section::Answer, &service, kind::PTR, dns::IN, 120, &[&own[..], &[0]].concat());
+    message.record(Section::Additional, &own, kind::TXT, dns::IN, 120, &text);
+    ada.core.handle_datagram(SEGMENT, source([10, 0, 0, 2]), &message.0, now);
+    assert_eq!(ada.core.poll_event(), Some(Event::Found { peer, addrs: vec![addr(2)] }));
+}
