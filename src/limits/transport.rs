@@ -161,11 +161,16 @@ const _: () = assert!(YAMUX_WINDOW_CROWDED < YAMUX_WINDOW);
 /// As many as glibc and musl take (`MAXNS`).
 pub const DNS_SERVERS: usize = 3;
 
-/// How long one server may take for one answer, unless `options timeout:N` sets it. Unit: time.
+/// How long a server may take before the next query is sent, unless `options timeout:N` sets it. Unit: time.
 ///
 /// A home router that asks its provider answers within a fraction of a second; two seconds leave room for a lost
 /// datagram on a mobile link, and a dead first server still costs little.
 pub const DNS_TRY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long late answers are awaited after the last round, unless `options timeout:N` is set. Unit: [`DNS_TRY_TIMEOUT`].
+///
+/// A single server then has 8 s. musl gives it 5 s, and glibc 10 s.
+pub(crate) const DNS_LATE: u32 = 2;
 
 /// How often each server is asked, unless `options attempts:N` sets it. Unit: rounds.
 ///
@@ -180,7 +185,7 @@ pub const DNS_TRIES_MAX: u32 = 5;
 /// As long as a TCP dial: the caller waits for both.
 pub const DNS_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the addresses of one IP family wait for those of the other. Unit: time.
+/// How long IPv4 addresses with a route wait for those of IPv6. Unit: time.
 ///
 /// RFC 8305 proposes 50 ms; slow home routers ask for the two families one after the other.
 pub const DNS_OTHER_FAMILY: Duration = Duration::from_millis(200);
@@ -193,13 +198,13 @@ pub const DNS_STRAYS: usize = 32;
 
 /// Longest answer read from a datagram. Unit: bytes.
 ///
-/// Without EDNS a server sends 512 at most; 1232 fits every path, for servers that ignore that.
+/// Queries announce it by EDNS. 1232 fits every path without fragments.
 pub const DNS_UDP_BYTES: usize = 1232;
 
 /// Longest answer read over TCP. Unit: bytes.
 ///
-/// The protocol allows 65,535; sixteen TXT records of the longest kind are less than a tenth of that.
-pub const DNS_TCP_BYTES: usize = 16 * 1024;
+/// All that the protocol allows: a `/dnsaddr` may list hundreds of peers, of which one is wanted.
+pub const DNS_TCP_BYTES: usize = 65_535;
 
 /// Addresses taken from one lookup. Unit: addresses.
 ///
@@ -213,7 +218,7 @@ pub const DNS_LOOKUPS: usize = 32;
 
 /// Lookups in progress for one dialled address. Unit: lookups.
 ///
-/// Each has up to two sockets; together with the dials that is what a flood of names can cost.
+/// Each has up to two sockets for each server; together with the dials that is what a flood of names can cost.
 pub const DNS_LOOKUPS_AT_ONCE: usize = 4;
 
 /// Connections tried for one dialled address. Unit: connections. Upstream libp2p has the same number.

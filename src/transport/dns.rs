@@ -2,16 +2,17 @@
 //!
 //! - The hosts file comes first, then the name servers of `resolv.conf`; both are read for each lookup. `localhost` is
 //!   this machine, and IP addresses in place of a name are used as they are.
-//! - Queries are sent over UDP, each from a port of its own, and over TCP when the answer is too long. Servers are
-//!   asked in turn until one answers. Answers are checked against the question; aliases (CNAME) are followed within the
-//!   answer.
+//! - `search`, `domain` and `ndots` complete a name as in glibc, unless it ends with a dot.
+//! - Queries are sent over UDP with EDNS, each from a port of its own, and over TCP when the answer is too long. Servers
+//!   are asked in turn until one answers, however late. Answers are checked against the question; aliases (CNAME) are
+//!   followed within the answer.
 //! - `/dns` queries IPv6 and IPv4 addresses at once and tries them alternately.
 //! - Addresses are dialled as soon as they are known, a quarter of a second apart (RFC 8305); the first connection
 //!   wins.
 //! - `/dnsaddr` records may contain further names. Lookups, addresses and dials are limited, see [`limits`].
 //! - Dropping the dial cancels all lookups and dials that belong to it. Nothing here blocks the loop's thread.
 //!
-//! Not supported: search domains and `ndots`, caching, EDNS, DNSSEC, encrypted DNS, non-ASCII names (use `xn--` names).
+//! Not supported: caching, DNSSEC, encrypted DNS, non-ASCII names (use `xn--` names).
 
 mod attempt;
 mod error;
@@ -55,7 +56,7 @@ pub struct Config {
     pub hosts: PathBuf,
     /// The port of the servers, for UDP and TCP.
     pub port: u16,
-    /// How long one server may take for one answer, unless `resolv_conf` sets it.
+    /// How long a server may take before the next query is sent, unless `resolv_conf` sets it.
     pub try_timeout: Duration,
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 /// A name that has only the addresses 192.0.0.170 and 192.0.0.171, so that a DNS64 makes up others (RFC 7050).
-pub(crate) const WELL_KNOWN_NAME: &str = "ipv4only.arpa";
+pub(crate) const WELL_KNOWN_NAME: &str = "ipv4only.arpa.";
 
 /// The lengths that a prefix can have, in bytes, in the order of their codes in RFC 8781, section 4.
 const LENGTHS: [u8; 6] = [12, 8, 7, 6, 5, 4];

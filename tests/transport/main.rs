@@ -4,6 +4,8 @@
 //! itself again as a child, which is the `#[ignore]`d test named after it.
 
 mod alone;
+#[cfg(feature = "dns")]
+mod dns;
 #[cfg(feature = "quic")]
 mod quic;
 mod tcp;

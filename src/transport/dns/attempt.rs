@@ -207,13 +207,24 @@ async fn look_up<E>(resolver: &Resolver, addr: &Multiaddr) -> Result<Vec<Multiad
 fn matching(addr: &Multiaddr, index: usize, texts: &[String]) -> Vec<Multiaddr> {
     let parts: Vec<_> = addr.iter().collect();
     let (before, after) = (&parts[..index], &parts[index + 1..]);
-    texts
+    let mut found: Vec<Multiaddr> = texts
         .iter()
         .filter_map(|text| text.strip_prefix("dnsaddr=")?.parse::<Multiaddr>().ok())
         .filter(|entry| entry.iter().collect::<Vec<_>>().ends_with(after))
-        .take(limits::DNS_ADDRESSES)
         .map(|entry| before.iter().cloned().chain(entry.iter()).collect())
-        .collect()
+        .collect();
+    if found.len() > limits::DNS_ADDRESSES {
+        log::debug!("only {} records of {addr} are used", limits::DNS_ADDRESSES);
+        // Only the wrapped transport knows what it can dial, but TCP and QUIC are the most likely.
+        sort::by_key(&mut found, |addr| !addr.iter().all(|part| is_usual(&part)));
+        found.truncate(limits::DNS_ADDRESSES);
+    }
+    found
+}
+
+fn is_usual(part: &Protocol<'_>) -> bool {
+    use Protocol::{Ip4, Ip6, P2p, P2pCircuit, QuicV1, Tcp, Udp};
+    is_name(part) || matches!(part, Ip4(_) | Ip6(_) | Tcp(_) | Udp(_) | QuicV1 | P2p(_) | P2pCircuit)
 }
 
 #[cfg(test)]
@@ -257,7 +268,10 @@ mod tests {
 
     #[test]
     fn matching_records_are_limited() {
-        let texts = vec!["dnsaddr=/ip4/192.0.2.1/tcp/1".to_owned(); 2 * limits::DNS_ADDRESSES];
-        assert_eq!(found("/dnsaddr/example.org", &texts).len(), limits::DNS_ADDRESSES);
+        let mut texts =
+            vec!["dnsaddr=/ip4/192.0.2.1/udp/1/webrtc-direct".to_owned(); 2 * limits::DNS_ADDRESSES];
+        texts.push("dnsaddr=/ip4/192.0.2.1/tcp/1".to_owned());
+        let found = found("/dnsaddr/example.org", &texts);
+        assert_eq!((found.len(), &*found[0]), (limits::DNS_ADDRESSES, "/ip4/192.0.2.1/tcp/1"));
     }
 }

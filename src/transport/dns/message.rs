@@ -2,7 +2,10 @@
 
 use std::net::IpAddr;
 
-use crate::net::dns::{self, Entry, HEADER, Section, Writer, kind};
+use crate::{
+    limits,
+    net::dns::{self, Entry, HEADER, Section, Writer, kind},
+};
 
 /// The record types that we query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +69,11 @@ pub(super) fn is_name(name: &str) -> bool {
     name.len() <= 253 && name.split('.').all(is_label)
 }
 
+/// Whether a response code is FORMERR or NOTIMP, with which a server refuses EDNS (RFC 6891, section 7).
+pub(super) fn is_not_understood(code: u8) -> bool {
+    matches!(code, 1 | 4)
+}
+
 /// Offsets in the message header (RFC 1035, section 4.1.1).
 const FLAGS: usize = 2;
 const COUNTS: usize = 4;
@@ -90,28 +98,37 @@ impl Query {
         &self.bytes
     }
 
-    /// Parses what a server sent.
+    /// The same query, which also says how long a datagram may be (RFC 6891, section 6.1.2).
+    pub(super) fn with_edns(&self) -> Vec<u8> {
+        let mut message = Writer(self.bytes.clone());
+        message.record(Section::Additional, &[], kind::OPT, limits::DNS_UDP_BYTES as u16, 0, &[]);
+        message.0
+    }
+
+    /// Parses what a server sent, to either form.
     pub(super) fn read(&self, reply: &[u8]) -> ParsedResponse {
         const RESPONSE_AND_OPCODE: u8 = 0xf8;
         const RESPONSE: u8 = 0x80;
         const TRUNCATED: u8 = 0x02;
         const CODE: u8 = 0x0f;
-        const ONE_QUESTION: [u8; 2] = [0, 1];
 
         // A reply repeats the query's ID and its question, which an attacker has to guess. Servers may change the case
         // of the name; no other byte of a question can be mistaken for a letter.
-        let is_reply = reply.len() >= self.bytes.len()
-            && reply[..FLAGS] == self.bytes[..FLAGS]
-            && reply[FLAGS] & RESPONSE_AND_OPCODE == RESPONSE
-            && reply[COUNTS..COUNTS + 2] == ONE_QUESTION
-            && reply[HEADER..self.bytes.len()].eq_ignore_ascii_case(&self.bytes[HEADER..]);
-        if !is_reply {
+        let Some((head, rest)) = reply.split_first_chunk::<HEADER>() else { return ParsedResponse::Stray };
+        let (question, code) = (&self.bytes[HEADER..], head[FLAGS + 1] & CODE);
+        let fits = match head[COUNTS..COUNTS + 2] {
+            [0, 1] => rest.get(..question.len()).is_some_and(|theirs| theirs.eq_ignore_ascii_case(question)),
+            // A server that does not understand a query need not repeat it.
+            [0, 0] => is_not_understood(code),
+            _ => false,
+        };
+        if !fits || head[..FLAGS] != self.bytes[..FLAGS] || head[FLAGS] & RESPONSE_AND_OPCODE != RESPONSE {
             return ParsedResponse::Stray;
         }
-        if reply[FLAGS] & TRUNCATED != 0 {
+        if head[FLAGS] & TRUNCATED != 0 {
             return ParsedResponse::Truncated;
         }
-        match reply[FLAGS + 1] & CODE {
+        match code {
             0 => self.records(reply).map_or(ParsedResponse::Malformed, ParsedResponse::Records),
             3 => ParsedResponse::NoSuchName,
             code => ParsedResponse::Failed(code),

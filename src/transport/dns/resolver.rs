@@ -6,20 +6,22 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     pin::pin,
     sync::Arc,
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
 };
 
 use futures::{
     AsyncReadExt, AsyncWriteExt,
-    future::{Either, select},
+    future::{Either, poll_fn, select},
 };
 use warren_timer::{Direction, Watched};
 
 use super::{
     Config, LookupError, ServerError,
-    message::{ParsedResponse, Query, Record, RecordType, is_name},
+    message::{ParsedResponse, Query, Record, RecordType, is_name, is_not_understood},
     system::{ResolvConf, Settings},
 };
-use crate::{limits, on_thread::on_thread, timeout::timeout, transport::tcp};
+use crate::{limits, net::address::Endpoint, on_thread::on_thread, timeout::timeout, transport::tcp};
 
 /// The requested IP addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,19 +65,15 @@ impl Resolver {
         if settings.addresses.iter().any(|ip| family.has(ip)) {
             return wanted(settings.addresses, family, name);
         }
-        let conf = &settings.resolv_conf;
-        let v6 = self.ips(conf, name, RecordType::Aaaa);
-        let v4 = self.ips(conf, name, RecordType::A);
-        match family {
-            Family::V6 => v6.await,
-            Family::V4 => v4.await,
-            Family::Any => match race(v6, v4, name).await {
-                (Ok(v6), Ok(v4)) => Ok(interleave(v6, v4)),
-                (Ok(ips), Err(_)) | (Err(_), Ok(ips)) => Ok(ips),
-                // Most names that fail do so for both families, and users expect the IPv4 error.
-                (Err(_), Err(error)) => Err(error),
-            },
+        let kind = if family == Family::V6 { RecordType::Aaaa } else { RecordType::A };
+        let records = self.search(&settings.resolv_conf, name, kind, family == Family::Any).await?;
+        let (mut v6, mut v4) = (Vec::new(), Vec::new());
+        for record in records {
+            if let Record::Ip(ip) = record {
+                if ip.is_ipv6() { &mut v6 } else { &mut v4 }.push(ip);
+            }
         }
+        Ok(interleave(v6, v4))
     }
 
     /// The TXT records of a name; never empty.
@@ -84,7 +82,7 @@ impl Resolver {
             return Err(LookupError::NoRecords { name: name.to_owned(), kind: RecordType::Txt.name() });
         }
         let settings = self.settings(name).await?;
-        let records = self.records(&settings.resolv_conf, name, RecordType::Txt).await?;
+        let records = self.search(&settings.resolv_conf, name, RecordType::Txt, false).await?;
         let texts = records.into_iter().filter_map(|record| match record {
             Record::Text(text) => Some(text),
             Record::Ip(_) => None,
@@ -112,79 +110,172 @@ impl Resolver {
         Ok(load())
     }
 
-    async fn ips(&self, conf: &ResolvConf, name: &str, kind: RecordType) -> Lookup<IpAddr> {
-        let records = self.records(conf, name, kind).await?;
-        let ips = records.into_iter().filter_map(|record| match record {
-            Record::Ip(ip) => Some(ip),
-            Record::Text(_) => None,
-        });
-        Ok(ips.take(limits::DNS_ADDRESSES).collect())
+    /// The records of the first full name that has any. `with_v6`: those of the type AAAA count, too.
+    async fn search(&self, conf: &ResolvConf, name: &str, kind: RecordType, with_v6: bool) -> Lookup<Record> {
+        let until = Instant::now() + limits::DNS_LOOKUP_TIMEOUT;
+        let mut failure = LookupError::NoSuchName { name: name.to_owned() };
+        for full in conf.names(name) {
+            let ask = |kind| self.ask_servers(conf, &full, kind, until);
+            let found = if with_v6 { race(ask(RecordType::Aaaa), ask(kind)).await } else { ask(kind).await };
+            match (found, &failure) {
+                (Ok(records), _) => return Ok(records),
+                (Err(LookupError::NoSuchName { .. }), _) => {}
+                (Err(error), LookupError::NoSuchName { .. }) => failure = error,
+                (Err(_), _) => {}
+            }
+        }
+        Err(failure)
     }
 
-    async fn records(&self, conf: &ResolvConf, name: &str, kind: RecordType) -> Lookup<Record> {
-        let late = || Err(LookupError::TimedOut { name: name.to_owned() });
-        timeout(limits::DNS_LOOKUP_TIMEOUT, self.ask_servers(conf, name, kind)).await.unwrap_or_else(late)
-    }
-
-    /// Asks each server in turn, several times, until one answers.
-    async fn ask_servers(&self, conf: &ResolvConf, name: &str, kind: RecordType) -> Lookup<Record> {
+    /// Asks each server in turn, several times, until one answers. An earlier turn's answer counts as well.
+    async fn ask_servers(
+        &self,
+        conf: &ResolvConf,
+        name: &str,
+        kind: RecordType,
+        until: Instant,
+    ) -> Lookup<Record> {
         let owned = || name.to_owned();
-        let limit = conf.timeout.unwrap_or(self.config.try_timeout);
+        let query =
+            Query::new(random_id(), name, kind).ok_or_else(|| LookupError::BadName { name: owned() })?;
+        let (limit, count) = (conf.timeout.unwrap_or(self.config.try_timeout), conf.servers.len());
+        let late = if conf.timeout.is_some() { Duration::ZERO } else { limit * limits::DNS_LATE };
+        let left = |end: Instant| end.min(until).saturating_duration_since(Instant::now());
         let mut failure = LookupError::TimedOut { name: owned() };
-        for server in (0..conf.tries).flat_map(|_| &conf.servers) {
-            let asked = async {
-                let mut addr = server.resolve()?;
-                addr.set_port(self.config.port);
-                ask(addr, name, kind).await
-            };
-            let cause = match timeout(limit, asked).await.unwrap_or(Err(ServerError::TimedOut)) {
-                Ok(ParsedResponse::Records(records)) if records.is_empty() => {
-                    return Err(LookupError::NoRecords { name: owned(), kind: kind.name() });
+        let mut exchanges: [Option<Exchange>; limits::DNS_SERVERS] = Default::default();
+        let turns = conf.tries as usize * count;
+        // The last turn sends nothing.
+        for turn in (0..=turns).take_while(|_| Instant::now() < until) {
+            let (asked, end) = (turn % count, Instant::now() + if turn < turns { limit } else { late });
+            // Every second round is without EDNS, which some servers and firewalls drop.
+            let has_edns = (turn / count).is_multiple_of(2);
+            let (server, port) = (&conf.servers[asked], self.config.port);
+            let mut unsent = (turn < turns)
+                .then(|| Exchange::send(&mut exchanges[asked], server, port, &query, has_edns).err())
+                .flatten();
+            while unsent.is_some() || exchanges.iter().any(Option::is_some) {
+                let received = match unsent.take() {
+                    Some(error) => Some((asked, Err(error))),
+                    None => {
+                        timeout(left(end), poll_fn(|cx| Exchange::poll_any(&mut exchanges, &query, cx))).await
+                    }
+                };
+                let (from, reply) = match received {
+                    None if turn == turns => break,
+                    None => (asked, None),
+                    Some((from, reply)) => match (exchanges[from].take(), reply) {
+                        (Some(Exchange { server, .. }), Ok(ParsedResponse::Truncated)) => (
+                            from,
+                            timeout(left(Instant::now() + limit + late), ask_by_tcp(server, &query)).await,
+                        ),
+                        (_, reply) => (from, Some(reply)),
+                    },
+                };
+                let cause = match reply {
+                    Some(Ok(ParsedResponse::Records(records))) if records.is_empty() => {
+                        return Err(LookupError::NoRecords { name: owned(), kind: kind.name() });
+                    }
+                    Some(Ok(ParsedResponse::Records(records))) => return Ok(records),
+                    Some(Ok(ParsedResponse::NoSuchName)) => {
+                        return Err(LookupError::NoSuchName { name: owned() });
+                    }
+                    Some(Ok(ParsedResponse::Failed(code))) => ServerError::Code(code),
+                    Some(Ok(_)) => ServerError::Malformed,
+                    Some(Err(error)) => ServerError::Io(error),
+                    None => ServerError::TimedOut,
+                };
+                let server = &conf.servers[from];
+                log::debug!("looking up {name}: name server {server} {cause}");
+                failure = LookupError::NoAnswer { name: owned(), server: server.ip.to_string(), cause };
+                if from == asked && turn < turns {
+                    break;
                 }
-                Ok(ParsedResponse::Records(records)) => return Ok(records),
-                Ok(ParsedResponse::NoSuchName) => return Err(LookupError::NoSuchName { name: owned() }),
-                Ok(ParsedResponse::Failed(code)) => ServerError::Code(code),
-                Ok(ParsedResponse::Malformed | ParsedResponse::Truncated | ParsedResponse::Stray) => {
-                    ServerError::Malformed
-                }
-                Err(error) => error,
-            };
-            log::debug!("looking up {name}: name server {server} {cause}");
-            failure = LookupError::NoAnswer { name: owned(), server: server.ip.to_string(), cause };
+            }
         }
         Err(failure)
     }
 }
 
-/// One query to one server, over UDP, and over TCP when the answer is too long for that.
-async fn ask(server: SocketAddr, name: &str, kind: RecordType) -> Result<ParsedResponse, ServerError> {
-    // `settings` has checked the name, so the query is valid.
-    let query = Query::new(random_id(), name, kind).ok_or(ServerError::Malformed)?;
-    match ask_by_udp(server, &query).await? {
-        ParsedResponse::Truncated => Ok(ask_by_tcp(server, &query).await?),
-        reply => Ok(reply),
+/// The datagrams of one query to one server. It has a socket of its own, and thus a random port; and the kernel drops
+/// datagrams from other hosts.
+struct Exchange {
+    server: SocketAddr,
+    socket: Watched<UdpSocket>,
+    /// The server has not refused EDNS.
+    may_know_edns: bool,
+    strays: usize,
+}
+
+impl Exchange {
+    /// Sends the query, from the socket of an earlier turn if that still waits.
+    fn send(
+        slot: &mut Option<Self>,
+        server: &Endpoint,
+        port: u16,
+        query: &Query,
+        has_edns: bool,
+    ) -> io::Result<()> {
+        let exchange = match slot {
+            Some(exchange) => exchange,
+            None => {
+                let mut server = server.resolve()?;
+                server.set_port(port);
+                slot.insert(Exchange {
+                    server,
+                    socket: Watched::new(connect(server)?)?,
+                    may_know_edns: true,
+                    strays: 0,
+                })
+            }
+        };
+        let extended = query.with_edns();
+        let bytes = if has_edns && exchange.may_know_edns { &extended } else { query.as_bytes() };
+        exchange.socket.get_ref().send(bytes).map(drop)
+    }
+
+    /// The next reply of any server, with its index.
+    fn poll_any(
+        all: &mut [Option<Self>],
+        query: &Query,
+        cx: &mut Context<'_>,
+    ) -> Poll<(usize, io::Result<ParsedResponse>)> {
+        for (index, exchange) in all.iter_mut().enumerate() {
+            if let Some(Poll::Ready(reply)) = exchange.as_mut().map(|exchange| exchange.poll(query, cx)) {
+                return Poll::Ready((index, reply));
+            }
+        }
+        Poll::Pending
+    }
+
+    fn poll(&mut self, query: &Query, cx: &mut Context<'_>) -> Poll<io::Result<ParsedResponse>> {
+        let mut buf = [0; limits::DNS_UDP_BYTES + 1];
+        while self.strays < limits::DNS_STRAYS {
+            let length =
+                ready!(pin!(self.socket.call(Direction::Read, |socket| socket.recv(&mut buf))).poll(cx))?;
+            match query.read(&buf[..length]) {
+                ParsedResponse::Stray => self.strays += 1,
+                ParsedResponse::Failed(code) if is_not_understood(code) && self.may_know_edns => {
+                    self.may_know_edns = false;
+                    self.socket.get_ref().send(query.as_bytes())?;
+                }
+                ParsedResponse::Malformed if length == buf.len() => {
+                    return Poll::Ready(Ok(ParsedResponse::Truncated));
+                }
+                reply => return Poll::Ready(Ok(reply)),
+            }
+        }
+        Poll::Ready(Ok(ParsedResponse::Stray))
     }
 }
 
-/// Every query has its own socket, and thus a random port; and the kernel drops datagrams from other hosts.
-async fn ask_by_udp(server: SocketAddr, query: &Query) -> io::Result<ParsedResponse> {
-    let local: IpAddr = match server {
+/// Sends nothing, but fails without a route.
+fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
+    let local: IpAddr = match to {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let socket = Watched::new(UdpSocket::bind((local, 0))?)?;
-    socket.get_ref().connect(server)?;
-    socket.call(Direction::Write, |socket| socket.send(query.as_bytes())).await?;
-    // On the heap: many futures hold one of these, and are moved.
-    let mut buf = vec![0; limits::DNS_UDP_BYTES];
-    for _ in 0..limits::DNS_STRAYS {
-        let length = socket.call(Direction::Read, |socket| socket.recv(&mut buf)).await?;
-        match query.read(&buf[..length]) {
-            ParsedResponse::Stray => {}
-            reply => return Ok(reply),
-        }
-    }
-    Ok(ParsedResponse::Stray)
+    let socket = UdpSocket::bind((local, 0))?;
+    socket.connect(to).map(|()| socket)
 }
 
 /// RFC 1035, section 4.2.2: each message follows its length in two bytes.
@@ -194,11 +285,7 @@ async fn ask_by_tcp(server: SocketAddr, query: &Query) -> io::Result<ParsedRespo
     stream.write_all(&[&length.to_be_bytes(), query.as_bytes()].concat()).await?;
     let mut length = [0; 2];
     stream.read_exact(&mut length).await?;
-    let length = usize::from(u16::from_be_bytes(length));
-    if length > limits::DNS_TCP_BYTES {
-        return Ok(ParsedResponse::Malformed);
-    }
-    let mut reply = vec![0; length];
+    let mut reply = vec![0; usize::from(u16::from_be_bytes(length)).min(limits::DNS_TCP_BYTES)];
     stream.read_exact(&mut reply).await?;
     Ok(query.read(&reply))
 }
@@ -234,34 +321,24 @@ fn wanted(mut ips: Vec<IpAddr>, family: Family, name: &str) -> Lookup<IpAddr> {
     }
 }
 
-/// Waits for both families; once one has addresses, only a little longer for the other.
-async fn race(
-    v6: impl Future<Output = Lookup<IpAddr>>,
-    v4: impl Future<Output = Lookup<IpAddr>>,
-    name: &str,
-) -> (Lookup<IpAddr>, Lookup<IpAddr>) {
-    async fn other(
-        first: &Lookup<IpAddr>,
-        second: impl Future<Output = Lookup<IpAddr>>,
-        name: &str,
-    ) -> Lookup<IpAddr> {
-        match first {
-            Ok(_) => {
-                let late = || Err(LookupError::TimedOut { name: name.to_owned() });
-                timeout(limits::DNS_OTHER_FAMILY, second).await.unwrap_or_else(late)
-            }
-            Err(_) => second.await,
+/// The records of both families. Once one has an address with a route, the other has only a little longer.
+async fn race<F: Future<Output = Lookup<Record>>>(v6: F, v4: F) -> Lookup<Record> {
+    let (v6, v4) = (pin!(v6), pin!(v4));
+    let (first, other, is_v6, wait) = match select(v6, v4).await {
+        // A route for IPv6 often leads nowhere, so IPv4 is worth a longer wait.
+        Either::Left((first, other)) => (first, other, true, limits::DNS_TRY_TIMEOUT),
+        Either::Right((first, other)) => (first, other, false, limits::DNS_OTHER_FAMILY),
+    };
+    let has_route = |record: &Record| matches!(record, Record::Ip(ip) if connect((*ip, 1).into()).is_ok());
+    let wait = if first.iter().flatten().any(has_route) { wait } else { limits::DNS_LOOKUP_TIMEOUT };
+    match (first, timeout(wait, other).await) {
+        (Ok(mut records), Some(Ok(mut more))) => {
+            records.append(&mut more);
+            Ok(records)
         }
-    }
-    match select(pin!(v6), pin!(v4)).await {
-        Either::Left((v6, v4)) => {
-            let v4 = other(&v6, v4, name).await;
-            (v6, v4)
-        }
-        Either::Right((v4, v6)) => {
-            let v6 = other(&v4, v6, name).await;
-            (v6, v4)
-        }
+        // Most names that fail do so for both families, and users expect the IPv4 error.
+        (Err(_), Some(other)) if is_v6 || other.is_ok() => other,
+        (first, _) => first,
     }
 }
 
@@ -270,11 +347,9 @@ async fn race(
 fn interleave(v6: Vec<IpAddr>, v4: Vec<IpAddr>) -> Vec<IpAddr> {
     let (mut v6, mut v4) = (v6.into_iter(), v4.into_iter());
     let mut ips = Vec::new();
-    loop {
+    for _ in 0..limits::DNS_ADDRESSES {
         let pair = [v6.next(), v4.next()];
-        if pair == [None, None] {
-            return ips;
-        }
         ips.extend(pair.into_iter().flatten());
     }
+    ips
 }

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use super::message::is_name;
 use crate::{limits, net::address::Endpoint};
 
 /// The settings for the lookup of one name.
@@ -45,8 +46,7 @@ fn read<T: Default>(path: &Path, reader: impl FnOnce(File) -> io::Result<T>) -> 
 
 /// The supported part of resolv.conf(5).
 ///
-/// `search`, `domain` and `ndots` are ignored: names in addresses are complete, and trying others would send them to
-/// unrelated servers. So are `sortlist`, `rotate` and the other options.
+/// `sortlist`, `rotate` and the other options are ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ResolvConf {
     /// In the order in which they are asked, never empty. Ports are 0: the file has none.
@@ -55,17 +55,31 @@ pub(super) struct ResolvConf {
     pub(super) timeout: Option<Duration>,
     /// How often each server is asked.
     pub(super) tries: u32,
+    /// The domains that complete a name, of the last line with `search` or `domain`.
+    search: Vec<String>,
+    /// A name with so many dots is tried as it is before it is completed.
+    ndots: u32,
 }
 
 impl ResolvConf {
     /// Reads what it can parse and ignores the rest, as C libraries do.
     pub(super) fn parse(text: &str) -> Self {
-        let mut conf = ResolvConf { servers: Vec::new(), timeout: None, tries: limits::DNS_TRIES };
+        let mut conf = ResolvConf {
+            servers: Vec::new(),
+            timeout: None,
+            tries: limits::DNS_TRIES,
+            search: Vec::new(),
+            ndots: 1,
+        };
         for line in text.lines() {
             let mut words = line.split_whitespace();
             match words.next() {
                 Some("nameserver") if conf.servers.len() < limits::DNS_SERVERS => {
                     conf.servers.extend(words.next().and_then(server));
+                }
+                Some("search" | "domain") => {
+                    conf.search =
+                        words.take_while(|word| !word.starts_with(['#', ';'])).map(str::to_owned).collect();
                 }
                 Some("options") => words.for_each(|word| conf.option(word)),
                 _ => {}
@@ -78,12 +92,23 @@ impl ResolvConf {
         conf
     }
 
+    /// The full names that a valid name may mean, in the order in which they are tried.
+    pub(super) fn names(&self, name: &str) -> Vec<String> {
+        // Completing a name that ends with a dot gives an invalid one.
+        let completed = self.search.iter().map(|domain| [name, domain].join("."));
+        let mut names: Vec<_> = completed.filter(|full| is_name(full)).collect();
+        let is_full = name.bytes().filter(|byte| *byte == b'.').count() as u32 >= self.ndots;
+        names.insert(if is_full { 0 } else { names.len() }, name.to_owned());
+        names
+    }
+
     fn option(&mut self, word: &str) {
         match word.split_once(':').map(|(option, value)| (option, value.parse::<u32>())) {
             Some(("timeout", Ok(seconds))) => {
                 let timeout = Duration::from_secs(u64::from(seconds.max(1)));
                 self.timeout = Some(timeout.min(limits::DNS_LOOKUP_TIMEOUT));
             }
+            Some(("ndots", Ok(dots))) => self.ndots = dots,
             Some(("attempts", Ok(tries))) => self.tries = tries.clamp(1, limits::DNS_TRIES_MAX),
             _ => {}
         }
@@ -102,7 +127,7 @@ fn server(word: &str) -> Option<Endpoint> {
 /// The addresses of a name in hosts(5): `ADDRESS NAME ALIAS... # comment`.
 fn hosts(lines: impl BufRead, name: &str) -> io::Result<Vec<IpAddr>> {
     let name = name.strip_suffix('.').unwrap_or(name);
-    let mut addresses = Vec::new();
+    let mut addresses: Vec<IpAddr> = Vec::new();
     for line in lines.split(b'\n') {
         let line = line?;
         let Some(line) = line.split(|&byte| byte == b'#').next().and_then(|line| str::from_utf8(line).ok())
@@ -111,11 +136,12 @@ fn hosts(lines: impl BufRead, name: &str) -> io::Result<Vec<IpAddr>> {
         };
         let mut words = line.split_whitespace();
         let address = words.next();
-        if words.any(|alias| alias.eq_ignore_ascii_case(name)) {
-            addresses.extend(address.and_then(|address| address.parse::<IpAddr>().ok()));
-            if addresses.len() >= limits::DNS_ADDRESSES {
-                break;
-            }
+        if words.any(|alias| alias.eq_ignore_ascii_case(name))
+            && let Some(ip) = address.and_then(|address| address.parse::<IpAddr>().ok())
+            && addresses.iter().filter(|other| other.is_ipv4() == ip.is_ipv4()).count()
+                < limits::DNS_ADDRESSES
+        {
+            addresses.push(ip);
         }
     }
     Ok(addresses)
@@ -169,6 +195,33 @@ mod tests {
         assert_eq!(of("router.lan"), ["192.0.2.1"]);
         assert_eq!(of("Pi."), ["192.0.2.2", "2001:db8::2"]);
         assert_eq!(of("lan"), [""; 0]);
+    }
+
+    #[test]
+    fn many_hosts_of_one_family_do_not_hide_the_other() {
+        let text = "192.0.2.1 pi\n".repeat(100) + "2001:db8::2 pi";
+        let addresses = hosts(text.as_bytes(), "pi").expect("bytes can be read");
+        assert_eq!(
+            addresses[limits::DNS_ADDRESSES..],
+            ["2001:db8::2".parse::<IpAddr>().expect("an address")]
+        );
+    }
+
+    #[test]
+    fn names_are_completed_as_in_glibc() {
+        for (text, name, expected) in [
+            ("", "pi", "pi"),
+            ("search lan home.example. # by dhcp", "pi", "pi.lan pi.home.example. pi"),
+            ("search lan", "pi.example", "pi.example pi.example.lan"),
+            ("search lan\noptions ndots:2", "pi.example", "pi.example.lan pi.example"),
+            ("search lan\noptions ndots:0", "pi", "pi pi.lan"),
+            ("search lan\noptions ndots:5", "pi.", "pi."),
+            ("search lan\ndomain home", "pi", "pi.home pi"),
+            ("domain home\nsearch lan", "pi", "pi.lan pi"),
+            ("search . a..b", "pi", "pi"),
+        ] {
+            assert_eq!(ResolvConf::parse(text).names(name).join(" "), expected, "{text}");
+        }
     }
 
     #[test]

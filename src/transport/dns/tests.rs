@@ -1,5 +1,6 @@
 //! The resolver and the transport against local name servers, on loopback.
 
+mod neighbours;
 mod server;
 
 use std::{
@@ -169,11 +170,11 @@ fn the_families_alternate() {
 #[test]
 fn an_unanswered_family_does_not_delay_the_other() {
     let server = Server::start(|query| match query.kind {
-        "A" => Answer::Records(vec![a("192.0.2.1")]),
+        "A" => Answer::Records(vec![a("127.0.0.1")]),
         _ => Answer::Silence,
     });
     let machine = Machine::new(&[&server]);
-    assert_eq!(machine.addresses("example.org", Family::Any).expect("an address"), ["192.0.2.1"]);
+    assert_eq!(machine.addresses("example.org", Family::Any).expect("an address"), ["127.0.0.1"]);
 }
 
 #[test]

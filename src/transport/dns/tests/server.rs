@@ -3,6 +3,7 @@
 use std::{
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use async_io::Async;
@@ -16,6 +17,8 @@ pub(super) struct Query {
     pub(super) name: String,
     pub(super) kind: &'static str,
     pub(super) by_tcp: bool,
+    /// The longest datagram that it announces by EDNS.
+    pub(super) edns: Option<u16>,
     pub(super) from: SocketAddr,
     bytes: Vec<u8>,
 }
@@ -27,6 +30,8 @@ pub(super) enum Answer {
     Records(Vec<Record>),
     /// These bytes, one after the other.
     Datagrams(Vec<Vec<u8>>),
+    /// These records after a pause, in which the server goes on with other queries.
+    Late(Duration, Vec<Record>),
 }
 
 /// A record of the queried name, unless it has another owner.
@@ -76,7 +81,8 @@ impl Query {
             other => panic!("unexpected type {other:?}"),
         };
         let name = question.qname.to_string();
-        Query { id: packet.id(), name, kind, by_tcp, from, bytes: bytes.to_vec() }
+        let edns = packet.opt().map(|opt| opt.udp_packet_size);
+        Query { id: packet.id(), name, kind, by_tcp, edns, from, bytes: bytes.to_vec() }
     }
 
     /// The bytes of a valid answer, modified by `spoil`.
@@ -107,7 +113,7 @@ impl Query {
                 vec![self.packet(vec![], |packet| packet.set_flags(PacketFlag::TRUNCATION))]
             }
             Answer::Code(code) => vec![self.packet(vec![], |packet| *packet.rcode_mut() = code)],
-            Answer::Records(records) => vec![self.packet(records, |_| ())],
+            Answer::Records(records) | Answer::Late(_, records) => vec![self.packet(records, |_| ())],
             Answer::Datagrams(datagrams) => datagrams,
         }
     }
@@ -152,15 +158,22 @@ impl Server {
 }
 
 async fn serve_udp(socket: Async<UdpSocket>, answers: fn(&Query) -> Answer, log: Arc<Mutex<Vec<Query>>>) {
-    let mut buf = [0; 512];
+    let (socket, mut buf) = (Arc::new(socket), [0; 512]);
     loop {
         // An error reports that a client has closed its socket.
         let Ok((length, from)) = socket.recv_from(&mut buf).await else { continue };
         let query = Query::read(&buf[..length], from, false);
         log.lock().expect("no panic").push(query.clone());
-        for datagram in query.answered(answers(&query)) {
-            let _ = socket.send_to(&datagram, from).await; // the client may have closed its socket
-        }
+        let (answer, socket) = (answers(&query), Arc::clone(&socket));
+        let pause = if let Answer::Late(pause, _) = answer { pause } else { Duration::ZERO };
+        let datagrams = query.answered(answer);
+        smol::spawn(async move {
+            async_io::Timer::after(pause).await;
+            for datagram in datagrams {
+                let _ = socket.send_to(&datagram, from).await; // the client may have closed its socket
+            }
+        })
+        .detach();
     }
 }
 
