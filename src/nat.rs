@@ -127,7 +127,7 @@ impl Traversal {
         let (stun, punch) = Side::split(side);
         Traversal {
             stun: StunService::from_settings(settings, stun, streams),
-            port_mapping: PortMapping::from_settings(settings, streams),
+            port_mapping: PortMapping::from_settings(settings, Some(key), streams),
             autonat: AutoNat::from_settings(settings, key, streams),
             hole_punch: HolePunch::new(streams, punch),
             uplinks: Uplinks::from_settings(settings),

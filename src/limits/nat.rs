@@ -274,8 +274,8 @@ pub const STUN_BURST: u32 = 200;
 /// Owners whose rate limit is remembered. One that is fully restored need not be.
 pub const STUN_OWNERS: usize = 2048;
 
-/// Bytes of the longest answer of a STUN server: three IPv6 addresses of 24, a fingerprint of 8, a header of 20.
-pub const STUN_ANSWER_BYTES: usize = 20 + 3 * 24 + 8;
+/// Bytes of the longest answer of a STUN server: four IPv6 addresses of 24, a fingerprint of 8, a header of 20.
+pub const STUN_ANSWER_BYTES: usize = 20 + 4 * 24 + 8;
 
 /// Sockets of one STUN server: in each family two IP addresses with two ports.
 pub const STUN_SOCKETS: usize = 8;
@@ -452,6 +452,10 @@ pub const PORTMAP_DATAGRAM_BYTES: usize = 1500;
 
 /// How long a search takes at least. Unit: time. Answers come within a second (`MX: 1`) of either of two searches.
 pub const UPNP_SEARCH: Duration = Duration::from_millis(2500);
+
+/// How much longer a search without a response takes if an earlier one had none either. Unit: time. Devices that ignore
+/// what the search asks for may wait up to 5 s.
+pub(crate) const UPNP_SEARCH_LATE: Duration = Duration::from_secs(5);
 
 /// Pause before the search is sent again, as datagrams get lost in a WLAN.
 pub const UPNP_SEARCH_AGAIN: Duration = Duration::from_millis(1000);

@@ -4,8 +4,10 @@
 //! - Leases are finite, renewed at half of their lifetime and released at the end. The epoch of PCP and NAT-PMP
 //!   reveals a restart of the gateway, which these also announce by multicast; UPnP mappings are renewed every ten
 //!   minutes.
+//! - PCP lets only the nonce of a mapping change it. Nonces derive from the node's key, so they outlast a crash.
 //! - An external address that is not public means that the gateway is itself behind a NAT. The mapping is kept,
 //!   since it helps with that one NAT, and [`RouterReport::double_nat`] is set; but there is no [`Event::Mapped`].
+//!   miniupnpd maps nothing there, and reports a connection without an address.
 //! - A machine with a public address of its own, or without a gateway, needs no mapping.
 //! - IPv6 has no mappings, but PCP or IGD 2 opens a pinhole in the firewall for the address that this node uses.
 //! - A grant is not believed: UPnP mappings are read back, and a `Doubt` causes an early renewal.
@@ -131,15 +133,26 @@ impl PortMapper {
     /// Also returns a future to spawn. It ends after [`PortMapper::stop`], or when the mapper is dropped, after it has
     /// released the mappings as far as the gateway responds within [`limits::PORTMAP_RELEASE`].
     pub fn new(config: Config) -> (Self, impl Future<Output = ()> + Send + 'static) {
+        Self::with_secret(config, None)
+    }
+
+    /// A mapper with the `secret` of an earlier one can change the mappings that it has left. `None`: a random one.
+    fn with_secret(
+        config: Config,
+        secret: Option<pcp::Secret>,
+    ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (wanted, receiver) = async_channel::bounded(1);
         let (commands, commanded) = async_channel::bounded(limits::PORTMAP_EVENTS);
         let (sender, events) = async_channel::bounded(limits::PORTMAP_EVENTS);
-        (Self { wanted, commands, events }, Driver::new(config, receiver, commanded, sender).run())
+        (Self { wanted, commands, events }, Driver::new(config, secret, receiver, commanded, sender).run())
     }
 
     /// Sets the ports to map, in place of the earlier ones. Ignores those beyond [`limits::PORTMAP_MAPPINGS`]. Without
     /// this call, no request is sent.
     pub fn want(&self, mut wanted: Vec<RequestedMapping>) {
+        if wanted.len() > limits::PORTMAP_MAPPINGS {
+            log::warn!("the router is asked for the first {} ports only", limits::PORTMAP_MAPPINGS);
+        }
         wanted.truncate(limits::PORTMAP_MAPPINGS);
         // This replaces an unread earlier list. If the future has ended, the list has no effect.
         let _ = self.wanted.force_send(wanted);

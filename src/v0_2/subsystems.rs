@@ -81,7 +81,7 @@ impl AutoNat {
 impl PortMapping {
     /// As the configuration says.
     pub fn new(config: &Config, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_current()), streams)
+        Self::from_settings(&settings::nat(&config.to_current()), None, streams)
     }
 }
 

@@ -1,4 +1,5 @@
 use std::{
+    fs::{self, File},
     io::Write,
     net::{IpAddr, SocketAddr, UdpSocket},
     process::{Command, Stdio},
@@ -9,10 +10,10 @@ use std::{
 
 use async_io::Timer;
 use warren::{
-    api::{RouterReport, Support},
+    api::{Forwarding, RouterReport, Support},
     nat::portmap::{Config, Event, Method, PortMapper, Protocol, RequestedMapping},
 };
-use warren_lab::Lab;
+use warren_lab::{Lab, Scratch, node::Node};
 
 use crate::{
     alone::{ip, run_alone},
@@ -46,6 +47,7 @@ in_a_home! {
     pcp_maps_again_after_the_gateway_was_restarted => child_pcp_restart(|home| maps_again(home, Method::Pcp));
     natpmp_maps_again_after_the_gateway_was_restarted =>
         child_natpmp_restart(|home| maps_again(home, Method::NatPmp));
+    pcp_maps_again_after_a_crash => child_crash(maps_after_a_crash);
     the_first_method_that_works_is_used => child_fallback(falls_back);
     a_gateway_that_refuses_is_told => child_refused(is_refused_behind_a_carrier);
     a_gateway_that_appears_is_asked => child_appears(follows_the_route);
@@ -152,6 +154,32 @@ async fn maps_again(home: &mut Home, method: Method) {
     mapper.stop().await;
 }
 
+/// miniupnpd lets only the nonce of a mapping renew or release it.
+async fn maps_after_a_crash(home: &mut Home) {
+    home.start_daemon(true);
+    let files = Scratch::new().expect("a directory");
+    let start = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_warren"));
+        command.args(["run", "--json", "--no-mdns", "-l", "/ip4/0.0.0.0/tcp/4001", "--state-dir"]);
+        command.arg(files.path("state")).env("RUST_LOG", "warren::nat::portmap=debug");
+        let log = File::create(files.path("log")).expect("a file");
+        let node = Node::start_logged("node", command, None, Some(log)).expect("a node");
+        let begun = Instant::now();
+        loop {
+            let log = fs::read_to_string(files.path("log")).expect("a log");
+            if log.contains("to this node (PCP)") {
+                return node;
+            }
+            assert!(!log.contains("NOT_AUTHORIZED") && begun.elapsed() < Duration::from_secs(30), "{log}");
+            thread::sleep(Duration::from_millis(20));
+        }
+    };
+    start().kill().expect("it runs");
+    assert!(home.rules().contains("dnat"), "the mapping outlasts the node");
+    start().stop().expect("an end");
+    assert!(!home.rules().contains("dnat"), "{}", home.rules());
+}
+
 async fn falls_back(home: &mut Home) {
     home.start_daemon(true);
     let all = mapper(&Method::ALL, LEASE);
@@ -179,7 +207,11 @@ async fn is_refused_behind_a_carrier(home: &mut Home) {
     home.start_daemon(true);
     let mapper = mapper(&Method::ALL, LEASE);
     mapper.want(vec![udp(4001)]);
-    report(&mapper, |report| report.pcp == Support::Refused("NO_RESOURCES".into())).await;
+    let report = report(&mapper, |report| !report.is_ipv6 && report.upnp != Support::Untried).await;
+    assert_eq!(report.pcp, Support::Refused("NO_RESOURCES".into()));
+    assert!(report.double_nat && report.external.is_none(), "{report:?}");
+    let advice = Forwarding::needed(&report).expect("nothing is mapped").to_string();
+    assert!(advice.contains("the router has no public address"), "{advice}");
     mapper.stop().await;
 }
 

@@ -13,7 +13,11 @@ pub struct PortMapping;
 pub enum Event {}
 
 impl PortMapping {
-    pub(crate) fn from_settings(_: &Settings<'_>, _: &Streams) -> Self {
+    pub(crate) fn from_settings(
+        _: &Settings<'_>,
+        _: Option<&libp2p::identity::Keypair>,
+        _: &Streams,
+    ) -> Self {
         PortMapping
     }
 

@@ -24,7 +24,7 @@ use fastrand::Rng;
 use self::epoch::Epoch;
 use super::{
     Event, Method, Protocol, RequestedMapping, RouterReport, Support, natpmp,
-    pcp::{self, Nonce},
+    pcp::{self, Nonce, Secret},
     spacing::Spacing,
     upnp,
 };
@@ -65,7 +65,9 @@ pub(super) struct GatewayCore {
     is_slow: bool,
     /// The requested lifetime. Unit: seconds.
     lease: u32,
+    gateway: IpAddr,
     own: IpAddr,
+    secret: Secret,
     rng: Rng,
     /// The requested mappings, and as many that are to be deleted.
     mappings: heapless::Vec<Mapping, { 2 * limits::PORTMAP_MAPPINGS }>,
@@ -125,7 +127,14 @@ struct Address {
 
 impl GatewayCore {
     /// Requests leases of so many seconds from `gateway`, which is reached from the local address `own`.
-    pub(super) fn new(methods: Vec<Method>, lease: u32, gateway: IpAddr, own: IpAddr, rng: Rng) -> Self {
+    pub(super) fn new(
+        methods: Vec<Method>,
+        lease: u32,
+        gateway: IpAddr,
+        own: IpAddr,
+        secret: Secret,
+        rng: Rng,
+    ) -> Self {
         let report =
             RouterReport { gateway: Some(gateway), own: Some(own), ..RouterReport::new(own.is_ipv6()) };
         let mut core = Self {
@@ -134,7 +143,9 @@ impl GatewayCore {
             is_supported: false,
             is_slow: false,
             lease,
+            gateway,
             own,
+            secret,
             rng,
             mappings: heapless::Vec::new(),
             address: Address::default(),
@@ -185,7 +196,7 @@ impl GatewayCore {
         }
         for &requested in wanted {
             if !self.mappings.iter().any(|mapping| is_same(&requested, &mapping.requested)) {
-                let nonce = std::array::from_fn(|_| self.rng.u8(..));
+                let nonce = pcp::nonce(&self.secret, self.gateway, requested.protocol, requested.internal);
                 let (due, trust) = (Some(now), limits::PORTMAP_LEASE_MAX);
                 let mapping =
                     Mapping { requested, nonce, grant: None, is_unwanted: false, due, tries: 0, trust };
@@ -288,6 +299,7 @@ impl GatewayCore {
             Err(_) if self.mappings[index].is_unwanted => self.remove(index),
             Err(upnp::Failure::NoResponse) if !self.is_supported => self.next_method(Support::Silent, now),
             Err(upnp::Failure::Refused(why)) if !self.is_supported => {
+                self.report.double_nat = why == upnp::NO_PUBLIC_ADDRESS;
                 self.next_method(Support::Refused(why), now);
             }
             Err(failure) => {
@@ -540,8 +552,8 @@ impl GatewayCore {
 
     fn lose_all(&mut self) {
         (0..self.mappings.len()).for_each(|index| self.lose(index));
-        self.report.external = None;
-        self.report.double_nat = false;
+        // What a refusal has shown holds until the next one.
+        self.report.double_nat &= self.report.external.take().is_none();
     }
 
     fn lose(&mut self, index: usize) {

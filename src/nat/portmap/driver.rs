@@ -22,6 +22,7 @@ use self::link::GatewayLink;
 use super::{
     Command, Config, Event, Method, RequestedMapping,
     core::GatewayCore,
+    pcp::Secret,
     route::{Route, routes},
     spacing::Spacing,
 };
@@ -29,6 +30,7 @@ use crate::{limits, timeout::timeout, transport::netlink::routes::Changes};
 
 pub(super) struct Driver {
     config: Config,
+    secret: Secret,
     /// The lists of ports to map. Its end means that all mappings are to be released.
     receiver: BoxStream<'static, Vec<RequestedMapping>>,
     commands: BoxStream<'static, Command>,
@@ -63,13 +65,17 @@ enum Input {
 impl Driver {
     pub(super) fn new(
         config: Config,
+        secret: Option<Secret>,
         receiver: Receiver<Vec<RequestedMapping>>,
         commands: Receiver<Command>,
         events: Sender<Event>,
     ) -> Self {
         let now = Instant::now();
+        let mut random = Secret::default();
+        rng().fill(&mut random);
         Self {
             config,
+            secret: secret.unwrap_or(random),
             receiver: Box::pin(stream::unfold(receiver, |receiver| async move {
                 let wanted = receiver.recv().await.ok()?;
                 Some((wanted, receiver))
@@ -236,7 +242,7 @@ impl Driver {
             return Ok(None);
         }
         let lease = u32::try_from(self.config.lease.as_secs()).unwrap_or(u32::MAX);
-        let mut core = GatewayCore::new(methods, lease, gateway.ip(), own, rng());
+        let mut core = GatewayCore::new(methods, lease, gateway.ip(), own, self.secret, rng());
         core.set_wanted(&self.wanted, Instant::now());
         GatewayLink::new(core, gateway, own, route.interface).map(Some)
     }

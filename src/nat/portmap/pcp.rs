@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use sha2::{Digest, Sha256};
+
 use super::Protocol;
 
 /// The UDP port of a gateway, which NAT-PMP uses, too.
@@ -12,6 +14,16 @@ pub(super) const ANNOUNCEMENTS: u16 = 5350;
 
 /// Proves that a request to change a mapping comes from the host that created it.
 pub(super) type Nonce = [u8; 12];
+
+/// What nonces derive from.
+pub(super) type Secret = [u8; 32];
+
+/// The nonce of a mapping, which other hosts cannot guess, and which differs for each gateway (section 11.1).
+pub(super) fn nonce(secret: &Secret, gateway: IpAddr, protocol: Protocol, internal: u16) -> Nonce {
+    let [high, low] = internal.to_be_bytes();
+    let hash = Sha256::digest([&secret[..], &octets(gateway), &[protocol.number(), high, low]].concat());
+    std::array::from_fn(|i| hash[i])
+}
 
 /// A request for a mapping. A lifetime of 0 deletes it.
 pub(super) struct Map {

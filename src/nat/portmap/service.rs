@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use libp2p::{Multiaddr, multiaddr::Protocol as Part};
+use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol as Part};
 
 use super::{Doubt, Event, PortMapper, Protocol, RequestedMapping};
 use crate::{
@@ -22,11 +22,13 @@ pub struct PortMapping {
 }
 
 impl PortMapping {
-    pub(crate) fn from_settings(settings: &Settings<'_>, streams: &Streams) -> Self {
+    pub(crate) fn from_settings(settings: &Settings<'_>, key: Option<&Keypair>, streams: &Streams) -> Self {
         let mapper = settings.portmap.then(|| {
             let pinholes =
                 settings.listen.iter().filter_map(scope::ip_of).any(|ip| ip.is_ipv6() && !ip.is_loopback());
-            let (mapper, driver) = PortMapper::new(super::Config { pinholes, ..Default::default() });
+            let secret = key.and_then(|key| key.derive_secret(b"warren pcp nonces"));
+            let (mapper, driver) =
+                PortMapper::with_secret(super::Config { pinholes, ..Default::default() }, secret);
             streams.spawn(driver);
             mapper
         });

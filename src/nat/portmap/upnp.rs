@@ -59,6 +59,9 @@ pub(super) enum Failure {
     Refused(String),
 }
 
+/// The refusal of a gateway behind another NAT that does not report its address.
+pub(super) const NO_PUBLIC_ADDRESS: &str = "the gateway is connected, but has no public address";
+
 /// The network in which to search.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Network {
@@ -67,6 +70,8 @@ pub(super) struct Network {
     pub(super) gateway: SocketAddr,
     /// The destinations of searches.
     search: [SocketAddr; 2],
+    /// An earlier search had no response, so the next ones wait longer.
+    pub(super) is_slow: bool,
 }
 
 impl Network {
@@ -76,7 +81,7 @@ impl Network {
             IpAddr::V4(_) => (ssdp::GROUP_V4, ssdp::PORT).into(),
             IpAddr::V6(_) => SocketAddrV6::new(ssdp::GROUP_V6, ssdp::PORT, 0, interface).into(),
         };
-        Self { own, gateway, search: [group, gateway] }
+        Self { own, gateway, search: [group, gateway], is_slow: false }
     }
 
     /// The multicast group of SSDP.
@@ -175,7 +180,7 @@ fn rank(kind: &str) -> Option<(bool, u8)> {
 async fn find(network: Network) -> Result<(Service, IpAddr), Failure> {
     let failed = |error| Failure::Refused(format!("SSDP: {error}"));
     let mut search = Search::new(network).map_err(failed)?;
-    let (mut fallback, mut failure) = (None, Failure::NoResponse);
+    let (mut fallback, mut failure, mut is_connected) = (None, Failure::NoResponse, false);
     while let Some(location) = search.next().await.map_err(failed)? {
         let services = match http::fetch(&location).await {
             Ok(text) => services_of(&text, &location, network.own.is_ipv6()),
@@ -194,12 +199,17 @@ async fn find(network: Network) -> Result<(Service, IpAddr), Failure> {
             match external_ip(&service).await {
                 Ok(ip) if scope::is_public(ip) => return Ok((service, ip)),
                 Ok(ip) if !ip.is_unspecified() => fallback = fallback.or(Some((service, ip))),
-                Ok(_) => failure = Failure::Refused("the gateway has no external address".into()),
+                Ok(_) => {
+                    let status = call(&service, "GetStatusInfo", &[]).await.unwrap_or_default();
+                    is_connected |=
+                        xml::value(&status, "NewConnectionStatus").as_deref() == Some("Connected");
+                    failure = Failure::Refused("the gateway has no external address".into());
+                }
                 Err(_) => failure = Failure::Refused("the UPnP service reports no external address".into()),
             }
         }
     }
-    fallback.ok_or(failure)
+    fallback.ok_or(if is_connected { Failure::Refused(NO_PUBLIC_ADDRESS.into()) } else { failure })
 }
 
 /// The services of a description that map ports, the best first.
@@ -316,7 +326,9 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
         let external = reserved.filter(|port| *port != 0).unwrap_or(wanted.external);
         return Ok(UpnpMapping { external, ..wanted });
     }
-    let mut attempt = Attempt { mapping: wanted, lease: wanted.lease, has_moved: false };
+    let host = if let IpAddr::V4(own) = wanted.own { own.to_bits() } else { 0 };
+    let ports = fastrand::Rng::with_seed(u64::from(host) << 16 | u64::from(wanted.internal));
+    let mut attempt = Attempt { mapping: wanted, lease: wanted.lease, has_moved: false, ports };
     let (mut tries, mut is_own_removed) = (0, false);
     loop {
         let Err(error) = call(service, "AddPortMapping", &arguments(&attempt.mapping)).await else {
@@ -325,13 +337,14 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
         tries += 1;
         // Some gateways do not even let a host renew its own mapping.
         if matches!(error, CallError::Code(718))
-            && !std::mem::replace(&mut is_own_removed, true)
+            && !is_own_removed
             && time_left(service, &attempt.mapping).await.left().is_some()
             && unmap(service, wanted.protocol, attempt.mapping.external).await.is_ok()
         {
+            is_own_removed = true;
             continue;
         }
-        if tries == limits::UPNP_TRIES || !attempt.adapt(&error) {
+        if tries >= limits::UPNP_TRIES || !attempt.adapt(&error) {
             return Err(error);
         }
     }
@@ -373,12 +386,14 @@ struct Attempt {
     lease: u32,
     /// Another external port was tried.
     has_moved: bool,
+    /// The other ports. They are the same at each start, so that a node finds the mapping that it left in a crash.
+    ports: fastrand::Rng,
 }
 
 impl Attempt {
     /// Changes the mapping so that the reason of this error may no longer apply. `false`: there is nothing left to try.
     fn adapt(&mut self, error: &CallError) -> bool {
-        let Self { mapping, lease, has_moved } = self;
+        let Self { mapping, lease, has_moved, ports } = self;
         match error {
             // Permanent leases only: see `Done::Mapped`.
             CallError::Code(725) if mapping.lease != 0 => (mapping.lease, *lease) = (0, 0),
@@ -388,13 +403,13 @@ impl Attempt {
             }
             // The port is in use, or not allowed.
             CallError::Code(718 | 729 | 606) => {
-                (mapping.external, mapping.lease, *has_moved) = (fastrand::u16(1024..), *lease, true);
+                (mapping.external, mapping.lease, *has_moved) = (ports.u16(1024..), *lease, true);
             }
             CallError::Http(http::Error::Timeout) => return false,
             // Any other error may mean any of these.
             _ if mapping.lease != 0 => mapping.lease = 0,
             _ if !*has_moved => {
-                (mapping.external, mapping.lease, *has_moved) = (fastrand::u16(1024..), *lease, true);
+                (mapping.external, mapping.lease, *has_moved) = (ports.u16(1024..), *lease, true);
             }
             _ => return false,
         }

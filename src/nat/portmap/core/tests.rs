@@ -22,7 +22,7 @@ struct Harness {
 impl Harness {
     fn new(methods: &[Method]) -> Self {
         let rng = Rng::with_seed(7);
-        let mut core = GatewayCore::new(methods.to_vec(), HOUR, GATEWAY.into(), OWN.into(), rng);
+        let mut core = GatewayCore::new(methods.to_vec(), HOUR, GATEWAY.into(), OWN.into(), [7; 32], rng);
         let now = Instant::now();
         core.set_wanted(&[UDP], now);
         Self { core, now, events: Vec::new(), jobs: Vec::new() }
@@ -340,6 +340,33 @@ fn a_private_external_address_is_reported_but_not_published() {
 }
 
 #[test]
+fn a_nonce_depends_on_the_secret_and_the_mapping_only() {
+    let nonce = |secret, gateway: Ipv4Addr, wanted, seed| {
+        let rng = Rng::with_seed(seed);
+        let mut core =
+            GatewayCore::new(vec![Method::Pcp], HOUR, gateway.into(), OWN.into(), [secret; 32], rng);
+        core.set_wanted(&[wanted], Instant::now());
+        core.mappings[0].nonce
+    };
+    let first = nonce(1, GATEWAY, UDP, 1);
+    assert_eq!(nonce(1, GATEWAY, UDP, 2), first);
+    assert_ne!(nonce(2, GATEWAY, UDP, 1), first);
+    assert_ne!(nonce(1, [10, 0, 0, 1].into(), UDP, 1), first);
+    assert_ne!(nonce(1, GATEWAY, RequestedMapping { internal: 4002, ..UDP }, 1), first);
+}
+
+#[test]
+fn another_nat_stays_known_from_round_to_round() {
+    let mut harness = Harness::new(&[Method::Upnp]);
+    for (why, is_double) in [(upnp::NO_PUBLIC_ADDRESS, true), ("the gateway has no external address", false)]
+    {
+        harness.core.handle_job(Err(upnp::Failure::Refused(why.into())), harness.now);
+        harness.wait();
+        assert_eq!(harness.report().double_nat, is_double);
+    }
+}
+
+#[test]
 fn an_unwanted_mapping_is_deleted() {
     let (mut harness, request) = mapped();
     harness.core.set_wanted(&[], harness.now);
@@ -369,7 +396,7 @@ fn a_deletion_without_a_response_is_given_up() {
 #[test]
 fn nothing_is_sent_before_a_mapping_is_requested() {
     let mut core =
-        GatewayCore::new(Method::ALL.to_vec(), HOUR, GATEWAY.into(), OWN.into(), Rng::with_seed(1));
+        GatewayCore::new(Method::ALL.to_vec(), HOUR, GATEWAY.into(), OWN.into(), [7; 32], Rng::with_seed(1));
     assert!(matches!(core.poll(), Some(GatewayAction::Event(Event::Report(_)))));
     assert!(core.poll().is_none() && core.timeout().is_none());
 }

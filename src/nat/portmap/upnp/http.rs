@@ -155,6 +155,9 @@ async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
         }
         progress = parse(&bytes).map_or(Progress::Incomplete, |(_, progress)| progress);
     }
+    if bytes.len() >= limits::UPNP_HTTP_BYTES {
+        log::debug!("only {} bytes of the gateway's response are read", limits::UPNP_HTTP_BYTES);
+    }
     parse(&bytes).map(|(response, _)| response).ok_or(Error::Malformed)
 }
 

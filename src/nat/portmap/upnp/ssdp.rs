@@ -80,6 +80,7 @@ impl Search {
             let (targets, wait) = match self.sent {
                 0 => (&TARGETS[..SPECIFIC], limits::UPNP_SEARCH_AGAIN),
                 1 => (&TARGETS[..], limits::UPNP_SEARCH - limits::UPNP_SEARCH_AGAIN),
+                2 if self.network.is_slow && self.found.is_empty() => (&[][..], limits::UPNP_SEARCH_LATE),
                 _ => return Ok(None),
             };
             self.send(targets).await;

@@ -53,7 +53,10 @@ impl FakeGateway {
                 serve(stream.expect("a connection"), &responses, &port, &received);
             }
         });
-        Self { network: Network { own: LOCAL.into(), gateway: search, search: [search; 2] }, requests }
+        Self {
+            network: Network { own: LOCAL.into(), gateway: search, search: [search; 2], is_slow: false },
+            requests,
+        }
     }
 
     fn run(&self, job: Job) -> Result<Done, Failure> {
@@ -149,6 +152,7 @@ fn restrictions_of_a_gateway_are_followed() {
     let taken = gateway(V1, vec![("<NewExternalPort>4002<", error(718)), ("#AddPortMapping", ok("<r/>"))]);
     let Ok(Done::Mapped { external, .. }) = taken.run(MAP) else { panic!("another port is free") };
     assert!(external.port() >= 1024 && external.port() != 4002);
+    assert_eq!(taken.run(MAP), mapped(external.port(), false), "the same one after a crash");
     let full = gateway(V1, vec![("#AddPortMapping", error(718))]);
     assert_eq!(full.run(MAP), Err(Failure::Refused(describe(718))));
     assert_eq!(full.requests("#AddPortMapping"), limits::UPNP_TRIES);
@@ -310,6 +314,37 @@ fn of_several_connections_the_public_one_is_used() {
         ],
     );
     assert_eq!(gateway_of_three.run(MAP), mapped(4002, false));
+}
+
+#[test]
+fn a_connection_without_an_address_means_another_nat() {
+    for (status, why) in
+        [("Connected", NO_PUBLIC_ADDRESS), ("Disconnected", "the gateway has no external address")]
+    {
+        let status = ("#GetStatusInfo", ok(&format!("<NewConnectionStatus>{status}</NewConnectionStatus>")));
+        let gateway = FakeGateway::new(ROOT, vec![("GET /", description(V1, "/ctl")), address(""), status]);
+        assert_eq!(gateway.run(MAP), Err(Failure::Refused(why.into())));
+    }
+}
+
+#[test]
+fn a_late_response_counts_in_the_next_search() {
+    let mut gateway = gateway(V1, vec![("#AddPortMapping", ok("<r/>"))]);
+    let (slow, behind) = (UdpSocket::bind((LOCAL, 0)).expect("a port"), gateway.network.gateway);
+    gateway.network.search = [slow.local_addr().expect("a port"); 2];
+    gateway.network.is_slow = true;
+    thread::spawn(move || {
+        let mut buffer = [0; 1500];
+        let (len, client) = slow.recv_from(&mut buffer).expect("a search");
+        thread::sleep(limits::UPNP_SEARCH + Duration::from_millis(500));
+        slow.send_to(&buffer[..len], behind).expect("a socket");
+        while let Ok((len, from)) = slow.recv_from(&mut buffer) {
+            if from == behind {
+                slow.send_to(&buffer[..len], client).expect("a socket");
+            }
+        }
+    });
+    assert_eq!(gateway.run(MAP), mapped(4002, false));
 }
 
 #[test]
