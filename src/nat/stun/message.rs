@@ -136,9 +136,17 @@ pub(super) fn request(id: TransactionId, change: Option<ChangeRequest>) -> Optio
     Some(bytes)
 }
 
-/// A success response to a binding request.
+/// Whether a request has the form of [`request`], which all versions of warren send: a fingerprint, and nothing else but
+/// a change.
+pub(super) fn is_own(request: &Binding, bytes: &[u8]) -> bool {
+    request.has_fingerprint
+        && bytes.len() == HEADER_BYTES + FINGERPRINT_BYTES + request.change.map_or(0, |_| 8)
+}
+
+/// A success response to a binding request. It has the client's address in both forms (RFC 5780, section 6.1).
 pub(super) fn success(success: &Success) -> Option<Vec<u8>> {
-    let mut attributes = vec![XorMappedAddress::new(success.mapped).into()];
+    let mut attributes =
+        vec![XorMappedAddress::new(success.mapped).into(), MappedAddress::new(success.mapped).into()];
     attributes.extend(success.origin.map(|addr| ResponseOrigin::new(addr).into()));
     attributes.extend(success.other.map(|addr| OtherAddress::new(addr).into()));
     let mut bytes = encode(MessageClass::SuccessResponse, success.id, attributes)?;

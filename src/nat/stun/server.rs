@@ -1,9 +1,12 @@
 //! The STUN server: responds to binding requests with the client's external address (RFC 8489) and, if it has a second
 //! IP address or port, from there, too, so that clients can find out the behaviour of their NAT (RFC 5780).
 //!
+//! RFC 5780 allows that only with a second IP address, which few relays have. warren's client learns much from a second
+//! port alone, so requests in its form are offered that, and all others are served as the RFC says.
+//!
 //! It is of little use for attacks on third parties:
-//! - A response is at most 2.1 times as long as the request, headers of IP and UDP included (an IPv6 response to the
-//!   shortest request; an IPv4 one is 1.75 times). Responses to warren's own requests: 2 times.
+//! - A response is at most 2.5 times as long as the request, headers of IP and UDP included (an IPv6 response to the
+//!   shortest request; an IPv4 one is twice as long).
 //! - The rate of responses is limited, for each network of one owner and for all together ([`limits`]); connected hosts
 //!   have as much again.
 //! - The server responds only to requests, so that two servers never send each other packets without end.
@@ -154,8 +157,12 @@ impl Server {
         let socket = socket.map(|socket| socket.reached_at(to.ip()));
         let socket = socket.unwrap_or(ServerSocket { bound: to, external: None });
         let change = request.change.unwrap_or_default();
+        let other = self.other(socket, to.ip(), message::is_own(&request, bytes));
         let mut unknown = request.unknown;
-        let source = self.alternate(socket, change, to.ip());
+        let source = match change == ChangeRequest::default() {
+            true => Some(socket),
+            false => other.and(self.alternate(socket, change, to.ip())),
+        };
         if source.is_none() {
             // RFC 5780, section 6.1: without an alternate address, the attribute counts as unknown.
             unknown.truncate(limits::STUN_UNKNOWN - 1);
@@ -168,7 +175,7 @@ impl Server {
                     id: request.id,
                     mapped: from,
                     origin: source.external,
-                    other: self.other(socket, to.ip()),
+                    other,
                     fingerprint: request.has_fingerprint,
                 };
                 (source.bound, message::success(&success))
@@ -186,19 +193,14 @@ impl Server {
 
     /// The socket whose address differs from that of `socket` as `change` requests, and in nothing else.
     fn alternate(&self, socket: ServerSocket, change: ChangeRequest, at: IpAddr) -> Option<ServerSocket> {
-        if change == ChangeRequest::default() {
-            return Some(socket);
-        }
         let own = socket.external?;
         self.others(own, at).find(|(_, differs)| *differs == change).map(|(other, _)| other)
     }
 
-    /// OTHER-ADDRESS (RFC 5780, section 7.4): differs in IP address and port. With two ports of one address, it differs
-    /// only in the port, which only warren's client can use.
-    fn other(&self, socket: ServerSocket, at: IpAddr) -> Option<SocketAddr> {
-        let own = socket.external?;
-        let find = |change| self.others(own, at).find(|(_, differs)| *differs == change);
-        find(ChangeRequest::BOTH).or_else(|| find(ChangeRequest::PORT)).and_then(|(other, _)| other.external)
+    /// OTHER-ADDRESS (RFC 5780, section 7.4): differs in IP address and port. For warren's client, the port is enough.
+    fn other(&self, socket: ServerSocket, at: IpAddr, is_warren: bool) -> Option<SocketAddr> {
+        let port = self.alternate(socket, ChangeRequest::PORT, at).filter(|_| is_warren);
+        self.alternate(socket, ChangeRequest::BOTH, at).or(port)?.external
     }
 
     /// The other sockets of a family, and the differences of their addresses, for a client that has reached this machine
@@ -323,6 +325,29 @@ mod tests {
     }
 
     #[test]
+    fn a_second_port_alone_is_offered_only_to_warren() {
+        let (software, change_port) = (b"\x80\x22\0\x04name", b"\0\x03\0\x04\0\0\0\x02");
+        let ask = |sockets: &[&str], attributes: &[u8], fingerprint| {
+            let (request, now) = (message::framed(1, ID, attributes, fingerprint), Instant::now());
+            let reply =
+                server(sockets, now).handle(addr(CLIENT), addr(FOUR[0]), &request, now).expect("a response");
+            // MAPPED-ADDRESS, with the client's port and address in the clear.
+            let has_plain =
+                reply.bytes.windows(12).any(|part| part == [0, 1, 0, 8, 0, 1, 3, 231, 203, 0, 113, 5]);
+            let response = message::decode(&reply.bytes).expect("valid");
+            assert_eq!(has_plain, response.error.is_none());
+            (response.other, response.error)
+        };
+        assert_eq!(ask(&FOUR[..2], &[], false), (None, None));
+        assert_eq!(ask(&FOUR[..2], software, true), (None, None));
+        assert_eq!(ask(&FOUR[..2], change_port, false), (None, Some(420)));
+        assert_eq!(ask(&FOUR, change_port, false), (Some(addr(FOUR[3])), None));
+        // The requests of 0.1, 0.2 and today.
+        assert_eq!(ask(&FOUR[..2], &[], true), (Some(addr(FOUR[1])), None));
+        assert_eq!(ask(&FOUR[..2], change_port, true), (Some(addr(FOUR[1])), None));
+    }
+
+    #[test]
     fn only_requests_have_responses() {
         let now = Instant::now();
         let mut server = server(&FOUR, now);
@@ -361,7 +386,7 @@ mod tests {
                 measured.push((factor * 100.0).ceil() as u32);
             }
         }
-        assert_eq!(measured, [175, 165, 206, 195]);
+        assert_eq!(measured, [200, 186, 242, 227]);
     }
 
     #[test]
@@ -394,7 +419,7 @@ mod tests {
             request[2..4].copy_from_slice(&length.to_be_bytes());
             let mut server = server(&FOUR, Instant::now());
             if let Some(reply) = server.handle(addr(CLIENT), addr(FOUR[0]), &request, Instant::now()) {
-                prop_assert!((reply.bytes.len() + 28) as f64 <= 2.1 * (request.len() + 28) as f64);
+                prop_assert!((reply.bytes.len() + 28) as f64 <= 2.0 * (request.len() + 28) as f64);
             }
         }
     }

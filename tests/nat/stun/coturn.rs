@@ -116,16 +116,17 @@ fn natdiscovery_of_coturn_understands_our_server() {
     });
 }
 
-/// With a second address its next request would have RESPONSE-PORT, which we refuse and it waits for.
+/// If it were offered the second port, its next request would have RESPONSE-PORT, which we refuse and it waits for.
 #[test]
 #[ignore = "needs coturn"]
 fn stunclient_of_coturn_understands_our_server() {
     require("turnutils_stunclient");
     run(async |executor| {
-        let config = Config { serve: Some(Serve::default()), ..Config::default() };
-        let mut server = Node::new(executor, config);
+        let serve = Some(Serve { beside: vec![loopback(1, 0)], seen: vec![] });
+        let mut server = Node::new(executor, Config { serve, ..Config::default() });
         let addr = server.listen(loopback(1, 0)).await;
         let text = ask("turnutils_stunclient", &[], &server, addr.port()).await;
         assert!(text.contains("UDP reflexive addr: 127.0.0.1:"), "{text}");
+        assert!(!text.contains("Other addr"), "a server with one IP address names no other: {text}");
     });
 }
