@@ -115,13 +115,16 @@ impl Book {
         if peer == self.local {
             return;
         }
-        // A long list is truncated: checking it costs time, and sending it costs nothing.
-        let addrs = addrs.into_iter().take(4 * limits::BOOK_ADDRESSES);
-        let mut addrs: Vec<_> = addrs.filter_map(|addr| self.admit(peer, addr, source)).collect();
+        let mut addrs: Vec<_> = addrs.into_iter().filter_map(|addr| self.admit(peer, addr, source)).collect();
         if source < Source::Saved {
             self.networks.remove_own(&mut addrs);
         }
-        addrs.truncate(limits::BOOK_ADDRESSES);
+        if addrs.len() > limits::BOOK_ADDRESSES {
+            log::debug!("only {} addresses of {peer} are kept", limits::BOOK_ADDRESSES);
+            // Hosts of containers have the same addresses on their bridges.
+            sort::by_key(&mut addrs, |addr| self.networks.rank(addr) != usize::MAX);
+            addrs.truncate(limits::BOOK_ADDRESSES);
+        }
         let before = self.worth_saving(&peer);
         let is_reported_by_peer = matches!(source, Source::Identify | Source::Member);
         if is_reported_by_peer && let Some(known) = self.peers.get_mut(&peer) {

@@ -526,3 +526,12 @@ fn a_full_book_of_reached_peers_accepts_a_newly_reached_one() {
         "reports displace no reached peer"
     );
 }
+
+#[test]
+fn the_bridges_of_a_peer_do_not_hide_its_public_address() {
+    let (mut book, now) = book();
+    book.networks = Networks::new((0..10).map(|n| ([172, 17, n, 1].into(), 24)), &[]);
+    let bridges = (0..100).map(|n| addr(&format!("/ip4/172.17.{n}.1/tcp/1")));
+    book.learn(peer(1), bridges.chain([addr("/ip4/203.0.113.1/tcp/1")]), Source::Identify, now);
+    assert!(due(&book, peer(1), now).contains(&"/ip4/203.0.113.1/tcp/1".to_owned()));
+}

@@ -85,11 +85,9 @@ impl DialPolicy {
                 && named.is_none_or(|peer| peer == self.client);
             (may && has_route(ip)).then_some(DialTarget { addr, index, needs_data })
         };
-        let requested = requested
-            .iter()
-            .take(limits::AUTONAT_ADDRESSES)
-            .filter(|addr| addr.len() <= limits::ADDRESS_BYTES);
-        (0..).zip(requested).find_map(target)
+        // The client knows the tested address by its index, so those that are left out count, too.
+        let requested = (0..).zip(requested).take(limits::AUTONAT_ADDRESSES);
+        requested.filter(|(_, addr)| addr.len() <= limits::ADDRESS_BYTES).find_map(target)
     }
 }
 
@@ -187,6 +185,8 @@ mod tests {
         assert_eq!(choose(&policy, &wrong), None);
         assert_eq!(choose(&policy, &["/ip6/2001:db8::1/tcp/1"]), None, "there is no route to it");
         assert_eq!(choose(&policy, &["/ip6/2001:db8::1/tcp/1", own]), Some((1, false)));
+        let long = format!("/dns4/{}/tcp/1", "a".repeat(limits::ADDRESS_BYTES));
+        assert_eq!(choose(&policy, &[&long, own]), Some((1, false)));
     }
 
     #[test]

@@ -163,7 +163,7 @@ impl Sockets {
     /// Puts a datagram into the queue of its kind. It is copied only if there is room.
     pub(super) fn deliver(&self, kind: DatagramKind, meta: Meta, to: SocketAddr, bytes: &[u8]) {
         if let Some(sender) = self.table().of_kind(kind)
-            && bytes.len() <= limits::DATAGRAM_BYTES
+            && fits(bytes, limits::DATAGRAM_BYTES)
             && !sender.is_full()
         {
             // The receiver may be gone.
@@ -182,7 +182,7 @@ impl Sockets {
         }
         let table = self.table();
         let Some(sender) = table.krpc.as_ref().filter(|sender| !sender.is_closed()) else { return false };
-        if bytes.len() <= limits::MAINLINE_ANSWER_BYTES {
+        if fits(bytes, limits::MAINLINE_ANSWER_BYTES) {
             // If the queue is full, the answer is lost as on its way.
             let _ = sender.try_send(Datagram::new(meta, to, bytes));
         }
@@ -217,6 +217,14 @@ impl Table {
             DatagramKind::Punch => &mut self.punch,
         }
     }
+}
+
+/// Whether a datagram is within its limit. Logs one that is not.
+fn fits(bytes: &[u8], limit: usize) -> bool {
+    if bytes.len() > limit {
+        log::debug!("ignored a datagram of more than {limit} bytes");
+    }
+    bytes.len() <= limit
 }
 
 #[cfg(test)]

@@ -225,6 +225,7 @@ impl Core {
             self.arrivals.push_back(id);
             wake(&mut self.acceptor);
         } else if self.refused.len() < limits::YAMUX_STREAMS {
+            log::debug!("refused a stream: its connection has {} already", limits::YAMUX_STREAMS);
             self.refused.push(id);
         } else {
             // The peer does not even read that it is refused.
