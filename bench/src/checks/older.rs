@@ -5,10 +5,12 @@
 //!   mesh      three of each version, which find each other
 //!   restart   one dials the other; each in turn is killed and starts again
 //!   move      a home behind a NAT gets another public address: the connection dies without a word
+//!   nat       the older one behind a NAT learns its kind from a relay of today
 //! ```
-//! All but the last are on loopback.
+//! All but the last two are on loopback.
 
 mod moving;
+mod nats;
 mod presence;
 mod scenes;
 
@@ -80,6 +82,7 @@ enum Scene {
     Mesh,
     Restart { dialler: Version },
     Move { mover: Version },
+    Nat(nats::Case),
 }
 
 #[derive(Clone, Copy)]
@@ -96,6 +99,7 @@ impl fmt::Display for Trial {
             Scene::Mesh => write!(f, "mesh: three of each"),
             Scene::Restart { dialler } => write!(f, "restart: {dialler} dials {}", dialler.other()),
             Scene::Move { mover } => write!(f, "move: {mover} gets another address"),
+            Scene::Nat(case) => return write!(f, "nat: {}", case.kind),
         }?;
         write!(f, " over {}, {}", self.carrier, Kind::Warren(self.data))
     }
@@ -115,8 +119,8 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let world = World { older: args.older, today, scratch: &scratch };
     let mut trials = trials(args.moves);
     if let Some(obstacle) = home::obstacle() {
-        println!("skipped: changes of address: {obstacle}");
-        trials.retain(|trial| !matches!(trial.scene, Scene::Move { .. }));
+        println!("skipped: changes of address, and NATs: {obstacle}");
+        trials.retain(|trial| !matches!(trial.scene, Scene::Move { .. } | Scene::Nat(_)));
     }
     if let Some(part) = &args.only {
         trials.retain(|trial| trial.to_string().contains(part));
@@ -140,6 +144,8 @@ fn trials(moves: usize) -> Vec<Trial> {
             trials.push(trial(Scene::Mesh));
         }
     }
+    let of_nat = |case| Trial { scene: Scene::Nat(case), data: Data::Envelope, carrier: Carrier::Quic };
+    trials.extend(nats::CASES.map(of_nat));
     trials
 }
 
@@ -158,6 +164,7 @@ impl World<'_> {
             Scene::Mesh => scenes::mesh(self, trial),
             Scene::Restart { dialler } => scenes::restart(self, trial, dialler),
             Scene::Move { mover } => moving::hold(self, trial, mover, number),
+            Scene::Nat(case) => nats::hold(self, case),
         }
     }
 
