@@ -1,5 +1,6 @@
 //! Connections: the table of them, which peers to dial at which addresses, and which connections to refuse or close.
-//! Pure, except [`admission`], which is a behaviour of the swarm, and [`checks`] and [`same_key`], which open streams.
+//! Pure, except [`admission`] and `upkeep`, which are behaviours of the swarm, and [`checks`] and [`same_key`], which
+//! open streams.
 
 pub mod access;
 pub mod address_book;
@@ -9,12 +10,11 @@ pub mod browsers;
 pub mod candidates;
 pub mod checks;
 pub mod dial_error;
-pub mod identify;
 pub mod manager;
-pub mod ping;
 pub mod pruning;
 pub mod same_key;
 pub mod table;
+pub(crate) mod upkeep;
 
 use std::path::Path;
 
@@ -23,6 +23,8 @@ pub use self::manager::Connections;
 #[doc(hidden)]
 pub use crate::net::peer_of;
 use crate::net::scope::Prefix;
+#[cfg(not(test))]
+pub use crate::v0_2::{identify, ping};
 
 /// What the operator sets for the connections of a node.
 pub(crate) struct Settings<'a> {

@@ -37,6 +37,7 @@ mod store;
 mod transfers;
 mod transport;
 mod tunnels;
+mod upkeep;
 mod web;
 
 use std::time::Duration;
@@ -54,7 +55,7 @@ pub use self::{
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
 pub(crate) use self::{
-    bodies::*, clients::*, contacts::*, delivery::*, embed::*, ports::*, presence::*, store::*,
+    bodies::*, clients::*, contacts::*, delivery::*, embed::*, ports::*, presence::*, store::*, upkeep::*,
 };
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;
@@ -323,7 +324,7 @@ pub const IDENTIFY_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// Bytes of this node's addresses in an identify message, the best ones: some 150 of IPv4. Peers keep [`BOOK_ADDRESSES`].
 pub const IDENTIFY_ADDRESS_BYTES: usize = 2048;
 
-/// Bytes of an identify message that libp2p reads. A longer one is dropped as a whole.
+/// Bytes of an identify message that rust-libp2p and warren 0.2 read. A longer one is dropped as a whole.
 pub const IDENTIFY_BYTES: usize = 4096;
 
 // Beside the addresses: some 25 protocols, a key, and how this node sees the peer.

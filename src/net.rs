@@ -29,3 +29,12 @@ pub fn is_for_browsers(addr: &Multiaddr) -> bool {
 pub(crate) fn is_browser_suffix(part: &Protocol<'_>) -> bool {
     matches!(part, Protocol::Ws(_) | Protocol::WebTransport)
 }
+
+/// What a peer says of itself by identify.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Introduction {
+    pub(crate) agent_version: String,
+    /// Those that this node may dial come first.
+    pub(crate) listen_addrs: Vec<Multiaddr>,
+    pub(crate) protocols: Vec<libp2p::StreamProtocol>,
+}

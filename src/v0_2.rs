@@ -68,10 +68,12 @@ pub(crate) mod cli;
 pub(crate) mod config;
 pub(crate) mod ctl;
 mod handle;
+pub mod identify;
 pub(crate) mod json;
 #[cfg(feature = "kad")]
 pub(crate) mod kad;
 pub(crate) mod limits;
 pub(crate) mod node;
+pub mod ping;
 pub(crate) mod program;
 mod subsystems;

@@ -25,16 +25,16 @@ use crate::{
 #[derive(Default)]
 pub struct BrowserAddresses {
     /// Those of this node, the best first.
-    own: Vec<Multiaddr>,
+    pub(super) own: Vec<Multiaddr>,
     /// Those of the connected relays.
     relays: Vec<(PeerId, Multiaddr)>,
     /// What follows `/quic-v1`, while WebTransport is offered.
-    pub(super) webtransport: Option<Multiaddr>,
+    pub(crate) webtransport: Option<Multiaddr>,
 }
 
 impl BrowserAddresses {
     /// Derives the addresses of this node anew, and calls `tell` with each change.
-    pub(super) fn update(&mut self, native: &OwnAddresses, tell: &mut dyn FnMut(FromSwarm<'_>)) {
+    pub(crate) fn update(&mut self, native: &OwnAddresses, tell: &mut dyn FnMut(FromSwarm<'_>)) {
         let mut bytes: usize = native.iter().map(|addr| addr.len() + 3).sum();
         let mut own = Vec::new();
         for addr in native.iter().filter_map(|addr| self.derive(addr)) {
@@ -81,7 +81,7 @@ impl BrowserAddresses {
         }
     }
 
-    pub(super) fn forget(&mut self, peer: &PeerId) {
+    pub(crate) fn forget(&mut self, peer: &PeerId) {
         self.relays.retain(|(relay, _)| relay != peer);
     }
 

@@ -4,15 +4,18 @@
 //! different times, one of them only when the transport gives up ([`limits::DEAD_LINK`]). Until then it looks better
 //! than the new one that the peer made instead. So an older connection is checked when the peer has made another one;
 //! all are when the addresses or routes of this machine change; and those that carry this node's messages, while it
-//! sends any. libp2p's own pings have a fixed interval, which is long.
+//! sends any. The pings of `upkeep` have a fixed interval, which is long.
 
-use std::{collections::VecDeque, future::poll_fn, io, net::IpAddr, time::Duration};
+use std::{collections::VecDeque, future::poll_fn, net::IpAddr, time::Duration};
 
-use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use libp2p::{PeerId, StreamProtocol, swarm::ConnectionId};
+use futures::AsyncWriteExt;
+use libp2p::{PeerId, swarm::ConnectionId};
 use smol::future;
 
-use super::table::ConnectedPeer;
+use super::{
+    table::ConnectedPeer,
+    upkeep::{PING, ping},
+};
 use crate::{
     limits,
     protocols::{Protocol, StreamEvent, Streams},
@@ -67,9 +70,6 @@ fn network_state() -> NetworkState {
     (gateways().ok(), local_networks().ok())
 }
 
-/// Each peer answers it, whatever program it runs.
-const PING: StreamProtocol = StreamProtocol::new("/ipfs/ping/1.0.0");
-
 pub struct Checks {
     protocol: Protocol<Checked>,
     /// Connections to check, each once, and how long their peers have to answer.
@@ -123,7 +123,12 @@ impl Checks {
             let stream = self.protocol.open_on(peer, connection);
             self.protocol.spawn(async move {
                 // Any answer will do, also that the peer does not support pings.
-                let answer = timeout(time, async { ping(stream.await?).await }).await;
+                let exchange = async {
+                    let mut stream = stream.await?;
+                    ping(&mut stream).await?;
+                    stream.close().await
+                };
+                let answer = timeout(time, exchange).await;
                 Checked {
                     peer,
                     connection,
@@ -142,13 +147,4 @@ impl Checks {
             }
         }
     }
-}
-
-async fn ping(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-    let mut bytes = [0; 32];
-    bytes.fill_with(|| fastrand::u8(..));
-    stream.write_all(&bytes).await?;
-    stream.flush().await?;
-    stream.read_exact(&mut bytes).await?;
-    stream.close().await
 }

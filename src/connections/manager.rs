@@ -17,7 +17,7 @@ use std::{
 
 use heapless::LinearMap;
 use libp2p::{
-    Multiaddr, PeerId, identify, ping,
+    Multiaddr, PeerId, ping,
     swarm::{ConnectionId, DialError, dial_opts::DialOpts},
 };
 use smol::future;
@@ -36,7 +36,7 @@ use crate::{
     limits,
     model::Room,
     net::{
-        peer_of,
+        Introduction, peer_of,
         scope::{self, Networks, Prefix},
     },
     protocols::{Leases, Streams},
@@ -499,7 +499,13 @@ impl Connections {
     }
 
     /// Identify has received information from a peer, over this connection.
-    pub fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info, now: Instant) {
+    pub(crate) fn on_introduced(
+        &mut self,
+        peer: PeerId,
+        id: ConnectionId,
+        info: &Introduction,
+        now: Instant,
+    ) {
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
         let mut is_new = false;
         if let Some(connection) = entry.connections.get_mut(&id) {

@@ -61,6 +61,16 @@ impl OwnAddresses {
         self.known.iter().take(self.room()).map(|own| &own.addr)
     }
 
+    /// Those of them at which the node listens.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = &Multiaddr> {
+        self.known.iter().filter(|own| own.is_told && own.is_listener).map(|own| &own.addr)
+    }
+
+    /// Whether an address is among the best ones, and confirmed.
+    pub(crate) fn is_external(&self, addr: &Multiaddr) -> bool {
+        self.known.iter().any(|own| own.is_told && own.is_external && own.addr == *addr)
+    }
+
     /// Whether the protocol learns all addresses.
     pub fn is_complete(&self) -> bool {
         self.room() == self.known.len()

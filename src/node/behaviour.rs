@@ -5,9 +5,8 @@ use std::sync::Arc;
 #[cfg(any(feature = "mdns", feature = "relay-server"))]
 use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::{
-    Multiaddr, PeerId, identify,
+    Multiaddr, PeerId,
     identity::Keypair,
-    ping,
     swarm::{ConnectionId, NetworkBehaviour},
 };
 
@@ -15,7 +14,7 @@ use libp2p::{
 use crate::discovery::mdns;
 use crate::{
     config::current::Config,
-    connections::{self, admission::Admission, table::AGENT},
+    connections::{admission::Admission, table::AGENT, upkeep},
     features, limits, mesh,
     net::scope::Networks,
     protocols::streams,
@@ -30,8 +29,7 @@ pub(super) struct Behaviour {
     /// First, so that no other protocol sees a connection that is over the limits.
     pub(super) admission: Admission,
     pub(super) mesh: mesh::Behaviour,
-    pub(super) identify: connections::identify::Behaviour,
-    ping: connections::ping::Behaviour,
+    pub(super) upkeep: upkeep::Behaviour,
     pub(super) relay_client: relay::client::Behaviour,
     /// For the protocols that exchange one stream: see [`crate::protocols`].
     pub(super) streams: streams::Behaviour,
@@ -59,13 +57,6 @@ impl Behaviour {
     ) -> Self {
         // The number changes with each start, so that peers notice a restart: see `mesh::Router::on_program`.
         let agent = format!("{AGENT}{} {:08x}", env!("CARGO_PKG_VERSION"), fastrand::u32(..));
-        let identify = identify::Config::new("/warren/1.0.0".into(), key.public())
-            .with_agent_version(agent)
-            .with_interval(limits::IDENTIFY_INTERVAL)
-            .with_push_listen_addr_updates(true)
-            .with_cache_size(0);
-        let ping =
-            ping::Config::new().with_interval(limits::PING_INTERVAL).with_timeout(limits::PING_TIMEOUT);
         if features::WEBSOCKET.is_built {
             handshakes.set_web_origins(&config.web_origins);
         }
@@ -74,8 +65,7 @@ impl Behaviour {
         Self {
             admission,
             mesh: mesh::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes),
-            identify: connections::identify::Behaviour::new(identify),
-            ping: connections::ping::Behaviour::new(ping, handshakes),
+            upkeep: upkeep::Behaviour::new(&key.public(), &agent, handshakes),
             relay_client,
             streams,
             #[cfg(feature = "relay-server")]
@@ -89,6 +79,7 @@ impl Behaviour {
     pub(super) fn set_networks(&mut self, networks: &Networks) {
         self.admission.set_networks(networks.clone());
         self.streams.set_networks(networks.clone());
+        self.upkeep.set_networks(networks.clone());
         if let Some(relay) = self.relay_server_mut() {
             relay.set_networks(networks.clone());
         }
@@ -97,7 +88,7 @@ impl Behaviour {
     /// Where browsers reach this node, and the relays that it uses.
     pub(super) fn browser_addresses(&self, local: PeerId) -> Vec<Multiaddr> {
         let is_used = |relay: &PeerId| self.relay_client.reservations().is_used(relay);
-        if features::HAS_BROWSERS { self.identify.browsers.all(local, &is_used) } else { Vec::new() }
+        if features::HAS_BROWSERS { self.upkeep.browsers.all(local, &is_used) } else { Vec::new() }
     }
 
     /// What a relay carries may wait here until it is read.

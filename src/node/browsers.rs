@@ -40,6 +40,6 @@ impl Node {
         if let (None, Some(why)) = (std::mem::replace(obstacle, why), why) {
             log::info!("{why}");
         }
-        self.swarm.behaviour_mut().identify.set_webtransport(suffix.ok());
+        self.swarm.behaviour_mut().upkeep.set_webtransport(suffix.ok());
     }
 }

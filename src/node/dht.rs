@@ -4,7 +4,7 @@ use std::{io, task::Poll, time::Instant};
 
 use futures::{AsyncWriteExt as _, FutureExt as _};
 use libp2p::{
-    Multiaddr, PeerId, Stream, Swarm, identify,
+    Multiaddr, PeerId, Stream, Swarm,
     swarm::{DialError, dial_opts::DialOpts},
 };
 use smol::future;
@@ -22,7 +22,10 @@ use crate::{
     },
     limits,
     model::Room,
-    net::scope::{self, Networks},
+    net::{
+        Introduction,
+        scope::{self, Networks},
+    },
     protocols::{Caller, Protocol, StreamEvent, Streams},
     timeout::io_timeout,
 };
@@ -177,7 +180,7 @@ impl Node {
     }
 
     /// A peer introduces itself: it may serve the DHT.
-    pub(super) fn dht_on_identified(&mut self, peer: PeerId, info: &identify::Info, now: Instant) {
+    pub(super) fn dht_on_identified(&mut self, peer: PeerId, info: &Introduction, now: Instant) {
         let serves = self.dht.is_on && info.protocols.contains(&kademlia::protocol(self.dht.kademlia.dht));
         let dialled = self.connections.table.dialled(&peer);
         let (kademlia, mut wires) = Wires::of(&mut self.dht, &mut self.swarm, &mut self.connections.book);

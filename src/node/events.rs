@@ -5,7 +5,7 @@ use std::{io, net::IpAddr, time::Instant};
 use libp2p::{
     Multiaddr, PeerId, Stream, Swarm,
     core::ConnectedPoint,
-    identify,
+    ping,
     swarm::{ConnectionId, DialError, SwarmEvent, dial_opts::DialOpts},
 };
 
@@ -20,12 +20,16 @@ use crate::{
         dial_error,
         manager::{Change, Established, Network},
         table::AGENT,
+        upkeep::{self, News},
     },
     directory::Directory,
     features, limits,
     metrics::{DialOutcome, Metrics},
     nat::{self, Traversal, View, uplinks::Uplinks},
-    net::scope::{self, Prefix},
+    net::{
+        Introduction,
+        scope::{self, Prefix},
+    },
     protocols::Caller,
     relay, rooms, sort,
     transport::{self, netlink::routes::gateways},
@@ -114,17 +118,16 @@ impl Node {
                 self.bodies_on_mesh(&event);
                 self.in_rooms(|rooms, cx| rooms.on_mesh(event, cx));
             }
-            BehaviourEvent::Ping(event) => {
-                if let Some(rtt) = self.connections.on_ping(event, &mut self.swarm) {
-                    self.api.metrics.pinged(rtt);
+            BehaviourEvent::Upkeep(upkeep::Event { peer, connection, news }) => match news {
+                News::Identified(info) => self.on_identified(peer, connection, &info, now),
+                News::Pinged(result) => {
+                    let event = ping::Event { peer, connection, result };
+                    if let Some(rtt) = self.connections.on_ping(event, &mut self.swarm) {
+                        self.api.metrics.pinged(rtt);
+                    }
                 }
-            }
-            BehaviourEvent::Identify(identify::Event::Received { peer_id, connection_id, info }) => {
-                self.on_identified(peer_id, connection_id, &info, now);
-            }
-            BehaviourEvent::Identify(identify::Event::Error { peer_id, error, .. }) => {
-                log::info!("{peer_id} does not identify itself, so its protocols are not known: {error}");
-            }
+                News::Observed(_) => {}
+            },
             // The relay answers STUN, too.
             BehaviourEvent::RelayClient(relay::client::Event::Reserved { .. }) => self.ask_peers_for_stun(),
             #[cfg(feature = "mdns")]
@@ -256,11 +259,11 @@ impl Node {
     }
 
     /// A peer introduces itself, and says which protocols it speaks.
-    fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info, now: Instant) {
+    fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction, now: Instant) {
         if !self.connections.table.is_identified(&peer, id) {
             self.mail.on_connected(peer, now);
         }
-        self.connections.on_identified(peer, id, info, now);
+        self.connections.on_introduced(peer, id, info, now);
         self.paired.note_addresses(peer, &self.connections.book, now);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
@@ -271,7 +274,7 @@ impl Node {
         if info.agent_version.starts_with(AGENT) {
             behaviour.mesh.on_program(&peer, id, &info.agent_version);
         }
-        self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_identified(peer, info, view));
+        self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
         self.dht_on_identified(peer, info, now);
         if info.protocols.contains(&relay::HOP) {
             self.on_relay_found(peer, id, info);

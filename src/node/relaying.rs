@@ -1,18 +1,18 @@
 //! Relays among the peers, and this node as one for the members of its private rooms.
 
-use libp2p::{Multiaddr, PeerId, identify, swarm::ConnectionId};
+use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
 use super::Node;
-use crate::{connections::table::AGENT, features, net::scope, relay::attestation};
+use crate::{connections::table::AGENT, features, net::Introduction, net::scope, relay::attestation};
 
 const IS_BUILT: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_built;
 
 impl Node {
     /// A connected peer offers to relay.
-    pub(super) fn on_relay_found(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info) {
+    pub(super) fn on_relay_found(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction) {
         let (behaviour, networks) = (self.swarm.behaviour_mut(), self.connections.book.networks());
         if features::HAS_BROWSERS {
-            behaviour.identify.browsers.on_relay(peer, &info.listen_addrs, networks);
+            behaviour.upkeep.browsers.on_relay(peer, &info.listen_addrs, networks);
         }
         // Each `warren relay` attests, and no member does.
         let is_member = features::PRIVATE.is_built

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, FutureExt};
 use prost::Message;
 
 /// Writes a message, and flushes.
@@ -18,24 +18,30 @@ pub(crate) async fn write(stream: &mut (impl AsyncWrite + Unpin), message: &impl
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if the message is longer or malformed; otherwise those of the stream.
-pub(crate) async fn read<M: Message + Default>(
+pub(crate) fn read<M: Message + Default>(
     stream: &mut (impl AsyncRead + Unpin),
     limit: usize,
-) -> io::Result<M> {
-    let mut bytes = vec![0; read_length(stream, limit).await?];
-    stream.read_exact(&mut bytes).await?;
-    M::decode(&*bytes).map_err(|_| malformed())
+) -> impl Future<Output = io::Result<M>> {
+    read_bytes(stream, limit).map(|bytes| M::decode(&*bytes?).map_err(|_| malformed()))
 }
 
-/// A length below 2^21.
-async fn read_length(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io::Result<usize> {
+/// The same without decoding it. Its length is below 2^21.
+pub(crate) async fn read_bytes(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io::Result<Vec<u8>> {
     let mut length = 0;
     for shift in [0, 7, 14] {
         let mut byte = [0];
         stream.read_exact(&mut byte).await?;
         length |= usize::from(byte[0] & 0x7f) << shift;
+        if length > limit {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the peer sent a message that is too long",
+            ));
+        }
         if byte[0] & 0x80 == 0 {
-            return if length <= limit { Ok(length) } else { Err(malformed()) };
+            let mut bytes = vec![0; length];
+            stream.read_exact(&mut bytes).await?;
+            return Ok(bytes);
         }
     }
     Err(malformed())

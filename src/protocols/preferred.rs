@@ -44,6 +44,10 @@ impl Preferred {
         }
     }
 
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &PeerId> {
+        self.0.keys()
+    }
+
     /// The connection to use.
     pub(crate) fn get(&self, peer: &PeerId) -> Option<ConnectionId> {
         self.0.get(peer)?.last().map(|(id, _)| *id)

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use async_channel::Sender;
-use libp2p::{Multiaddr, PeerId, identity::Keypair};
+use libp2p::{Multiaddr, PeerId, identify, identity::Keypair, swarm::ConnectionId};
 
 use super::{
     api::{Answer, Refusal},
@@ -27,6 +27,7 @@ use crate::{
         stun::{self, StunService},
         uplinks::Uplinks,
     },
+    net::Introduction,
     node::settings,
     protocols::Streams,
     rooms::{
@@ -62,6 +63,11 @@ impl Connections {
     ) -> Self {
         Self::from_settings(settings::connections(&config.to_current()), local, bootstrap, streams, now)
     }
+
+    /// Identify has received information from a peer, over this connection.
+    pub fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info, now: Instant) {
+        self.on_introduced(peer, id, &introduction(info), now);
+    }
 }
 
 impl Traversal {
@@ -76,6 +82,16 @@ impl AutoNat {
     pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
         Self::from_settings(&settings::nat(&config.to_current()), key, streams)
     }
+
+    /// A peer may be a server.
+    pub fn on_identified(&mut self, peer: PeerId, info: &identify::Info, view: &View<'_>) {
+        self.on_introduced(peer, &introduction(info), view);
+    }
+}
+
+fn introduction(info: &identify::Info) -> Introduction {
+    let identify::Info { agent_version, listen_addrs, protocols, .. } = info.clone();
+    Introduction { agent_version, listen_addrs, protocols }
 }
 
 impl PortMapping {

@@ -13,7 +13,6 @@ use libp2p::{
         Endpoint,
         transport::{DialOpts, PortUse},
     },
-    identify,
     identity::Keypair,
 };
 use smol::future;
@@ -29,7 +28,10 @@ use crate::{
     flat::FlatSet,
     limits,
     nat::{Action, Settings, View, portmap::PortMapping, stun::StunService},
-    net::scope::{self, Networks},
+    net::{
+        Introduction,
+        scope::{self, Networks},
+    },
     protocols::{Caller, Protocol, StreamEvent, Streams},
     timeout::timeout,
     transport::{self, Authenticated, TransportSet},
@@ -224,7 +226,7 @@ impl AutoNat {
     }
 
     /// A peer may be a server.
-    pub fn on_identified(&mut self, peer: PeerId, info: &identify::Info, view: &View<'_>) {
+    pub(crate) fn on_introduced(&mut self, peer: PeerId, info: &Introduction, view: &View<'_>) {
         let ip = view.connections.ips(|other| *other == peer).next().map(|(_, ip)| ip);
         // Some peers list the protocol only on connections of one direction, and identify runs on each. So a missing
         // entry does not remove a server: if it has stopped serving, requests to it fail.

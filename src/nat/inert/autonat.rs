@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use libp2p::{Multiaddr, PeerId, identify, identity::Keypair};
+use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
 use super::{Action, View, portmap::PortMapping, stun::StunService};
-use crate::{api::Reachability, nat::Settings, protocols::Streams};
+use crate::{api::Reachability, nat::Settings, net::Introduction, protocols::Streams};
 
 pub struct AutoNat;
 
@@ -50,7 +50,7 @@ impl AutoNat {
         false
     }
 
-    pub fn on_identified(&mut self, _: PeerId, _: &identify::Info, _: &View<'_>) {}
+    pub(crate) fn on_introduced(&mut self, _: PeerId, _: &Introduction, _: &View<'_>) {}
 
     pub fn verdict(&self) -> Reachability {
         Reachability::Unknown

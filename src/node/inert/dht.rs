@@ -2,10 +2,15 @@
 
 use std::time::Instant;
 
-use libp2p::{PeerId, Swarm, identify};
+use libp2p::{PeerId, Swarm};
 
 use super::{Node, behaviour::Behaviour};
-use crate::{config::current::Config, model::Room, net::scope::Networks, protocols::Streams};
+use crate::{
+    config::current::Config,
+    model::Room,
+    net::{Introduction, scope::Networks},
+    protocols::Streams,
+};
 
 pub(super) struct Dht;
 
@@ -42,5 +47,5 @@ impl Node {
 
     pub(super) fn poll_dht(&mut self, _: Instant) {}
 
-    pub(super) fn dht_on_identified(&mut self, _: PeerId, _: &identify::Info, _: Instant) {}
+    pub(super) fn dht_on_identified(&mut self, _: PeerId, _: &Introduction, _: Instant) {}
 }

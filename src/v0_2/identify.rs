@@ -13,8 +13,8 @@ use libp2p::{
     },
 };
 
-use super::browsers::BrowserAddresses;
 use crate::{
+    connections::browsers::BrowserAddresses,
     features, limits,
     net::{is_for_browsers, own_addresses::OwnAddresses},
     protocols::preferred::Preferred,
