@@ -42,6 +42,7 @@ pub mod quic;
 #[cfg(feature = "quic")]
 mod quic_preference;
 pub(crate) mod readiness;
+mod stack;
 pub mod tcp;
 pub(crate) mod traffic;
 mod upgrade;
@@ -72,7 +73,7 @@ use libp2p::{
     PeerId, Transport as _,
     core::{
         muxing::{StreamMuxerBox, SubstreamBox},
-        transport::{Boxed, OptionalTransport},
+        transport::Boxed,
     },
     identity::Keypair,
 };
@@ -83,8 +84,8 @@ use libp2p::{
 )]
 pub(crate) use self::with_quic::{Carrier, Carriers, Route};
 use self::{
-    handshakes::{Endable, Handshakes},
-    upgrade::secured,
+    handshakes::Handshakes,
+    stack::{Making, Stack},
 };
 use crate::{features, limits, rate_limit::Rate, relay::client as circuit, unread::Budget};
 
@@ -179,18 +180,12 @@ impl Side {
 /// can do that.
 #[doc(hidden)]
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
-    let budget = Budget::new(limits::UNREAD_BYTES);
     let (relayed, circuits) = circuit::new(key.public().to_peer_id());
-    let relayed = relayed.map(|stream, _| Unsecured::new(stream));
-    let handshakes = Handshakes::default();
-    let tcp = tcp(transports, &handshakes);
-    let unsecured = relayed.or_transport(tcp).map(|either, _| either.into_inner());
-    let transport = secured(unsecured.boxed(), key, Arc::clone(&budget))?;
-    let (transport, driver, side) = with_quic::add(key, transports, transport, (&handshakes, &budget))?;
-    let transport = with_quic::prefer(dns::Transport::system(transport, circuits.resolved_names()));
-    let transport = Endable::new(transport.boxed(), handshakes.clone()).boxed();
-    let traffic = traffic::Traffic::default();
-    Ok(Built { transport: traffic.count(transport), driver, circuits, side, handshakes, traffic, budget })
+    let (mut stack, driver, side) = stack(key, transports, Some(relayed), limits::UNREAD_BYTES)?;
+    let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
+    let (handshakes, budget) = (stack.handshakes.clone(), Arc::clone(&stack.budget));
+    let transport = with_quic::prefer(dns::Transport::system(stack, circuits.resolved_names())).boxed();
+    Ok(Built { transport, driver, circuits, side, handshakes, traffic, budget })
 }
 
 /// Direct connections by TCP and QUIC for any swarm, or for dials beside that of a node, and a driver that has to run until the transport is
@@ -200,17 +195,27 @@ pub fn beside(
     key: &Keypair,
     transports: TransportSet,
 ) -> Result<(Authenticated, BoxFuture<'static, ()>), BuildError> {
-    let (handshakes, budget) = (Handshakes::default(), Budget::new(limits::UNREAD_BYTES_BESIDE));
-    let tcp = secured(tcp(transports, &handshakes).boxed(), key, Arc::clone(&budget))?;
-    with_quic::add(key, transports, tcp, (&handshakes, &budget)).map(|(all, driver, _)| (all, driver))
+    stack(key, transports, None, limits::UNREAD_BYTES_BESIDE)
+        .map(|(stack, driver, _)| (stack.boxed(), driver))
 }
 
-/// None if `transports` excludes it.
-fn tcp(transports: TransportSet, handshakes: &Handshakes) -> OptionalTransport<Boxed<Unsecured>> {
-    if !transports.has_tcp() {
-        return OptionalTransport::none();
+/// QUIC, circuits and TCP, in that order. `unread`: the bytes that their connections may hold together.
+fn stack(
+    key: &Keypair,
+    transports: TransportSet,
+    relayed: Option<circuit::Transport>,
+    unread: usize,
+) -> Result<(Stack, BoxFuture<'static, ()>, Option<Side>), BuildError> {
+    let identity = noise::Identity::new(key, &[]).map_err(libp2p::noise::Error::Io)?;
+    let mut stack = Stack::new(identity, Budget::new(unread));
+    let (driver, side) = with_quic::add(&mut stack, key, transports)?;
+    if let Some(relayed) = relayed {
+        stack.add(relayed, Making::stream);
     }
-    let mut tcp = tcp::Transport::new(tcp::Config::default());
-    tcp.set_handshakes(handshakes.clone());
-    OptionalTransport::some(websocket::add(tcp, handshakes))
+    if transports.has_tcp() {
+        let mut tcp = tcp::Transport::new(tcp::Config::default());
+        tcp.set_handshakes(stack.handshakes.clone());
+        websocket::add(&mut stack, tcp);
+    }
+    Ok((stack, driver, side))
 }

@@ -1,15 +1,13 @@
 //! Inbound handshakes: what the transports and admission share about them.
 //!
 //! A handshake costs a signature, and some memory afterwards, so TCP and QUIC limit their common pace before it begins. And
-//! the swarm has no way to end one, so each begins as [`Endable`]: admission
+//! the swarm has no way to end one, so each begins as an endable one: admission
 //! ends one of a network that has many when another network has none.
 
 use std::{
     io,
     net::IpAddr,
-    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::{Context, Poll},
     time::Instant,
 };
 
@@ -17,10 +15,7 @@ use futures::{
     FutureExt,
     future::{AbortHandle, Abortable, BoxFuture},
 };
-use libp2p::{
-    Multiaddr, Transport,
-    core::transport::{DialOpts, ListenerId, TransportError, TransportEvent},
-};
+use libp2p::Multiaddr;
 
 use crate::{
     flat::FlatMap,
@@ -112,6 +107,18 @@ impl Handshakes {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// An inbound handshake that can be ended by [`Self::latest`].
+    pub(super) fn endable<O: 'static>(
+        &self,
+        upgrade: BoxFuture<'static, io::Result<O>>,
+    ) -> BoxFuture<'static, io::Result<O>> {
+        let (handle, registration) = AbortHandle::new_pair();
+        self.lock().latest = Some(handle);
+        let ended =
+            |_| Err(io::Error::new(io::ErrorKind::ConnectionAborted, "it made way for another network"));
+        Abortable::new(upgrade, registration).map(move |result| result.unwrap_or_else(ended)).boxed()
+    }
 }
 
 /// The pace of handshakes. A network has a pace of its own only while there are many in all: thousands of homes may be
@@ -140,60 +147,6 @@ impl Pace {
         }
         bucket.is_some()
     }
-}
-
-/// A transport whose inbound handshakes can be ended by [`Handshakes::latest`].
-pub(super) struct Endable<T> {
-    inner: T,
-    handshakes: Handshakes,
-}
-
-impl<T> Endable<T> {
-    pub(super) fn new(inner: T, handshakes: Handshakes) -> Self {
-        Endable { inner, handshakes }
-    }
-}
-
-impl<T> Transport for Endable<T>
-where
-    T: Transport<Error = io::Error> + Unpin,
-    T::Output: 'static,
-    T::ListenerUpgrade: Send + 'static,
-{
-    type Output = T::Output;
-    type Error = io::Error;
-    type ListenerUpgrade = BoxFuture<'static, Result<T::Output, io::Error>>;
-    type Dial = T::Dial;
-
-    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>> {
-        self.inner.listen_on(id, addr)
-    }
-
-    fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.inner.remove_listener(id)
-    }
-
-    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<T::Dial, TransportError<io::Error>> {
-        self.inner.dial(addr, opts)
-    }
-
-    fn poll(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
-        let event = Pin::new(&mut self.inner).poll(cx);
-        event.map(|event| event.map_upgrade(|upgrade| endable(upgrade, &self.handshakes)))
-    }
-}
-
-fn endable<O: 'static>(
-    upgrade: impl Future<Output = io::Result<O>> + Send + 'static,
-    handshakes: &Handshakes,
-) -> BoxFuture<'static, io::Result<O>> {
-    let (handle, registration) = AbortHandle::new_pair();
-    handshakes.lock().latest = Some(handle);
-    let ended = |_| Err(io::Error::new(io::ErrorKind::ConnectionAborted, "it made way for another network"));
-    Abortable::new(upgrade, registration).map(move |result| result.unwrap_or_else(ended)).boxed()
 }
 
 #[cfg(test)]
@@ -228,10 +181,10 @@ mod tests {
     #[test]
     fn a_handshake_can_be_ended() {
         let handshakes = Handshakes::default();
-        let never = endable(futures::future::pending::<io::Result<()>>(), &handshakes);
+        let never = handshakes.endable(futures::future::pending::<io::Result<()>>().boxed());
         handshakes.latest().expect("it has begun").abort();
         assert!(handshakes.latest().is_none(), "one handle for each");
         assert_eq!(smol::block_on(never).map_err(|e| e.kind()), Err(io::ErrorKind::ConnectionAborted));
-        assert!(smol::block_on(endable(async { Ok(7) }, &handshakes)).is_ok_and(|result| result == 7));
+        assert!(smol::block_on(handshakes.endable(async { Ok(7) }.boxed())).is_ok_and(|result| result == 7));
     }
 }

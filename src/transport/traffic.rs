@@ -9,12 +9,9 @@ use std::{
 
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::{
-    PeerId, Transport as _,
+    PeerId,
     core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, StreamMuxerExt, SubstreamBox},
 };
-
-use super::Authenticated;
-use crate::features;
 
 /// Bytes in, and bytes out.
 pub(crate) type Bytes = [u64; 2];
@@ -36,16 +33,8 @@ struct Counted<T> {
 }
 
 impl Traffic {
-    pub(super) fn count(&self, transport: Authenticated) -> Authenticated {
-        if !features::WEB.is_built {
-            return transport;
-        }
-        let traffic = self.clone();
-        let counted = transport.map(move |(peer, inner), endpoint| {
-            let (meter, is_relayed) = (traffic.meter(peer), endpoint.is_relayed());
-            (peer, StreamMuxerBox::new(Counted { inner, meter, is_relayed }))
-        });
-        counted.boxed()
+    pub(super) fn count(&self, peer: PeerId, inner: StreamMuxerBox, is_relayed: bool) -> StreamMuxerBox {
+        StreamMuxerBox::new(Counted { inner, meter: self.meter(peer), is_relayed })
     }
 
     /// Of a peer since it is connected, or else of all since the start.

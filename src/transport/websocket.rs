@@ -19,21 +19,26 @@ use std::{
 
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::BoxFuture, io::BufReader};
 use libp2p::{
-    Multiaddr, Transport as _,
-    core::transport::{Boxed, DialOpts, ListenerId, PortUse, TransportError, TransportEvent},
+    Multiaddr,
+    core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent},
     multiaddr::Protocol,
 };
 use rustix::net::sockopt;
 
 use self::frames::Framed;
-use super::{Unsecured, handshakes::Handshakes, tcp};
+use super::{
+    Unsecured,
+    handshakes::Handshakes,
+    stack::{Making, Stack},
+    tcp,
+};
 use crate::{base64, limits, net::address::tcp_multiaddr};
 
 type Upgrade = BoxFuture<'static, io::Result<Unsecured>>;
 
 /// TCP, with or without WebSocket.
-pub(super) fn add(tcp: tcp::Transport, handshakes: &Handshakes) -> Boxed<Unsecured> {
-    Transport { tcp, handshakes: handshakes.clone() }.boxed()
+pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
+    stack.add(Transport { tcp, handshakes: stack.handshakes.clone() }, Making::Stream);
 }
 
 struct Transport {

@@ -1,11 +1,13 @@
 //! Replaces WebSocket in a build without it.
 
-use libp2p::{Transport as _, core::transport::Boxed};
+use super::{
+    Unsecured,
+    stack::{Making, Stack},
+    tcp,
+};
 
-use super::{Unsecured, handshakes::Handshakes, tcp};
-
-pub(super) fn add(tcp: tcp::Transport, _: &Handshakes) -> Boxed<Unsecured> {
-    tcp.map(|stream, _| Unsecured::new(stream)).boxed()
+pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
+    stack.add(tcp, Making::stream);
 }
 
 #[cfg(feature = "mqtt")]

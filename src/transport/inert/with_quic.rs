@@ -5,8 +5,7 @@ use std::{sync::Arc, task::Context, time::SystemTime};
 use futures::future::{BoxFuture, ready};
 use libp2p::{Multiaddr, identity::Keypair};
 
-use super::{Authenticated, BuildError, Side, TransportSet, handshakes::Handshakes};
-use crate::unread::Budget;
+use super::{BuildError, Side, TransportSet, stack::Stack};
 
 pub enum Datagrams {}
 
@@ -57,12 +56,11 @@ impl WebTransport {
 pub enum Error {}
 
 pub(super) fn add(
+    _: &mut Stack,
     _: &Keypair,
     _: TransportSet,
-    others: Authenticated,
-    _: (&Handshakes, &Arc<Budget>),
-) -> Result<(Authenticated, BoxFuture<'static, ()>, Option<Side>), BuildError> {
-    Ok((others, Box::pin(ready(())), None))
+) -> Result<(BoxFuture<'static, ()>, Option<Side>), BuildError> {
+    Ok((Box::pin(ready(())), None))
 }
 
 pub(super) fn prefer<T>(transport: T) -> T {
