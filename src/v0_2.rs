@@ -76,4 +76,4 @@ pub(crate) mod limits;
 pub(crate) mod node;
 pub mod ping;
 pub(crate) mod program;
-mod subsystems;
+pub(crate) mod subsystems;

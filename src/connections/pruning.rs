@@ -4,12 +4,15 @@
 //! one owner ([`Prefix::of_owner`]). Many nodes behind one CGNAT are honest, so this only matters when there are too many
 //! connections in all. Peers in the networks of this machine are not counted.
 
-use std::{cmp::Reverse, collections::BTreeSet, net::IpAddr, time::Instant};
+use std::{cmp::Reverse, net::IpAddr, time::Instant};
 
 use libp2p::PeerId;
 
+#[cfg(not(test))]
+pub use crate::v0_2::subsystems::spare;
 use crate::{
     flat::FlatMap,
+    flat::FlatSet,
     limits,
     net::scope::{Networks, Prefix},
     shares, sort,
@@ -117,8 +120,8 @@ pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option
 ///
 /// The end that dialled closes a connection: the other end may need it. Both ends may close some at the same time and
 /// have fewer than intended; but not fewer than the mesh of the room, which is never closed.
-pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneVerdict {
-    let mut counts: Vec<usize> = rooms.iter().map(BTreeSet::len).collect();
+pub(crate) fn surplus(links: &[Link], rooms: &[FlatSet<PeerId>], now: Instant) -> PruneVerdict {
+    let mut counts: Vec<usize> = rooms.iter().map(FlatSet::len).collect();
     let may_go_at = |link: &Link| link.since + limits::CONNECTION_YOUNG;
     let mut own: Vec<&Link> =
         links.iter().filter(|link| !link.is_inbound && link.worth == PeerValue::Room).collect();
@@ -226,33 +229,37 @@ mod tests {
             link.is_inbound = n % 2 == 0;
         }
         links[5].ip = None;
-        let full: BTreeSet<_> = (0..20).map(peer).collect();
+        let full: FlatSet<_> = (0..20).map(peer).collect();
         let later = old(now) + Duration::from_secs(1);
         let wanted: Vec<_> = [5, 15, 13, 11, 9, 7, 3, 1].map(peer).to_vec();
-        let spare_of = |rooms: &[BTreeSet<PeerId>], now| spare(&links, rooms, now).go;
+        let spare_of = |rooms: &[FlatSet<PeerId>], now| surplus(&links, rooms, now).go;
         assert_eq!(
             spare_of(std::slice::from_ref(&full), later),
             wanted,
             "the relayed one, then the youngest"
         );
         assert_eq!(spare_of(std::slice::from_ref(&full), now), [], "too young");
-        let young = spare(&links, std::slice::from_ref(&full), now);
+        let young = surplus(&links, std::slice::from_ref(&full), now);
         assert_eq!(young.again, Some(old(links[1].since)), "the first of them that is old enough");
-        assert_eq!(spare(&links, std::slice::from_ref(&full), later).again, None, "all of them were closed");
-        let some = spare(&links, std::slice::from_ref(&full), old(links[13].since));
+        assert_eq!(
+            surplus(&links, std::slice::from_ref(&full), later).again,
+            None,
+            "all of them were closed"
+        );
+        let some = surplus(&links, std::slice::from_ref(&full), old(links[13].since));
         let (gone, left) = ([5, 13, 11, 9, 7, 3, 1].map(peer).to_vec(), Some(old(links[15].since)));
         assert_eq!(some, PruneVerdict { go: gone, again: left }, "those that are old enough, and one later");
-        let small: BTreeSet<_> = [peer(15), peer(3)].into();
+        let small: FlatSet<_> = FlatSet::from_iter([peer(15), peer(3)]);
         let but_two: Vec<_> = [5, 13, 11, 9, 7, 1].map(peer).to_vec();
         assert_eq!(spare_of(&[full, small], later), but_two, "the others are needed in another room");
-        let just: BTreeSet<_> = (8..8 + limits::ROOM_LINKS).map(peer).collect();
+        let just: FlatSet<_> = (8..8 + limits::ROOM_LINKS).map(peer).collect();
         assert_eq!(
-            spare(&links[8..], &[just], later),
+            surplus(&links[8..], &[just], later),
             PruneVerdict::default(),
             "no more than a mesh may have"
         );
-        let one_more: BTreeSet<_> = (7..8 + limits::ROOM_LINKS).map(peer).collect();
-        assert_eq!(spare(&links[7..], &[one_more], later).go, [peer(15)]);
+        let one_more: FlatSet<_> = (7..8 + limits::ROOM_LINKS).map(peer).collect();
+        assert_eq!(surplus(&links[7..], &[one_more], later).go, [peer(15)]);
     }
 
     #[test]

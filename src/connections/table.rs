@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     net::{IpAddr, Ipv4Addr},
     time::{Duration, Instant},
 };
@@ -13,7 +13,9 @@ use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 use super::pruning::{Link, PeerValue};
 use crate::{
     api::PeerInfo,
-    features, limits,
+    features,
+    flat::FlatSet,
+    limits,
     model::Nick,
     net::{CircuitLimit, address::Host, is_for_browsers, scope},
     sort,
@@ -154,7 +156,7 @@ impl ConnectionTable {
     }
 
     /// The relays through which peers are connected.
-    pub fn relays(&self) -> BTreeSet<PeerId> {
+    pub(crate) fn relays_in_use(&self) -> FlatSet<PeerId> {
         let connections = self.peers.values().flat_map(|peer| peer.connections.values());
         connections.filter_map(|connection| scope::relay_of(&connection.addr)).collect()
     }

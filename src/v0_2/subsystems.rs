@@ -1,6 +1,6 @@
 //! The methods of a node's subsystems that had a frozen type in their signature.
 
-use std::time::Instant;
+use std::{collections::BTreeSet, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId, identify, identity::Keypair, swarm::ConnectionId};
@@ -16,6 +16,8 @@ use crate::{
         Connections,
         access::AccessLists,
         address_book::{Book, store::Store},
+        pruning::{self, Link, PruneVerdict},
+        table::ConnectionTable,
     },
     directory::{Directory, Seen},
     model::{Content, Nick, PeerName, Role, Room, Secret, Timestamp},
@@ -68,6 +70,19 @@ impl Connections {
     pub fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info, now: Instant) {
         self.on_introduced(peer, id, &introduction(info), now);
     }
+}
+
+impl ConnectionTable {
+    /// The relays through which peers are connected.
+    pub fn relays(&self) -> BTreeSet<PeerId> {
+        self.relays_in_use().iter().copied().collect()
+    }
+}
+
+/// The connections to close even below the limits. `rooms`: the neighbours in each room.
+pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneVerdict {
+    let rooms: Vec<_> = rooms.iter().map(|room| room.iter().copied().collect()).collect();
+    pruning::surplus(links, &rooms, now)
 }
 
 impl Traversal {

@@ -1,6 +1,6 @@
 //! Dials: of bootstrap peers, of what a face names, and of candidates at the addresses of the book.
 
-use std::{collections::BTreeSet, time::Instant};
+use std::time::Instant;
 
 use libp2p::{
     Multiaddr, PeerId,
@@ -16,6 +16,7 @@ use crate::{
         dial_error::{describe, host_error},
         table::ConnectionTable,
     },
+    flat::FlatSet,
     limits,
     net::scope,
     rooms::Rooms,
@@ -205,7 +206,7 @@ impl Connections {
 
 /// Of the addresses through one connected relay, one is enough: each makes the same circuit.
 pub(super) fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTable) {
-    let mut relays = BTreeSet::new();
+    let mut relays = FlatSet::default();
     addrs.retain(|addr| match scope::relay_of(addr) {
         Some(relay) if table.has(&relay) => relays.insert(relay),
         _ => true,

@@ -47,7 +47,7 @@ impl Connections {
         self.bootstraps.hurry(now);
         self.replacements.clear();
         // Their circuits survive the move, and would not survive a replacement.
-        let busy = self.table.relays();
+        let busy = self.table.relays_in_use();
         for (relay, entry) in &self.table.peers {
             if entry.is_relay
                 && (self.bootstraps.has(relay) || network.is_relay_in_use(relay))

@@ -1,6 +1,6 @@
 //! Closes connections: unused ones, those that a room does not need, and second ones to the same peer.
 
-use std::{collections::BTreeSet, time::Instant};
+use std::time::Instant;
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
@@ -10,6 +10,7 @@ use crate::{
         pruning::{self, Link, PeerValue},
         table::Surplus,
     },
+    flat::FlatSet,
     limits,
     rooms::Rooms,
     sort,
@@ -42,9 +43,9 @@ impl Connections {
         if !has_surplus(rooms) {
             return;
         }
-        let neighbours: Vec<BTreeSet<PeerId>> =
+        let neighbours: Vec<FlatSet<PeerId>> =
             rooms.iter().map(|(_, members)| members.iter_neighbours().copied().collect()).collect();
-        let verdict = pruning::spare(&self.links(rooms, network), &neighbours, now);
+        let verdict = pruning::surplus(&self.links(rooms, network), &neighbours, now);
         for peer in verdict.go {
             log::debug!("the room of {peer} has enough neighbours: closing the connection");
             // Being on the local network is no reason to dial it again.
@@ -120,7 +121,7 @@ impl Connections {
         let is_quiet = surplus.messages == messages;
         *surplus = Surplus { due: now + limits::SURPLUS_QUIET, messages };
         let (mut is_left, mut has_circuits) = (false, false);
-        let relays = self.table.relays();
+        let relays = self.table.relays_in_use();
         for (peer, entry) in self.table.peers.iter().filter(|(peer, _)| self.local > **peer) {
             let mut surplus = entry.surplus();
             surplus.retain(|id| {
@@ -149,10 +150,10 @@ impl Connections {
 
     /// All connected peers, and their value.
     fn links(&self, rooms: &Rooms, network: &dyn Network) -> Vec<Link> {
-        let mesh: BTreeSet<PeerId> = network.mesh().into_iter().collect();
-        let in_rooms: BTreeSet<PeerId> =
+        let mesh: FlatSet<PeerId> = network.mesh().into_iter().collect();
+        let in_rooms: FlatSet<PeerId> =
             rooms.iter().flat_map(|(_, members)| members.iter_neighbours()).copied().collect();
-        let relays = self.table.relays();
+        let relays = self.table.relays_in_use();
         self.table.links(|peer, is_wanted| {
             let is_relay = relays.contains(peer) || network.is_relay_in_use(peer);
             let is_needed = is_wanted || is_relay || self.bootstraps.has(peer) || self.is_leased(peer);
