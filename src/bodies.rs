@@ -252,8 +252,8 @@ impl shelf::Entry {
     }
 
     /// Answers all clients that wait for it.
-    fn answer(&mut self, result: &Result<Answer, Refusal>) {
-        self.waiters.drain(..).for_each(|(answer, _)| reply(&answer, result.clone()));
+    fn answer(&mut self, result: &Result<Body, Refusal>) {
+        self.waiters.drain(..).for_each(|(answer, _)| reply(&answer, result.clone().map(Answer::Body)));
     }
 }
 

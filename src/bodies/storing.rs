@@ -135,7 +135,7 @@ impl Bodies {
         if pieces.file.is_none() {
             entry.memory = Some(pieces.clone());
         }
-        entry.answer(&Ok(Answer::Body(Body::new(pieces))));
+        entry.answer(&Ok(Body::new(pieces)));
     }
 
     /// Drops what the node has of a body.
