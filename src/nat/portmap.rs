@@ -125,8 +125,9 @@ impl Default for Config {
 /// Maps the requested ports and renews their mappings. See the [module](self).
 pub struct PortMapper {
     wanted: Sender<Vec<RequestedMapping>>,
-    commands: Sender<Command>,
-    events: Receiver<Event>,
+    /// Channels of boxes share their code.
+    commands: Sender<Box<Command>>,
+    events: Receiver<Box<Event>>,
 }
 
 impl PortMapper {
@@ -161,17 +162,17 @@ impl PortMapper {
     /// Requests all mappings again, as after a change of the gateway.
     pub fn restart(&self) {
         // In a full queue, this replaces a command that it makes needless.
-        let _ = self.commands.force_send(Command::Restart);
+        let _ = self.commands.force_send(Box::new(Command::Restart));
     }
 
     fn check(&self, doubt: Doubt) {
         // A full queue causes a renewal anyway.
-        let _ = self.commands.try_send(Command::Check(doubt));
+        let _ = self.commands.try_send(Box::new(Command::Check(doubt)));
     }
 
     /// The next event; `None` if the future has ended.
     pub async fn next(&self) -> Option<Event> {
-        self.events.recv().await.ok()
+        self.events.recv().await.ok().map(|event| *event)
     }
 
     /// Releases the mappings. Takes at most [`limits::PORTMAP_RELEASE`] if the future runs. A mapping that is not

@@ -21,8 +21,7 @@ use crate::{
         json::{self, Object, Reading, Upgrade},
         text,
     },
-    features, limits,
-    on_thread::on_thread,
+    features, limits, on_thread,
     standard_streams::waiting,
     timeout::timeout,
 };
@@ -133,15 +132,17 @@ impl Addressee {
         for node in nodes {
             let peer = (!answers.is_empty()).then(|| node.text("peerId").into());
             let (one, call) = (Addressee { is_all: !answers.is_empty(), peer, ..self.clone() }, call.clone());
-            let answer = on_thread(move || one.connect()?.ask(&call));
+            let answer = on_thread::boxed(move || one.connect()?.ask(&call));
             answers.push(answer.map_err(|e| CtlError::Failed(format!("the system refuses a thread ({e})")))?);
         }
         let _waiting = waiting(&"the other nodes of the fleet");
         for (node, answer) in nodes.iter().zip(answers) {
             let rest = deadline.saturating_duration_since(Instant::now());
             let answer = warren_timer::block_on(timeout(rest, answer.recv())).and_then(Result::ok);
-            let answer = answer
-                .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
+            let answer = answer.map_or_else(
+                || Err(CtlError::Failed("no answer in time; --timeout waits longer".into())),
+                |answer| *answer,
+            );
             let name = display::peer(node).trim_end().to_owned();
             print(&match (&answer, json) {
                 (Ok(answer), false) => {

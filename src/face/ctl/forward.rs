@@ -30,8 +30,7 @@ use crate::{
     face::json::{Object, Reading, Upgrade},
     limits,
     model::PeerName,
-    on_thread::on_thread,
-    ports,
+    on_thread, ports,
     standard_streams::{print_error, write},
     timeout::timeout,
 };
@@ -193,7 +192,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         let mut input = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, io::stdin());
         copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
-    let uploaded = on_thread(upload).map_err(CtlError::Stdio)?;
+    let uploaded = on_thread::boxed(upload).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node says why.
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
@@ -211,7 +210,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         client.upgrade_again().map_err(|e| CtlError::Failed(e.to_string()))?;
     }
     match warren_timer::block_on(timeout(limits::GOODBYE, uploaded.recv())) {
-        Some(Ok(Ok(()))) => Ok(()),
+        Some(Ok(uploaded)) if uploaded.is_ok() => Ok(()),
         _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),
     }
 }

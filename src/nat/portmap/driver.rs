@@ -33,8 +33,8 @@ pub(super) struct Driver {
     secret: Secret,
     /// The lists of ports to map. Its end means that all mappings are to be released.
     receiver: BoxStream<'static, Vec<RequestedMapping>>,
-    commands: BoxStream<'static, Command>,
-    events: Sender<Event>,
+    commands: BoxStream<'static, Box<Command>>,
+    events: Sender<Box<Event>>,
     wanted: Vec<RequestedMapping>,
     /// The next change of routes. `None` while a lookup is due: however many changes there are until then, they cost
     /// nothing.
@@ -67,8 +67,8 @@ impl Driver {
         config: Config,
         secret: Option<Secret>,
         receiver: Receiver<Vec<RequestedMapping>>,
-        commands: Receiver<Command>,
-        events: Sender<Event>,
+        commands: Receiver<Box<Command>>,
+        events: Sender<Box<Event>>,
     ) -> Self {
         let now = Instant::now();
         let mut random = Secret::default();
@@ -140,7 +140,7 @@ impl Driver {
     async fn flush(&mut self) -> bool {
         for link in self.links.iter_mut().flatten() {
             for event in link.run_actions() {
-                if self.events.send(event).await.is_err() {
+                if self.events.send(Box::new(event)).await.is_err() {
                     return false;
                 }
             }
@@ -158,7 +158,7 @@ impl Driver {
             return Poll::Ready(wanted.map_or(Input::Stop, Input::SetWanted));
         }
         if let Poll::Ready(Some(command)) = self.commands.poll_next_unpin(cx) {
-            return Poll::Ready(Input::Command(command));
+            return Poll::Ready(Input::Command(*command));
         }
         if self.poll_links(cx).is_ready() {
             return Poll::Ready(Input::LinkReady);
@@ -228,7 +228,7 @@ impl Driver {
             }
             for event in events {
                 // `flush` notices a dropped receiver.
-                let _ = self.events.send(event).await;
+                let _ = self.events.send(Box::new(event)).await;
             }
         }
     }

@@ -133,7 +133,7 @@ enum DriverCommand {
     AddressesChanged,
     Fresh,
     Servers(Vec<ServerName>, usize),
-    Counters(async_channel::Sender<Counters>),
+    Counters(async_channel::Sender<Box<Counters>>),
 }
 
 impl Handle {
@@ -168,7 +168,7 @@ impl Handle {
         let commands = self.commands.clone();
         async move {
             commands.send(DriverCommand::Counters(sender)).await.ok()?;
-            receiver.recv().await.ok()
+            receiver.recv().await.ok().map(|counters| *counters)
         }
     }
 
@@ -315,10 +315,10 @@ impl StunDriver {
                 self.findings.iter_mut().for_each(|findings| findings.repeat(now));
             }
             // The caller may no longer wait for the counters.
-            DriverCommand::Counters(sender) => drop(sender.try_send(Counters {
+            DriverCommand::Counters(sender) => drop(sender.try_send(Box::new(Counters {
                 client: self.client.counters(),
                 server: self.server.as_ref().map(Server::counters).unwrap_or_default(),
-            })),
+            }))),
         }
     }
 

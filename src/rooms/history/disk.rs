@@ -24,7 +24,7 @@ use async_channel::Receiver;
 use sha2::{Digest, Sha256};
 
 use super::log::History;
-use crate::{files, limits, model::Room, on_thread::on_thread, store};
+use crate::{files, limits, model::Room, on_thread, store};
 
 const MAGIC: &[u8] = b"warren history 1\n";
 
@@ -52,7 +52,7 @@ pub struct Disk {
     /// Bytes that may still be added to it. 0 also if its end is in doubt.
     slack: usize,
     /// The write under way.
-    saving: Option<Receiver<Saved>>,
+    saving: Option<Receiver<Box<Saved>>>,
     /// It replaces the other files.
     is_replacing: bool,
     is_failing: bool,
@@ -175,7 +175,7 @@ impl Disk {
     /// Waits until a write has ended.
     pub async fn saved(&mut self) -> Saved {
         let saved = match &mut self.saving {
-            Some(saving) => saving.recv().await.ok(),
+            Some(saving) => saving.recv().await.ok().map(|saved| *saved),
             None => std::future::pending().await,
         };
         // Without a result the thread has panicked, and nothing is written.
@@ -241,7 +241,7 @@ impl Disk {
             }
             None => write_new(&dir, latest, &messages, &replaced),
         };
-        match on_thread(write) {
+        match on_thread::boxed(write) {
             Ok(receiver) => self.saving = Some(receiver),
             Err(e) => self.on_saved(
                 Saved { result: Err(e), numbers: Vec::new() },

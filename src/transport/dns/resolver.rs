@@ -21,7 +21,7 @@ use super::{
     message::{ParsedResponse, Query, Record, RecordType, is_name, is_not_understood},
     system::{ResolvConf, Settings},
 };
-use crate::{limits, net::address::Endpoint, on_thread::on_thread, timeout::timeout, transport::tcp};
+use crate::{limits, net::address::Endpoint, on_thread, timeout::timeout, transport::tcp};
 
 /// The requested IP addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,10 +101,10 @@ impl Resolver {
         }
         let (config, name) = (Arc::clone(&self.config), name.to_owned());
         let load = move || Settings::load(&config.resolv_conf, &config.hosts, &name);
-        if let Ok(loaded) = on_thread(load.clone())
+        if let Ok(loaded) = on_thread::boxed(load.clone())
             && let Ok(settings) = loaded.recv().await
         {
-            return Ok(settings);
+            return Ok(*settings);
         }
         // No thread could be started: the loop waits for the disk.
         Ok(load())
