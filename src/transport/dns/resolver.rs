@@ -73,6 +73,9 @@ impl Resolver {
                 if ip.is_ipv6() { &mut v6 } else { &mut v4 }.push(ip);
             }
         }
+        if v6.len().max(v4.len()) > limits::DNS_ADDRESSES {
+            log::debug!("only {} addresses of {name} in each family are used", limits::DNS_ADDRESSES);
+        }
         Ok(interleave(v6, v4))
     }
 
