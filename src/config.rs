@@ -184,10 +184,11 @@ fn check(options: NodeOptions) -> Result<current::Config, ConfigError> {
 
 /// `relay_port`: the node is a relay, at this port.
 fn check_node(
-    options: NodeOptions,
+    mut options: NodeOptions,
     default_rooms: &[&str],
     relay_port: Option<u16>,
 ) -> Result<current::Config, ConfigError> {
+    // Values are taken, not moved out: each `?` would have to drop the rest of the options one by one.
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mail = MailConfig::new(&options)?;
     let mainline = MainlineConfig::new(&options)?;
@@ -197,11 +198,12 @@ fn check_node(
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     let listen = listen(&options, relay_port.unwrap_or(0), udp_port, transports)?;
     let listed = options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default();
-    let Named { rooms, invited, inviters, secrets } = rooms(&[options.room, listed].concat(), default_rooms)?;
+    let Named { rooms, invited, inviters, secrets } =
+        rooms(&[std::mem::take(&mut options.room), listed].concat(), default_rooms)?;
     check_publish(&options.publish)?;
     let (allow, deny) = access::lists(&options.allow, &options.deny)?;
-    let state_dir = path("state-dir", options.state_dir)?;
-    let identity = identity_source(options.identity, options.secret_key_seed, state_dir.clone())?;
+    let state_dir = path("state-dir", options.state_dir.take())?;
+    let identity = identity_source(options.identity.take(), options.secret_key_seed, state_dir.clone())?;
     let metrics = service::address("metrics", options.metrics, 9464)?;
     let web = service::address("web", options.web, 8080)?;
     service::are_apart(metrics, web)?;
@@ -219,7 +221,7 @@ fn check_node(
         external: addresses("external", &options.external, &external)?,
         web_origins: transports::web_origins(&options.allow_origin)?,
         lan: lan(&options.lan)?,
-        dht: dht(options.dht)?.filter(|_| !options.no_discovery),
+        dht: dht(options.dht.take())?.filter(|_| !options.no_discovery),
         mainline,
         no_discovery: options.no_discovery,
         allow,
@@ -243,15 +245,15 @@ fn check_node(
         remembers: options.remember && !options.no_remember,
         is_interactive: false,
         nick: options.nick.as_deref().map(str::parse).transpose()?,
-        control: control(options.control, &identity)?,
+        control: control(options.control.take(), &identity)?,
         identity,
-        identity_out: path("identity-out", options.identity_out)?,
-        publish: options.publish,
+        identity_out: path("identity-out", options.identity_out.take())?,
+        publish: std::mem::take(&mut options.publish),
         stdin: !options.no_stdin,
         json: options.json,
         live: options.live,
         plain: options.plain,
-        history: path("history", options.history)?,
+        history: path("history", options.history.take())?,
         keep: keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?,
         mdns,
         portmap,
@@ -259,7 +261,7 @@ fn check_node(
         web,
         mqtt,
         mqtt_files,
-        log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format)? },
+        log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format.take())? },
         source: ConfigSource::default(),
     })
 }
