@@ -44,6 +44,9 @@ pub enum Outcome {
 /// connection no longer counts for the server.
 pub type Upgrade = Box<dyn FnOnce(Async<TcpStream>, Vec<u8>) + Send>;
 
+/// Without its type, so that the server is in the program once.
+type Handler = Arc<dyn Fn(Request) -> future::Boxed<Outcome> + Send + Sync>;
+
 impl HttpServer {
     /// Listens at this address.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
@@ -61,6 +64,10 @@ impl HttpServer {
         H: Fn(Request) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Outcome> + Send + 'static,
     {
+        self.accept(executor, Arc::new(move |request| Box::pin(handler(request)))).await;
+    }
+
+    async fn accept(self, executor: Arc<Executor<'static>>, handler: Handler) {
         let mut connections = Connections::default();
         loop {
             let accepted = self.listener.call(Direction::Read, TcpListener::accept).await;
@@ -119,11 +126,7 @@ impl Connections {
 }
 
 /// Serves one connection until it is closed or upgraded. `is_answered` is true while a response is under way.
-async fn serve<H, F>(mut stream: tcp::Stream, handler: H, is_answered: &AtomicBool) -> io::Result<()>
-where
-    H: Fn(Request) -> F,
-    F: Future<Output = Outcome>,
-{
+async fn serve(mut stream: tcp::Stream, handler: Handler, is_answered: &AtomicBool) -> io::Result<()> {
     let mut buffer = Vec::new();
     loop {
         let request = match next_request(&mut stream, &mut buffer).await? {

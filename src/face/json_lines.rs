@@ -14,7 +14,8 @@ use smol::future;
 use self::parts::Parts;
 use super::{
     commands::{self, Asked, Parsed},
-    json, privacy,
+    json::{self, BadLine},
+    privacy,
     stdio::{Line, Lines, Output},
 };
 use crate::{
@@ -152,50 +153,13 @@ async fn read(
     progress: &Progress,
     carrier: Carrier,
 ) -> io::Result<()> {
-    let is_remote = carrier == Carrier::Remote;
     let mut parts = Parts::default();
     while let Some(line) = parts.next_line(&mut input).await? {
-        let is_short = matches!(&line, Line::Text(line) if line.len() <= limits::SEND_BYTES);
-        let parsed = match line {
-            Line::Text(line) if line.trim().is_empty() => continue,
-            Line::Text(line) => commands::parse_line(line.trim()),
-            Line::TooLong => {
-                Err(bad_line("bad_json", format!("a line has more than {} bytes", limits::LINE_BYTES)))
-            }
-            Line::NotText => Err(bad_line("bad_json", format!("a line is {NOT_TEXT}"))),
-        };
-        let command = parsed.as_ref().map(|parsed| &parsed.command);
-        if let Ok(Command::Send { .. } | Command::SendLines { .. }) = command {
+        let Some(line) = parse(line) else { continue };
+        if let Ok(Parsed { command: Command::Send { .. } | Command::SendLines { .. }, .. }) = line.0 {
             input.on_message();
         }
-        // Short messages and their answers take little memory, so enough of them may wait to share an envelope.
-        let is_small = is_short && matches!(command, Ok(Command::Send { .. }));
-        while !is_small && answers.len() > carrier.answers() && room.recv().await.is_ok() {}
-        if let Ok(Command::Follow { is_joined, .. }) = command {
-            progress.follows.fetch_add(1, Ordering::Relaxed);
-            progress.is_joined.store(*is_joined, Ordering::Relaxed);
-        }
-        let step = match parsed {
-            Ok(parsed) => parts.take(parsed, handle, &answers, &progress.is_paused),
-            Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
-        };
-        let answer = match step {
-            Step::Give(Parsed { command, name, id, typed }) => {
-                let answer = handle.enqueue_as(command, is_remote).await;
-                // Only a node that ends takes no commands, and a closed channel stands for that.
-                QueuedAnswer::Awaited {
-                    name,
-                    id,
-                    typed: typed.map(Box::new),
-                    answer: answer.unwrap_or_else(|_| async_channel::bounded(1).1),
-                }
-            }
-            Step::Answer(line) => QueuedAnswer::Ready(line),
-            #[cfg(feature = "history")]
-            Step::Later => continue,
-        };
-        // While the channel is full, because the client does not read the answers, no more commands are read.
-        if answers.send(answer).await.is_err() {
+        if !give(handle, line, &mut parts, (&answers, &room), progress, carrier).await {
             break;
         }
     }
@@ -205,6 +169,59 @@ async fn read(
         Carrier::Socket | Carrier::Remote => drop(answers),
     }
     future::pending().await
+}
+
+/// The command of a line that is not blank, and whether it is a short message.
+fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
+    let is_short = matches!(&line, Line::Text(line) if line.len() <= limits::SEND_BYTES);
+    let parsed = match line {
+        Line::Text(line) if line.trim().is_empty() => return None,
+        Line::Text(line) => commands::parse_line(line.trim()),
+        Line::TooLong => {
+            Err(bad_line("bad_json", format!("a line has more than {} bytes", limits::LINE_BYTES)))
+        }
+        Line::NotText => Err(bad_line("bad_json", format!("a line is {NOT_TEXT}"))),
+    };
+    let is_small = is_short && matches!(parsed, Ok(Parsed { command: Command::Send { .. }, .. }));
+    Some((parsed, is_small))
+}
+
+/// Gives a command to the node, and queues its answer. Returns whether answers are still written.
+async fn give<'a>(
+    handle: &Handle,
+    (parsed, is_small): (Result<Parsed, BadLine>, bool),
+    parts: &mut Parts<'a>,
+    (answers, room): (&Sender<QueuedAnswer>, &Receiver<()>),
+    progress: &'a Progress,
+    carrier: Carrier,
+) -> bool {
+    // Short messages and their answers take little memory, so enough of them may wait to share an envelope.
+    while !is_small && answers.len() > carrier.answers() && room.recv().await.is_ok() {}
+    if let Ok(Parsed { command: Command::Follow { is_joined, .. }, .. }) = &parsed {
+        progress.follows.fetch_add(1, Ordering::Relaxed);
+        progress.is_joined.store(*is_joined, Ordering::Relaxed);
+    }
+    let step = match parsed {
+        Ok(parsed) => parts.take(parsed, handle, answers, &progress.is_paused),
+        Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
+    };
+    let answer = match step {
+        Step::Give(Parsed { command, name, id, typed }) => {
+            let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
+            // Only a node that ends takes no commands, and a closed channel stands for that.
+            QueuedAnswer::Awaited {
+                name,
+                id,
+                typed: typed.map(Box::new),
+                answer: answer.unwrap_or_else(|_| async_channel::bounded(1).1),
+            }
+        }
+        Step::Answer(line) => QueuedAnswer::Ready(line),
+        #[cfg(feature = "history")]
+        Step::Later => return true,
+    };
+    // While the channel is full, because the client does not read the answers, no more commands are read.
+    answers.send(answer).await.is_ok()
 }
 
 async fn write(
@@ -356,6 +373,6 @@ fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
     push_line(lines, &line);
 }
 
-fn bad_line(code: &'static str, message: String) -> json::BadLine {
-    json::BadLine::new(code, message)
+fn bad_line(code: &'static str, message: String) -> BadLine {
+    BadLine::new(code, message)
 }

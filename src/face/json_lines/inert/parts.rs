@@ -1,6 +1,6 @@
 //! In place of `parts.rs`, for a build without large values.
 
-use std::{io, sync::atomic::AtomicBool};
+use std::{io, marker::PhantomData, sync::atomic::AtomicBool};
 
 use async_channel::Sender;
 
@@ -8,9 +8,9 @@ use super::{Line, LineSource, QueuedAnswer, Step};
 use crate::{api::current::Handle, face::commands::Parsed};
 
 #[derive(Default)]
-pub(super) struct Parts {}
+pub(super) struct Parts<'a>(PhantomData<&'a ()>);
 
-impl Parts {
+impl Parts<'_> {
     pub(super) fn take(
         &mut self,
         parsed: Parsed,
