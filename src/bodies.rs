@@ -30,7 +30,7 @@ use self::{
     storing::Held,
 };
 use crate::{
-    api::current::{Answer, Body, Refusal},
+    api::current::{Answer, Body, Refusal, reply},
     limits,
     mesh::{Router, TopicId},
     model::{Room, Timestamp, cursor::author_of, large::BodyId},
@@ -263,9 +263,4 @@ impl View<'_> {
         let topic = self.rooms.subscription(room);
         topic.into_iter().flat_map(|topic| self.mesh.subscribers(topic).copied()).collect()
     }
-}
-
-fn reply(answer: &Reply, result: Result<Answer, Refusal>) {
-    // The client may have given up.
-    let _ = answer.try_send(result);
 }

@@ -70,7 +70,7 @@ use crate::{
     api::{
         self,
         current::{
-            Answer, Command, Event, EventBus, Handle, Inbox, Refusal, Request, SnapshotRequest, Stats, WhoAmI,
+            Command, Event, EventBus, Handle, Inbox, Refusal, Request, SnapshotRequest, Stats, WhoAmI, reply,
         },
     },
     config::current::Config,
@@ -559,11 +559,6 @@ fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr>
         !is_local
     };
     addrs.iter().filter(is_other).cloned()
-}
-
-/// Nothing may wait for the answer any more, and that is fine.
-fn reply(answer: &async_channel::Sender<Result<Answer, Refusal>>, result: Result<Answer, Refusal>) {
-    let _ = answer.try_send(result);
 }
 
 /// Connections run as tasks on `executor`.

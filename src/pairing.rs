@@ -25,6 +25,7 @@ use crate::{
         relation::{Relation, With},
     },
     protocols::{Protocol, StreamEvent, Streams},
+    random,
     timeout::io_timeout,
 };
 
@@ -87,7 +88,7 @@ enum Step {
 
 /// `None`: the system has no random numbers.
 pub(crate) fn new_code() -> Option<Code> {
-    wire::random().ok().map(Code::new)
+    random::bytes().ok().map(Code::new)
 }
 
 impl Pairing {

@@ -267,17 +267,12 @@ fn hash_of(bytes: &[u8]) -> [u8; 32] {
 
 #[cfg(feature = "private")]
 mod cipher {
-    use ring::{
-        aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey},
-        rand::{SecureRandom, SystemRandom},
-    };
+    use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 
     use crate::api::current::Refusal;
 
     pub(super) fn key() -> Result<[u8; 32], Refusal> {
-        let mut key = [0; 32];
-        let filled = SystemRandom::new().fill(&mut key);
-        filled.map(|()| key).map_err(|_| Refusal::Publish("the system has no random numbers".into()))
+        crate::random::bytes().map_err(|error| Refusal::Publish(error.to_string()))
     }
 
     /// Encrypts a piece, or decrypts it: a stream cipher is its own inverse.

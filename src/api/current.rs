@@ -1,7 +1,7 @@
 //! The interface as the program uses it. The types that are defined here may grow, because no other crate sees them.
 //! They hide their namesakes of 0.2 among the other items of [`api`](super), which this module has, too.
 
-use async_channel::Receiver;
+use async_channel::{Receiver, Sender};
 use libp2p::{Multiaddr, PeerId};
 
 #[cfg(feature = "pairing")]
@@ -537,6 +537,11 @@ impl Handle {
         self.requests.send(command, answer, is_remote).await?;
         Ok(receiver)
     }
+}
+
+/// Answers a command. Its client may be gone, and that is fine.
+pub(crate) fn reply(to: &Sender<Result<Answer, Refusal>>, result: Result<Answer, Refusal>) {
+    let _ = to.try_send(result);
 }
 
 #[cfg(test)]

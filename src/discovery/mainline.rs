@@ -28,14 +28,13 @@ use std::{
 
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use libp2p::identity::Keypair;
-use ring::rand::{SecureRandom, SystemRandom};
 use warren_timer::Delay;
 
 use self::{client::Client, saved::Saved};
 pub(crate) use self::{item::Slot, votes::Seen};
 use crate::{
     config::ServerName,
-    limits,
+    limits, random,
     transport::{Datagrams, Side, dns, quic::Datagram},
 };
 
@@ -82,9 +81,8 @@ pub(crate) struct Mainline {
 impl Mainline {
     /// `hosts`: by which to enter the DHT. `peers`: the file of the address book, beside which good nodes are saved.
     pub(crate) fn new(side: Option<&Side>, hosts: &[ServerName], peers: Option<&Path>) -> Self {
-        let mut secret = [0; 20];
         // Without random numbers QUIC has not started either, and nothing is sent.
-        let _ = SystemRandom::new().fill(&mut secret);
+        let secret = random::bytes().unwrap_or_default();
         Mainline {
             client: Client::new(secret),
             sockets: side.map(Side::sockets),

@@ -23,12 +23,9 @@ use std::{
 
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::{PeerId, StreamProtocol};
-use ring::{
-    hmac,
-    rand::{SecureRandom, SystemRandom},
-};
+use ring::hmac;
 
-use crate::{limits, model::code::Code, protocols::frame};
+use crate::{limits, model::code::Code, protocols::frame, random};
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pair/1.0.0");
 
@@ -73,14 +70,6 @@ fn message(purpose: &str, transcript: &[u8]) -> Vec<u8> {
     [b"warren-pair ", purpose.as_bytes(), b":", transcript].concat()
 }
 
-/// # Errors
-/// The system has no random numbers.
-pub(super) fn random<const BYTES: usize>() -> io::Result<[u8; BYTES]> {
-    let mut bytes = [0; BYTES];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| io::ErrorKind::Other)?;
-    Ok(bytes)
-}
-
 /// Carries out either part with `peer`, up to the greetings. A guest has one end, and a host one for each of its codes.
 ///
 /// # Errors
@@ -92,7 +81,7 @@ pub(super) async fn exchange(
     [local, peer]: [PeerId; 2],
     ends: &[Weak<End>],
 ) -> io::Result<Met> {
-    let (ours, mut theirs): (Bytes, Bytes) = (random()?, [0; 32]);
+    let (ours, mut theirs): (Bytes, Bytes) = (random::bytes()?, [0; 32]);
     send(stream, &ours).await?;
     stream.read_exact(&mut theirs).await?;
     let mut parts = [[local.to_bytes(), ours.into()].concat(), [peer.to_bytes(), theirs.into()].concat()];

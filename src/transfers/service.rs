@@ -19,7 +19,8 @@ use crate::{
     api::{
         self,
         current::{
-            Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails, obstacle,
+            Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails,
+            obstacle, reply,
         },
     },
     config::{FileRule, Grantee},
@@ -519,9 +520,4 @@ fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
 fn absolute(path: &Path) -> Option<String> {
     let path = std::env::current_dir().unwrap_or_default().join(path);
     path.to_str().filter(|path| (1..=limits::FILE_PATH_BYTES).contains(&path.len())).map(String::from)
-}
-
-fn reply(asker: &Asker, result: Result<Answer, Refusal>) {
-    // The client may be gone.
-    let _ = asker.try_send(result);
 }

@@ -18,7 +18,6 @@ use futures::{
     future::{BoxFuture, pending, poll_fn},
 };
 use libp2p::swarm::ConnectionId;
-use ring::rand::{SecureRandom, SystemRandom};
 use smol::future::{or, race};
 use warren_timer::Delay;
 
@@ -37,7 +36,7 @@ use super::{
 };
 use crate::{
     api::StunCounts,
-    limits,
+    limits, random,
     transport::{
         dns,
         quic::{Datagram, Datagrams, SideSocket},
@@ -184,8 +183,7 @@ impl Handle {
 /// # Errors
 /// If the system has no random numbers.
 pub fn new(datagrams: Datagrams, config: Config) -> Result<(impl Future<Output = ()> + Send, Handle), Error> {
-    let mut seed = [0; 32];
-    SystemRandom::new().fill(&mut seed).map_err(|_| Error::Random)?;
+    let seed = random::bytes().map_err(|_| Error::Random)?;
     let (command_sender, commands) = async_channel::bounded(limits::STUN_COMMANDS);
     let (event_sender, events) = async_channel::bounded(limits::STUN_EVENT_QUEUE);
     let now = Instant::now();

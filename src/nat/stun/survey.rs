@@ -10,7 +10,6 @@ use std::{
     time::Instant,
 };
 
-use ring::rand::{SecureRandom, SystemRandom};
 use warren_timer::Delay;
 
 use super::{
@@ -19,7 +18,7 @@ use super::{
     verdict::{Mapping, Observation, Verdict},
 };
 use crate::{
-    limits,
+    limits, random,
     transport::egress::{self, Egress},
 };
 
@@ -148,8 +147,7 @@ struct Round {
 
 impl Round {
     fn send(count: usize, servers: &[Observation; 2]) -> Option<Round> {
-        let (mut id, mut sockets) = (TransactionId::default(), Vec::new());
-        SystemRandom::new().fill(&mut id).ok()?;
+        let (mut id, mut sockets): (TransactionId, _) = (random::bytes().ok()?, Vec::new());
         for n in 0..2 * count {
             if n % 2 == 0 {
                 sockets.push(socket(servers[0].server.ip()).ok()?);

@@ -4,7 +4,6 @@ use libp2p::{PeerId, identity::Keypair};
 use ring::{
     aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey},
     hkdf::{HKDF_SHA256, KeyType, Prk, Salt},
-    rand::{SecureRandom, SystemRandom},
 };
 use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 
@@ -87,9 +86,7 @@ pub(super) fn decrypt(key: &LessSafeKey, mut bytes: Vec<u8>) -> Result<Vec<u8>, 
 /// # Errors
 /// The system has no random numbers.
 pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], FrameError> {
-    let mut bytes = [0; BYTES];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| FrameError::Random)?;
-    Ok(bytes)
+    crate::random::bytes().map_err(|_| FrameError::Random)
 }
 
 /// The X25519 public key of a secret. The type `StaticSecret` would bring a table of 30 kB for this.

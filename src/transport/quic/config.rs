@@ -13,13 +13,10 @@ use quinn_proto::{
     ServerConfig, TimeSource, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
-use ring::{
-    hkdf, hmac,
-    rand::{SecureRandom, SystemRandom},
-};
+use ring::{hkdf, hmac};
 
 use super::{Error, WebTransport, congestion::Factory, tls, webtransport};
-use crate::{features, limits, transport::handshakes::Handshakes, unread::Budget};
+use crate::{features, limits, random, transport::handshakes::Handshakes, unread::Budget};
 
 /// What all sockets of a transport share: the node's identity, and the limits of a connection.
 pub(super) struct Setup {
@@ -155,10 +152,7 @@ pub(super) struct Keys {
 
 impl Keys {
     fn new(key: &Keypair) -> Result<Self, Error> {
-        let fresh = || {
-            let mut bytes = [0; 32];
-            SystemRandom::new().fill(&mut bytes).map(|()| bytes).map_err(|_| Error::Random)
-        };
+        let fresh = || random::bytes().map_err(|_| Error::Random);
         // Not every kind of key supports derivation (RSA does not); then the peers wait for the timeout.
         let reset = key.derive_secret(b"warren quic stateless reset").map_or_else(fresh, Ok)?;
         Ok(Keys { reset, token: fresh()?, seed: None, token_clock: Arc::default() })

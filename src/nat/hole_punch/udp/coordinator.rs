@@ -8,7 +8,6 @@ use libp2p::{
     multiaddr::Protocol as Part,
     swarm::dial_opts::{DialOpts, PeerCondition},
 };
-use ring::rand::{SecureRandom, SystemRandom};
 
 use super::{
     Agreement, Error, Nat, PROTOCOL, PlanKind, PunchToken, PunchedPath,
@@ -27,6 +26,7 @@ use crate::{
     },
     net::{address::Endpoint, scope},
     protocols::{Protocol, StreamEvent, Streams},
+    random,
     relay::attestation,
     transport::Datagrams,
 };
@@ -287,7 +287,5 @@ fn outcome(path: &Result<PunchedPath, Error>) -> PunchOutcome {
 
 /// 128 random bits, which only the two peers know. `None` where the system has none.
 fn token() -> Option<PunchToken> {
-    let mut token = [0; 16];
-    SystemRandom::new().fill(&mut token).ok()?;
-    Some(token)
+    random::bytes().ok()
 }
