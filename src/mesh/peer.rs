@@ -48,10 +48,12 @@ pub(super) struct Peer {
     pub(super) outbox: Outbox,
     /// The state of both ends is to be compared: subscriptions and the mesh.
     pub(super) is_greeted: bool,
-    /// It may lack messages, which it gets offered.
-    pub(super) may_lack: bool,
-    /// The same, if it is still the program that it was.
+    /// It may lack the messages since then, which it gets offered.
+    pub(super) lacks_since: Option<Instant>,
+    /// It may lack any, if it is still the program that it was.
     pub(super) is_back: bool,
+    /// It has sent something since the latest message of this node.
+    pub(super) is_heard: bool,
     /// A hash of what the program says of itself, see [`super::Router::on_program`].
     pub(super) program: Option<u64>,
     /// When the program, as far as that is known, connected first. Older messages are not for it.
@@ -89,6 +91,8 @@ pub(super) struct Peer {
 /// A connection to a peer.
 pub(super) struct Connection {
     pub(super) id: ConnectionId,
+    /// It has carried no message from before, and so takes none of them along when it ends.
+    pub(super) since: Instant,
     /// Its end does not speak gossipsub: some connections serve one purpose.
     pub(super) is_unsupported: bool,
 }
@@ -146,8 +150,9 @@ impl Peer {
             queue: Queue::default(),
             outbox: Outbox::default(),
             is_greeted: false,
-            may_lack: false,
+            lacks_since: None,
             is_back: false,
+            is_heard: false,
             program: None,
             since: now,
             latest: now,
@@ -168,18 +173,18 @@ impl Peer {
         }
     }
 
-    /// Another stream is used from now on. `may_lack`: what an older one had taken may be lost.
-    pub(super) fn restart(&mut self, may_lack: bool) {
+    /// Another stream is used from now on. What an older one has taken since a time may be lost.
+    pub(super) fn restart(&mut self, lacks_since: Option<Instant>) {
         (self.is_greeted, self.is_stalled, self.in_flight, self.own_in_flight) = (false, false, 0, 0);
-        (self.has, self.may_lack) = (Latest::default(), may_lack);
-        self.branch.choked = Latest::default();
+        (self.has, self.lacks_since) = (Latest::default(), lacks_since);
     }
 
     /// No connection is left. Subscriptions, mesh and score are kept in case that the peer comes back.
     pub(super) fn disconnect(&mut self) {
         self.queue.clear();
         self.outbox.clear();
-        (self.has, self.elsewhere, self.branch) = Default::default();
+        (self.has, self.elsewhere) = Default::default();
+        self.branch = Branch { is_known: self.branch.is_known, ..Branch::default() };
         (self.promise, self.is_congesting, self.receipts) = (None, false, 0);
     }
 
@@ -281,12 +286,12 @@ impl Peer {
     }
 
     /// The connection to use: the latest one. It worked a moment ago, and an older one may have died without a word.
+    pub(super) fn used(&self) -> Option<&Connection> {
+        self.connections.iter().rev().find(|connection| !connection.is_unsupported)
+    }
+
     pub(super) fn connection(&self) -> Option<ConnectionId> {
-        self.connections
-            .iter()
-            .rev()
-            .find(|connection| !connection.is_unsupported)
-            .map(|connection| connection.id)
+        self.used().map(|connection| connection.id)
     }
 
     /// Whether there is something to send and the stream has room.

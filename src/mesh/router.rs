@@ -211,6 +211,7 @@ impl Router {
             let is_target = targets.contains(id);
             is_noted |= peer.pass(&entry, is_target, &self.topics);
             peer.waited *= u8::from(!is_target);
+            peer.is_heard = false;
         }
         self.keep(entry, is_noted);
         Ok(id)
@@ -281,8 +282,8 @@ impl Router {
                     peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
                 }
                 is_idle |= is_target && peer.score.on_silence();
-                let is_pushed = is_target
-                    && (!peer.branch.choked.contains(topic.key(tag)) || self.rng.u32(..limits::PROBED) == 0);
+                let is_choked = || peer.branch.is_known && peer.branch.choked.contains(topic.key(tag));
+                let is_pushed = is_target && (!is_choked() || self.rng.u32(..limits::PROBED) == 0);
                 is_noted |= peer.pass(&entry, is_pushed, &self.topics);
                 is_congested |= is_pushed && peer.queue.bytes(source) >= limits::FORWARD_BYTES;
                 is_overfull |= is_pushed && peer.queue.is_overfull();
@@ -353,11 +354,12 @@ impl Router {
 
     /// Returns how many bytes of the RPC served a topic of this node.
     fn on_rpc(&mut self, from: &PeerId, rpc: Fields<'_>, now: Instant) -> usize {
-        let mut useful = 0;
-        if let Some(peer) = self.peers.get_mut(from) {
-            peer.branch.is_known |= wire::knows_notes(rpc);
-        }
+        let (mut useful, knows_notes) = (0, wire::knows_notes(rpc));
         for (is_subscribed, topic) in wire::subscriptions(rpc) {
+            // It may be another program by now.
+            if is_subscribed && let Some(peer) = self.peers.get_mut(from) {
+                peer.branch.is_known = knows_notes;
+            }
             useful += self.on_subscription(from, is_subscribed, topic, now);
         }
         for message in wire::messages(rpc) {
@@ -453,12 +455,12 @@ impl Router {
                 peer.outbox.clear();
                 continue;
             };
-            let may_lack = !peer.is_stalled && std::mem::take(&mut peer.may_lack);
+            let lacks_since = peer.lacks_since.take_if(|_| !peer.is_stalled);
             if !peer.is_greeted {
                 self.greet(&id);
             }
-            if may_lack {
-                self.reoffer(&id, now);
+            if let Some(since) = lacks_since {
+                self.reoffer(&id, since, now);
             }
             let peer = self.peers.get_mut(&id)?;
             peer.attach_notes(&self.topics);

@@ -10,6 +10,7 @@ use crate::{
     mesh::{
         message::{message_id, short},
         peer::{Connection, Peer},
+        seen::Latest,
         topics::TopicSet,
     },
     net::scope::Prefix,
@@ -30,11 +31,19 @@ impl Router {
             self.peers.insert(id, peer);
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.is_back = !peer.connections.is_empty() || peer.program.is_some();
-        peer.restart(false);
-        // It may be another program now, and says what it knows with its subscriptions.
-        (peer.latest, peer.branch.is_known) = (now, false);
-        peer.connections.push(Connection { id: connection, is_unsupported: false });
+        // Large rooms make and prune connections outside of the meshes all the time, and each offer would name all recent
+        // messages. Such a peer has its own mesh, and where messages are envelopes it has histories to compare.
+        let relies = !peer.branch.is_known || !peer.mesh.is_empty() || self.is_signed;
+        peer.is_back = relies && (!peer.connections.is_empty() || peer.program.is_some());
+        if peer.connections.is_empty() {
+            peer.mesh = TopicSet::default();
+        }
+        let is_behind = peer.lacks_since.is_some() || !peer.queue.is_empty() || peer.is_stalled;
+        let lately = now.checked_sub(limits::AWAITED).filter(|_| !is_behind && !peer.connections.is_empty());
+        let since = lately.unwrap_or(peer.since);
+        peer.restart(None);
+        peer.latest = now;
+        peer.connections.push(Connection { id: connection, since, is_unsupported: false });
         peer.confirmed = TopicSet::default();
         peer.is_outbound |= is_outbound;
         if !peer.is_read {
@@ -57,8 +66,7 @@ impl Router {
 
     /// A peer is back.
     fn resume(&mut self, at: usize) -> Peer {
-        let (id, _, mut peer) = self.former.remove(at);
-        peer.mesh = TopicSet::default();
+        let (id, _, peer) = self.former.remove(at);
         for topic in peer.subscribed.iter() {
             self.actions.push_back(Action::Report(Event::Subscribed { peer: id, topic }));
         }
@@ -67,13 +75,11 @@ impl Router {
 
     pub fn on_disconnected(&mut self, id: &PeerId, connection: ConnectionId, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
-        let was_used = peer.connection() == Some(connection);
+        peer.on_lost(connection);
         peer.connections.retain(|other| other.id != connection);
-        if !peer.connections.is_empty() {
-            if was_used {
-                peer.restart(true);
-            }
-        } else if let Some(mut peer) = self.peers.remove(id) {
+        if peer.connections.is_empty()
+            && let Some(mut peer) = self.peers.remove(id)
+        {
             peer.disconnect();
             if self.former.len() >= limits::FORMER_PEERS {
                 self.former.remove(0);
@@ -85,6 +91,16 @@ impl Router {
         self.expect_heartbeat(now);
     }
 
+    /// Whether a peer that has just disconnected was in a mesh.
+    pub(crate) fn was_in_mesh(&self, id: &PeerId) -> bool {
+        self.former.iter().any(|(other, _, peer)| other == id && !peer.mesh.is_empty())
+    }
+
+    /// Whether the only connection of a peer has worked since the latest message of this node.
+    pub(crate) fn is_heard(&self, id: &PeerId) -> bool {
+        self.peers.get(id).is_some_and(|peer| peer.is_heard && peer.connections.len() == 1)
+    }
+
     /// A peer says which program it is, with a number that changes at each start. The same one as before may lack what was
     /// sent into a connection that died. Another one is in no topic that it has not named itself. What arrives late over an
     /// older connection says nothing about the program at the end of the one in use.
@@ -93,7 +109,11 @@ impl Router {
         let Some(peer) = self.peers.get_mut(id).filter(used) else { return };
         let program = short(&message_id(program.as_bytes()));
         match peer.program.replace(program) {
-            Some(before) if before == program => peer.may_lack |= std::mem::take(&mut peer.is_back),
+            Some(before) if before == program => {
+                if std::mem::take(&mut peer.is_back) {
+                    peer.lacks_since = Some(peer.since);
+                }
+            }
             Some(_) => {
                 for topic in peer.subscribed.iter().filter(|topic| !peer.confirmed.contains(*topic)) {
                     self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
@@ -112,6 +132,8 @@ impl Router {
     pub fn on_open(&mut self, id: &PeerId, knows_idontwant: bool) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.knows_idontwant = knows_idontwant;
+            // It may have lost its parents. A connection without gossipsub, as AutoNAT's, says nothing about that.
+            peer.branch.choked = Latest::default();
         }
     }
 
@@ -119,14 +141,11 @@ impl Router {
     /// gossipsub, or keeps losing its streams; otherwise the next bytes open another one.
     pub fn on_stream_lost(&mut self, id: &PeerId, connection: ConnectionId, is_unsupported: bool) {
         let Some(peer) = self.peers.get_mut(id) else { return };
-        let was_used = peer.connection() == Some(connection);
+        peer.on_lost(connection);
         for other in peer.connections.iter_mut().filter(|other| other.id == connection) {
             other.is_unsupported = is_unsupported;
         }
-        if was_used {
-            peer.restart(true);
-            self.is_dirty = true;
-        }
+        self.is_dirty = true;
     }
 
     /// The stream of a connection has taken so many of the bytes of [`Action::Send`].
@@ -145,12 +164,21 @@ impl Router {
             (peer.progress, peer.taken) = (now, 0);
         }
         if !peer.is_blocked() && std::mem::take(&mut peer.is_stalled) {
-            (peer.is_greeted, peer.may_lack) = (false, true);
+            (peer.is_greeted, peer.lacks_since) = (false, Some(peer.since));
             self.expect_heartbeat(now);
         }
         if has_moved {
             self.pass_receipt(id, limits::FORWARDED_RECEIPTS, now);
         }
         self.is_dirty = true;
+    }
+}
+
+impl Peer {
+    /// A connection or its stream has ended.
+    fn on_lost(&mut self, connection: ConnectionId) {
+        if let Some(used) = self.used().filter(|used| used.id == connection) {
+            self.restart(Some(self.lacks_since.map_or(used.since, |since| since.min(used.since))));
+        }
     }
 }

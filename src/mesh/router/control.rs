@@ -348,9 +348,9 @@ impl Router {
     }
 
     /// Offers a peer what it may have lost with a connection.
-    pub(super) fn reoffer(&mut self, id: &PeerId, now: Instant) {
+    pub(super) fn reoffer(&mut self, id: &PeerId, since: Instant, now: Instant) {
         if let Some(peer) = self.peers.get_mut(id) {
-            let (topics, age) = (peer.subscribed, now.duration_since(peer.since));
+            let (topics, age) = (peer.subscribed, now.duration_since(since.max(peer.since)));
             self.offer(id, topics, age.min(limits::OFFER_AGAIN), now);
         }
     }

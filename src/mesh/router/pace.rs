@@ -23,6 +23,7 @@ impl Router {
     /// An RPC was read, of which so many bytes served a topic of this node. `receipt`: the one in it.
     pub(super) fn on_read(&mut self, from: &PeerId, bytes: usize, receipt: Option<u8>, now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
+        peer.is_heard = true;
         // The receipts of a peer that sends much wait behind its messages.
         if receipt.is_some() || peer.is_blocked() {
             peer.progress = now;

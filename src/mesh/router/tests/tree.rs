@@ -246,3 +246,77 @@ fn peers_at_one_address_keep_nobody_out_of_a_mesh_and_lose_nothing_among_themsel
     let now = homes.now;
     assert!(homes.nodes[0].router.peers.values_mut().all(|peer| peer.score.value(now) == 0.0));
 }
+
+#[test]
+fn meshes_follow_the_degree_and_still_reach_everybody() {
+    for degree in limits::MESH_DEGREES {
+        let (mut network, sizes) = (Network::new(20), limits::mesh_sizes(degree));
+        for node in 0..20 {
+            network.nodes[node].router = Router::new(node as u64, network.now).with_mesh_sizes(sizes);
+            network.join(node, "den");
+            (0..node).for_each(|other| _ = network.connect(node, other));
+        }
+        network.run(Duration::from_secs(70));
+        let meshes: Vec<usize> = (0..20).map(|node| network.mesh(node, "den")).collect();
+        // The last ones may find the meshes of all others full.
+        assert!(meshes.iter().all(|mesh| *mesh <= degree + 3), "{meshes:?}");
+        assert!((degree - 1..=degree + 3).contains(&(meshes.iter().sum::<usize>() / 20)), "{meshes:?}");
+        network.talk(&[0], 3, Duration::from_secs(1));
+        assert!((1..20).all(|node| network.has_all(node)), "{degree}");
+    }
+}
+
+/// The IDs that node 0 offers in what it is about to send.
+fn offered(network: &mut Network) -> usize {
+    network.poll(0);
+    let mut count = 0;
+    for (_, bytes) in network.links.iter().flat_map(|link| &link.bytes).flatten() {
+        let mut bytes = &bytes[..];
+        while let Ok(Some(rpc)) = wire::next_rpc(&mut bytes, limits::GOSSIP_RPC_BYTES) {
+            for control in wire::controls(Fields::read(rpc).expect("an RPC")) {
+                if let wire::ControlMessage::IHave(_, ids) = control {
+                    count += ids.count();
+                }
+            }
+        }
+    }
+    count
+}
+
+#[test]
+fn only_a_peer_of_the_mesh_is_offered_everything_when_it_is_back() {
+    let mut network = Network::full(16, &["den"]);
+    network.talk(&[1], 5, Duration::from_millis(100));
+    for (is_in_mesh, count) in [(false, 0), (true, 5)] {
+        let peer = (1..16).find(|peer| network.is_in_mesh(0, *peer) == is_in_mesh).expect("such a peer");
+        let link = network.links.iter().position(|link| link.ends == [peer, 0]).expect("a link");
+        (0..2).for_each(|end| network.disconnect(link, end));
+        assert_eq!(network.nodes[0].router.was_in_mesh(&id_of(peer)), is_in_mesh);
+        network.connect(peer, 0);
+        assert_eq!(offered(&mut network), count);
+    }
+}
+
+#[test]
+fn a_connection_without_gossip_costs_only_what_was_sent_into_it() {
+    let (mut network, peer, moment) = (Network::of(2, &[(0, 1)]), id_of(1), Duration::from_millis(100));
+    network.talk(&[0], 5, moment);
+    network.links.push(Link { ends: [0, 1], is_alive: false, is_open: [true; 2], bytes: Default::default() });
+    network.nodes[0].router.on_connected(peer, connection(1), false, network.now);
+    network.say(0);
+    network.run(moment);
+    assert!(!network.has_all(1));
+    network.nodes[0].router.on_stream_lost(&peer, connection(1), true);
+    assert_eq!(offered(&mut network), 1);
+    network.run(moment);
+    assert!(network.has_all(1));
+}
+
+#[test]
+fn a_peer_counts_as_heard_until_the_next_message_of_this_node() {
+    let mut network = Network::of(2, &[(0, 1)]);
+    for (author, is_heard) in [(0, false), (1, true), (0, false)] {
+        network.talk(&[author], 1, Duration::ZERO);
+        assert_eq!(network.nodes[0].router.is_heard(&id_of(1)), is_heard);
+    }
+}
