@@ -57,6 +57,11 @@ pub trait Network {
     fn mesh(&self) -> Vec<PeerId>;
     /// Whether a peer has taken many messages lately, over this connection.
     fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool;
+    /// Whether a peer has sent gossip since the latest message of this node, which makes a check needless.
+    #[doc(hidden)]
+    fn is_heard(&self, _: &PeerId) -> bool {
+        false
+    }
     /// Whether this node has a reservation at a relay, or has requested one.
     fn is_relay_in_use(&self, peer: &PeerId) -> bool;
     /// Whether a peer has a reservation or a circuit at this relay.

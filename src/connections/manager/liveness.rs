@@ -143,7 +143,7 @@ impl Connections {
         }
         (self.talk.sent, self.talk.checked) = (sent, Some(now));
         for peer in network.mesh() {
-            if let Some(entry) = self.table.peers.get(&peer) {
+            if let Some(entry) = self.table.peers.get(&peer).filter(|_| !network.is_heard(&peer)) {
                 self.checks.request_all(peer, entry);
             }
         }
