@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Members up to which a lost one is asked for. In a larger room connections are pruned all the time, and each would cost all
-/// members two messages.
+/// Members up to which a lost one is asked for. In a larger room members come and go all the time, and each would cost all
+/// others several messages.
 pub(crate) const WATCHED_MEMBERS: usize = 128;
 
 /// Members up to which a room counts as small: its members stay connected, and all may be asked at once.

@@ -234,7 +234,7 @@ impl Node {
     fn on_disconnected(&mut self, peer: PeerId, cause: String, now: Instant) {
         log::info!("disconnected from {peer}: {cause}");
         self.connections.on_disconnected(peer, now);
-        self.rooms.on_disconnected(&peer);
+        self.rooms.on_lost(&peer, self.swarm.behaviour().mesh.was_in_mesh(&peer));
         self.traversal.on_disconnected(&peer);
         self.api.event_bus.emit(Event::PeerDisconnected { peer, cause });
     }
@@ -517,6 +517,10 @@ impl Network for Swarm<Behaviour> {
 
     fn mesh(&self) -> Vec<PeerId> {
         self.behaviour().mesh.all_mesh().copied().collect()
+    }
+
+    fn is_heard(&self, peer: &PeerId) -> bool {
+        self.behaviour().mesh.is_heard(peer)
     }
 
     fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool {

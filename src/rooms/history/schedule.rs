@@ -37,6 +37,8 @@ pub(crate) struct Sweep {
     pub(crate) halvings: u8,
     /// It only passes on messages that gossip was still spreading, and is left out if the neighbour has them by then.
     pub(crate) is_optional: bool,
+    /// An exchange that the neighbour begins after this replaces it. By default that is when it is due.
+    pub(crate) asked: Option<Instant>,
     /// Messages wait for its end, so an exchange that the neighbour begins does not replace it.
     is_awaited: bool,
     /// The latest window has brought something new, or was about to.
@@ -70,6 +72,7 @@ impl Sweep {
             has_pushed: false,
             halvings: 0,
             is_optional: false,
+            asked: None,
             is_awaited: false,
             is_fetching: false,
             failures: 0,
@@ -117,6 +120,7 @@ impl Schedule {
             has_pushed: sweep.has_pushed && other.has_pushed || sweep.halvings.max(other.halvings) > 0,
             halvings: sweep.halvings.max(other.halvings),
             is_optional: sweep.is_optional && other.is_optional,
+            asked: sweep.asked.zip(other.asked).map(|(one, other)| one.max(other)),
             is_awaited: sweep.is_awaited || other.is_awaited,
             is_fetching: sweep.is_fetching || other.is_fetching,
             failures: sweep.failures.max(other.failures),
@@ -187,7 +191,7 @@ impl Schedule {
     pub(super) fn begin(&mut self, room: Room, peer: PeerId, now: Instant) -> (Ended, Receiver<()>) {
         let (slot, end) = async_channel::bounded(1);
         let mut sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
-        sweep.is_optional = false;
+        (sweep.is_optional, sweep.asked) = (false, None);
         self.running
             .insert(room.clone(), Running { peer, began: now, is_fetching: sweep.is_fetching, _end: slot });
         self.set_first(&room, now);
@@ -278,7 +282,8 @@ impl Schedule {
         }
         let is_all = ended.result.is_ok() && ended.is_whole && !ended.is_cut();
         // What is due since it began may be newer.
-        if is_all && self.due.get(&key).is_some_and(|due| !due.sweep.is_awaited && due.at <= ended.began) {
+        let is_done = |due: &Due| !due.sweep.is_awaited && due.sweep.asked.unwrap_or(due.at) <= ended.began;
+        if is_all && self.due.get(&key).is_some_and(is_done) {
             self.due.remove(&key);
         }
         is_all

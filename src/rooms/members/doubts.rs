@@ -1,8 +1,8 @@
 //! Members that may be gone without a goodbye. Pure.
 //!
-//! Who loses a neighbour asks the room for it, and it is gone unless it answers with an announcement. So a quiet room has no
-//! traffic for this, and a member that asks for a live one achieves nothing. Members of 0.1 and 0.2 do not answer: only their own
-//! neighbours doubt them, and only in a small room.
+//! Who loses a neighbour (in a large room: of its mesh) asks the room for it, and it is gone unless it answers with an announcement.
+//! So a quiet room has no traffic for this, and a member that asks for a live one achieves nothing. Members of 0.1 and 0.2 do not
+//! answer: only their own neighbours doubt them, and only in a small room.
 
 use std::time::Instant;
 
@@ -52,13 +52,16 @@ impl Members {
     }
 
     /// A neighbour has [disconnected](Self::disconnected). Those that are no neighbours may have hung on it.
-    pub(crate) fn on_lost(&mut self, lost: &PeerId, now: Instant) {
+    ///
+    /// A connection outside of the mesh has most likely been pruned. If its member is dead, those of that member's mesh ask.
+    pub(crate) fn on_lost(&mut self, lost: &PeerId, was_in_mesh: bool, now: Instant) {
         let (count, doubts) = (self.all.len(), &mut self.doubts);
         doubts.was_cut_off |=
             self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + limits::DEAD_LINK);
         doubts.all.retain(|doubt| doubt.peer != *lost);
         let ask = now + limits::MISSING_DELAY + limits::MISSING_DELAY / 50 * fastrand::u32(..100);
-        for (peer, member) in self.all.iter().filter(|_| count <= limits::WATCHED_MEMBERS) {
+        let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
+        for (peer, member) in self.all.iter().filter(|_| count <= most) {
             let (is_lost, is_few) = (peer == lost, count <= limits::FEW_MEMBERS);
             if is_lost && is_few || member.answers() && (is_lost || is_few) {
                 doubts.add(peer, member, if member.answers() { ask } else { now }, member.answers());

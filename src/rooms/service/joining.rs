@@ -61,7 +61,7 @@ impl Rooms {
         self.outlet.push(RoomEvent::Joined(room.clone()));
         self.memory.on_joined(&room);
         for peer in neighbours {
-            self.memory.on_neighbour(&room, &self.local, peer, now);
+            self.memory.on_neighbour(&room, &self.local, peer, false, now);
             self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
             self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
         }

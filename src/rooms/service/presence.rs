@@ -7,6 +7,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::{Context, RoomEvent, Rooms};
 use crate::{
     api::current::{Event, EventBus, RoomInfo},
+    limits,
     mesh::{Router, TopicId},
     model::{Nick, Role, Room, cursor::Place},
     rooms::{
@@ -34,14 +35,22 @@ impl Rooms {
     /// One of several connections to a peer is closed. Messages may be lost with it, in both directions: gossipsub sends each
     /// over one connection.
     pub fn on_connection_closed(&mut self, peer: PeerId, now: Instant) {
-        for (room, _) in self.joined.iter().filter(|(_, state)| state.members.is_neighbour(&peer)) {
-            self.memory.exchanges.request(room, peer, now);
+        for (room, state) in self.joined.iter().filter(|(_, state)| state.members.is_neighbour(&peer)) {
+            match state.members.neighbours() > limits::ROOM_LINKS {
+                true => self.memory.on_neighbour(room, &self.local, peer, true, now),
+                false => self.memory.exchanges.request(room, peer, now),
+            }
         }
     }
 
     /// The last connection to a peer is closed. In a room where it was the only neighbour no other peer could report
     /// that it left, so it counts as gone; but it sent no goodbye, and remains a candidate to dial.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
+        self.on_lost(peer, true);
+    }
+
+    /// The same for a peer that may have been in no mesh.
+    pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool) {
         self.clock.on_disconnected(peer);
         self.privacy.keys.on_disconnected(peer);
         let mut left = Vec::new();
@@ -49,7 +58,7 @@ impl Rooms {
             let had_neighbour = state.members.has_neighbour();
             if state.members.is_neighbour(peer) {
                 state.members.disconnected(peer);
-                state.members.on_lost(peer, self.now);
+                state.members.on_lost(peer, was_in_mesh, self.now);
             }
             if had_neighbour && !state.members.has_neighbour() {
                 self.memory.exchanges.on_alone(room);
@@ -137,7 +146,7 @@ impl Rooms {
             // Both have to prove that they are members: an announcement does, and so does an exchange.
             let now = self.now;
             state.announcer.answer(now, Duration::ZERO);
-            self.memory.on_neighbour(&room, &self.local, peer, now);
+            self.memory.on_neighbour(&room, &self.local, peer, false, now);
         }
     }
 
@@ -152,14 +161,18 @@ impl Rooms {
                 self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
                 on_evicted(self.outlet.faces(), &room, evicted);
             }
+            // Lookups in the DHT make many connections that are pruned as soon as they may be. They are worth nothing until then.
+            let is_spare = !is_new && state.members.neighbours() > limits::ROOM_LINKS;
             // A new neighbour gets an announcement at once: no other peer may be there to send one. One that was a
             // member before is likely to know this node; should it have restarted, other members of a large room answer
             // it, too. An answer to each would be 38 announcements a second among 1,000 (`warren-bench sim`).
-            if is_new && !is_full || fastrand::f64() < members::answer_chance(state.members.len()) {
+            if is_new && !is_full
+                || !is_spare && fastrand::f64() < members::answer_chance(state.members.len())
+            {
                 state.announcer.answer(now, Duration::ZERO);
             }
             self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
-            self.memory.on_neighbour(&room, &self.local, peer, now);
+            self.memory.on_neighbour(&room, &self.local, peer, is_spare, now);
         }
         self.publish_first(&room, cx);
     }

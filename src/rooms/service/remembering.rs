@@ -24,7 +24,9 @@ use crate::{
     protocols::Streams,
     rooms::{
         Settings,
-        history::{Disk, Exchanges, History, Key, disk::Saved, service::delay, window::Window},
+        history::{
+            Disk, Exchanges, History, Key, disk::Saved, schedule::Sweep, service::delay, window::Window,
+        },
     },
 };
 
@@ -186,12 +188,22 @@ impl Memory {
         }
     }
 
-    /// A peer is a new neighbour in a room. The one with the greater peer ID begins to compare.
-    pub(super) fn on_neighbour(&mut self, room: &Room, local: &PeerId, peer: PeerId, now: Instant) {
+    /// A peer is a new neighbour in a room. The one with the greater peer ID begins to compare. `is_spare`: this node has
+    /// enough others, and waits whether the connection lasts.
+    pub(super) fn on_neighbour(
+        &mut self,
+        room: &Room,
+        local: &PeerId,
+        peer: PeerId,
+        is_spare: bool,
+        now: Instant,
+    ) {
         self.met = now;
         if self.history.is_on() {
             let turn = if *local > peer { Duration::ZERO } else { limits::HISTORY_SECOND };
-            self.exchanges.request(room, peer, now + turn + delay());
+            let (mut sweep, turn) = (Sweep::ALL, if is_spare { turn + limits::HISTORY_SPARE } else { turn });
+            sweep.asked = is_spare.then_some(now);
+            self.exchanges.sweep(room, peer, now + turn + delay(), sweep);
         }
     }
 }

@@ -128,7 +128,7 @@ impl Node {
         self.router.on_disconnected(&peer, id, now);
         match self.sockets.iter().any(|socket| socket.peer == peer) {
             true => self.in_rooms(|rooms, _| rooms.on_connection_closed(peer, now)),
-            false => self.in_rooms(|rooms, _| rooms.on_disconnected(&peer)),
+            false => self.in_rooms(|rooms, cx| rooms.on_lost(&peer, cx.mesh.was_in_mesh(&peer))),
         }
     }
 

@@ -113,3 +113,42 @@ fn typing_marks_have_a_rate_and_leave_no_trace() {
     assert_eq!(network.machines[0].node.rooms.lines_sent(&room()), 0);
     assert!(network.machines.iter().all(|machine| machine.node.rooms.reaches()[0].1.messages == 0));
 }
+
+/// Member 0 is connected to 17 others, which are in a row. Returns one of them that is outside of its mesh.
+fn wheel() -> (Network, usize) {
+    fastrand::seed(1);
+    let links: Vec<_> = (1..18).map(|at| [0, at]).chain((2..18).map(|at| [at - 1, at])).collect();
+    let mut network = Network::new(&[1 << 20; 18], &links, false);
+    network.run(25 * SECOND);
+    let is_in_mesh =
+        |at: &usize| network.machines[0].node.router.all_mesh().any(|id| *id == network.machines[*at].id);
+    let outside = (2..17).find(|at| !is_in_mesh(at)).expect("a mesh is smaller");
+    (network, outside)
+}
+
+#[test]
+fn a_large_room_is_asked_for_a_dead_member_but_not_for_a_lost_connection_outside_of_the_mesh() {
+    let (mut network, outside) = wheel();
+    let first = &network.machines[1].node.router;
+    let topic = first.find("den").expect("joined");
+    let before = first.received(topic);
+    network.links[outside - 1].cuts = 1;
+    network.run(50 * SECOND);
+    assert_eq!(network.machines[1].node.router.received(topic), before);
+    let readers = [0, 1, 17].map(|at| reader(&network, at));
+    network.kill(outside, true);
+    network.run(50 * SECOND);
+    assert_eq!(readers.map(|reader| count(&reader, is_left)), [1; 3]);
+}
+
+#[test]
+fn a_member_that_is_back_at_a_crowded_neighbour_gets_what_it_has_missed() {
+    let (mut network, outside) = wheel();
+    network.links.iter_mut().filter(|link| link.ends.contains(&outside)).for_each(|link| link.cuts = 1);
+    network.run(31 * SECOND);
+    network.machines[1].speaker.backlog.extend([1; 3]);
+    network.run(SECOND);
+    network.links[outside - 1].cuts = 0;
+    network.run(11 * SECOND);
+    assert_eq!(network.machines[outside].follower.lines_of(1), [0, 1, 2]);
+}
