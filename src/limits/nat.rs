@@ -48,7 +48,8 @@ pub const AUTONAT_AGAIN: Duration = Duration::from_secs(15);
 /// The least time between two rounds, even if peers come through a relay although they could dial us. Unit: time.
 pub const AUTONAT_DOUBT: Duration = Duration::from_secs(60);
 
-/// Delay after a change of addresses: routes and leases change one after the other.
+/// Delay after a change of addresses: routes and leases change one after the other. Also before a new server is asked about an
+/// address without any result.
 pub const AUTONAT_SETTLE: Duration = Duration::from_secs(2);
 
 /// The least time between two requests to the same server. Unit: time.

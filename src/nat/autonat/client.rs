@@ -131,7 +131,13 @@ impl Client {
             let needs_confirmation =
                 |candidate: &&mut Candidate| candidate.confirmations < limits::AUTONAT_CONFIRMATIONS;
             for candidate in self.candidates.iter_mut().filter(needs_confirmation) {
-                let since = candidate.concluded.map(|concluded| concluded + limits::AUTONAT_AGAIN);
+                // The first server is often a fixed point, which is busy when many nodes start.
+                let pause = if candidate.reachable.is_some() {
+                    limits::AUTONAT_AGAIN
+                } else {
+                    limits::AUTONAT_SETTLE
+                };
+                let since = candidate.concluded.map(|concluded| concluded + pause);
                 candidate.due = candidate.due.min(since.map_or(now, |since| since.max(now)));
             }
         }

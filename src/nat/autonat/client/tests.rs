@@ -336,3 +336,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_address_without_a_result_is_tested_soon_by_a_new_server() {
+    let mut world = World::new(&[GOOD]);
+    world.server([198, 51, 1, 1]);
+    world.run(limits::AUTONAT_SETTLE * 2, always(TestOutcome::Busy));
+    assert_eq!(world.client.verdict(), Reachability::Unknown);
+    world.server([198, 51, 2, 1]);
+    world.run(limits::AUTONAT_SETTLE * 2, always(TestOutcome::Reached));
+    assert_eq!(world.client.verdict(), Reachability::Reachable);
+}
