@@ -79,7 +79,12 @@ impl Authors {
 
 impl AuthorRates {
     fn take(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
-        let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines, now) else { return false };
+        // A batch cannot be split, and may have more lines than the burst: its author owes all but one.
+        let owed = lines.min(limits::BATCH_LINES as u32).saturating_sub(1);
+        let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - owed, now) else {
+            return false;
+        };
+        let bucket = bucket + rate.interval * owed;
         rate_limit::store(&mut self.0, limits::PACED_AUTHORS, *author, bucket);
         true
     }
@@ -106,10 +111,15 @@ mod tests {
     fn each_line_of_an_envelope_counts() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
         let burst = limits::AUTHOR_BURST_SECONDS;
-        assert_eq!(
-            [burst + 1, burst - 1, 2, 1, 1].map(|lines| authors.take(&eve, lines, now)),
-            [false, true, false, true, false]
-        );
+        assert_eq!([burst - 1, 1, 1].map(|lines| authors.take(&eve, lines, now)), [true, true, false]);
+    }
+
+    #[test]
+    fn batches_above_the_burst_get_the_rate_of_single_lines() {
+        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        assert!(!authors.take(&eve, 2 * limits::BATCH_LINES as u32, now), "no node makes such a batch");
+        let taken = (0..990).filter(|second| authors.take(&eve, 100, now + SECOND * *second));
+        assert_eq!(taken.collect::<Vec<_>>(), [0, 91, 191, 291, 391, 491, 591, 691, 791, 891]);
     }
 
     #[test]

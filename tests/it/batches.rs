@@ -151,6 +151,25 @@ fn an_authors_rate_counts_lines() {
     assert_eq!(ada.publish(&["lobby/x"], &lines(0..3)).0, Some(0));
     until("the first lines", || (bob.node.stat("delivered") == 3.0).then_some(()));
     assert_eq!(ada.publish(&["lobby/x"], &lines(3..103)).0, Some(0));
-    until("the refusal", || (bob.node.stat("ignored") >= 100.0).then_some(()));
-    assert_eq!(bob.node.stat("delivered"), 3.0);
+    until("a batch above the burst", || (bob.node.stat("delivered") == 103.0).then_some(()));
+    assert_eq!(ada.publish(&["lobby/x"], &lines(103..105)).0, Some(0));
+    until("the refusal", || (bob.node.stat("ignored") >= 2.0).then_some(()));
+    assert_eq!(bob.node.stat("delivered"), 103.0);
+}
+
+#[test]
+fn pages_of_the_history_end_behind_a_batch() {
+    let (mut ada, _bob) = Home::pair(&["--batch-texts", "lobby"], &[]);
+    for part in [0..30, 30..31, 31..70] {
+        assert_eq!(ada.publish(&["lobby"], &lines(part)).0, Some(0));
+    }
+    let (mut read, mut before) = (String::new(), 9e12);
+    loop {
+        ada.node.program.write(format!("{{\"cmd\":\"history\",\"limit\":7,\"before\":{before}}}\n"));
+        let page = ada.node.wait("a page", |event| event.text("cmd") == "history").list("messages");
+        let Some(oldest) = page.first() else { break };
+        before = oldest.number("timeMs");
+        read = page.iter().map(|line| format!("{}\n", line.text("text"))).collect::<String>() + &read;
+    }
+    assert_eq!(read, lines(0..70));
 }

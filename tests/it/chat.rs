@@ -9,7 +9,7 @@ use std::{
 
 use warren::limits;
 
-use crate::net::{Node, line, object, pair};
+use crate::net::{Dir, Node, finish, line, object, pair};
 
 #[test]
 fn two_nodes_exchange_messages() {
@@ -305,4 +305,16 @@ fn a_slow_reader_reads_on_in_the_history_and_blocks_no_peer() {
 
 fn now_ms() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as f64
+}
+
+#[test]
+fn the_degree_of_the_mesh_can_be_chosen() {
+    for degree in ["1", "10"] {
+        let refused = finish(&Dir::new(), &["run", "--mesh-degree", degree]);
+        assert!(refused.code == Some(2) && refused.stderr.contains("mesh-degree"), "{}", refused.stderr);
+    }
+    // A mesh has 8 peers at most by default.
+    let mut hub = Node::start("hub", &["--mesh-degree", "9"]);
+    let _others: Vec<Node> = (0..10).map(|number| Node::beside(&hub, &format!("n{number}"), &[])).collect();
+    hub.until_mesh(10);
 }

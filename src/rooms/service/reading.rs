@@ -214,10 +214,14 @@ impl Rooms {
             _ => history.entries(room, history.since(self.clock.time())),
         };
         let is_earlier = |entry: &&Entry| before.is_none_or(|before| entry.time.ms() < before);
-        let mut messages = Vec::new();
+        // The next page begins before a millisecond, so this one has all of a millisecond in which there is a batch.
+        let (mut messages, mut whole) = (Vec::new(), None);
+        let most = |whole, ms| {
+            if whole == Some(ms) { limit.saturating_add(limits::HISTORY_SHOWN_MOST) } else { limit }
+        };
         for entry in entries.rev().filter(is_earlier) {
-            let count = messages.len();
-            if count >= limit {
+            let (count, ms) = (messages.len(), entry.time.ms());
+            if count >= most(whole, ms) {
                 break;
             }
             let Some(mut post) = recall_post(&self.privacy.keys, room, entry, Origin::Earlier) else {
@@ -232,7 +236,10 @@ impl Rooms {
                     messages.extend(wanted.includes(&line.content).then(|| line.clone()))
                 });
                 messages[count..].reverse();
-                messages.truncate(limit);
+                if before.is_some() && message.content.batch().is_some() {
+                    whole = Some(ms);
+                }
+                messages.truncate(most(whole, ms));
             }
         }
         messages.reverse();
