@@ -204,6 +204,13 @@ impl Kademlia {
             }
         }
         if self.table.len() > before && before < limits::DHT_CLOSER {
+            // A query that began with the first few peers may be waiting for a silent one.
+            for query in self.queries.iter_mut().filter(|query| query.request.kind != wire::ADD_PROVIDER) {
+                if query.find(&peer).is_none() {
+                    query.learn(vec![(peer, Vec::new())], None);
+                    self.due = Some(now);
+                }
+            }
             let soon = now + limits::DHT_REFRESH_DELAY;
             self.refresh = Some(self.refresh.map_or(soon, |due| due.min(soon)));
         }

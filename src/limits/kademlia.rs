@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use super::*;
 
-/// A message that is read. Unit: bytes. As in go-libp2p, whose peers have dozens of addresses each.
+/// An answer that is read. Unit: bytes. As in go-libp2p, whose peers have dozens of addresses each.
 ///
-/// It is never held: of an answer, [`DHT_CLOSER`] nodes and [`DHT_PROVIDERS_PER_KEY`] providers are kept, with
+/// It is never held: only [`DHT_CLOSER`] nodes and [`DHT_PROVIDERS_PER_KEY`] providers are kept, with
 /// [`DHT_ADDRESSES`] each, which is 60 kB at most.
-pub(crate) const DHT_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
+pub(crate) const DHT_ANSWER_BYTES: usize = 4 * 1024 * 1024;
+
+/// A request that is read. Unit: bytes. It has one peer at most, of which go-libp2p sends 8 KiB and rust-libp2p 16.
+pub(crate) const DHT_REQUEST_BYTES: usize = 64 * 1024;
 
 /// A message that is sent. Unit: bytes. rust-libp2p, and so warren 0.2, reads no more than 16 KiB.
 pub(crate) const DHT_SENT_BYTES: usize = 16_000;
@@ -25,8 +28,8 @@ pub(crate) const DHT_PATH_REQUESTS: usize = 2;
 /// How long a path waits for a node before it asks another one, too. Unit: time. A dial and a request are five round trips.
 pub(crate) const DHT_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Requests of this node that are under way; others wait. Unit: requests. With what is kept of their answers, 3 MB at most.
-pub(crate) const DHT_REQUESTS: usize = 48;
+/// Requests of this node that are under way; others wait. Unit: requests. With what is kept of their answers, 2 MB at most.
+pub(crate) const DHT_REQUESTS: usize = 32;
 
 /// Streams of peers that are served at once. Unit: streams. Each holds a request of 2 kB, or an answer that the peer does not
 /// read: 2 MB.

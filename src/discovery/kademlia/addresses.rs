@@ -39,10 +39,13 @@ impl Best {
         let turn = first_turn + self.ranks.iter().filter(|rank| *rank % 16 == kind).count();
         let rank = 16 * turn.min(15) as u8 + kind;
         let at = self.ranks.iter().take_while(|other| **other <= rank).count();
-        self.ranks.insert(at, rank);
-        self.addrs.insert(at, addr);
-        self.ranks.truncate(limits::DHT_ADDRESSES);
-        self.addrs.truncate(limits::DHT_ADDRESSES);
+        if at < limits::DHT_ADDRESSES {
+            // First, so that the vectors need no more room.
+            self.ranks.truncate(limits::DHT_ADDRESSES - 1);
+            self.addrs.truncate(limits::DHT_ADDRESSES - 1);
+            self.ranks.insert(at, rank);
+            self.addrs.insert(at, addr);
+        }
     }
 
     pub(super) fn finish(self) -> Vec<Multiaddr> {

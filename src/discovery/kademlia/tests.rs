@@ -176,6 +176,16 @@ fn members_in_an_answer_after_the_end_of_the_lookup_are_found() {
 }
 
 #[test]
+fn a_lookup_that_waits_for_its_only_server_asks_the_next_one_that_connects() {
+    let (mut scene, next) = (Scene::new(&[contact(1)]), contact(2));
+    scene.node.start(DhtQuery::Lookup(key()), scene.now);
+    scene.node.poll(&mut scene.outside, scene.now);
+    scene.meet(&next);
+    scene.node.poll(&mut scene.outside, scene.now);
+    assert!(matches!(scene.outside.requests[..], [_, (ticket, _)] if ticket.peer == next.0));
+}
+
+#[test]
 fn a_liar_misleads_only_its_own_path() {
     let mut all: Vec<Contact> = (0..400).map(contact).collect();
     all.sort_by_key(|(peer, _)| distance(peer));

@@ -80,7 +80,7 @@ pub(crate) enum Wanted {
 /// Writes `frame`, and reads the next message, but no byte behind it. `None`: the peer has closed the stream instead.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] if the message is malformed or above [`limits::DHT_MESSAGE_BYTES`]; otherwise those of the
+/// [`io::ErrorKind::InvalidData`] if the message is malformed or too long; otherwise those of the
 /// stream.
 pub(crate) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -132,9 +132,11 @@ struct Reader {
     bytes: Vec<u8>,
     /// The peer that is being read: its field, and what is `left` at its end.
     within: Option<(usize, usize)>,
+    /// Where it goes among the peers that are kept.
+    place: usize,
     id: Option<PeerId>,
     addrs: Best,
-    /// The peers with addresses so far: closer ones, and providers.
+    /// The peers so far: closer ones, and providers.
     seen: [usize; 2],
 }
 
@@ -150,6 +152,7 @@ impl Reader {
             tag: 0,
             bytes: Vec::new(),
             within: None,
+            place: 0,
             id: None,
             addrs: Best::default(),
             seen: [0; 2],
@@ -196,10 +199,16 @@ impl Reader {
         let number = self.number;
         (self.number, self.shift) = (0, 0);
         match mem::replace(&mut self.part, Part::Tag) {
-            Part::Length if number > limits::DHT_MESSAGE_BYTES => {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "its message has more than 4 MiB"));
+            Part::Length => {
+                let (most, fault) = match self.wanted {
+                    Wanted::Sender(_) => (limits::DHT_REQUEST_BYTES, "its request has more than 64 KiB"),
+                    Wanted::Dialable(_) => (limits::DHT_ANSWER_BYTES, "its answer has more than 4 MiB"),
+                };
+                if number > most {
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, fault));
+                }
+                self.left = number;
             }
-            Part::Length => self.left = number,
             Part::Tag => {
                 (self.tag, self.part, self.number) = match number % 8 {
                     0 => (number / 8, Part::Number, 0),
@@ -210,10 +219,15 @@ impl Reader {
                     _ => return Err(malformed()),
                 };
             }
-            Part::Size if self.within.is_none() && matches!(self.tag, CLOSER | PROVIDERS) => {
+            Part::Size
+                if self.within.is_none() && matches!(self.tag, CLOSER | PROVIDERS) && self.draw_place() =>
+            {
                 self.within = Some((self.tag, self.left.checked_sub(number).ok_or_else(malformed)?));
             }
-            Part::Size => (self.part, self.number) = (Part::Bytes, number),
+            Part::Size => {
+                (self.part, self.number) = (Part::Bytes, number);
+                self.bytes.reserve_exact(number.min(limits::ADDRESS_BYTES + 1));
+            }
             _ if self.within.is_none() && self.tag == TYPE => self.message.kind = number.min(255) as u8,
             _ => {}
         }
@@ -238,28 +252,35 @@ impl Reader {
         }
     }
 
-    /// Of more peers than are kept, those with addresses have equal chances: servers and later lookups then differ in the
-    /// ones that they bring.
+    /// Whether the next peer is read. Of more peers than are kept, those without an address make way first. The others have
+    /// equal chances, so that servers and later lookups differ in the ones that they bring.
+    fn draw_place(&mut self) -> bool {
+        let (peers, most, seen) = match self.tag {
+            CLOSER => (&self.message.closer, limits::DHT_CLOSER, &mut self.seen[0]),
+            _ => (&self.message.providers, limits::DHT_PROVIDERS_PER_KEY, &mut self.seen[1]),
+        };
+        *seen += 1;
+        self.place = match peers.iter().position(|(_, addrs)| addrs.is_empty()) {
+            _ if peers.len() < most => peers.len(),
+            Some(useless) => useless,
+            None => fastrand::usize(..*seen),
+        };
+        self.place < most
+    }
+
     fn on_peer(&mut self, tag: usize) {
         self.within = None;
         let addrs = mem::take(&mut self.addrs).finish();
         let Some(peer) = self.id.take() else { return };
-        let (peers, most, seen) = match (tag, &self.wanted) {
-            (_, Wanted::Sender(sender)) if *sender != peer => return,
-            (CLOSER, _) => (&mut self.message.closer, limits::DHT_CLOSER, &mut self.seen[0]),
-            _ => (&mut self.message.providers, limits::DHT_PROVIDERS_PER_KEY, &mut self.seen[1]),
-        };
-        if peers.iter().any(|(other, _)| *other == peer) {
+        let peers = if tag == CLOSER { &mut self.message.closer } else { &mut self.message.providers };
+        let is_foreign = matches!(self.wanted, Wanted::Sender(sender) if sender != peer);
+        if is_foreign || peers.iter().any(|(other, _)| *other == peer) {
             return;
         }
-        *seen += usize::from(!addrs.is_empty());
-        if peers.len() < most {
-            peers.push((peer, addrs));
-        } else if !addrs.is_empty() {
-            let without = peers.iter().position(|(_, addrs)| addrs.is_empty());
-            if let Some(kept) = peers.get_mut(without.unwrap_or_else(|| fastrand::usize(..*seen))) {
-                *kept = (peer, addrs);
-            }
+        match peers.get_mut(self.place) {
+            None => peers.push((peer, addrs)),
+            Some(kept) if !addrs.is_empty() => *kept = (peer, addrs),
+            Some(_) => {}
         }
     }
 }
