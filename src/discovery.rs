@@ -2,6 +2,8 @@
 
 pub mod hearsay;
 #[cfg(feature = "kad")]
+pub mod kad;
+#[cfg(feature = "kad")]
 pub(crate) mod kademlia;
 #[cfg(feature = "mainline")]
 pub(crate) mod mainline;
@@ -15,9 +17,3 @@ pub mod rendezvous;
 pub use self::mainline::fuzzing::answers as mainline_answers;
 #[doc(hidden)]
 pub use crate::net::{own_addresses, scope};
-
-/// The DHT as a behaviour for a swarm of libp2p.
-#[cfg(all(feature = "kad", not(test)))]
-pub mod kad {
-    pub use crate::v0_2::kad::{Behaviour, Event};
-}
