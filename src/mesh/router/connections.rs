@@ -109,12 +109,7 @@ impl Router {
         let Some(peer) = self.peers.get_mut(id).filter(used) else { return };
         let program = short(&message_id(program.as_bytes()));
         match peer.program.replace(program) {
-            Some(before) if before == program => {
-                if std::mem::take(&mut peer.is_back) {
-                    peer.lacks_since = Some(peer.since);
-                }
-            }
-            Some(_) => {
+            Some(before) if before != program => {
                 for topic in peer.subscribed.iter().filter(|topic| !peer.confirmed.contains(*topic)) {
                     self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
                 }
@@ -123,7 +118,8 @@ impl Router {
                 peer.since = peer.latest;
                 self.replace_parents();
             }
-            None => {}
+            Some(_) if std::mem::take(&mut peer.is_back) => peer.lacks_since = Some(peer.since),
+            _ => {}
         }
         self.is_dirty = true;
     }
