@@ -149,7 +149,7 @@ const _: () = assert!(
 /// How long a DCUtR exchange may take. Unit: time. Four messages through a relay.
 pub const DCUTR_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Addresses sent in it, and accepted from it. Unit: addresses.
+/// Addresses sent in it, and dialled of those received. Unit: addresses.
 pub const DCUTR_ADDRESSES: usize = 8;
 
 /// Bytes of one of its messages. Unit: bytes. libp2p has the same.

@@ -385,7 +385,9 @@ fn dials(
     if !view.connections.is_relayed(&peer) || addrs.is_empty() {
         return Vec::new();
     }
-    log::debug!("dialling {peer} directly at {addrs:?}");
+    let offered = addrs.len();
+    addrs.truncate(limits::DCUTR_ADDRESSES);
+    log::debug!("dialling {peer} directly at {addrs:?}, of {offered} addresses");
     let opts = |addrs| DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
     let quic: Vec<Multiaddr> = addrs.iter().filter(|addr| scope::is_quic(addr)).cloned().collect();
     let tcp: Vec<Multiaddr> = addrs.iter().filter(|addr| !scope::is_quic(addr)).cloned().collect();

@@ -133,8 +133,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), kind: u32) -> Result<Vec<Mu
         other => return Err(Error::UnknownType(other)),
     }
     let short = message.addrs.into_iter().filter(|addr| addr.len() <= limits::ADDRESS_BYTES);
-    let addrs = short.filter_map(|addr| Multiaddr::try_from(addr).ok());
-    Ok(addrs.take(limits::DCUTR_ADDRESSES).collect())
+    Ok(short.filter_map(|addr| Multiaddr::try_from(addr).ok()).collect())
 }
 
 /// The delay before the next attempt at a direct connection; `None` after the last one.
@@ -192,6 +191,15 @@ mod tests {
         let (many, one) = (addrs(1..1000), addrs(7..8));
         let (_, at_a) = smol::block_on(future::join(initiate(b, &many), respond(a, &one)));
         assert_eq!(at_a.expect("agreed").len(), limits::DCUTR_ADDRESSES);
+    }
+
+    /// The first ones may all be of the peer's own networks, or of transports that this node lacks.
+    #[test]
+    fn all_addresses_of_a_message_are_read() {
+        let (many, mut wire) = (addrs(1..100), Vec::new());
+        let message = HolePunch { kind: CONNECT, addrs: many.iter().map(Multiaddr::to_vec).collect() };
+        smol::block_on(frame::write(&mut wire, &message)).expect("written");
+        assert_eq!(smol::block_on(read(&mut &wire[..], CONNECT)).expect("read"), many);
     }
 
     /// From the specification's protobuf: field 1 as varint 100, field 2 as bytes, behind the length.

@@ -98,7 +98,8 @@ impl UdpPunch {
     pub(crate) fn opener(&self, view: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
         let (openers, networks) = (self.openers.clone(), view.networks.clone());
         move |addrs| {
-            for addr in addrs.iter().filter(|addr| networks.may_dial_peer(addr)) {
+            for addr in addrs.iter().filter(|addr| networks.may_dial_peer(addr)).take(limits::DCUTR_ADDRESSES)
+            {
                 if let (Some(openers), Some(to)) = (&openers, Endpoint::from_quic(addr)) {
                     // The dial will report what is wrong with the address.
                     let _ = openers.send_opener((to.ip, to.port).into(), limits::OPENER_HOPS);
