@@ -90,9 +90,11 @@ impl NetworkBehaviour for Behaviour {
                 peer_id,
                 connection_id,
                 endpoint,
+                other_established,
                 ..
             }) => {
                 self.router.on_connected(peer_id, connection_id, endpoint.is_dialer(), now);
+                self.router.set_on_trial(&peer_id, connection_id, other_established > 0);
                 if let Some(ip) = scope::next_hop(endpoint.get_remote_address()) {
                     self.router.on_address(&peer_id, ip);
                 }
@@ -116,7 +118,10 @@ impl NetworkBehaviour for Behaviour {
         match event {
             HandlerEvent::Received(bytes) => self.router.on_bytes(&peer, &bytes, Instant::now()),
             HandlerEvent::Sent(bytes) => self.router.on_sent(&peer, connection, bytes, Instant::now()),
-            HandlerEvent::Open { knows_idontwant } => self.router.on_open(&peer, knows_idontwant),
+            HandlerEvent::Open { knows_idontwant } => {
+                self.router.on_open(&peer, knows_idontwant);
+                self.router.set_on_trial(&peer, connection, false);
+            }
             HandlerEvent::Lost => self.router.on_stream_lost(&peer, connection, false),
             HandlerEvent::Unsupported => {
                 log::debug!("{peer} does not support gossipsub on connection {connection}");

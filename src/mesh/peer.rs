@@ -95,6 +95,8 @@ pub(super) struct Connection {
     pub(super) since: Instant,
     /// Its end does not speak gossipsub: some connections serve one purpose.
     pub(super) is_unsupported: bool,
+    /// That is not known yet. It gets the subscriptions, which open its stream, and messages wait.
+    pub(super) is_on_trial: bool,
 }
 
 /// What a peer may have this node do within a heartbeat.
@@ -274,6 +276,7 @@ impl Peer {
     pub(super) fn next_bytes(&mut self) -> Vec<u8> {
         let mut bytes = self.outbox.take();
         while bytes.len() < limits::STREAM_WRITE
+            && !self.is_on_trial()
             && let Some((topic, message)) = self.queue.pop()
         {
             // It may have got the message from another peer in the meantime.
@@ -296,8 +299,12 @@ impl Peer {
 
     /// Whether there is something to send and the stream has room.
     pub(super) fn is_ready(&self) -> bool {
-        let is_empty = self.queue.is_empty() && self.outbox.is_empty();
+        let is_empty = (self.queue.is_empty() || self.is_on_trial()) && self.outbox.is_empty();
         !self.is_blocked() && !is_empty
+    }
+
+    fn is_on_trial(&self) -> bool {
+        self.used().is_some_and(|connection| connection.is_on_trial)
     }
 }
 

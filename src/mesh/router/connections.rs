@@ -43,7 +43,12 @@ impl Router {
         let since = lately.unwrap_or(peer.since);
         peer.restart(None);
         peer.latest = now;
-        peer.connections.push(Connection { id: connection, since, is_unsupported: false });
+        peer.connections.push(Connection {
+            id: connection,
+            since,
+            is_unsupported: false,
+            is_on_trial: false,
+        });
         peer.confirmed = TopicSet::default();
         peer.is_outbound |= is_outbound;
         if !peer.is_read {
@@ -54,6 +59,14 @@ impl Router {
             self.graft_missing(topic, now);
         }
         self.expect_heartbeat(now);
+        self.is_dirty = true;
+    }
+
+    /// Begins or ends the trial of a connection. A further one may be AutoNAT's, which has no gossipsub: messages that were
+    /// written to it would be lost, and reach the peer behind later ones.
+    pub(crate) fn set_on_trial(&mut self, id: &PeerId, connection: ConnectionId, is_on_trial: bool) {
+        let connections = self.peers.get_mut(id).into_iter().flat_map(|peer| &mut peer.connections);
+        connections.filter(|other| other.id == connection).for_each(|other| other.is_on_trial = is_on_trial);
         self.is_dirty = true;
     }
 

@@ -217,6 +217,26 @@ fn connection(link: usize) -> ConnectionId {
 }
 
 #[test]
+fn messages_wait_for_the_trial_of_a_further_connection_and_stay_in_order() {
+    for has_gossipsub in [false, true] {
+        let mut network = Network::full(2, &["den"]);
+        let (link, peer) = (network.connect(0, 1), id_of(1));
+        network.links[link].is_alive = has_gossipsub;
+        network.nodes[0].router.set_on_trial(&peer, connection(link), true);
+        network.publish(0, "den", "first").expect("published");
+        network.run(Duration::from_millis(100));
+        assert!(network.texts(1).is_empty());
+        match has_gossipsub {
+            true => network.nodes[0].router.set_on_trial(&peer, connection(link), false),
+            false => network.nodes[0].router.on_stream_lost(&peer, connection(link), true),
+        }
+        network.publish(0, "den", "second").expect("published");
+        network.run(Duration::from_millis(30));
+        assert_eq!(network.texts(1), ["first", "second"]);
+    }
+}
+
+#[test]
 fn a_message_arrives_once_at_every_member_and_nowhere_else() {
     let mut network = Network::full(12, &["den"]);
     let stranger = network.nodes.len();
