@@ -183,12 +183,12 @@ fn check(options: NodeOptions) -> Result<current::Config, ConfigError> {
 }
 
 /// `relay_port`: the node is a relay, at this port.
+// Values are taken, not moved out: each `?` would have to drop the rest of the options one by one.
 fn check_node(
     mut options: NodeOptions,
     default_rooms: &[&str],
     relay_port: Option<u16>,
 ) -> Result<current::Config, ConfigError> {
-    // Values are taken, not moved out: each `?` would have to drop the rest of the options one by one.
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mail = MailConfig::new(&options)?;
     let mainline = MainlineConfig::new(&options)?;
@@ -197,9 +197,8 @@ fn check_node(
     let (mqtt, mqtt_files) = mqtt::check(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     let listen = listen(&options, relay_port.unwrap_or(0), udp_port, transports)?;
-    let listed = options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default();
-    let Named { rooms, invited, inviters, secrets } =
-        rooms(&[std::mem::take(&mut options.room), listed].concat(), default_rooms)?;
+    options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
+    let Named { rooms, invited, inviters, secrets } = rooms(&options.room, default_rooms)?;
     check_publish(&options.publish)?;
     let (allow, deny) = access::lists(&options.allow, &options.deny)?;
     let state_dir = path("state-dir", options.state_dir.take())?;
