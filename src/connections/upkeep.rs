@@ -114,8 +114,10 @@ impl Behaviour {
 
     /// `suffix`: what follows `/quic-v1` in this node's addresses of WebTransport. Peers learn of a change at once.
     pub(crate) fn set_webtransport(&mut self, suffix: Option<Multiaddr>) {
-        self.browsers.webtransport = suffix;
-        self.on_addresses(false);
+        if self.browsers.webtransport != suffix {
+            self.browsers.webtransport = suffix;
+            self.on_addresses(false);
+        }
     }
 
     /// This node's addresses may have changed. `has_moved`: so have those at which it listens.
