@@ -6,6 +6,7 @@ use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::identity::Keypair;
 use prost::Message as _;
 use warren::{
+    discovery::rendezvous::{DhtQuery, RoomKey},
     limits,
     rooms::{
         clock::Timestamp,
@@ -209,8 +210,9 @@ fn a_closed_room_is_not_looked_up_in_the_dht() {
         "ada",
         &[&words[..], &["--room", "family", "--room", "zoo"]].concat(),
     );
-    ada.program.until_logged("peers in room 'zoo'");
-    assert!(!ada.program.log().contains("peers in room 'family'"));
+    let lookup = |room: &str| DhtQuery::Lookup(RoomKey::new(&room.parse().expect("a name"))).to_string();
+    ada.program.until_logged(&lookup("zoo"));
+    assert!(!ada.program.log().contains(&lookup("family")));
 }
 
 #[test]
