@@ -1,7 +1,6 @@
 //! Replaces WebSocket in a build without it.
 
 use super::{
-    Unsecured,
     stack::{Making, Stack},
     tcp,
 };
@@ -12,10 +11,10 @@ pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
 
 #[cfg(feature = "mqtt")]
 pub(crate) fn for_mqtt(
-    _: Unsecured,
+    _: super::Unsecured,
     _: &[u8],
     _: Option<&[String]>,
     _: &mut std::task::Context<'_>,
-) -> std::io::Result<Unsecured> {
+) -> std::io::Result<super::Unsecured> {
     Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "this warren was built without WebSocket"))
 }
