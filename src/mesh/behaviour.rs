@@ -122,6 +122,7 @@ impl NetworkBehaviour for Behaviour {
                 self.router.on_open(&peer, knows_idontwant);
                 self.router.set_on_trial(&peer, connection, false);
             }
+            HandlerEvent::Accepted => self.router.on_accepted(&peer),
             HandlerEvent::Lost => self.router.on_stream_lost(&peer, connection, false),
             HandlerEvent::Unsupported => {
                 log::debug!("{peer} does not support gossipsub on connection {connection}");

@@ -78,6 +78,8 @@ pub enum HandlerEvent {
     Sent(usize),
     /// The outbound stream is open.
     Open { knows_idontwant: bool },
+    /// The peer has opened a stream.
+    Accepted,
     /// The outbound stream has ended, and what was to be sent is dropped.
     Lost,
     /// The connection has no gossipsub, or the peer keeps closing its streams.
@@ -242,6 +244,7 @@ impl ConnectionHandler for Handler {
                 protocol: (stream, _), ..
             }) => {
                 (self.inbound, self.received, self.is_reset) = (Some(stream), Splitter::default(), false);
+                self.events.push_back(HandlerEvent::Accepted);
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol: (stream, version),

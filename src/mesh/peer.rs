@@ -48,6 +48,8 @@ pub(super) struct Peer {
     pub(super) outbox: Outbox,
     /// The state of both ends is to be compared: subscriptions and the mesh.
     pub(super) is_greeted: bool,
+    /// It has opened a stream since it is connected.
+    pub(super) has_opened: bool,
     /// It may lack the messages since then, which it gets offered.
     pub(super) lacks_since: Option<Instant>,
     /// It may lack any, if it is still the program that it was.
@@ -152,6 +154,7 @@ impl Peer {
             queue: Queue::default(),
             outbox: Outbox::default(),
             is_greeted: false,
+            has_opened: false,
             lacks_since: None,
             is_back: false,
             is_heard: false,
@@ -187,7 +190,7 @@ impl Peer {
         self.outbox.clear();
         (self.has, self.elsewhere) = Default::default();
         self.branch = Branch { is_known: self.branch.is_known, ..Branch::default() };
-        (self.promise, self.is_congesting, self.receipts) = (None, false, 0);
+        (self.promise, self.is_congesting, self.receipts, self.has_opened) = (None, false, 0, false);
     }
 
     /// The peer has a message, and needs no copy. `id`: the beginning of its ID, with the topic if that is known. Returns

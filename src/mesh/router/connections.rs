@@ -146,6 +146,15 @@ impl Router {
         }
     }
 
+    /// A peer has opened a stream. If that replaces one, it is greeted again: go-libp2p forgets the subscriptions of a peer
+    /// when its own stream to that peer ends, as with the second of two connections.
+    pub(crate) fn on_accepted(&mut self, id: &PeerId) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.is_greeted &= !std::mem::replace(&mut peer.has_opened, true);
+            self.is_dirty = true;
+        }
+    }
+
     /// The stream of a connection has ended, with what it had not sent yet. `is_unsupported`: the connection has no
     /// gossipsub, or keeps losing its streams; otherwise the next bytes open another one.
     pub fn on_stream_lost(&mut self, id: &PeerId, connection: ConnectionId, is_unsupported: bool) {

@@ -237,6 +237,17 @@ fn messages_wait_for_the_trial_of_a_further_connection_and_stay_in_order() {
 }
 
 #[test]
+fn a_peer_that_replaces_its_stream_is_told_the_subscriptions_again() {
+    let mut network = Network::full(2, &["den"]);
+    let (router, now) = (&mut network.nodes[0].router, network.now);
+    let is_told = [(); 2].map(|()| {
+        router.on_accepted(&id_of(1));
+        matches!(router.poll(now), Some(Action::Send { bytes, .. }) if bytes.windows(3).any(|part| part == b"den"))
+    });
+    assert_eq!(is_told, [false, true]);
+}
+
+#[test]
 fn a_message_arrives_once_at_every_member_and_nowhere_else() {
     let mut network = Network::full(12, &["den"]);
     let stranger = network.nodes.len();
