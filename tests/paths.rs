@@ -133,6 +133,17 @@ fn a_home_that_slept_has_a_direct_connection_again() -> Result {
 
 #[test]
 #[ignore = "needs root, iproute2 and nftables"]
+fn a_relay_that_is_named_by_its_tcp_address_is_asked_by_stun() -> Result {
+    let network = Network::new()?;
+    let far = Home::new(&network.lab, Kind::Public, "far", 1)?;
+    let (_relay, addr) = network.start_relay(&far)?;
+    let home = Home::new(&network.lab, Kind::PortRestricted, "ada", 2)?;
+    let _ada = network.start(&home, "ada", fastrand::u64(1..), &["run", "-v", "--bootstrap", &addr])?;
+    network.logs("ada", &format!("the external UDP address of this node is {}:", home.public[0]))
+}
+
+#[test]
+#[ignore = "needs root, iproute2 and nftables"]
 fn two_gateways_with_nothing_but_masquerade_are_punched() -> Result {
     let network = Network::new()?;
     let far = Home::new(&network.lab, Kind::Public, "far", 1)?;

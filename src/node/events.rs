@@ -476,9 +476,13 @@ impl Node {
                 || reservations.is_used(peer) && !reservations.is_for_members(peer)
         };
         let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
-        traversal
-            .stun
-            .ask_peers(connections.table.addresses(is_helpful).map(|(_, addr)| addr).chain(&by_ipv4));
+        let connected = connections.table.addresses(is_helpful).map(|(_, addr)| addr);
+        // A peer that was reached by TCP has said where it has QUIC. It is believed for its own IP address only.
+        let told = connections.table.ips(is_helpful).flat_map(|(peer, ip)| {
+            let addrs = connections.book.addresses(peer).map(|(addr, _)| addr);
+            addrs.filter(move |addr| scope::ip_of(addr) == Some(ip))
+        });
+        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(told));
     }
 
     /// A relay publishes its listen addresses: by running it, its operator says that peers can dial it there.
