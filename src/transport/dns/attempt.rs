@@ -214,7 +214,7 @@ fn matching(addr: &Multiaddr, index: usize, texts: &[String]) -> Vec<Multiaddr> 
         .map(|entry| before.iter().cloned().chain(entry.iter()).collect())
         .collect();
     if found.len() > limits::DNS_ADDRESSES {
-        log::debug!("only {} records of {addr} are used", limits::DNS_ADDRESSES);
+        log::info!("only {} records of {addr} are used", limits::DNS_ADDRESSES);
         // Only the wrapped transport knows what it can dial, but TCP and QUIC are the most likely.
         sort::by_key(&mut found, |addr| !addr.iter().all(|part| is_usual(&part)));
         found.truncate(limits::DNS_ADDRESSES);
