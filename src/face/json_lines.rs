@@ -178,9 +178,9 @@ fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
         Line::Text(line) if line.trim().is_empty() => return None,
         Line::Text(line) => commands::parse_line(line.trim()),
         Line::TooLong => {
-            Err(bad_line("bad_json", format!("a line has more than {} bytes", limits::LINE_BYTES)))
+            Err(BadLine::new("bad_json", format!("a line has more than {} bytes", limits::LINE_BYTES)))
         }
-        Line::NotText => Err(bad_line("bad_json", format!("a line is {NOT_TEXT}"))),
+        Line::NotText => Err(BadLine::new("bad_json", format!("a line is {NOT_TEXT}"))),
     };
     let is_small = is_short && matches!(parsed, Ok(Parsed { command: Command::Send { .. }, .. }));
     Some((parsed, is_small))
@@ -371,8 +371,4 @@ fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
         Item::Missed(missed) => json::lagged(*missed),
     };
     push_line(lines, &line);
-}
-
-fn bad_line(code: &'static str, message: String) -> BadLine {
-    BadLine::new(code, message)
 }

@@ -11,10 +11,14 @@ use std::{io, mem};
 
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::{Multiaddr, PeerId};
-use prost::encoding::encode_varint;
 
 use super::addresses::{Best, Contact};
-use crate::{limits, net::scope::Networks, protocols::frame::malformed};
+use crate::{
+    limits,
+    net::scope::Networks,
+    protobuf::{write_bytes, write_varint},
+    protocols::frame::malformed,
+};
 
 /// The types of messages. The others are about values, which this node does not keep.
 pub(super) const GET_VALUE: u8 = 1;
@@ -45,28 +49,22 @@ impl Message {
     /// With its length. Peers beyond [`limits::DHT_SENT_BYTES`] are left out, the providers last.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = vec![8 * TYPE as u8, self.kind];
-        put(&mut body, KEY, &self.key);
+        write_bytes(&mut body, KEY as u64, &self.key);
         for (tag, peers) in [(PROVIDERS, &self.providers), (CLOSER, &self.closer)] {
             for (peer, addrs) in peers {
                 let mut fields = Vec::new();
-                put(&mut fields, ID, &peer.to_bytes());
-                addrs.iter().for_each(|addr| put(&mut fields, ADDRESS, addr.as_ref()));
+                write_bytes(&mut fields, ID as u64, &peer.to_bytes());
+                addrs.iter().for_each(|addr| write_bytes(&mut fields, ADDRESS as u64, addr.as_ref()));
                 if body.len() + fields.len() < limits::DHT_SENT_BYTES {
-                    put(&mut body, tag, &fields);
+                    write_bytes(&mut body, tag as u64, &fields);
                 }
             }
         }
         let mut frame = Vec::new();
-        encode_varint(body.len() as u64, &mut frame);
+        write_varint(&mut frame, body.len() as u64);
         frame.extend_from_slice(&body);
         frame
     }
-}
-
-fn put(into: &mut Vec<u8>, tag: usize, bytes: &[u8]) {
-    into.push(8 * tag as u8 + 2);
-    encode_varint(bytes.len() as u64, into);
-    into.extend_from_slice(bytes);
 }
 
 /// What is kept of the peers in a message.

@@ -114,10 +114,10 @@ fn a_request_keeps_only_the_record_of_its_sender_and_leaves_the_next_one_unread(
 fn a_message_that_is_too_long_or_cut_is_refused_with_the_reason() {
     let fault = |bytes: &[u8]| read(bytes.to_vec(), Wanted::Sender(PeerId::random())).err().expect("refused");
     let mut length = Vec::new();
-    encode_varint(limits::DHT_REQUEST_BYTES as u64 + 1, &mut length);
+    write_varint(&mut length, limits::DHT_REQUEST_BYTES as u64 + 1);
     assert!(fault(&length).to_string().contains(&format!("{} KiB", limits::DHT_REQUEST_BYTES >> 10)));
     length.clear();
-    encode_varint(limits::DHT_ANSWER_BYTES as u64 + 1, &mut length);
+    write_varint(&mut length, limits::DHT_ANSWER_BYTES as u64 + 1);
     let refusal = read(length, Wanted::Dialable(Networks::default())).err().expect("refused");
     assert!(refusal.to_string().contains(&format!("{} MiB", limits::DHT_ANSWER_BYTES >> 20)));
     assert_eq!(fault(&[5, 8, 4]).kind(), io::ErrorKind::UnexpectedEof);
