@@ -157,12 +157,13 @@ mod dht {
 
     #[test]
     fn a_node_that_becomes_a_server_tells_the_peers_that_it_has_already() {
-        let mut relay = relay();
-        let mut ada = seeker("ada", &["--room", "den", "--bootstrap", &relay.addr]);
-        until("ada knows the relay", || (ada.stat("dhtRoutes") == 1.0).then_some(()));
-        assert_eq!(relay.stat("dhtRoutes"), 0.0);
+        // No relay: its dial back would make ada a server before bob does.
+        let mut eve = seeker("eve", &["--room", "elsewhere"]);
+        let mut ada = seeker("ada", &["--room", "den", "--bootstrap", &eve.addr]);
+        until("ada knows eve", || (ada.stat("dhtRoutes") == 1.0).then_some(()));
+        assert_eq!(eve.stat("dhtRoutes"), 0.0);
         let _bob = seeker("bob", &["--room", "den", "--no-discovery", "--bootstrap", &ada.addr]);
-        until("the relay knows ada", || (relay.stat("dhtRoutes") == 1.0).then_some(()));
+        until("eve knows ada", || (eve.stat("dhtRoutes") == 1.0).then_some(()));
     }
 
     /// libp2p's Kademlia, in the behaviour that the library publishes.
