@@ -220,7 +220,8 @@ class Zigbee:
         (folder / "database.db").write_text("\n".join(map(json.dumps, [record(1, Model("", "", True, [])), *devices])))
         known = [{"state": "OFF"} if device["type"] == "Router" else {"battery": 80} for device in devices]
         (folder / "state.json").write_text(json.dumps(dict(zip(addresses, known, strict=True))))
-        program = machine.spawn("zigbee", programs / "py/bin/node", Path(__file__).with_name("radio.mjs"), programs)
+        radio = Path(__file__).resolve().with_name("radio.mjs")
+        program = machine.spawn("zigbee", programs / "py/bin/node", radio, programs)
         until("zigbee2mqtt runs", lambda: program.poll() is not None or "running" in machine.lines("zigbee"))
         expect(program.poll() is None, f"zigbee2mqtt has ended: {machine.lines('zigbee')[-3:]}")
 

@@ -1,6 +1,7 @@
 """Homes behind each kind of NAT, and the proof that a NAT is what its name says. The rules are in bench/lab/nat."""
 
 import contextlib
+import itertools
 import socket
 from pathlib import Path
 from typing import NamedTuple
@@ -53,7 +54,7 @@ KINDS: dict[str, tuple[str, Behaviour | None]] = {
 class Home:
     """A host behind a gateway."""
 
-    def __init__(self, internet: Internet, kind: str) -> None:
+    def __init__(self, internet: Internet, kind: str, has_switch: bool = False) -> None:
         self.internet, self.kind = internet, kind
         self.has_ipv6 = kind.startswith("ipv6")
         self.host, self.gateway = Space(), Space()
@@ -61,7 +62,11 @@ class Home:
         self.addresses: list[str] = []
         self.line = internet.connect(self.gateway)
         self.gateway.forward()
-        self.gateway.ip(f"link add lan up type veth peer name eth0 netns {self.host.path}")
+        self.numbers = itertools.count(3)
+        if has_switch:
+            self.gateway.ip("link add name lan up type bridge mcast_snooping 0")
+        cable = "port2 master lan" if has_switch else "lan"
+        self.gateway.ip(f"link add name {cable} up type veth peer name eth0 netns {self.host.path}")
         self.gateway.nft(f"table ip home {{\n{KINDS[kind][0]}}}\n{rules('ipv6')}")
         self.gateway.set({"netfilter/nf_conntrack_udp_timeout": 30, "netfilter/nf_conntrack_udp_timeout_stream": 120})
         self.host.ip("link set lo up", "link set eth0 up")
@@ -69,6 +74,14 @@ class Home:
             self.gateway.ip("addr add 192.168.1.1/24 dev lan")
             self.host.ip(f"addr add {LAN}/24 dev eth0", "route add default via 192.168.1.1")
         self.renumber()
+
+    def another_host(self) -> Space:
+        """One more at its switch, with IPv4."""
+        host, number = Space(), next(self.numbers)
+        self.gateway.ip(f"link add name port{number} master lan up type veth peer name eth0 netns {host.path}")
+        host.ip("link set lo up", "link set eth0 up")
+        host.ip(f"addr add 192.168.1.{number}/24 dev eth0", "route add default via 192.168.1.1")
+        return host
 
     def renumber(self) -> None:
         """The provider gives it new addresses. The gateway forgets its mappings with the old one."""

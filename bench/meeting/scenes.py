@@ -2,15 +2,14 @@
 
 import base64
 import getpass
-import os
 import re
-import subprocess
 import time
 
 from dht import Liars, decode
 from homes import LAN, RELAY_PORT
 from internet import expect, packed
 from members import PROMPTLY, ROOM, Member, Trial, join, talk, until
+from ssh import serve_ssh
 
 DAY = 24 * 3600
 # How long a node polls quickly, in seconds.
@@ -213,19 +212,6 @@ def hopeless(trial: Trial, kind: str, is_dht_dead: bool, cause: str) -> str:
     return f"after {time.monotonic() - began:.0f} s: {said[1]}"
 
 
-def serve_ssh(pi: Member) -> list[str]:
-    """Starts sshd at port 22 of the home's host. Returns the options with which ssh gets in."""
-    key = pi.folder / "key"
-    if not key.exists():
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
-    # Debian's sshd needs it, and only its service makes it.
-    os.makedirs("/run/sshd", exist_ok=True)
-    settings = ["ListenAddress=127.0.0.1", f"AuthorizedKeysFile={key}.pub", "StrictModes=no", "PidFile=none"]
-    pi.spawn("/usr/sbin/sshd", "-D", "-e", "-f", os.devnull, "-h", key, *(f"-o{line}" for line in settings))
-    settings = ["BatchMode=yes", "StrictHostKeyChecking=no", f"UserKnownHostsFile={os.devnull}"]
-    return ["-F", os.devnull, "-i", str(key), *(f"-o{line}" for line in settings)]
-
-
 def log_in(user: Member, host: str, options: list[str], began: float, seconds: float) -> float:
     words = ["ssh", *user.dht, f"{getpass.getuser()}@{host}", *options, "echo $((6 * 7))"]
     output = user.run(*words, seconds=began + seconds - time.monotonic())
@@ -240,7 +226,7 @@ def member_relay(trial: Trial) -> str:
         member.dht = []
     pi.start("--udp-port", str(RELAY_PORT), "--external", f"/ip4/{pi.home.public}/udp/{RELAY_PORT}/quic-v1")
     invitation = pi.invite()
-    options = serve_ssh(bob)
+    options = serve_ssh(bob.folder, bob.spawn)
     began = time.monotonic()
     ada.start("--room", invitation)
     bob.start("--room", invitation, "--allow-forward", f"22 from {ada.peer_id}")
@@ -275,13 +261,13 @@ def sent_file(trial: Trial) -> str:
 def pairing(trial: Trial) -> str:
     """`warren pair` at both ends and `warren ssh`; the last again after a restart with new addresses."""
     pi, laptop = trial.member("pi"), trial.member("laptop")
-    options = serve_ssh(pi)
+    options = serve_ssh(pi.folder, pi.spawn)
     began = pair(pi, laptop, "22")
     first = log_in(laptop, "pi", options, began, 30)
     for member in (pi, laptop):
         member.stop()
         member.home.renumber()
-    serve_ssh(pi)
+    serve_ssh(pi.folder, pi.spawn)
     began = time.monotonic()
     pi.start()
     return f"ssh after {first:.1f} s; with new addresses after {log_in(laptop, 'pi', options, began, 60):.1f} s"

@@ -1,0 +1,114 @@
+"""A phone with the member page, and the pictures that it exchanges with a node in another home."""
+
+import base64
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from homes import LAN
+from internet import Space
+from lab import PAUSE, Lab
+from nodes import Node
+from programs import until
+
+# bench/web has modules of the same names as bench/meeting, so they are imported as a package.
+BENCH = Path(__file__).resolve().parents[1]
+sys.path += [str(BENCH), str(BENCH / "web")]
+from web.family import painted  # type: ignore[import-not-found]  # noqa: E402
+from web.members import Page  # type: ignore[import-not-found]  # noqa: E402
+
+from browser import Driver  # type: ignore[attr-defined]  # noqa: E402
+
+WEB_PORT = 8080
+ROOMS = ["garden", "family"]
+PART_BYTES = 48 * 1024
+CHOOSE = "[...document.querySelectorAll('#roomlist button')].find(b => b.textContent.includes(arguments[0])).click()"
+SHOWS = "return [...document.images].some(image => image.alt == arguments[0] && image.naturalWidth == 800)"
+
+
+class DriverIn(Driver):  # type: ignore[misc]
+    def __init__(self, space: Space, programs: list[str]) -> None:
+        self.space = space
+        space.call(lambda: Driver.__init__(self, *programs))
+
+    def call(self, *request: object) -> Any:
+        return self.space.call(lambda: Driver.call(self, *request))
+
+
+class Phone:
+    def __init__(self, lab: Lab, programs: list[str], invitation: str, friend: Node) -> None:
+        self.lab, self.friend = lab, friend
+        self.folder = lab.out / "phone"
+        self.folder.mkdir()
+        driver = DriverIn(lab.homes["flat"].another_host(), programs)
+        lab.callback(driver.end)
+        self.page = page = Page(driver, is_confined=True)
+        lab.callback(page.end)
+        lab.callback(page.picture, self.folder / "last.png")
+        page.look(390, 844, False, True)
+        page.open(f"http://{LAN}:{WEB_PORT}/peer", "phone")
+        page.shows("#h-talk", "garden")
+        page.enter(invitation)
+        page.shows("#h-talk", "family")
+        self.reader = lab.ledger.reader("phone", ROOMS)
+        self.seen = lab.ledger.reader("phone", [f"{friend.name}'s pictures"])
+        self.received = lab.ledger.reader(friend.name, ["phone's pictures"])
+        self.next_pictures = self.next_lines = 0.0
+        lab.repeat("the phone", PAUSE, self.use)
+        lab.looks.append(self.look)
+
+    def look(self) -> None:
+        """The page draws only the latest lines of a room, so this has to happen often. It ends in `family`."""
+        for room in ROOMS:
+            self.open(room)
+        while self.friend.attachments:
+            large = self.friend.attachments.pop(0)
+            if large["peerId"] != self.friend.peer:
+                photo = self.friend.content(large)
+                if photo.startswith(b"\xff\xd8") and photo.endswith(b"\xff\xd9"):
+                    self.received.read(Path(large["name"]).stem)
+
+    def open(self, room: str) -> None:
+        self.page.run(CHOOSE, room)
+        self.page.shows("#h-talk", room)
+        self.reader.read_anew(self.page.texts())
+
+    def use(self) -> None:
+        lab = self.lab
+        if time.monotonic() > self.next_lines:
+            self.next_lines = time.monotonic() + 5 * PAUSE
+            for room in ROOMS:
+                self.open(room)
+                lab.ledger.write(room, "phone", self.page.enter)
+                until(
+                    "the page takes a line", lambda: not self.page.run("return document.querySelector('#text').value")
+                )
+        self.look()
+        if time.monotonic() > self.next_pictures:
+            self.next_pictures = time.monotonic() + lab.seconds / 24
+            lab.ledger.write(self.received.channels[0], "phone", self.send_photo)
+            lab.ledger.write(self.seen.channels[0], self.friend.name, self.get_picture)
+
+    def paint(self) -> bytes:
+        return painted(self.page, 800, 600, grain=40)
+
+    def send_photo(self, name: str) -> None:
+        path = self.folder / f"{name}.jpg"
+        path.write_bytes(self.paint())
+        self.page.attach(path)
+
+    def get_picture(self, name: str) -> None:
+        picture, friend = self.paint(), self.friend
+        about = {"name": f"{name}.jpg", "mediaType": "image/jpeg;w=800;h=600", "size": len(picture)}
+        friend.ask("send_large", room="family", subject="attachment", **about)
+        for at in range(0, len(picture), PART_BYTES):
+            friend.ask("append", bytes=base64.b64encode(picture[at : at + PART_BYTES]).decode())
+
+        def is_shown() -> bool:
+            self.look()
+            time.sleep(1)
+            return self.page.run(SHOWS, about["name"])
+
+        until(f"the phone shows {name}", is_shown)
+        self.seen.read(name)
