@@ -6,6 +6,7 @@ use std::{io, process::ExitCode};
 use argh::CommandInfoWithArgs;
 
 use crate::{
+    accounts,
     cli::current::{
         self as cli, Ask, Completions, Ctl, Exit, Forward, Given, Grammar, Id, Invite, Mode, Nat,
         NodeOptions, Page, Publish, Serve, Ssh, Subscribe, node_grammar,
@@ -105,6 +106,12 @@ pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error
 pub fn usage(message: &str) -> ExitCode {
     print_error(message);
     ExitCode::from(2)
+}
+
+/// For the allocator: adds `bytes`, wrapping, to the heap's account with a number, or to the one for which this thread works.
+/// Returns its number.
+pub fn charge(account: Option<u8>, bytes: usize) -> u8 {
+    accounts::charge(account, bytes)
 }
 
 /// Describes all subcommands and options.

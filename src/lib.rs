@@ -130,6 +130,7 @@
 #[cfg(test)]
 extern crate self as warren;
 
+mod accounts;
 // The hidden modules are the inside of the program. They are public because 0.2 published them.
 #[doc(hidden)]
 pub mod api;

@@ -36,62 +36,45 @@ mod snapshot;
 #[cfg(not(feature = "metrics"))]
 #[path = "node/inert/snapshot.rs"]
 mod snapshot;
+mod waiting;
 
 use std::{
-    pin::{Pin, pin},
     sync::Arc,
-    task::Poll,
     time::{Instant, SystemTime},
 };
 
-use futures::{FutureExt, StreamExt};
-use libp2p::{
-    Multiaddr, PeerId, Stream, Swarm,
-    identity::Keypair,
-    swarm::{self, SwarmEvent},
-};
+use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 use warren_timer::Delay;
 
 pub(crate) use self::errands::Errands;
 use self::{
-    behaviour::{Behaviour, BehaviourEvent},
-    bodies::LargeValues,
-    browsers::Browsers,
-    dht::Dht,
-    errands::{Errand, ErrandQueue},
-    listening::Listening,
-    reload::Reloads,
-    remembered::Remembered,
+    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, errands::ErrandQueue,
+    listening::Listening, reload::Reloads, remembered::Remembered, waiting::Task,
 };
 #[cfg(not(test))]
 pub use crate::v0_2::node::StartError;
 use crate::{
-    api::{
-        self,
-        current::{
-            Command, Event, EventBus, Handle, Inbox, Refusal, Request, SnapshotRequest, Stats, WhoAmI, reply,
-        },
-    },
+    accounts::Account,
+    api::current::{Command, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI, reply},
     config::current::Config,
     connections::{
         Connections,
         dial_error::{detail, is_missing_family, is_permanent},
-        manager,
     },
     directory::{Directory, Paired, Seen},
     limits,
-    mail::{self, Mail},
+    mail::Mail,
     meeting::Meeting,
     metrics::Metrics,
     model::{Nick, Room},
-    nat::{self, Traversal},
+    nat::Traversal,
     net::peer_of,
-    protocols::{Caller, Streams, streams},
+    protocols::{Streams, streams},
     relay::Attestor,
-    rooms::{self, Context, Rooms},
+    rooms::{Context, Rooms},
     task,
-    transfers::{self, Transfers},
+    transfers::Transfers,
     transport::{self, Built},
     tunnels::Tunnels,
 };
@@ -199,31 +182,6 @@ pub(crate) enum StartFault {
     Room { room: Room, why: Refusal },
 }
 
-/// One thing to handle.
-enum Task {
-    Swarm(Box<SwarmEvent<BehaviourEvent>>),
-    Request(Request),
-    Errand(Errand),
-    Connection(manager::Event),
-    Reread(reload::Reread),
-    Traversal(nat::Event),
-    Transfers(transfers::Event),
-    Rooms(rooms::StreamResult),
-    #[cfg(feature = "history")]
-    Bodies(crate::bodies::Event),
-    Mail(mail::Input),
-    Attestation(Caller, Stream),
-    Tunnel(Caller, Box<Stream>),
-    #[cfg(feature = "pairing")]
-    Pairing(crate::pairing::Event),
-    #[cfg(feature = "mainline")]
-    Meeting(crate::meeting::Event),
-    #[cfg(feature = "kad")]
-    Dht(dht::Event),
-    Snapshot(SnapshotRequest),
-    Timer,
-}
-
 impl Node {
     /// A node that listens, and is in its rooms. Connections run as tasks on `executor`.
     ///
@@ -234,12 +192,13 @@ impl Node {
         key: Keypair,
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartFault> {
+        let _entered = Account::Node.enter();
         let local = key.public().to_peer_id();
         let built =
             transport::build(&key, config.transports).map_err(|e| StartFault::Transport(e.to_string()))?;
         let Built { transport, driver, circuits: mut relay_client, side, handshakes, traffic, budget } =
             built;
-        task::spawn(&executor, driver).detach();
+        task::spawn_boxed(&executor, Account::Transport, Box::pin(driver)).detach();
         relay_client.set_named(config.relays.iter().cloned());
         let stream_behaviour = streams::Behaviour::default();
         let streams = Streams::new(stream_behaviour.control(), executor.clone());
@@ -262,6 +221,12 @@ impl Node {
             &event_bus,
         );
         let tunnels = Tunnels::new(&config.tunnels, local, &streams, side.as_ref());
+        // These two spawn tasks.
+        Account::Discovery.switch();
+        let meeting = meeting::new(config, &key, side.as_ref());
+        Account::Nat.switch();
+        let traversal = Traversal::from_settings(&settings::nat(config), &key, side, &streams);
+        Account::Node.switch();
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
@@ -287,9 +252,9 @@ impl Node {
             paired: Paired::open(kept),
             #[cfg(feature = "pairing")]
             pairing: crate::pairing::Pairing::new(local, &streams),
-            meeting: meeting::new(config, &key, side.as_ref()),
+            meeting,
             mail,
-            traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
+            traversal,
             transfers: Transfers::new(
                 kept.map(|kept| [&*kept.transfers, &*kept.files]),
                 &streams,
@@ -320,7 +285,7 @@ impl Node {
         Ok(())
     }
 
-    /// Runs until [`Command::Quit`](api::Command::Quit), [`Handle::stop`], or until no handle is left.
+    /// Runs until [`Command::Quit`](crate::api::Command::Quit), [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.begin(&mut self.rooms);
@@ -340,6 +305,7 @@ impl Node {
             }
             let task = self.next().await;
             self.rooms.set_clocks(SystemTime::now(), Instant::now());
+            let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
             match task {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
                 Some(Task::Request(request)) if matches!(request.command, Command::Quit) => {
@@ -371,6 +337,7 @@ impl Node {
                 None if self.may_end(&mut was_held) => break,
                 Some(Task::Timer) | None => {}
             }
+            drop(entered);
             // The connections are tasks beside this one, and must run even while this one is never idle.
             handled += 1;
             if handled % limits::EVENTS_BEFORE_YIELD == 0 {
@@ -380,74 +347,9 @@ impl Node {
         self.end(quit, was_held).await;
     }
 
-    /// Waits for the next thing to handle. `None`: end, because that was asked for or no handle is left.
-    async fn next(&mut self) -> Option<Task> {
-        let due = self.next_timeout();
-        let Self { swarm, api, timer, .. } = self;
-        if due != timer.due {
-            timer.due = due;
-            timer.delay.set(due);
-        }
-        timer.expected = due.map(|due| due.max(timer.clocks.0));
-        let is_blocked = self.rooms.is_blocked();
-        let inbox = &mut api.inbox;
-        let swarm = async { Some(Task::Swarm(Box::new(swarm.select_next_some().await))) };
-        let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
-        let mut others: [Pin<&mut dyn Future<Output = Task>>; _] = [
-            pin!((&mut timer.delay).map(|()| Task::Timer)),
-            pin!(self.connections.next().map(Task::Connection)),
-            pin!(self.reloads.read().map(Task::Reread)),
-            pin!(self.traversal.next().map(Task::Traversal)),
-            pin!(self.transfers.next().map(Task::Transfers)),
-            pin!(self.rooms.next().map(Task::Rooms)),
-            #[cfg(feature = "history")]
-            pin!(self.large.next().map(Task::Bodies)),
-            pin!(self.mail.next().map(Task::Mail)),
-            pin!(self.attestor.next().map(|(asker, stream)| Task::Attestation(asker, stream))),
-            pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot)),
-            pin!(self.tunnels.next().map(|(caller, stream)| Task::Tunnel(caller, stream))),
-            #[cfg(feature = "pairing")]
-            pin!(self.pairing.next().map(Task::Pairing)),
-            #[cfg(feature = "mainline")]
-            pin!(self.meeting.next().map(Task::Meeting)),
-            pin!(api.event_bus.hungry().map(|()| Task::Timer)),
-            pin!(api.errands.next().map(Task::Errand)),
-            // Last, since strangers can keep it busy.
-            #[cfg(feature = "kad")]
-            pin!(self.dht.next().map(Task::Dht)),
-        ];
-        let rest = future::poll_fn(|cx| {
-            let first = others.iter_mut().map(|other| other.as_mut().poll(cx)).find(Poll::is_ready);
-            first.unwrap_or(Poll::Pending).map(Some)
-        });
-        let stop = async { inbox.stop.recv().await.ok().and(None) };
-        // The race is decided at random when several are ready: neither faces nor network starve.
-        future::or(stop, future::race(swarm, future::race(request, rest))).await
-    }
-
-    fn next_timeout(&self) -> Option<Instant> {
-        let all = [
-            self.listening.next_timeout(),
-            self.connections.next_timeout(),
-            self.rooms.next_timeout(Instant::now()),
-            self.large.next_timeout(),
-            self.mail.next_timeout(),
-            self.traversal.next_timeout(),
-            self.dht.next_timeout(),
-            self.tunnels.next_timeout(),
-            #[cfg(feature = "mainline")]
-            self.meeting.next_timeout(),
-            #[cfg(feature = "pairing")]
-            self.paired.next_timeout(),
-            #[cfg(feature = "pairing")]
-            self.pairing.next_timeout(),
-        ];
-        all.into_iter().flatten().min()
-    }
-
     /// Has each subsystem do what is due.
     fn poll(&mut self) {
-        let now = Instant::now();
+        let (now, _entered) = (Instant::now(), Account::Node.enter());
         self.poll_listening(now);
         self.poll_contacts(now);
         #[cfg(feature = "pairing")]
@@ -458,11 +360,16 @@ impl Node {
             self.traversal.port_mapping.on_wake();
         }
         self.renew_webtransport(self.timer.clocks.1);
+        Account::Mail.switch();
         self.mail.poll(&mut self.connections, &mut self.seen, now);
+        Account::Connections.switch();
         self.poll_connections(now);
+        Account::Discovery.switch();
         self.poll_dht(now);
         self.poll_meeting(now);
+        Account::Nat.switch();
         self.poll_traversal(now);
+        Account::Tunnels.switch();
         self.tunnels.set_seeking(self.meeting.is_on());
         self.tunnels.poll(&self.rooms, now);
         let addrs = match self.rooms.is_announcement_due(now) {
@@ -470,6 +377,7 @@ impl Node {
             false => Vec::new(),
         };
         // Bodies pass confirmations on to the rooms, which bring references in turn.
+        Account::Bodies.switch();
         self.poll_bodies();
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
         self.poll_bodies();
@@ -477,6 +385,7 @@ impl Node {
 
     /// Has the rooms do something, and passes on what they report.
     fn in_rooms<T>(&mut self, run: impl FnOnce(&mut Rooms, &mut Context<'_>) -> T) -> T {
+        let _entered = Account::Rooms.enter();
         let Api { metrics, stats, .. } = &mut self.api;
         let mesh = &mut self.swarm.behaviour_mut().mesh;
         let ip_of = |peer: &PeerId| self.connections.table.ip_of(peer);
@@ -563,7 +472,7 @@ fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr>
 
 /// Connections run as tasks on `executor`.
 fn swarm_config(executor: Arc<Executor<'static>>) -> swarm::Config {
-    let spawn = move |task: Pin<Box<dyn Future<Output = ()> + Send>>| executor.spawn(task).detach();
+    let spawn = move |task| task::spawn_boxed(&executor, Account::Transport, task).detach();
     swarm::Config::with_executor(spawn)
         .with_idle_connection_timeout(limits::IDLE_CONNECTION)
         .with_max_negotiating_inbound_streams(limits::NEGOTIATING_STREAMS)

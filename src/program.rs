@@ -19,6 +19,7 @@ use self::named::Named;
 #[cfg(not(test))]
 pub use crate::v0_2::program::*;
 use crate::{
+    accounts::Account,
     api::current::{Command, Handle},
     bell::WhenWoken,
     cli::{self, current::NodeOptions},
@@ -287,7 +288,7 @@ fn open_mqtt(config: &mut Config, host: &Host, handle: &Handle) -> Result<(), Fa
         && let Some(mqtt) = config.mqtt.take()
         && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
     {
-        let bytes = config.keep.retained_bytes();
+        let (bytes, _entered) = (config.keep.retained_bytes(), Account::Mqtt.enter());
         #[cfg(feature = "mqtt")]
         let (stored, files, origins) = (
             crate::face::mqtt::SessionFile::new(config, &host.key),

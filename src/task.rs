@@ -2,11 +2,18 @@
 
 use smol::{Executor, Task, future::Boxed};
 
+use crate::{accounts::Account, features};
+
 /// Runs a task until it ends or its handle is dropped. All tasks have one type for the executor, which would otherwise be in the
 /// binary once for each.
 pub(crate) fn spawn(
     executor: &Executor<'static>,
     task: impl Future<Output = ()> + Send + 'static,
 ) -> Task<()> {
-    executor.spawn::<()>(Box::pin(task) as Boxed<()>)
+    spawn_boxed(executor, Account::current(), Box::pin(task))
+}
+
+/// The same for a task that works for another account than its spawner.
+pub(crate) fn spawn_boxed(executor: &Executor<'static>, account: Account, task: Boxed<()>) -> Task<()> {
+    if features::METRICS.is_built { executor.spawn(account.charging(task)) } else { executor.spawn(task) }
 }

@@ -30,6 +30,7 @@ pub use self::{
 #[cfg(not(test))]
 pub use crate::v0_2::json::{ParsedCommand, answer, command, event, parse};
 use crate::{
+    accounts,
     api::current::{
         Answer, Diagnosis, Event, MainlineStatus, Message, NamedHost, NatInfo, NatSummary, PeerInfo, Refusal,
         RoomInfo, RouterReport, Stats, Support, UplinkInfo, WhoAmI,
@@ -421,8 +422,21 @@ fn mainline(object: Object, status: Option<&MainlineStatus>) -> Object {
         .number("mainlineBytes", status.bytes)
 }
 
+/// The bytes of the heap, in all and by subsystem.
+fn heap(object: Object) -> Object {
+    let (mut parts, mut all) = (Object::new(), 0);
+    for (name, bytes) in accounts::totals() {
+        (parts, all) = (parts.number(name, bytes), all + bytes);
+    }
+    if features::METRICS.is_built && all > 0 {
+        object.number("heapBytes", all).raw("heap", &parts.line())
+    } else {
+        object
+    }
+}
+
 fn stats(object: Object, stats: &Stats) -> Object {
-    object
+    heap(object)
         .number("sent", stats.sent)
         .number("delivered", stats.delivered)
         .number("duplicate", stats.duplicate)

@@ -21,7 +21,7 @@ use super::{
     Action, Event, Router,
     handler::{Handler, HandlerCommand, HandlerEvent},
 };
-use crate::net::scope;
+use crate::{accounts::Account, net::scope};
 
 pub struct Behaviour {
     router: Router,
@@ -84,7 +84,7 @@ impl NetworkBehaviour for Behaviour {
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
-        let now = Instant::now();
+        let (now, _entered) = (Instant::now(), Account::Mesh.enter());
         match event {
             FromSwarm::ConnectionEstablished(ConnectionEstablished {
                 peer_id,
@@ -115,6 +115,7 @@ impl NetworkBehaviour for Behaviour {
     }
 
     fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, event: HandlerEvent) {
+        let _entered = Account::Mesh.enter();
         match event {
             HandlerEvent::Received(bytes) => self.router.on_bytes(&peer, &bytes, Instant::now()),
             HandlerEvent::Sent(bytes) => self.router.on_sent(&peer, connection, bytes, Instant::now()),
@@ -136,6 +137,7 @@ impl NetworkBehaviour for Behaviour {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, HandlerCommand>> {
+        let _entered = Account::Mesh.enter();
         if let Some((peer_id, connection)) = self.unheard.pop() {
             let (handler, event) = (NotifyHandler::Any, HandlerCommand::ExpectStream);
             return Poll::Ready(match connection {

@@ -6,6 +6,7 @@ use libp2p::Multiaddr;
 
 use super::{Node, reply};
 use crate::{
+    accounts::Account,
     api::current::{Answer, Command, Refusal, Request},
     config,
     directory::Directory,
@@ -41,6 +42,7 @@ impl Node {
                 return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, (client, Some(answer)), cx));
             }
             Command::Body(command) if features::HAS_LARGE => {
+                Account::Bodies.switch();
                 return self.on_body_command(command, client, answer);
             }
             Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
@@ -78,12 +80,14 @@ impl Node {
                 Err(()) => Err(Refusal::NotConnected(peer)),
             },
             Command::Mail(command) => {
+                Account::Mail.switch();
                 return self.mail.on_command(command, answer, &mut self.rooms, &mut self.seen);
             }
             #[cfg(feature = "pairing")]
             Command::Contact(command) => return self.on_contact_command(command, answer),
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Tunnel(command) => {
+                Account::Tunnels.switch();
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
                 return self.tunnels.on_command(command, &answer, directory);
             }
@@ -109,6 +113,7 @@ impl Node {
                 Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh), self.rooms.roles()))
             }
             Command::File(command, details) => {
+                Account::Transfers.switch();
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
                 return self.transfers.on_command(command, details, answer, directory);
             }

@@ -284,3 +284,25 @@ fn the_address_can_come_from_a_file_and_a_public_one_is_logged() {
     let open = Node::start_in(dir.clone(), "open", &words);
     open.program.until_logged("whoever reaches this address");
 }
+
+#[test]
+fn the_heap_is_told_by_subsystem() {
+    let mut ada = Node::start("ada", &["--metrics", "127.0.0.1:0"]);
+    let at = endpoint(&ada);
+    let heap = |subsystem: &str| value(&at, &format!("warren_heap_bytes{{subsystem=\"{subsystem}\"}}"));
+    let mut bob = Node::beside(&ada, "bob", &[]);
+    bob.meets(&ada);
+    bob.until_mesh(1);
+    for n in 0..20 {
+        let text = format!("{n:>10000}");
+        bob.say(&text);
+        ada.hear(&text);
+    }
+    let (history, counted) = (heap("history"), ada.stat("historyBytes"));
+    assert!(counted > 200_000.0 && (counted..counted * 1.05).contains(&history), "{history} for {counted}");
+    assert!(["faces", "transport", "mesh", "rooms"].into_iter().all(|subsystem| heap(subsystem) > 0.0));
+    assert_eq!(heap("mqtt"), 0.0);
+    assert!((history..10e6).contains(&ada.stat("heapBytes")));
+    ada.done("leave", &[("room", "lobby")]);
+    until("the history is freed", || (heap("history") < 10_000.0).then_some(()));
+}

@@ -11,6 +11,7 @@ use prometheus_client::{
 
 use super::process::Usage;
 use crate::{
+    accounts,
     api::{HostState, NamedHost, RoomSnapshot, Snapshot, current::MainlineStatus},
     features,
     model::Room,
@@ -123,6 +124,13 @@ impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<Mainline
             let lost = crate::metrics::BodyLoss::totals();
             encoder.counters("lost_large_values", "Large values that this node lacks", ["reason"], lost)?;
         }
+        let heap = accounts::totals().map(|(name, bytes)| ([name], bytes as u64));
+        encoder.gauges(
+            "heap_bytes",
+            "Memory that a subsystem has allocated, and not freed",
+            ["subsystem"],
+            heap,
+        )?;
         connections(&mut encoder, snapshot)?;
         nat(&mut encoder, snapshot)?;
         named(&mut encoder, &snapshot.named)?;

@@ -22,6 +22,7 @@ use self::shares::Measure;
 pub use crate::model::Keep;
 
 use crate::{
+    accounts::Account,
     api::{MessageId, feed::Bookmark},
     flat::FlatMap,
     limits,
@@ -153,7 +154,7 @@ impl History {
 
     /// Remembers a message. Returns `false` if it is known, or too old. Its signature must have been checked.
     pub fn insert(&mut self, room: &Room, key: Key<'_>, data: &[u8], now: Timestamp) -> bool {
-        let since = self.since(now);
+        let (since, _entered) = (self.since(now), Account::History.enter());
         if !self.is_on() {
             return false;
         }
@@ -166,6 +167,7 @@ impl History {
 
     /// Remembers only that there is such a message, so that neighbours do not send it again.
     pub fn insert_id(&mut self, room: &Room, key: Key<'_>, now: Timestamp) {
+        let _entered = Account::History.enter();
         if self.is_on() {
             self.add(room, Entry::new(Key { subject: 0, ..key }, None), self.since(now));
         }
