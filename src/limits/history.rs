@@ -170,6 +170,12 @@ pub const HISTORY_PACE_ALL: Duration = Duration::from_secs(2);
 /// For so long an exchange counts in the share of its network.
 pub const HISTORY_PACE_PER_OWNER: Duration = Duration::from_secs(10);
 
+/// Exchanges that a network may begin beyond that share, out of a second [`HISTORY_BURST_ALL`] ...
+pub(crate) const HISTORY_RESERVE: u32 = 12;
+
+/// ... and one more after this: so slowly that the networks of all connections together leave some of that.
+pub(crate) const HISTORY_PACE_RESERVE: Duration = HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
+
 /// Peers whose next exchange does not count in that share, since it goes on where a full window has ended.
 pub(crate) const HISTORY_SWEEPS: usize = 16;
 

@@ -21,13 +21,24 @@ const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: limits::HISTOR
 const OWNER: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
 const ALL: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
 
+/// More than five networks that keep asking take each token of [`ALL`] as it comes, since their shares fill again faster. This
+/// fills so slowly that it is left to networks that have not asked for long.
+const RESERVE: Rate = Rate { burst: limits::HISTORY_RESERVE, interval: limits::HISTORY_PACE_RESERVE };
+
 #[derive(Default)]
 pub(super) struct SyncRates {
     peers: FlatMap<PeerId, Bucket>,
-    owners: FlatMap<Prefix, Bucket>,
-    all: Option<Bucket>,
+    usual: Pool,
+    reserve: Pool,
     /// The latest last.
     sweeps: Vec<Served>,
+}
+
+/// Tokens that come at the rate [`ALL`], and that networks share.
+#[derive(Default)]
+struct Pool {
+    owners: FlatMap<Prefix, Bucket>,
+    all: Option<Bucket>,
 }
 
 /// A peer that was served a full window. A sweep counts once in the shares of networks, or a siege would leave a newcomer one
@@ -50,16 +61,7 @@ impl SyncRates {
         }
         // Peers in this machine's own networks are exempt.
         let Some(owner) = caller.origin.map(Prefix::of_owner) else { return true };
-        let of_owner = self.owners.get(&owner).copied();
-        if !rate_limit::has_share((&OWNER, of_owner), (&ALL, self.all), now) {
-            return false;
-        }
-        let (Some(used), Some(all)) = (OWNER.take(of_owner, now), ALL.take(self.all, now)) else {
-            return false;
-        };
-        self.all = Some(all);
-        rate_limit::store(&mut self.owners, limits::CONNECTIONS as usize, owner, used);
-        true
+        self.usual.take(owner, &OWNER, now) || self.reserve.take(owner, &RESERVE, now)
     }
 
     /// A peer is answered with this window. It may go on only forwards, so a sweep ends with the history.
@@ -76,22 +78,58 @@ impl SyncRates {
     }
 }
 
+impl Pool {
+    /// Whether a network, whose own rate is `rate`, gets a token.
+    fn take(&mut self, owner: Prefix, rate: &Rate, now: Instant) -> bool {
+        let of_owner = self.owners.get(&owner).copied();
+        if !rate_limit::has_share((rate, of_owner), (&ALL, self.all), now) {
+            return false;
+        }
+        let (Some(used), Some(all)) = (rate.take(of_owner, now), ALL.take(self.all, now)) else {
+            return false;
+        };
+        self.all = Some(all);
+        rate_limit::store(&mut self.owners, limits::CONNECTIONS as usize, owner, used);
+        true
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+
+    fn caller(network: u8) -> Caller {
+        Caller { peer: PeerId::random(), origin: Some([11, network, 0, 1].into()) }
+    }
+
+    #[test]
+    fn a_newcomer_is_served_however_long_a_siege_lasts() {
+        let (mut rates, began) = (SyncRates::default(), Instant::now());
+        let hostile: Vec<Caller> = (0..16).map(caller).collect();
+        let mut served = 0;
+        for second in 0..3600 {
+            let now = began + Duration::from_secs(second);
+            served += hostile.iter().filter(|caller| rates.admit(**caller, now)).count();
+            if second % 300 == 299 {
+                let newcomer = caller(100 + (second / 300) as u8);
+                assert!((0..limits::HISTORY_RESERVE).all(|_| rates.admit(newcomer, now)), "at {second} s");
+            }
+        }
+        assert!(served < 2400, "{served} exchanges of hostile peers");
+    }
 
     #[test]
     fn in_a_siege_a_sweep_goes_on_but_does_not_repeat() {
         let (mut rates, now) = (SyncRates::default(), Instant::now());
-        let caller =
-            |network: u8| Caller { peer: PeerId::random(), origin: Some([11, network, 0, 1].into()) };
         let window = |from, until, bytes| {
             let [from, until] = [from, until].map(Timestamp::from_ms);
             Window { from, until, bytes, ..Window::default() }
         };
         let (newcomer, idler, full) = (caller(0), caller(1), limits::HISTORY_PUSH_BYTES);
         assert!(rates.admit(newcomer, now) && rates.admit(idler, now));
-        assert!((2..=255).any(|network| !rates.admit(caller(network), now)));
+        assert!((2..=255).chain(2..=255).any(|network| !rates.admit(caller(network), now)));
         rates.on_served(idler.peer, &window(0, 1, full - 1));
         assert!(!rates.admit(idler, now), "a small window is no reason");
         for from in 0..5 {
