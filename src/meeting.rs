@@ -49,7 +49,7 @@ pub(crate) struct Meeting {
     of_rooms: (u64, Vec<(Room, Relation)>),
     /// The peers that invitations to public rooms name, the latest first. That may be this node.
     hosts: Vec<(Room, PeerId)>,
-    /// An invitation has asked for the DHT.
+    /// An invitation has asked for the DHT, or an earlier run has used it.
     is_needed: bool,
     /// While the DHT is silent.
     probe: Option<Probe>,
@@ -101,7 +101,7 @@ impl Meeting {
         self.schedule.is_some()
     }
 
-    /// The user joins by an invitation that asks for the DHT.
+    /// The user joins by an invitation that asks for the DHT, or returns to rooms that had it.
     pub(crate) fn on_needed(&mut self) {
         self.is_needed = true;
     }

@@ -7,8 +7,8 @@ pub(super) const LOCAL_ONLY: &str =
 /// Why a user who invites is asked.
 pub(super) const TO_INVITE: &str = "Other homes can find this node in BitTorrent's DHT, without a server.";
 
-/// Why a user who joins is asked.
-pub(super) const TO_JOIN: &str = "From another network, the inviting node is found in BitTorrent's DHT.";
+/// Why a user who joins or returns is asked.
+pub(super) const TO_JOIN: &str = "From another network, the other members are found in BitTorrent's DHT.";
 
 /// Why a user who pairs is asked.
 pub(super) const TO_PAIR: &str = "From another network, the other end is found in BitTorrent's DHT.";

@@ -23,10 +23,16 @@ impl Node {
         features::MAINLINE.is_built && config.transports.has_quic() && !config.no_discovery
     }
 
-    /// A yes of an earlier run holds, unless the options rule the DHT out.
+    /// A yes of an earlier run holds, unless the options rule the DHT out. An option of an earlier run is no yes.
     pub(super) fn restore_mainline(&mut self) {
         self.remembered.inviters().iter().for_each(|(room, peer)| self.meeting.on_invitation(room, *peer));
-        if self.may_use_mainline() && self.remembered.mainline == Some(true) {
+        if !self.may_use_mainline() {
+            return;
+        }
+        if self.remembered.on_mainline_option(self.meeting.is_on()) {
+            self.meeting.on_needed();
+        }
+        if self.remembered.mainline == Some(true) {
             log::info!("the mainline DHT is on, as was chosen earlier; 'warren ctl mainline off' ends that");
             self.meeting.set_on(true);
         }

@@ -73,7 +73,7 @@ impl Node {
                 and may need a relay"
             }
             None if self.meeting.is_needed() => {
-                "from another network, the invitation needs BitTorrent's DHT, which is off here: --mainline or \
+                "from another network, this room needs BitTorrent's DHT, which is off here: --mainline or \
                 /mainline on turns it on"
             }
             None => return None,

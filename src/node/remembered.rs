@@ -9,6 +9,8 @@
 //! room den
 //! inviter den 16Uiu2HAm...
 //! ```
+//!
+//! `mainline used` is no answer: an option had turned the DHT on, so the rooms may need it.
 
 use libp2p::PeerId;
 
@@ -28,6 +30,8 @@ pub(super) struct Remembered {
     text: String,
     /// `None`: the user was never asked.
     pub(super) mainline: Option<bool>,
+    /// Without an answer: the node has run with `--mainline`.
+    has_used_mainline: bool,
     nick: Option<Nick>,
     /// Until the user leaves them, also if a start names other rooms.
     rooms: Vec<Room>,
@@ -64,6 +68,10 @@ impl Remembered {
             let understood = match line.split_once(' ').unwrap_or_default() {
                 ("mainline", word @ ("on" | "off")) => {
                     self.mainline = Some(word == "on");
+                    Some(())
+                }
+                ("mainline", "used") => {
+                    self.has_used_mainline = true;
                     Some(())
                 }
                 ("nick", word) => word.parse().ok().map(|nick| self.nick = Some(nick)),
@@ -110,6 +118,20 @@ impl Remembered {
         self.save();
     }
 
+    /// `is_on`: an option turns the DHT on, which holds for one start. Returns whether this start lacks the option that
+    /// an earlier one had, so that the user should be asked.
+    pub(super) fn on_mainline_option(&mut self, is_on: bool) -> bool {
+        if !self.is_on() || self.mainline.is_some() {
+            return false;
+        }
+        if is_on {
+            self.has_used_mainline = true;
+            self.save();
+        }
+        self.is_mainline_wanted = self.has_used_mainline && !is_on;
+        self.is_mainline_wanted
+    }
+
     pub(super) fn set_nick(&mut self, nick: Option<&Nick>) {
         if self.is_on() {
             self.nick = nick.cloned();
@@ -139,7 +161,11 @@ impl Remembered {
     fn save(&mut self) {
         let mut text = format!("{HEADER}\n");
         let mut line = |name: &str, value: &str| text.extend([name, value, "\n"]);
-        self.mainline.iter().for_each(|is_on| line("mainline ", if *is_on { "on" } else { "off" }));
+        match self.mainline {
+            Some(is_on) => line("mainline ", if is_on { "on" } else { "off" }),
+            None if self.has_used_mainline => line("mainline ", "used"),
+            None => {}
+        }
         self.nick.iter().for_each(|nick| line("nick ", nick.as_str()));
         self.rooms.iter().for_each(|room| line("room ", room.as_str()));
         self.inviters.retain(|(room, _)| self.rooms.contains(room));

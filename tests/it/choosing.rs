@@ -142,3 +142,23 @@ fn a_yes_gives_an_invitation_with_the_mark_and_is_remembered() {
     shell.press("y\r");
     shell.shows("warren:lobby?m=");
 }
+
+#[test]
+fn a_restart_without_the_option_asks_instead_of_waiting_in_vain() {
+    let (dir, host) = (Dir::new(), UdpSocket::bind("127.0.0.1:0").expect("binds"));
+    let mut ada =
+        terminal(&dir, &words(&["--mainline-node", &host.local_addr().expect("bound").to_string()]));
+    ada.press("/private family\r");
+    assert!(!ada.shows("warren:family?p&m=").contains(QUESTION));
+    drop(ada);
+    let mut ada = terminal(&dir, &words(&[]));
+    ada.shows(QUESTION);
+    ada.press("/status\r");
+    ada.shows("this room needs BitTorrent's DHT");
+    ada.press("/mainline off\r");
+    ada.shows("the mainline DHT is off");
+    drop(ada);
+    let mut ada = terminal(&dir, &words(&[]));
+    ada.press("/status\r");
+    assert!(!ada.shows("no bootstrap peer was named").contains(QUESTION));
+}
