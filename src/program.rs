@@ -139,10 +139,9 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
 
 /// `warren id`.
 pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
+    let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
     // It is the identity that `warren run` has.
-    if let (None, None, None, config @ Some(_)) =
-        (&args.identity, &args.state_dir, &args.secret_key_seed, config::user_file())
-    {
+    if let (true, config @ Some(_)) = (is_usual, config::user_file()) {
         let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
         (args.identity, args.state_dir) = of_file.source.key_options();
     }
@@ -160,6 +159,15 @@ pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
     }
     let public = key.public();
     let (peer, encoded) = (public.to_peer_id(), public.encode_protobuf());
+    // Other commands go to a service, whose key is elsewhere.
+    if features::CONTROL.is_built
+        && is_usual
+        && let Some(running) = ctl::of_running_node("peerId").filter(|running| *running != peer.to_base58())
+    {
+        print_error(&format!(
+            "the node that runs here has another key than this one; its peer ID is {running}"
+        ));
+    }
     let kind = identity::kind(&key);
     let text = match config.json {
         true => json::identity(&peer, kind, &encoded) + "\n",
@@ -177,7 +185,7 @@ pub(crate) fn show_nat(args: cli::current::Nat) -> Result<(), Fault> {
     let _waiting = waiting(&"answers of the router and of STUN servers");
     let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
     let running = features::CONTROL.is_built.then(ctl::advice).flatten();
-    found.advice = running.or_else(|| found.relay_advice());
+    found.advice = found.advice.take().or(running).or_else(|| found.relay_advice());
     let text = if config.json { json::nat_report(&found) + "\n" } else { found.to_string() };
     print(&text).map_err(Fault::Stdio)
 }

@@ -220,6 +220,9 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         print(&code)?;
     }
     print(line)?;
+    if args.private {
+        client.warn_of_restart(answer.text("room"));
+    }
     if features::MAINLINE.is_built && answer.has("localOnly") {
         print_error(&format!("{LOCAL_ONLY}; --relay or 'warren ctl mainline on' lets other homes in"));
     }
@@ -238,8 +241,13 @@ fn invitation(
 
 /// The advice of a node that runs on this machine, if there is one that this user may ask.
 pub fn advice() -> Option<String> {
+    of_running_node("advice")
+}
+
+/// A text in the status of that node.
+pub(crate) fn of_running_node(field: &str) -> Option<String> {
     let status = connect(None).ok()?.ask(&Object::command("status")).ok()?.value;
-    Some(status.text("advice").to_owned()).filter(|advice| !advice.is_empty())
+    Some(status.text(field).to_owned()).filter(|text| !text.is_empty())
 }
 
 fn address(word: String) -> Result<Multiaddr, CtlError> {

@@ -1,10 +1,10 @@
 //! `warren id` and key files.
 
-use std::{fs, os::unix::fs::MetadataExt, os::unix::fs::PermissionsExt};
+use std::{fs, os::unix::fs::MetadataExt, os::unix::fs::PermissionsExt, sync::Arc};
 
 use libp2p::identity::Keypair;
 
-use crate::net::{Dir, Json, finish};
+use crate::net::{Dir, Json, LOOPBACK, Node, finish, finish_command, warren};
 
 #[test]
 fn an_identity_is_created_once() {
@@ -80,7 +80,7 @@ fn a_bad_key_file_is_refused_with_its_path() {
         (dir.file("occupied", "", 0o600) + "/key", "occupied"),
     ];
     for (path, part) in &files {
-        for command in [&["id"][..], &["run", "--listen", crate::net::LOOPBACK]] {
+        for command in [&["id"][..], &["run", "--listen", LOOPBACK]] {
             let ended = finish(&dir, &[command, &["--identity", path]].concat());
             assert_eq!(ended.code, Some(1), "{path}: {ended:?}");
             assert_eq!(ended.stdout, "", "{path}");
@@ -95,7 +95,7 @@ fn a_bad_key_file_in_the_state_directory_is_refused_too() {
     let dir = Dir::new();
     fs::create_dir(dir.path("own")).expect("a directory");
     let path = dir.file("own/identity.key", "hello", 0o600);
-    let words = ["run", "--listen", crate::net::LOOPBACK, "--state-dir", &dir.path("own")];
+    let words = ["run", "--listen", LOOPBACK, "--state-dir", &dir.path("own")];
     let ended = finish(&dir, &words);
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(ended.stderr.contains(&path), "{ended:?}");
@@ -127,4 +127,25 @@ fn a_copy_replaces_the_old_file_and_is_private() {
     let ended = finish(&dir, &["id", "--secret-key-seed", "4", "--identity-out", &nowhere]);
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(ended.stderr.contains(&nowhere), "{ended:?}");
+}
+
+#[test]
+fn a_running_node_with_another_key_is_named() {
+    let dir = Arc::new(Dir::new());
+    let (control, state) = (dir.path("control"), dir.path("service"));
+    let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--control", &control, "--state-dir", &state];
+    let service = Node::start_in(dir.clone(), "service", &words);
+    let id = |words: &[&str]| {
+        let mut command = warren(&dir);
+        command.env("WARREN_CONTROL", &control).args(words);
+        finish_command(&dir, command)
+    };
+    let own = id(&["id", "--short"]);
+    assert!(
+        own.code == Some(0) && own.stdout.starts_with("16U") && own.stdout.trim() != service.peer,
+        "{own:?}"
+    );
+    assert!(own.stderr.contains(&format!("its peer ID is {}", service.peer)), "{own:?}");
+    let named = id(&["id", "--short", "--state-dir", &state]);
+    assert_eq!((named.stdout.trim(), named.stderr.as_str()), (service.peer.as_str(), ""));
 }

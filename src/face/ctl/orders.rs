@@ -97,6 +97,11 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         // A warning about the room comes behind the answer, and before the next one. Without it the room is joined, too.
         let _ = client.ask(&Object::command("whoami"));
     }
+    if let (Command::Join(_) | Command::Accept(_), Ok(joined), true) =
+        (&command, &answer, job.node.is_local())
+    {
+        client.warn_of_restart(joined.value.text("room"));
+    }
     job.show(&asked, answer)?;
     if matches!(&command, Command::Accept(invitation) if invitation.has_mark())
         && job.node.is_local()
