@@ -1,7 +1,7 @@
 //! The interface of a node. A face sends [`Command`]s, receives one [`Answer`] to each, and subscribes to [`Event`]s.
 //! Faces depend on this module and on nothing else of the node.
 
-mod advice;
+pub(crate) mod advice;
 #[cfg(feature = "history")]
 mod attachments;
 mod body;

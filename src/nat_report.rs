@@ -25,7 +25,7 @@ pub struct NatReport {
     pub lacks_nat64: bool,
     /// The NATs, one an IP family.
     pub nats: Vec<NatSummary>,
-    /// No STUN server is known, so none was asked.
+    /// No STUN server is known, or no name of one resolves, so none was asked.
     pub has_no_servers: bool,
     /// The port mapping protocols that the router supports, by IP family.
     pub routers: Vec<RouterReport>,

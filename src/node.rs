@@ -178,7 +178,7 @@ pub(crate) enum StartFault {
     Listen { addr: Multiaddr, why: String },
     #[error("cannot set up the transport: {0}")]
     Transport(String),
-    #[error("cannot join room '{room}': {why}")]
+    #[error("cannot join room '{room}': {why}{}", membership::remedy(why))]
     Room { room: Room, why: Refusal },
 }
 

@@ -90,7 +90,7 @@ impl Picture<'_> {
 }
 
 /// What to do about a host that does not work.
-fn remedy(host: &NamedHost) -> String {
+pub(crate) fn remedy(host: &NamedHost) -> String {
     let what = format!("{} {}", host.kind.option(), host.addr);
     let Some(cause) = &host.cause else { return format!("{what} does not work") };
     let why = &cause.text;

@@ -480,6 +480,11 @@ impl Handle {
         self.event_bus.set_live_default(is_live);
     }
 
+    /// Has the status say why the server of an option cannot listen. `None`: it can.
+    pub(crate) fn set_unopened(&self, option: &str, why: Option<String>) {
+        self.event_bus.set_unopened(option, why);
+    }
+
     /// Subscribes another client, whose number is returned, to the events that `wants` selects. It gets messages only by
     /// following their room.
     pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (u32, EventReader) {

@@ -13,9 +13,10 @@ use smol::Executor;
 
 use super::NatReport;
 use crate::{
-    api::NatSummary,
+    api::{NamedHost, NatSummary, advice::remedy},
     config::NatConfig,
     limits,
+    metrics::DialOutcome,
     nat::{
         portmap,
         stun::{
@@ -63,7 +64,11 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
             log::info!("no STUN requests from {addr}: {e}");
         }
     }
-    let with = driver::Config { servers: config.servers.clone(), ..driver::Config::default() };
+    let with = driver::Config {
+        servers: config.servers.clone(),
+        named: config.servers.len(),
+        ..driver::Config::default()
+    };
     let (driver, stun) = driver::new(quic.datagrams(DatagramKind::Stun), with).map_err(|e| e.to_string())?;
     let stun_task = task::spawn(executor, driver);
     stun.addresses_changed();
@@ -80,15 +85,19 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         None => Vec::new(),
     };
     log::debug!("the examination took {:.1} s", begun.elapsed().as_secs_f64());
+    let hosts = stun.named.report(Instant::now());
+    let is_unknown =
+        |host: &NamedHost| host.cause.as_ref().is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
+    let has_no_servers = hosts.iter().all(is_unknown);
     drop((quic_task, stun_task));
     Ok(NatReport {
         interfaces,
         uplinks: uplinks.infos(),
         lacks_nat64: uplinks.lacks_nat64(),
         nats: Family::ALL.iter().filter_map(|family| verdicts.get(family)).map(NatSummary::of).collect(),
-        has_no_servers: config.servers.is_empty(),
+        has_no_servers,
         routers,
-        advice: None,
+        advice: hosts.first().filter(|_| has_no_servers).map(remedy),
     })
 }
 

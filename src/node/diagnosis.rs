@@ -8,9 +8,15 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 use super::Node;
 use crate::{
     api::{Diagnosis, Forwarding, HostState, NamedHost, Picture, Reachability},
+    features,
     net::scope,
     rooms::members::Members,
 };
+
+const HAS_SERVERS: bool = features::CONTROL.is_built
+    || features::METRICS.is_built
+    || features::MQTT.is_built
+    || features::WEB.is_built;
 
 impl Node {
     /// The bootstrap peers, relays and STUN servers that the operator named.
@@ -38,7 +44,8 @@ impl Node {
             forwarding: self.forwarding(),
             own: own.map(|addr| self.with_peer_id(addr)),
         };
-        let advice = match self.meeting_advice() {
+        let of_servers = HAS_SERVERS.then(|| self.api.event_bus.advice_on_servers()).flatten();
+        let advice = match of_servers.or_else(|| self.meeting_advice()) {
             Some(advice) => advice,
             None if self.has_only_contacts() && named.iter().all(|host| host.state != HostState::Down) => {
                 "nothing to do: this node is in no room, and waits for its contacts".into()

@@ -10,9 +10,19 @@ use crate::{
     directory::Directory,
     features, limits,
     model::{Invitation, Role, Room},
-    net::peer_of,
+    net::{peer_of, scope::is_circuit},
     rooms::Stored,
 };
+
+/// What to add if a room of the configuration cannot be joined. Only the broker's has to be private.
+pub(super) fn remedy(why: &Refusal) -> &'static str {
+    match why {
+        Refusal::NotPrivate(_) if features::MQTT.is_built => {
+            "; for MQTT, give its invitation, create it with 'warren invite --private' in place of --room, or give --mqtt-public"
+        }
+        _ => "",
+    }
+}
 
 impl Node {
     /// Joins the rooms that the options name, or else the remembered ones in place of the default one.
@@ -143,14 +153,15 @@ impl Node {
         let inviter = Invitation::take_mark(&mut addrs);
         inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
         let local = *self.swarm.local_peer_id();
-        for addr in addrs.into_iter().filter(|addr| peer_of(addr) != Some(local)) {
-            if let Err(refusal) = self.connect(addr) {
+        for addr in addrs.iter().filter(|addr| peer_of(addr) != Some(local)) {
+            if let Err(refusal) = self.connect(addr.clone()) {
                 log::info!("an address of the invitation is left out: {refusal}");
             }
         }
-        // These dials fail from any other network, and the meeting says what matters.
-        if features::MAINLINE.is_built && inviter.is_some() {
-            self.connections.table.asked.retain(|_, addr| peer_of(addr) != inviter);
+        // These dials fail from any other network, and the meeting or the dial through the relay says what matters.
+        if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
+            let matters = |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
+            self.connections.table.asked.retain(|_, addr| matters(addr));
         }
         Ok(room)
     }

@@ -15,7 +15,7 @@ const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits:
 pub(super) struct Named<T> {
     /// The option with its value.
     option: String,
-    opened: Option<T>,
+    opened: Result<T, String>,
     open: Box<dyn FnMut() -> Result<T, String> + Send>,
 }
 
@@ -23,7 +23,7 @@ impl<T> From<T> for Named<T> {
     /// Something that is open already.
     fn from(opened: T) -> Self {
         let open = Box::new(|| Err("it was open".into()));
-        Self { option: String::new(), opened: Some(opened), open }
+        Self { option: String::new(), opened: Ok(opened), open }
     }
 }
 
@@ -38,11 +38,11 @@ impl<T> Named<T> {
         is_permanent: impl Fn(&E) -> bool,
     ) -> Result<Self, E> {
         let opened = match open() {
-            Ok(opened) => Some(opened),
+            Ok(opened) => Ok(opened),
             Err(e) if is_permanent(&e) => return Err(e),
             Err(e) => {
                 log::warn!("{option} does not work yet, and is tried again until it does: {e}");
-                None
+                Err(e.to_string())
             }
         };
         Ok(Self { option, opened, open: Box::new(move || open().map_err(|e| e.to_string())) })
@@ -54,15 +54,14 @@ impl<T> Named<T> {
         let retry = async {
             let mut delay = RETRY.first;
             loop {
-                if let Some(opened) = opened.take() {
+                node.set_unopened(&option, opened.as_ref().err().cloned());
+                if let Ok(opened) = opened {
                     return Some(opened);
                 }
                 Delay::new(RETRY.advance(&mut delay)).await;
-                match open() {
-                    Ok(new) => {
-                        log::info!("{option} works now");
-                        opened = Some(new);
-                    }
+                opened = open();
+                match &opened {
+                    Ok(_) => log::info!("{option} works now"),
                     Err(e) => log::debug!("{option} still does not work: {e}"),
                 }
             }

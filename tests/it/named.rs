@@ -1,9 +1,12 @@
 //! What the operator named and what does not work: which one, since when, why, and what to do.
 
 use std::{
+    net::TcpListener,
     sync::Arc,
     time::{Duration, Instant},
 };
+
+use warren::rooms::Invitation;
 
 use crate::{
     metrics::{endpoint, get},
@@ -109,4 +112,40 @@ fn the_circuit_at_a_relay_with_a_name_is_also_published_by_ip_address() {
     let mut ada = Node::start("ada", &["--relay", &named]);
     let circuit = format!("{}/p2p-circuit/p2p/{}", relay.addr, ada.peer);
     until("the address", || ada.done("whoami", &[]).texts("external").contains(&circuit).then_some(()));
+}
+
+#[test]
+fn a_server_that_cannot_listen_is_in_the_advice_until_it_does() {
+    let [broker, metrics] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("binds"));
+    let [first, second] = [&broker, &metrics].map(|taken| taken.local_addr().expect("bound").to_string());
+    let mut ada = Node::start("ada", &["--mqtt", &first, "--mqtt-room", "homes", "--metrics", &second]);
+    let mut advises = |start: &str| {
+        until(start, || ada.done("status", &[]).text("advice").starts_with(start).then_some(()));
+    };
+    drop(metrics);
+    advises(&format!("--mqtt {first} does not work yet (Address"));
+    drop(broker);
+    advises("this node is in no room");
+}
+
+#[test]
+fn the_examination_does_not_blame_udp_for_a_name() {
+    // Such a label fits in no query, so that no name server is asked.
+    let host = format!("{}.invalid", "x".repeat(64));
+    let ended = finish(&Dir::new(), &["nat", "--no-portmap", "--stun-server", &host]);
+    assert!(ended.stdout.contains("does not resolve") && !ended.stdout.contains("UDP"), "{ended:?}");
+}
+
+#[test]
+fn an_invitation_with_a_relay_reports_only_the_failure_there() {
+    let direct = format!("/ip4/127.0.0.1/tcp/{}", free_port());
+    let relay = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
+    let circuit = format!("/ip4/127.0.0.1/tcp/{}/p2p/{relay}/p2p-circuit", free_port());
+    let peer = libp2p::PeerId::random();
+    let addrs = [direct, circuit].map(|addr| format!("{addr}/p2p/{peer}").parse().expect("valid")).into();
+    let line = Invitation { room: "den".parse().expect("valid"), addrs, secret: None }.to_string();
+    let mut bob = Node::start("bob", &[]);
+    bob.done("join", &[("room", &line)]);
+    let error = bob.event("error");
+    assert!(error.text("message").contains("/p2p-circuit"), "{error:?}");
 }
