@@ -4,7 +4,11 @@ use super::{
     Exit, help,
     spec::{Field, Mode, Spec, Times},
 };
-use crate::{features::Feature, limits, model::spelling::shortened};
+use crate::{
+    features::{self, Feature},
+    limits,
+    model::spelling::shortened,
+};
 
 /// A subcommand, or the program itself.
 #[derive(Clone, Copy)]
@@ -226,11 +230,28 @@ impl Walk {
             true => self.grammar.options().for_each(|option| known.push(option.field)),
             false => (self.grammar.commands)().iter().for_each(|command| known.push(command.name)),
         }
-        let hint = match meant(word, &known) {
+        let is_number = word.as_bytes().get(1).is_some_and(u8::is_ascii_digit) && self.operand().is_some();
+        let hint = match self.misplaced(word).or_else(|| meant(word, &known)) {
+            _ if features::CONTROL.is_built && is_number => {
+                "; put -- before a text that begins with a dash".into()
+            }
             Some(meant) => format!("; did you mean '{meant}'?"),
             None => String::new(),
         };
         format!("Unrecognized argument: {word}{hint}")
+    }
+
+    /// A word that lacks only the subcommand before it, with that: `ctl rooms`, `run --room`.
+    fn misplaced(&self, word: &str) -> Option<String> {
+        if !features::CONTROL.is_built {
+            return None;
+        }
+        let takes = |command: &Grammar| {
+            command.options().any(|option| option.matches(word))
+                || (command.commands)().iter().any(|inner| inner.name == word)
+        };
+        let command = (self.grammar.commands)().into_iter().find(takes)?;
+        Some(format!("{} {word}", command.name))
     }
 }
 

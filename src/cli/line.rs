@@ -50,8 +50,8 @@ impl<'a> Line<'a> {
         let rows = [own, row(&format!("no-{name}"))];
         match (own.filter(|at| TABLE[*at].value.is_some()), self.value) {
             _ if name.is_empty() => Err("the name of an option is missing".into()),
-            _ if name.starts_with('[') => {
-                Err(format!("'{name}' begins a section, and this file has none; leave it out"))
+            _ if name.starts_with(['[', '-', '*', '{']) => {
+                Err(format!("'{name}' begins a section or a list; write lines as 'room den'"))
             }
             (Some(at), Some(value)) => self.add_value(mode, (at, value), all, check),
             (None, _) if rows != [None; 2] => self.add_switch(mode, rows, all, check).map(|()| None),

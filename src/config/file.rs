@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use super::{ConfigError, check, rooms};
 use crate::{
     cli::current::{Line, NodeOptions, Values},
-    limits,
+    features, limits,
+    model::Invitation,
     standard_streams::print_error,
     text_input::{self, entries, without_comment},
 };
@@ -77,9 +78,17 @@ impl ConfigFile {
 pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
     let text = text_input::read(Path::new(path), limits::CONFIG_FILE_BYTES).map_err(error)?;
-    let mut lines = Vec::new();
+    let (mut lines, mut next) = (Vec::new(), 0);
     for (number, line) in entries(&text) {
-        let room = [without_comment(line).to_owned()];
+        let mut room = [without_comment(line).to_owned()];
+        if features::PRIVATE.is_built {
+            if number < next {
+                continue;
+            }
+            if let Some((whole, count)) = unwrapped(&room[0], text.split('\n').skip(number)) {
+                (room[0], next) = (whole, number + count + 1);
+            }
+        }
         rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;
         let is_option =
             matches!(room[0].strip_prefix("room").and_then(|rest| rest.get(..1)), Some("=" | ":"));
@@ -90,6 +99,24 @@ pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
         lines.extend(room);
     }
     Ok(lines)
+}
+
+/// An invitation to a private room that begins in `first` and ends in the lines behind it, and how many of those it takes.
+fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(String, usize)> {
+    if !first.contains("?p") || Invitation::has_secret(first) {
+        return None;
+    }
+    let mut whole = first.to_owned();
+    for (count, line) in (1..).zip(behind) {
+        if whole.len() > 2 * limits::INVITATION_BYTES || line.contains("warren:") {
+            break;
+        }
+        whole.extend(["\n", line]);
+        if Invitation::has_secret(&whole) {
+            return Some((whole, count));
+        }
+    }
+    None
 }
 
 fn check_alone(options: NodeOptions) -> Result<(), String> {

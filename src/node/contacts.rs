@@ -188,6 +188,7 @@ impl Node {
 
 fn no_contact(word: &str) -> Refusal {
     Refusal::Contact(format!(
-        "no contact is called '{word}'; 'warren contacts' lists them, and 'warren pair' makes one"
+        "no contact is called '{word}'; 'warren contacts' lists them, 'warren pair' makes one, and 'warren ctl whois' \
+         has the peer ID of a nickname"
     ))
 }

@@ -351,3 +351,19 @@ fn no_error_quotes_the_key_of_a_private_room() {
         assert!(!ended.stderr.contains("SECRET") && !ended.stdout.contains("SECRET"), "{words:?}: {ended:?}");
     }
 }
+
+#[test]
+fn a_word_in_the_wrong_place_is_shown_its_place() {
+    let dir = Dir::new();
+    let broker =
+        ["run", "--listen", LOOPBACK, "--room", "den", "--mqtt", "127.0.0.1:0", "--mqtt-room", "den"];
+    for (words, code, part) in [
+        (&["rooms"][..], 2, "did you mean 'ctl rooms'"),
+        (&["--room", "den"], 2, "did you mean 'run --room'"),
+        (&["ctl", "--count", "3", "history"], 2, "did you mean 'history --count'"),
+        (&["pub", "den/temp", "-3.5"], 2, "put -- before"),
+        (&broker, 1, "--mqtt-public"),
+    ] {
+        is_one_line(&finish(&dir, words), code, words, &[part]);
+    }
+}

@@ -51,6 +51,8 @@ fn a_value_that_is_right_as_it_stands_keeps_its_meaning_and_is_doubted() {
 fn what_has_no_clear_meaning_is_refused_with_its_cause() {
     for (line, cause) in [
         ("[mqtt]", "section"),
+        ("- room: den", "'-' begins a section or a list; write lines as 'room den'"),
+        ("* den", "a list"),
         ("json = perhaps", "'perhaps' is neither yes nor no"),
         ("room attic cellar", "repeat the line"),
         ("room \"attic, cellar\"", "has a blank"),
