@@ -5,6 +5,9 @@
 //! finds its peers, gets through their NATs, and reconnects by itself. It speaks [libp2p](https://libp2p.io), and runs on
 //! Linux. Nodes of this library and of the `warren` program are in the same rooms.
 //!
+//! The public registry's crate `warren` is another program. Depend on this one by `cargo add warren --git URL`, with the
+//! address of its repository, or by `--path`. The examples also need `cargo add smol`.
+//!
 //! # Two nodes, a private room and a stream
 //!
 //! ```
@@ -44,7 +47,8 @@
 //!
 //! Members of a room in one local network find each other by themselves. An invitation has the addresses of the node that
 //! made it. Nodes in different homes need one node that all can reach: a member whose router opens a port for it, or a
-//! `warren relay` that you run. Give its address to [`bootstrap`](Builder::bootstrap). There are no public relays.
+//! `warren relay` that you run. Give its address to [`bootstrap`](Builder::bootstrap). There are no public relays, and only the
+//! program can meet through BitTorrent's DHT.
 //!
 //! # Messages
 //!
