@@ -74,7 +74,7 @@ impl Config {
         });
         let holder = Arc::downgrade(&shared);
         shared.unread.budget().add(holder);
-        Muxer { io, shared, frame: Vec::new(), written: 0, unflushed: 0, closing: None }
+        Muxer { io, shared, frame: Vec::new(), written: 0, unflushed: 0, closing: None, has_failed: false }
     }
 }
 
@@ -125,6 +125,8 @@ pub struct Muxer<C> {
     unflushed: usize,
     /// The connection is being closed, until then at most.
     closing: Option<Delay>,
+    /// Then `io` is left alone: a stream whose protocol was proposed but never confirmed panics at its next use.
+    has_failed: bool,
 }
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
@@ -197,6 +199,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
     /// Ends the connection. The peer learns why, if it has violated the protocol and the message can be sent at once.
     fn fail(&mut self, error: Error, cx: &mut Context<'_>) -> Error {
         self.shared.with(Core::end);
+        self.has_failed = true;
         if error.is_violation() {
             if self.written == 0 {
                 self.frame.clear();
@@ -226,7 +229,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> StreamMuxer for Muxer<C> {
         self.shared.with(Core::close);
         // The swarm waits for this, and the peer may not read. Dropping the connection ends it, too.
         let late = self.closing.get_or_insert_with(|| Delay::new(limits::YAMUX_CLOSE));
-        if Pin::new(late).poll(cx).is_ready() {
+        if Pin::new(late).poll(cx).is_ready() || self.has_failed {
             return Poll::Ready(Ok(()));
         }
         ready!(self.poll_frames(cx))?;
@@ -234,6 +237,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> StreamMuxer for Muxer<C> {
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<StreamMuxerEvent, Error>> {
+        if self.has_failed {
+            return Poll::Ready(Err(Error::Closed));
+        }
         let error = ready!(self.poll_connection(cx));
         Poll::Ready(Err(self.fail(error, cx)))
     }

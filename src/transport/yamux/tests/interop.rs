@@ -1,6 +1,11 @@
 //! Connections over a socket pair, with upstream's yamux at either end.
 
-use std::{io, net::Ipv4Addr, os::unix::net::UnixStream, task::Poll};
+use std::{
+    io,
+    net::{Ipv4Addr, Shutdown},
+    os::unix::net::UnixStream,
+    task::Poll,
+};
 
 use futures::{
     AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt,
@@ -11,6 +16,7 @@ use libp2p::core::{
     muxing::{StreamMuxerBox, StreamMuxerExt, SubstreamBox},
     upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade},
 };
+use multistream_select::{Version, dialer_select_proto};
 use smol::{Async, Task};
 
 use super::super::*;
@@ -90,6 +96,25 @@ fn theirs(io: Socket, is_client: bool) -> StreamMuxerBox {
     let (config, name) = (libp2p::yamux::Config::default(), "/yamux/1.0.0");
     let muxer = if is_client { config.upgrade_outbound(io, name) } else { config.upgrade_inbound(io, name) };
     StreamMuxerBox::new(muxer.now_or_never().expect("ready").expect("a muxer"))
+}
+
+/// AutoNAT closes its connection whatever has happened to it.
+#[test]
+fn a_connection_whose_peer_never_agreed_on_yamux_can_be_closed() {
+    for answer in [&b""[..], b"\x13/multistream/1.0.0\n\x03na\n", b"\xff\xff\xff"] {
+        smol::block_on(async {
+            let (near, mut far) = Socket::pair().expect("a socket pair");
+            let proposal = dialer_select_proto(near, ["/yamux/1.0.0"], Version::V1Lazy);
+            let (_, io) = proposal.await.expect("it waits for no answer");
+            far.write_all(answer).await.expect("writes");
+            far.get_ref().shutdown(Shutdown::Write).expect("connected");
+            let budget = Budget::new(limits::UNREAD_BYTES);
+            let mut muxer = Config { origin: Ipv4Addr::LOCALHOST.into(), budget }.muxer(io, true);
+            assert!(matches!(poll_fn(|cx| muxer.poll_unpin(cx)).await, Err(Error::Io(_))));
+            assert!(matches!(poll_fn(|cx| muxer.poll_unpin(cx)).await, Err(Error::Closed)));
+            assert!(muxer.close().await.is_ok());
+        });
+    }
 }
 
 /// Runs a test with ours as both ends, and with upstream's as client and as server.
