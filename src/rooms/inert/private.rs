@@ -73,6 +73,10 @@ impl Access {
         match self.0 {}
     }
 
+    pub(crate) fn grants(&self, _: &PeerId) -> bool {
+        match self.0 {}
+    }
+
     pub fn listed(&self) -> Vec<PeerId> {
         match self.0 {}
     }

@@ -1,6 +1,7 @@
 //! What a node knows of one private room: it reads and writes there, changes the room as an owner, or keeps it unread. Pure,
 //! but for random keys.
 
+mod membership;
 #[cfg(feature = "mainline")]
 pub(super) mod relations;
 
@@ -402,70 +403,6 @@ impl Access {
         let mut topics = [self.topic()].into_iter().chain(past);
         let topic = topics.find(|topic| frame.is_for(topic)).ok_or(FrameError::Unknown)?;
         frame.verify(topic)
-    }
-
-    /// Whether a peer may speak now: the state lists it, or it was invited.
-    pub fn admits(&mut self, peer: &PeerId, admission: Option<&Admission>, now: Timestamp) -> bool {
-        let Keys::Member(keys) = &mut self.keys else { return false };
-        let listed = keys.state.present(peer);
-        let is_owner = listed.is_some_and(|listed| listed.is_owner);
-        let Some(admission) = admission.filter(|_| !is_owner && !keys.newcomers.contains_key(peer)) else {
-            return listed.is_some() || keys.newcomers.contains_key(peer);
-        };
-        let is_full = keys.state.members.len() + keys.newcomers.len() >= limits::PRIVATE_MEMBERS;
-        let is_open = |invited: &&Invited| !invited.is_closed && !invited.has_expired(seconds(now));
-        let invited = admission.invitation(&self.id, peer, &keys.state).filter(is_open);
-        if let Some(invited) = invited.filter(|_| !is_full) {
-            // A listed member needs an invitation only to become an owner.
-            if listed.is_none() || invited.is(Role::Owner) {
-                let newcomer = admission.member(peer, invited.is(Role::Owner), now.bits());
-                keys.newcomers.insert(*peer, newcomer);
-            }
-            return true;
-        }
-        listed.is_some()
-    }
-
-    /// Whether a peer could speak at a time.
-    pub fn admitted(&self, peer: &PeerId, admission: Option<&Admission>, time: Timestamp) -> bool {
-        let Some(keys) = self.member() else { return false };
-        match keys.state.member(peer) {
-            Some(listed) => !listed.is_removed || time.bits() < listed.changed,
-            None => {
-                keys.newcomers.contains_key(peer)
-                    || admission.is_some_and(|proof| proof.invitation(&self.id, peer, &keys.state).is_some())
-            }
-        }
-    }
-
-    /// Whether an owner has something to tidy up. `time`: in seconds since 1970.
-    pub fn is_untidy(&self, time: u32) -> bool {
-        self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
-            !keys.newcomers.is_empty()
-                || keys.state.open_invitations().any(|invited| invited.has_expired(time))
-                || !keys.merged().is_like(&keys.state)
-        })
-    }
-
-    /// All members that owners have listed.
-    pub fn listed(&self) -> Vec<PeerId> {
-        let listed = self.member().into_iter().flat_map(|keys| keys.state.all_present());
-        listed.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect()
-    }
-
-    /// Whether a peer is listed.
-    pub fn lists(&self, peer: &PeerId) -> bool {
-        self.member().is_some_and(|keys| keys.state.present(peer).is_some())
-    }
-
-    /// The peers that may speak and came by the same invitation as another one. `None`: that one may not.
-    pub fn companions(&self, peer: &PeerId) -> Option<Vec<PeerId>> {
-        let keys = self.member()?;
-        let all: Vec<&Member> = keys.state.all_present().chain(keys.newcomers.values()).collect();
-        let bytes = peer.to_bytes();
-        let via = all.iter().find(|member| member.peer == bytes)?.via;
-        let came = all.iter().filter(|member| member.via == via && via != 0 && member.peer != bytes);
-        Some(came.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect())
     }
 
     /// Whether a peer is an owner, which cannot be removed: it has the owners' key.

@@ -52,7 +52,7 @@ impl Rooms {
             Grantee::Peer(named) => named == peer,
             Grantee::Room(room) => {
                 self.members(room).is_some()
-                    && self.privacy.keys.get(room).is_some_and(|access| access.lists(peer))
+                    && self.privacy.keys.get(room).is_some_and(|access| access.grants(peer))
             }
         }
     }

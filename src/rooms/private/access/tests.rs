@@ -55,6 +55,22 @@ fn an_invited_peer_speaks_at_once_and_is_listed_later() {
 }
 
 #[test]
+fn only_an_owner_gives_rights_to_a_newcomer_that_is_not_listed_yet() {
+    let (owner, mut access) = found();
+    let (member, mut of_member) = invite(&owner, &mut access, Role::Member);
+    let (guest, opened) = invite(&owner, &mut access, Role::Member);
+    of_member.update(access.notice(), &member).expect("valid");
+    assert!(!access.grants(&guest.peer), "it has not shown its invitation");
+    assert_eq!(
+        (say(&opened, &guest, &mut access), say(&opened, &guest, &mut of_member)),
+        (Ok(true), Ok(true))
+    );
+    assert!(access.grants(&guest.peer) && !of_member.grants(&guest.peer));
+    change(&owner, &mut access, &Change::Remove(guest.peer));
+    assert!(!access.grants(&guest.peer));
+}
+
+#[test]
 fn who_was_not_invited_neither_opens_the_room_nor_speaks() {
     let (owner, mut access) = found();
     let (guest, opened) = invite(&owner, &mut access, Role::Member);
