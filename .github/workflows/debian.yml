@@ -6,6 +6,7 @@ on:
     inputs:
       run: {type: string, required: true}
       minutes: {type: number, required: true}
+      runner: {type: string, default: ubuntu-24.04}
       download: {type: boolean, default: false, description: Put what earlier jobs uploaded into target/publish}
       upload: {type: string, default: '', description: A file or folder in target/publish for later jobs}
     secrets:
@@ -16,7 +17,7 @@ permissions:
 
 jobs:
   run:
-    runs-on: ubuntu-24.04
+    runs-on: ${{ inputs.runner }}
     timeout-minutes: ${{ inputs.minutes }}
     container:
       # The budgets of cross/sizes are those of this compiler.

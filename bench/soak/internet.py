@@ -1,0 +1,1 @@
+../meeting/internet.py
