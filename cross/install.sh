@@ -7,7 +7,8 @@
 # Options come after `sh -s --`, or after the name of this file:
 #
 #   --dry-run     only say what would be done
-#   --minimal     the small build, where flash is scarce; not on Debian
+#   --router      a smaller build that still has QUIC, NAT traversal, private rooms and ssh; not on Debian
+#   --minimal     the smallest build, where flash is scarce; not on Debian
 #   --from URL    take everything from a copy of the release at another address
 #   --remove      undo it; the node's key and settings stay
 #   --purge       undo it, and delete the node's key and settings
@@ -25,14 +26,14 @@ main() {
     while [ $# -gt 0 ]; do
         case $1 in
             --dry-run) dry=1 ;;
-            --minimal) bundle=minimal ;;
+            --router | --minimal) bundle=${1#--} ;;
             --from)
                 [ $# -gt 1 ] || fail '--from needs an address'
                 URL=${2%/}
                 shift
                 ;;
             --remove | --purge) action=${1#--} ;;
-            *) fail "unknown option '$1'; there are --dry-run, --minimal, --from URL, --remove and --purge" ;;
+            *) fail "unknown option '$1'; there are --dry-run, --router, --minimal, --from URL, --remove and --purge" ;;
         esac
         shift
     done
@@ -95,8 +96,11 @@ find_way() {
         # shellcheck disable=SC1091
         arch=$(. /etc/openwrt_release && echo "$DISTRIB_ARCH")
         package=warren
-        # An installed minimal package stays minimal.
-        if [ $bundle = minimal ] || ${way}_has warren-minimal; then package=warren-minimal; fi
+        # An installed smaller package stays what it is.
+        for smaller in warren-minimal warren-router; do
+            ! "${way}_has" $smaller || package=$smaller
+        done
+        [ "$bundle" = full ] || package=warren-$bundle
     elif command -v apt-get >/dev/null && has "$(dpkg --print-architecture)" "$DEBIAN_ARCHS"; then
         way=apt
     fi
@@ -109,7 +113,7 @@ APT_SOURCE=/etc/apt/sources.list.d/warren.sources
 EDIT_AND_START='edit /etc/warren/warren.conf; systemctl enable --now warren'
 
 apt_install() {
-    [ $bundle = full ] || fail 'Debian has no minimal package: leave --minimal out'
+    [ "$bundle" = full ] || fail "Debian has no $bundle package: leave --$bundle out"
     known $APT_SOURCE
     echo "$APT_KEY" | write $APT_KEYRING
     printf 'Types: deb\nURIs: %s/apt\nSuites: ./\nSigned-By: %s\n' "$URL" $APT_KEYRING | write $APT_SOURCE
@@ -151,7 +155,7 @@ openwrt_done() {
 
 # openwrt_take REMOVE: and for that.
 openwrt_take() {
-    for package in luci-app-warren warren-minimal warren; do
+    for package in luci-app-warren warren-minimal warren-router warren; do
         ! "${way}_has" $package || run $way "$1" $package
     done
     "${way}_forget"
@@ -222,7 +226,7 @@ plain_install() {
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
     files=$program
-    [ $bundle = minimal ] || files="$files peer.html"
+    [ "$bundle" != full ] || files="$files peer.html"
     ! has_systemd || files="$files $(systemd_files)"
     for file in $files; do fetch "$file"; done
     for file in $files; do place "$file"; done
@@ -233,7 +237,7 @@ plain_install() {
         start=$EDIT_AND_START
     fi
     again="wget -O- $URL/install.sh | sh"
-    [ $bundle = full ] || again="$again -s -- --minimal"
+    [ "$bundle" = full ] || again="$again -s -- --$bundle"
     done_with 'start it' "$start" 'upgrade it' "$again"
 }
 

@@ -22,7 +22,7 @@ mips-unknown-linux-musl|$MIPS|qemu-mips-static -cpu 4Kc|Atheros, Lantiq and Real
 mipsel-unknown-linux-musl|$MIPS|qemu-mipsel-static -cpu 4Kc|MediaTek MT7620, MT7621, MT7628 and Broadcom routers
 x86_64-unknown-linux-musl|||PCs, virtual machines, containers
 "
-BUNDLES='minimal full'
+BUNDLES='minimal router full'
 
 # Passes of LLVM that shuffle what could stand as it was written, or keep a value in several places. Without them
 # code is no larger, packs 6 % better, and is as fast within the noise.

@@ -41,7 +41,7 @@ class Recipe:
         self.version = f"{self.variables['PKG_VERSION']}-r{self.variables['PKG_RELEASE']}"
 
     def section(self, name):
-        """A `define` of the package. The minimal one shares all that it does not have itself."""
+        """A `define` of the package. The smaller ones share all that they do not have themselves."""
         own, shared = f"Package/{self.package}/{name}", f"Package/{self.dir.name}/{name}"
         text = self.defines.get(own) or self.defines.get(shared, "")
         return re.sub(r"^\t\$\(call (\S+),\$\(1\)\)\n", lambda call: self.defines[call[1]], text, flags=re.M)
@@ -157,7 +157,7 @@ FUNCTIONS = """\
 def ipk(recipe, arch, entries, time):
     fields = [
         ("Package", recipe.package), ("Version", recipe.version), ("Depends", ", ".join(recipe.depends())),
-        ("Conflicts", recipe.field("CONFLICTS")), ("Provides", ", ".join(recipe.provides())),
+        ("Conflicts", ", ".join(recipe.field("CONFLICTS").split())), ("Provides", ", ".join(recipe.provides())),
         ("License", recipe.variables["PKG_LICENSE"]), ("Section", recipe.field("SECTION") or "luci"),
         ("Require-User", recipe.field("USERID")), ("Maintainer", recipe.variables["PKG_MAINTAINER"]),
         ("Architecture", arch), ("Installed-Size", str(sum(len(data) for _, _, data in entries))),

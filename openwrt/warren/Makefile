@@ -48,6 +48,14 @@ define Package/warren-minimal
   CONFLICTS:=warren
 endef
 
+define Package/warren-router
+  $(call Package/warren/Default)
+  TITLE+= (router)
+  VARIANT:=router
+  PROVIDES:=warren
+  CONFLICTS:=warren warren-minimal
+endef
+
 define Package/warren/description
   Signed gossip rooms over libp2p between machines behind home routers: finds peers in the LAN, in a DHT and
   through other members, and gets through NATs by itself or over relays.
@@ -58,6 +66,11 @@ define Package/warren-minimal/description
   connections, no QUIC, DHT, LAN discovery, names in addresses, control socket or relay of its own.
 endef
 
+define Package/warren-router/description
+  Signed gossip rooms over libp2p between machines behind home routers. This build has QUIC, NAT traversal, private
+  rooms, forwarded ports and ssh, no web page, MQTT, files, direct messages, history on disk or relay of its own.
+endef
+
 # What is no file of the package, as the folder with the node's key, is kept at a sysupgrade (lib/upgrade/keep.d).
 define Package/warren/conffiles
 /etc/config/warren
@@ -65,6 +78,7 @@ define Package/warren/conffiles
 endef
 
 Package/warren-minimal/conffiles = $(Package/warren/conffiles)
+Package/warren-router/conffiles = $(Package/warren/conffiles)
 
 define Build/Prepare
 	mkdir -p $(PKG_BUILD_DIR)
@@ -74,7 +88,7 @@ define Build/Prepare
 endef
 
 define Build/Compile
-	$(call Build/Compile/Cargo,,$(if $(filter minimal,$(BUILD_VARIANT)),--no-default-features --features minimal))
+	$(call Build/Compile/Cargo,,$(if $(filter-out full,$(BUILD_VARIANT)),--no-default-features --features $(BUILD_VARIANT)))
 	$(if $(filter full,$(BUILD_VARIANT)),python3 $(PKG_BUILD_DIR)/browser/build $(PKG_BUILD_DIR))
 	$(CARGO_PKG_VARS) python3 $(PKG_BUILD_DIR)/cross/bill.py notices $(RUSTC_TARGET_ARCH) $(BUILD_VARIANT) \
 		>$(PKG_BUILD_DIR)/licences.txt
@@ -89,6 +103,10 @@ define Package/warren-minimal/install
 	$(INSTALL_DATA) $(PKG_BUILD_DIR)/licences.txt $(1)/usr/share/warren/licences.txt
 endef
 
+define Package/warren-router/install
+	$(call Package/warren-minimal/install,$(1))
+endef
+
 define Package/warren/install
 	$(call Package/warren-minimal/install,$(1))
 	$(INSTALL_DATA) $(PKG_BUILD_DIR)/peer.html $(1)/usr/share/warren/peer.html
@@ -96,3 +114,4 @@ endef
 
 $(eval $(call BuildPackage,warren))
 $(eval $(call BuildPackage,warren-minimal))
+$(eval $(call BuildPackage,warren-router))
