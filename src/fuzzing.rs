@@ -7,3 +7,100 @@ pub use crate::transfers::fuzzing::{archive, file};
 pub use crate::transport::noise::fuzzing::noise;
 #[cfg(feature = "forward")]
 pub use crate::tunnels::fuzzing::tunnel;
+use crate::{connections::upkeep, mesh, net, rooms};
+
+/// Parsers that share a target. The first byte of an input selects one.
+pub struct Target(&'static [Parser]);
+
+/// What reads an input, and what makes valid inputs. The first says whether the input has got through to its result.
+type Parser = (fn(&[u8]) -> bool, fn() -> Vec<Vec<u8>>);
+
+/// Streams of gossipsub, with receipts and notes.
+pub const GOSSIP: Target = Target(&[(mesh::fuzzing::streams, mesh::fuzzing::samples)]);
+
+/// What name servers, gateways and the machines of the local network answer.
+pub const LOOKUPS: Target = Target(&[
+    (net::fuzzing::address, net::fuzzing::samples),
+    #[cfg(feature = "dns")]
+    (crate::transport::dns::fuzzing::answer, crate::transport::dns::fuzzing::samples),
+    #[cfg(feature = "mdns")]
+    (crate::discovery::mdns::fuzzing::datagram, crate::discovery::mdns::fuzzing::samples),
+    #[cfg(feature = "portmap")]
+    (crate::nat::portmap::fuzzing::answer, crate::nat::portmap::fuzzing::samples),
+]);
+
+/// The broker's clients, and their WebSocket.
+#[cfg(feature = "mqtt")]
+pub const MQTT: Target = Target(&[
+    (crate::face::mqtt::fuzzing::clients, crate::face::mqtt::fuzzing::samples),
+    #[cfg(feature = "websocket")]
+    (crate::transport::websocket::fuzzing::stream, crate::transport::websocket::fuzzing::samples),
+]);
+
+/// The small protocols between peers.
+pub const PEERS: Target = Target(&[
+    (upkeep::fuzzing::stream, upkeep::fuzzing::samples),
+    #[cfg(feature = "kad")]
+    (crate::discovery::kademlia::fuzzing::message, crate::discovery::kademlia::fuzzing::samples),
+    #[cfg(feature = "mainline")]
+    (crate::meeting::fuzzing::card, crate::meeting::fuzzing::samples),
+    #[cfg(feature = "pairing")]
+    (crate::pairing::fuzzing::guest, crate::pairing::fuzzing::samples),
+    #[cfg(feature = "forward")]
+    (crate::tunnels::datagram_fuzzing::stream, crate::tunnels::datagram_fuzzing::samples),
+]);
+
+/// Envelopes behind their signatures, and the comparison of histories.
+pub const ROOMS: Target = Target(&[
+    (rooms::fuzzing::envelopes, rooms::fuzzing::samples),
+    (rooms::history::fuzzing::stream, rooms::history::fuzzing::samples),
+]);
+
+impl Target {
+    /// Returns whether the input has got through to the result of its parser.
+    ///
+    /// # Panics
+    /// If the parser does, or breaks one of the rules that its `fuzzing` module names.
+    pub fn run(&self, input: &[u8]) -> bool {
+        input.split_first().is_some_and(|(first, rest)| self.0[usize::from(*first) % self.0.len()].0(rest))
+    }
+
+    /// Valid inputs, from which a fuzzer begins.
+    pub fn samples(&self) -> Vec<Vec<u8>> {
+        let mut inputs = Vec::new();
+        for (first, (_, samples)) in (0..).zip(self.0) {
+            inputs.extend(samples().iter().map(|sample| [&[first], &sample[..]].concat()));
+        }
+        inputs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn valid_inputs_get_through_and_damaged_ones_do_no_harm() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for target in [
+            GOSSIP,
+            LOOKUPS,
+            #[cfg(feature = "mqtt")]
+            MQTT,
+            PEERS,
+            ROOMS,
+        ] {
+            for sample in target.samples() {
+                assert!(target.run(&sample), "not taken: {}", sample.escape_ascii());
+                for _ in 0..50 {
+                    let mut input = sample.clone();
+                    for _ in 0..random.usize(1..4) {
+                        input[random.usize(1..sample.len())] = [0, 0xff, random.u8(..)][random.usize(..3)];
+                    }
+                    input.truncate(random.usize(1..4 * sample.len()));
+                    target.run(&input);
+                }
+            }
+        }
+    }
+}

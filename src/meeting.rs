@@ -17,6 +17,8 @@ use std::{
 use libp2p::{PeerId, identity::Keypair};
 use smol::future;
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use self::card::fuzzing;
 pub(crate) use self::{
     card::{Place, open_secret},
     obstacle::Trouble,

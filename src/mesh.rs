@@ -22,6 +22,8 @@
 
 mod behaviour;
 mod branch;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod handler;
 mod message;
 mod peer;

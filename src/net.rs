@@ -4,6 +4,8 @@ pub(crate) mod address;
 mod circuit_limit;
 #[cfg(any(feature = "dns", feature = "mdns"))]
 pub(crate) mod dns;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 pub mod own_addresses;
 pub mod scope;
 

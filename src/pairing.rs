@@ -3,6 +3,8 @@
 //! The *host* makes the code and waits. The *guest* is given it, and asks every peer that may be the host: those that are
 //! connected, those of the local network, and those that Kademlia has under a key that follows from the code.
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod wire;
 
 use std::{

@@ -5,6 +5,8 @@
 mod authors;
 pub mod clock;
 pub mod envelope;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 pub mod history;
 mod known_names;
 pub mod members;

@@ -1,13 +1,6 @@
 //! The interface of `bench/fuzz` to private code.
 
-use std::{
-    io,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
-
-use futures::{AsyncRead, AsyncWrite};
+use std::sync::Arc;
 
 use super::{disk, shelf::Draft, wire};
 use crate::{
@@ -15,6 +8,7 @@ use crate::{
     limits,
     mesh::message_id,
     model::large::{BodyId, Large},
+    net::fuzzing::script,
 };
 
 /// Gives the same bytes to each parser, and as a stream to both sides of a transfer.
@@ -31,9 +25,9 @@ pub fn peer(bytes: &[u8]) {
         assert!(bytes.len() >= question.encode().len());
     }
     let body = Arc::new(pieces(vec![0; 3]));
-    let _ = smol::block_on(wire::serve(&mut Script(bytes), &Arc::downgrade(&body)));
+    let _ = smol::block_on(wire::serve(&mut script(bytes), &Arc::downgrade(&body)));
     let mut draft = draft_of(&body);
-    let _ = smol::block_on(wire::pull(&mut Script(bytes), &mut draft));
+    let _ = smol::block_on(wire::pull(&mut script(bytes), &mut draft));
     assert!(body.bytes.starts_with(&draft.pieces.bytes));
 }
 
@@ -46,31 +40,4 @@ pub(super) fn pieces(bytes: Vec<u8>) -> Pieces {
 pub(super) fn draft_of(body: &Pieces) -> Draft {
     let pieces = Pieces { id: body.id, hashes: body.hashes.clone(), bytes: Vec::new(), file: None };
     Draft { pieces, count: 0, has_grown: false }
-}
-
-/// A peer that sends these bytes, whatever it is told.
-pub(super) struct Script<'a>(pub(super) &'a [u8]);
-
-impl AsyncRead for Script<'_> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-        buffer: &mut [u8],
-    ) -> Poll<io::Result<usize>> {
-        Poll::Ready(io::Read::read(&mut self.0, buffer))
-    }
-}
-
-impl AsyncWrite for Script<'_> {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Poll::Ready(Ok(bytes.len()))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
 }

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use smol::future::{block_on, zip};
 
 use super::{
-    fuzzing::{Script, draft_of, pieces},
+    fuzzing::{draft_of, pieces},
     shelf::{Full, Need, State},
     wire::Window,
     *,
@@ -169,7 +169,7 @@ fn no_body_is_named_to_a_peer_without_the_proof() {
     };
     let (asked, heard) = block_on(zip(ask, answer));
     assert!(asked == Err(io::ErrorKind::PermissionDenied) && heard.is_err());
-    assert!(block_on(wire::receive(&mut Script(&[0, 3, 1]))).is_err(), "a cut message");
+    assert!(block_on(wire::receive(&mut crate::net::fuzzing::script(&[0, 3, 1]))).is_err(), "a cut message");
 }
 
 /// In virtual time, on a line with one queue.

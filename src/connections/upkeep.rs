@@ -9,6 +9,8 @@
 //! [identify]: https://github.com/libp2p/specs/blob/master/identify/README.md
 //! [ping]: https://github.com/libp2p/specs/blob/master/ping/ping.md
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod handler;
 mod info;
 #[cfg(test)]

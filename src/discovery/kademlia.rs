@@ -12,6 +12,8 @@
 
 mod addresses;
 mod backed_off;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod query;
 pub(crate) mod records;
 mod table;

@@ -14,6 +14,8 @@
 //! clock or socket; the `socket` calls the kernel, and [`Behaviour`] is the loop between them.
 
 mod core;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod message;
 mod socket;
 

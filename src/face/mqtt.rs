@@ -11,6 +11,8 @@ mod broker;
 mod connection;
 mod counts;
 mod ending;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod gathering;
 mod large;
 mod link;

@@ -7,6 +7,9 @@
 //! ```
 //! The key of a slot follows from the secret, the writer and the day, so the DHT cannot link the slots of two days.
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+
 use libp2p::{
     Multiaddr, PeerId,
     identity::{Keypair, PublicKey},

@@ -37,6 +37,8 @@ use std::{
 use async_channel::{Receiver, Sender};
 
 use self::driver::Driver;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use self::upnp::fuzzing;
 pub use self::{probe::probe, service::PortMapping};
 use crate::{
     api::{RouterReport, Support},

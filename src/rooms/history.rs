@@ -2,7 +2,7 @@
 
 pub mod disk;
 pub(crate) mod exchange;
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod log;

@@ -16,6 +16,8 @@
 
 mod attempt;
 mod error;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod message;
 mod resolver;
 mod system;

@@ -8,6 +8,8 @@
 //! [libp2p]: https://github.com/libp2p/specs/blob/master/websockets/README.md
 
 mod frames;
+#[cfg(all(feature = "mqtt", any(test, feature = "fuzzing")))]
+pub(crate) mod fuzzing;
 mod handshake;
 
 use std::{

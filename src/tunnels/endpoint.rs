@@ -1,6 +1,8 @@
 //! The socket of a channel.
 
 mod datagrams;
+#[cfg(all(feature = "forward", any(test, feature = "fuzzing")))]
+pub(crate) mod fuzzing;
 
 use std::{
     io::{self, Read},

@@ -6,6 +6,8 @@
 //! No response is trusted. No other host than the gateway is contacted, whatever addresses the
 //! responses have; redirects are not followed; sizes, counts and times are limited.
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod head;
 mod http;
 mod pinhole;

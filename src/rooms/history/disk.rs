@@ -317,7 +317,7 @@ fn encode(messages: &[Stored]) -> Vec<u8> {
 }
 
 /// A file with these bytes as one message, with a valid length and checksum: otherwise fuzzing would reach little.
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn framed(rest: &[u8]) -> Vec<u8> {
     let length = (rest.len() as u32 + 8).to_be_bytes();
     [MAGIC, &length, &Sha256::digest(rest)[..8], rest].concat()

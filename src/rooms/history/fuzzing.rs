@@ -1,20 +1,23 @@
 //! The interface of `bench/fuzz` to private code.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use libp2p::PeerId;
 use prost::Message as _;
+use smol::future::block_on;
 
 use super::{
     disk,
+    exchange::{self, Ended, Offer},
     log::{Entry, History, Key},
     pass::Pass,
     sync::{Hello, Initiator, Responder, Step},
+    window::{Terms, Window},
 };
 use crate::{
     limits,
     mesh::message_id,
     model::{Keep, Room, Timestamp},
+    net::fuzzing::{parsed, peer, script},
 };
 
 /// The sides remember up to 15 times as many messages.
@@ -70,10 +73,58 @@ fn take<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
     message
 }
 
+/// Reads the input as all that an initiator sends, with its window, and as all that a responder does.
+///
+/// # Panics
+/// If a side takes more than it was sent.
+pub(crate) fn stream(input: &[u8]) -> bool {
+    let (room, now): (Room, _) = (parsed("den"), Instant::now());
+    let history = history(&room, 4 * MESSAGES);
+    let [mut asked, mut answered] = [(); 2].map(|()| Ended::new(peer(2), room.clone(), None, now));
+    // An exchange may end with an error.
+    let _ = block_on(exchange::ask(script(input), offer(&history, whole(), usize::MAX), &mut asked));
+    let mut stream = script(input);
+    let Ok(hello) = block_on(exchange::read::<Hello>(&mut stream)) else { return false };
+    let window = hello.window();
+    let offer = offer(&history, window, window.bytes + window.step());
+    let result = block_on(exchange::respond(&mut stream, &hello, offer, &mut answered));
+    assert!([asked, answered].iter().all(|ended| ended.envelopes.concat().len() < input.len()));
+    result.is_ok() && hello.room().is_some() && window.terms.is_some()
+}
+
+/// The first messages of an initiator that has fewer, and of one that has more.
+pub(crate) fn samples() -> Vec<Vec<u8>> {
+    let sample = |count| {
+        let room: Room = parsed("den");
+        let mut own = offer(&history(&room, count), whole(), usize::MAX).own;
+        own.evicted = vec![1; 16];
+        let hello = Hello::new(&room, Timestamp::default(), true, &Pass::default()).with(&own);
+        let side = Initiator::new(&hello, &hello, own.since(Timestamp::default(), true));
+        let step = side.ok().flatten().and_then(|mut side| side.next_step()).unwrap_or_default();
+        [hello.encode_length_delimited_to_vec(), step.encode_length_delimited_to_vec()].concat()
+    };
+    vec![sample(MESSAGES), sample(5 * MESSAGES)]
+}
+
+fn whole() -> Window {
+    let terms = Terms { budget: limits::HISTORY_BYTES, is_keeper: false, since: Timestamp::default() };
+    Window { terms: Some(terms), ..Window::decode(&[], terms.since) }
+}
+
+fn offer(history: &History, window: Window, most: usize) -> Offer {
+    let topic = parsed("den");
+    let own = history.window(&topic, window, most, true);
+    Offer { topic, since: Timestamp::default(), own, pass: Pass::default() }
+}
+
 fn entries(room: &Room, count: u64) -> Vec<Entry> {
+    history(room, count).entries(room, Timestamp::default()).cloned().collect()
+}
+
+fn history(room: &Room, count: u64) -> History {
     let keep = Keep { age: Duration::from_secs(3600), bytes: limits::HISTORY_BYTES };
     let (mut history, now) = (History::new(keep), Timestamp::from_ms(1_790_000_000_000));
-    let author = PeerId::random();
+    let author = peer(1);
     for number in 0..count {
         let data = number.to_be_bytes();
         // Some have the same time.
@@ -85,7 +136,7 @@ fn entries(room: &Room, count: u64) -> Vec<Entry> {
             now,
         );
     }
-    history.entries(room, Timestamp::default()).cloned().collect()
+    history
 }
 
 /// Reads a file of the history. The first byte selects whether the beginning of one precedes the rest.

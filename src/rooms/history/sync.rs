@@ -125,7 +125,7 @@ impl Hello {
     }
 }
 
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 impl Step {
     /// A step with these ranges only.
     pub(super) fn with_ranges(ranges: &[u8]) -> Self {

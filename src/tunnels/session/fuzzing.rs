@@ -67,6 +67,21 @@ pub fn tunnel(script: &[u8]) {
     }
 }
 
+/// The responder of a tunnel, which has accepted one channel.
+pub(in crate::tunnels) fn with_channel() -> Session<()> {
+    let mut session = Session::new(false, 7);
+    session.announce(limits::TUNNEL_CHANNELS);
+    assert!(hello(&mut session, 1, 0).and_then(|()| frame(&mut session, OPEN, 1, 1)).is_ok());
+    session.admit(Instant::now());
+    session.channels[0].0.accept(&mut session.log);
+    session
+}
+
+/// Data of the peer for that channel.
+pub(in crate::tunnels) fn receive_data(session: &mut Session<()>, bytes: &[u8]) -> Result<(), Reason> {
+    session.receive(&[&[DATA, 0, 0, 0, 1][..], &(bytes.len() as u32).to_be_bytes(), bytes].concat())
+}
+
 /// A new stream from this session of the peer, which has so many bytes more than it has acknowledged.
 fn hello(session: &mut Session<()>, peer: u8, more: u32) -> Result<(), Reason> {
     let mut hello = REFUSAL;

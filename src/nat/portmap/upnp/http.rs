@@ -162,7 +162,7 @@ async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+pub(super) enum Progress {
     Incomplete,
     /// As long as announced, but the document has no end.
     Long,
@@ -170,7 +170,7 @@ enum Progress {
 }
 
 /// Parses what has come of a response. `None`: not even a head. Pure.
-fn parse(mut bytes: &[u8]) -> Option<(Response, Progress)> {
+pub(super) fn parse(mut bytes: &[u8]) -> Option<(Response, Progress)> {
     loop {
         let (head, rest) = bytes.split_at(head::length(bytes)?);
         let status = head::status(head)?;
