@@ -1,5 +1,7 @@
 //! The interface of `bench/fuzz` to the protocols between two peers.
 
+#[cfg(feature = "history")]
+pub use crate::bodies::fuzzing::peer as bodies;
 #[cfg(feature = "mail")]
 pub use crate::mail::fuzzing::mail;
 #[cfg(feature = "transfers")]
@@ -7,7 +9,7 @@ pub use crate::transfers::fuzzing::{archive, file};
 pub use crate::transport::noise::fuzzing::noise;
 #[cfg(feature = "forward")]
 pub use crate::tunnels::fuzzing::tunnel;
-use crate::{connections::upkeep, mesh, net, rooms};
+use crate::{connections::upkeep, mesh, model::large, net, rooms};
 
 /// Parsers that share a target. The first byte of an input selects one.
 pub struct Target(&'static [Parser]);
@@ -62,6 +64,10 @@ impl Target {
     /// # Panics
     /// If the parser does, or breaks one of the rules that its `fuzzing` module names.
     pub fn run(&self, input: &[u8]) -> bool {
+        // A fuzzer sees the operands of comparisons, and so learns the random mark of references. No peer can.
+        if input.windows(16).any(|bytes| large::reference_in(bytes).is_some()) {
+            return false;
+        }
         input.split_first().is_some_and(|(first, rest)| self.0[usize::from(*first) % self.0.len()].0(rest))
     }
 

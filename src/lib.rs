@@ -237,9 +237,6 @@ mod v0_2;
 #[doc(no_inline)]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
-#[cfg(all(feature = "fuzzing", feature = "history"))]
-#[doc(hidden)]
-pub use self::bodies::fuzzing::peer as body_peer;
 #[cfg(feature = "requests")]
 pub use self::embed::{Allow, Listener, Stream};
 pub use self::embed::{

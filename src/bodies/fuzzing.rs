@@ -15,7 +15,6 @@ use crate::{
 ///
 /// # Panics
 /// If one of them panics, which is the purpose, or takes a piece that is none of the body.
-#[cfg_attr(not(feature = "fuzzing"), allow(unreachable_pub))]
 pub fn peer(bytes: &[u8]) {
     if let Some(large) = Large::decode(bytes) {
         assert!(bytes.starts_with(&large.encode()));
