@@ -103,9 +103,9 @@ class Node:
     def invite(self, room: str) -> str:
         return self.ask("invite", room=room, role="member")["invitation"]
 
-    def mail(self) -> list[Event]:
-        """In both directions."""
-        return self.ask("inbox", peek=True)["messages"]
+    def mail(self, peek: bool = False) -> list[Event]:
+        """In both directions. An inbox that is only peeked into fills up."""
+        return self.ask("inbox", peek=peek)["messages"]
 
     def history(self, room: str) -> dict[str, tuple[str, str]]:
         """Author and text of each message, by its ID."""

@@ -132,7 +132,8 @@ class WithState(Packaged):
             **{f"history of {room}": node.history(room) for room in self.rooms},
             "retained values": {value["subject"]: value["text"] for value in retained},
             "mail": {
-                letter["messageId"]: (letter["peerId"], letter["text"], letter["state"]) for letter in node.mail()
+                letter["messageId"]: (letter["peerId"], letter["text"], letter["state"])
+                for letter in node.mail(peek=True)
             },
             "muted peers": {peer["peerId"]: True for peer in node.ask("muted")["muted"]},
         }
