@@ -4,6 +4,7 @@
 # target | rustc flags of this target alone | how to run it here | for whom
 #
 # thumb-mode: every armv7 has Thumb-2; the same in ARM code is 38 % larger, and no smaller when packed.
+# -d32: some have only 16 floating point registers, and LLVM would use 32.
 # mips32 instead of mips32r2: Broadcom's and Lantiq's older routers have no more.
 # pre-RA-sched=source: LLVM's scheduler for MIPS makes 4 % more of what packs; mips-tail-calls: half a percent.
 # The qemu CPU is the weakest that the target promises to serve, so that a too new instruction shows: an ARM926 has no
@@ -14,7 +15,7 @@ MIPS='-Ctarget-cpu=mips32 -Ctarget-feature=-mips32r2 -Cllvm-args=-pre-RA-sched=s
 # the padding as a timeout.
 MIPS+=' --cfg=fix_y2038'
 TARGETS="
-armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode|qemu-arm-static -cpu cortex-a7|32-bit ARM routers, Raspberry Pi 2
+armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode,-d32|qemu-arm-static -cpu cortex-a7|32-bit ARM routers, Raspberry Pi 2
 aarch64-unknown-linux-musl||qemu-aarch64-static -cpu cortex-a53|64-bit ARM routers, Raspberry Pi 3
 arm-unknown-linux-musleabihf||qemu-arm-static -cpu arm1176|Raspberry Pi Zero and 1
 armv5te-unknown-linux-musleabi|-Ctarget-cpu=arm926ej-s|qemu-arm-static -cpu arm926|ARM routers and NAS without FPU
