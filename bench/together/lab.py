@@ -10,19 +10,19 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from debian import ROOT
 from dht import Dht
 from homes import Home
 from internet import Failed, Internet, Space
 from ledger import Ledger, Reader
 from nodes import Node
+from packages import ROOT
 from programs import PATIENCE, Machine, until
 
 KINDS = {"flat": "port-restricted", "cabin": "random", "office": "masquerade"}
 # Between two lines of an author in a room, in seconds.
 PAUSE = 6
 # No log may have these. The rooms hide them, since messages find another path.
-ALARMS = re.compile(r"the same key|panicked|\[ERROR|\.damaged|Main process exited")
+ALARMS = re.compile(r"the same key|panicked|\[ERROR|\.damaged|Main process exited|crash loop|is left out")
 
 
 class Lab(contextlib.ExitStack):

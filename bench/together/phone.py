@@ -1,4 +1,4 @@
-"""A phone with the member page, and the pictures that it exchanges with a node in another home."""
+"""A phone with the member page, and the pictures that it exchanges with the nodes."""
 
 import base64
 import sys
@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from homes import LAN
-from internet import Space
+from internet import Failed, Space
 from lab import PAUSE, Lab
 from nodes import Node
 from programs import until
@@ -52,8 +52,7 @@ class Phone:
         page.enter(invitation)
         page.shows("#h-talk", "family")
         self.reader = lab.ledger.reader("phone", ROOMS)
-        self.seen = lab.ledger.reader("phone", [f"{friend.name}'s pictures"])
-        self.received = lab.ledger.reader(friend.name, ["phone's pictures"])
+        self.seen = lab.ledger.reader("phone", ["pictures"])
         self.next_pictures = self.next_lines = 0.0
         lab.repeat("the phone", PAUSE, self.use)
         lab.looks.append(self.look)
@@ -62,12 +61,6 @@ class Phone:
         """The page draws only the latest lines of a room, so this has to happen often. It ends in `family`."""
         for room in ROOMS:
             self.open(room)
-        while self.friend.attachments:
-            large = self.friend.attachments.pop(0)
-            if large["peerId"] != self.friend.peer:
-                photo = self.friend.content(large)
-                if photo.startswith(b"\xff\xd8") and photo.endswith(b"\xff\xd9"):
-                    self.received.read(Path(large["name"]).stem)
 
     def open(self, room: str) -> None:
         self.page.run(CHOOSE, room)
@@ -87,8 +80,8 @@ class Phone:
         self.look()
         if time.monotonic() > self.next_pictures:
             self.next_pictures = time.monotonic() + lab.seconds / 24
-            lab.ledger.write(self.received.channels[0], "phone", self.send_photo)
-            lab.ledger.write(self.seen.channels[0], self.friend.name, self.get_picture)
+            lab.ledger.write("pictures", "phone", self.send_photo)
+            lab.ledger.write("pictures", self.friend.name, self.get_picture)
 
     def paint(self) -> bytes:
         return painted(self.page, 800, 600, grain=40)
@@ -112,3 +105,26 @@ class Phone:
 
         until(f"the phone shows {name}", is_shown)
         self.seen.read(name)
+
+
+def albums(lab: Lab, names: list[str]) -> None:
+    """These nodes read each picture. The node checks the content against the signed reference."""
+    readers = {name: lab.ledger.reader(name, ["pictures"]) for name in names}
+
+    def look() -> None:
+        for node in [node for node in lab.nodes if node.name in readers]:
+            for large in node.attachments[:]:
+                name, reader = Path(large["name"]).stem, readers[node.name]
+                if name in reader.ever or not node.listener.is_alive():
+                    continue
+                try:
+                    picture = node.content(large)
+                except (Failed, OSError) as failure:
+                    # It may be on its way, or the node may be leaving. The report names what never comes.
+                    lab.say(f"not yet {name}: {failure}")
+                    break
+                if picture.startswith(b"\xff\xd8") and picture.endswith(b"\xff\xd9"):
+                    reader.read(name)
+
+    lab.repeat("the albums", PAUSE, look)
+    lab.looks.append(look)

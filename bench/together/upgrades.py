@@ -1,4 +1,4 @@
-"""Services that a release's package has installed, and that apt upgrades."""
+"""Services that a release's package has installed, and that the package manager upgrades."""
 
 import contextlib
 import threading
@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from debian import CONFIGURATION, Debian
 from homes import Home
 from lab import PAUSE, Lab
 from nodes import Node
+from programs import until
+from systems import System
 
 # A peer that never comes.
 ABSENT = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN"
@@ -23,21 +24,26 @@ UNPLUGGED = """table inet unplugged {
 class Packaged:
     """A service of 0.1, which has a key, a configuration and public rooms. It finds its neighbour by mDNS."""
 
-    rooms = ["garden"]
-
-    def __init__(self, lab: Lab, name: str, home: Home, neighbour: Node, tree: Path, package: Path) -> None:
-        self.lab, self.name, self.neighbour = lab, name, neighbour
-        self.machine = lab.machine(name, home.another_host())
-        self.debian, self.lock = Debian(self.machine, tree), threading.Lock()
-        self.debian.install(package)
-        self.debian.configure(f"nick {name}", "room garden", "verbose")
-        self.debian.run("systemctl enable --now warren")
+    def __init__(self, lab: Lab, system: System, neighbour: Node, package: Path) -> None:
+        self.lab, self.system, self.name, self.neighbour = lab, system, system.name, neighbour
+        self.lock = threading.Lock()
+        system.install(package)
+        self.configure()
+        system.run(system.START)
         # A release numbers no lines and promises no order, so its losses are only shown.
-        reader = lab.ledger.reader(f"{name} {self.debian.version()}", self.rooms, is_judged=False)
-        self.node = lab.attach(self.machine, self.debian.control, reader)
+        reader = lab.ledger.reader(f"{self.name} {system.version()}", self.rooms, is_judged=False)
+        self.node = lab.attach(system.machine, system.control, reader)
         self.node.followed = None
         self.node.meet("garden", neighbour)
-        lab.repeat(f"{name} talks", PAUSE, self.talk)
+        lab.repeat(f"{self.name} talks", 2 * PAUSE, self.talk)
+
+    @property
+    def rooms(self) -> list[str]:
+        return ["garden"]
+
+    def configure(self) -> None:
+        self.system.configure("nick", self.name)
+        self.system.configure("room", "garden")
 
     def talk(self) -> None:
         with self.lock:
@@ -46,13 +52,13 @@ class Packaged:
 
     def belongings(self) -> dict[str, Any]:
         """What has to be the same after the upgrade."""
-        status = self.node.ask("whoami")
+        status, system = self.node.ask("whoami"), self.system
         return {
             "peer ID": status["peerId"],
             "nickname": status["nick"],
             "rooms": {name: bool(room.get("private")) for name, room in self.node.rooms().items()},
-            "key and configuration": self.debian.run(f"sha256sum /var/lib/warren/identity.key {CONFIGURATION}"),
-            "start at boot": self.debian.run("systemctl is-enabled warren"),
+            "key and configuration": system.run(f"sha256sum {system.STATE}/identity.key {system.CONFIGURATION}"),
+            "start at boot": system.run(system.IS_ENABLED),
         }
 
     def compare(self, what: str, had: Any, has: Any) -> None:
@@ -72,45 +78,55 @@ class Packaged:
         yield
 
     def upgrade(self, package: Path) -> None:
-        lab, debian, old = self.lab, self.debian, self.node.reader
+        lab, system, old = self.lab, self.system, self.node.reader
         with self.lock:
             old.until = time.monotonic()
             lab.settle([old, self.neighbour.reader], 60)
             with self.apart():
-                before, version, pid = self.belongings(), debian.version(), debian.pid()
-                debian.install(package)
-                lab.check(debian.pid() != pid, f"the upgrade has not restarted the service of {self.name}")
-                debian.run(f"cmp /proc/{debian.pid()}/exe /usr/bin/warren")
+                before, version = self.belongings(), system.version()
+                system.install(package)
+                until(f"{self.name} runs the new program", system.runs_the_installed, pause=1)
                 reader = lab.ledger.reader(f"{self.name} upgraded", self.rooms)
-                self.node = lab.attach(self.machine, debian.control, reader)
+                self.node = lab.attach(system.machine, system.control, reader)
                 after = self.belongings()
-            lab.say(f"apt has upgraded {self.name} from {version} to {debian.version()}")
+            lab.say(f"{system.manager} has upgraded {self.name} from {version} to {system.version()}")
             for what, had in before.items():
                 self.compare(what, had, after[what])
             self.node.follow(*self.rooms)
 
 
 class WithState(Packaged):
-    """A service of 0.2. It is in `family`, owns `attic`, stores histories and a retained value, and has mail."""
+    """A service of 0.2. It is in `family`, owns an attic, stores histories and a retained value, and has mail."""
 
-    rooms = ["garden", "family", "attic"]
+    @property
+    def attic(self) -> str:
+        return f"{self.name}-attic"
+
+    @property
+    def rooms(self) -> list[str]:
+        return ["garden", "family", self.attic]
+
+    def configure(self) -> None:
+        super().configure()
+        self.system.store_history()
 
     def furnish(self, invitation: str) -> None:
         lab, node, neighbour = self.lab, self.node, self.neighbour
         node.ask("join", room=invitation)
-        self.invitation = node.invite("attic")
+        self.invitation = node.invite(self.attic)
         neighbour.ask("join", room=self.invitation)
-        neighbour.reader.channels = [*neighbour.reader.channels, "attic"]
-        neighbour.follow("attic")
+        neighbour.reader.channels = [*neighbour.reader.channels, self.attic]
+        neighbour.follow(self.attic)
         # Without their invitations, so that these rooms need the stored keys.
-        self.debian.configure("room family", "room attic")
-        self.debian.run("systemctl reload warren")
+        for room in self.rooms[1:]:
+            self.system.configure("room", room)
+        self.system.run(self.system.RELOAD)
         for room in self.rooms:
             node.meet(room, neighbour)
-        node.insist("send", room="attic", subject="boxes/count", text="12", retain=True)
+        node.insist("send", room=self.attic, subject="boxes/count", text="12", retain=True)
         node.ask("mute", peerId=ABSENT)
         self.read_own, self.read_neighbours = lab.inbox(self.name), lab.inbox(neighbour.name)
-        lab.talk(neighbour, "attic")
+        lab.talk(neighbour, self.attic)
         lab.repeat("letters", 5 * PAUSE, self.correspond)
         lab.looks.append(self.read_mail)
 
@@ -127,7 +143,7 @@ class WithState(Packaged):
 
     def belongings(self) -> dict[str, Any]:
         node = self.node
-        retained = node.ask("history", room="attic", subject="boxes/count", retained=True)["messages"]
+        retained = node.ask("history", room=self.attic, subject="boxes/count", retained=True)["messages"]
         return super().belongings() | {
             **{f"history of {room}": node.history(room) for room in self.rooms},
             "retained values": {value["subject"]: value["text"] for value in retained},
@@ -141,19 +157,20 @@ class WithState(Packaged):
     @contextlib.contextmanager
     def apart(self) -> Iterator[None]:
         """Without a network, all that the node has after the upgrade comes from its disk."""
-        self.machine.space.nft(UNPLUGGED)
+        self.system.machine.space.nft(UNPLUGGED)
         try:
             # This one waits in the outbox.
             self.lab.letter(self.node, self.neighbour.name, self.neighbour.peer)
             yield
         finally:
-            self.machine.space.nft("delete table inet unplugged")
+            self.system.machine.space.nft("delete table inet unplugged")
 
     def admit(self, home: Home) -> None:
         """An invitation of 0.2 lets a newcomer into the room that the upgraded node owns."""
         lab = self.lab
-        lab.check(self.node.rooms()["attic"].get("role") == "owner", f"{self.name} no longer owns its room")
-        reader = lab.ledger.reader("newcomer", ["attic"])
-        newcomer, _ = lab.start(lab.machine("newcomer", home.another_host()), reader, "--room", self.invitation)
-        newcomer.follow("attic")
-        lab.talk(newcomer, "attic")
+        lab.check(self.node.rooms()[self.attic].get("role") == "owner", f"{self.name} no longer owns its room")
+        name = f"{self.name}-newcomer"
+        reader = lab.ledger.reader(name, [self.attic])
+        newcomer, _ = lab.start(lab.machine(name, home.another_host()), reader, "--room", self.invitation)
+        newcomer.follow(self.attic)
+        lab.talk(newcomer, self.attic)
