@@ -117,8 +117,8 @@ class Lab(contextlib.ExitStack):
     def progress(self) -> None:
         """Says early what the report may complain of. The laptop may be away, so this is no verdict."""
         before = time.monotonic() - PATIENCE
-        late = {reader.name: len(lines) for reader in self.ledger.readers if (lines := reader.missing(before))}
-        self.say(f"{sum(map(len, list(self.ledger.lines.values()))):,} lines; overdue: {late or 'none'}")
+        late = [f"{r.name} {len(lines)}, as {lines[0]!r}" for r in self.ledger.readers if (lines := r.missing(before))]
+        self.say(f"{sum(map(len, list(self.ledger.lines.values()))):,} lines; overdue: {'; '.join(late) or 'none'}")
 
     def read_logs(self) -> None:
         for log in sorted(self.out.glob("*/node.log")):
