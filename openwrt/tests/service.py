@@ -366,6 +366,19 @@ class Running(Case):
             ROUTER.until(lambda: ROUTER.pid() not in (None, before), "another process")
             ROUTER.until(lambda: peer in self.ctl("status"), "the same peer")
 
+    def test_an_upgrade_from_0_1_starts_what_opkg_has_stopped(self):
+        """What 0.1 has in RAM stays until a reboot, but starts no service that is stopped later."""
+        self.start(self.QUIETLY)
+        ROUTER.sh(f"{SERVICE} stop; rm -r /var/run/warren-service; touch /var/run/warren/lasting")
+        self.addCleanup(ROUTER.sh, "rm -f /var/run/warren/lasting")
+        ROUTER.until(lambda: not ROUTER.pids(), "the end of the node")
+        ROUTER.upgrade()
+        ROUTER.until(ROUTER.pid, "a node")
+        ROUTER.sh(f"{SERVICE} stop")
+        ROUTER.until(lambda: not ROUTER.pids(), "the end of the node")
+        ROUTER.upgrade()
+        ROUTER.sh(f"{SERVICE} running", code=1)
+
     def test_an_interface_that_comes_up_makes_it_look_again(self):
         self.start({**self.QUIETLY, "interface": ["wan", "lan"]})
         reload = f"{SERVICE} reload"
