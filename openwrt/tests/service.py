@@ -379,6 +379,16 @@ class Running(Case):
         ROUTER.upgrade()
         ROUTER.sh(f"{SERVICE} running", code=1)
 
+    def test_an_upgrade_from_0_1_replaces_what_apk_has_left_running(self):
+        self.start(self.QUIETLY)
+        ROUTER.sh(f"{SERVICE} stop; rm -r /var/run/warren-service; touch /var/run/warren/lasting")
+        self.addCleanup(ROUTER.sh, "rm -f /var/run/warren/lasting")
+        ROUTER.until(lambda: not ROUTER.pids(), "the end of the node")
+        old = '{"command": ["/bin/sh", "-c", "trap : HUP; while :; do sleep 1; done"], "reload_signal": 1}'
+        ROUTER.sh(f"""ubus call service set '{{"name": "warren", "instances": {{"main": {old}}}}}'; sleep 1""")
+        ROUTER.upgrade_by_apk()
+        ROUTER.until(ROUTER.pid, "a node")
+
     def test_an_interface_that_comes_up_makes_it_look_again(self):
         self.start({**self.QUIETLY, "interface": ["wan", "lan"]})
         reload = f"{SERVICE} reload"
