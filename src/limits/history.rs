@@ -85,6 +85,12 @@ pub(crate) const HISTORY_FILE_BYTES: usize = 3 * HISTORY_SAVE_BYTES;
 /// Files after which fewer with everything take their place, or twice as many as the history would fill.
 pub const HISTORY_FILES: usize = 32;
 
+/// How often a node looks whether its files have much that it has forgotten. A quiet room takes months to fill [`HISTORY_FILES`].
+pub(crate) const HISTORY_TIDY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Much is more than what is remembered, divided by this. So retained values are not written daily for the sake of a few lines.
+pub(crate) const HISTORY_FORGOTTEN: usize = 8;
+
 /// Messages that a face gets when it asks for history, unless it names a number ...
 pub const HISTORY_SHOWN: usize = 50;
 

@@ -2,7 +2,8 @@
 //!
 //! New messages are written together, and flash is written rarely: [`limits::HISTORY_SAVE`]. A retained value is written within
 //! seconds. A write adds to the latest file of this run while that is small, and otherwise makes a new one, which is complete or
-//! missing whenever the power goes. When there are many files, fewer with all that is remembered take their place.
+//! missing whenever the power goes. When there are many files, or much in them is forgotten ([`limits::HISTORY_TIDY`]), fewer
+//! with all that is remembered take their place.
 //!
 //! The directory may have other files. Only those count as warren's that have both its kind of name and its first line, and no
 //! other is replaced or removed. A damaged message is left out, and its file is set aside where it would be removed.
@@ -47,6 +48,10 @@ pub struct Disk {
     written: Option<Instant>,
     /// The files that a whole one replaces: their numbers, and whether they are damaged.
     files: Vec<(u32, bool)>,
+    /// Bytes of the envelopes in those files.
+    stored_bytes: usize,
+    /// When they are next compared with what is remembered.
+    tidy: Option<Instant>,
     /// The number of the latest file.
     latest: Option<u32>,
     /// Bytes that may still be added to it. 0 also if its end is in doubt.
@@ -92,7 +97,7 @@ impl Disk {
             }
         }
         numbers.sort_unstable();
-        let (mut files, mut has_foreign) = (Vec::new(), false);
+        let (mut files, mut stored_bytes, mut has_foreign) = (Vec::new(), 0, false);
         for number in numbers {
             let path = path(&dir, number);
             let name = path.display();
@@ -107,13 +112,17 @@ impl Disk {
             }
             match store::read(&path, 2 * limits::HISTORY_BYTES_MOST) {
                 Ok(bytes) => {
-                    let mut is_spared = false;
-                    let damaged = decode(&bytes, &mut |room, data| is_spared |= found(room, data));
+                    let (mut is_spared, mut size) = (false, 0);
+                    let damaged = decode(&bytes, &mut |room, data| {
+                        size += data.len();
+                        is_spared |= found(room, data);
+                    });
                     if damaged > 0 {
                         log::warn!("left out {damaged} damaged bytes of '{name}'");
                     }
                     if !is_spared {
                         files.push((number, damaged > 0));
+                        stored_bytes += size;
                     }
                 }
                 Err(e) => log::warn!("cannot read '{name}': {e}"),
@@ -128,6 +137,8 @@ impl Disk {
             written: None,
             latest: files.last().map(|(number, _)| *number),
             files,
+            stored_bytes,
+            tidy: None,
             slack: 0,
             saving: None,
             is_replacing: false,
@@ -166,6 +177,14 @@ impl Disk {
 
     /// Writes what is due.
     pub fn poll(&mut self, history: &History, now: Instant) {
+        if self.tidy.is_some_and(|tidy| tidy <= now) {
+            let kept: usize = history.stored().map(|(_, data)| data.len()).sum();
+            self.tidy = None;
+            if self.stored_bytes > kept + kept / limits::HISTORY_FORGOTTEN {
+                (self.is_whole, self.due) = (true, Some(now));
+            }
+        }
+        self.tidy.get_or_insert(now + limits::HISTORY_TIDY);
         if self.due.is_some_and(|due| due <= now) {
             self.written = Some(now);
             self.save(history);
@@ -230,7 +249,9 @@ impl Disk {
         let mut replaced = Vec::new();
         if self.is_replacing {
             (messages, replaced) = (history.stored().collect(), self.files.clone());
+            self.stored_bytes = 0;
         }
+        self.stored_bytes += messages.iter().map(|(_, data)| data.len()).sum::<usize>();
         self.slack = left.unwrap_or(limits::HISTORY_SAVE_BYTES.saturating_sub(encoded_bytes(&messages)));
         let (dir, latest) = (self.dir.clone(), self.latest);
         // A write to flash may take a second.

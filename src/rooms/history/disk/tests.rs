@@ -1,5 +1,9 @@
 use super::*;
-use crate::{files::TestDir, model::Keep};
+use crate::{
+    files::TestDir,
+    model::{Keep, Timestamp},
+    rooms::history::log::Key,
+};
 
 fn message(n: usize) -> Stored {
     (format!("room{}", n % 2).parse().expect("a room"), format!("message {n}").into_bytes().into())
@@ -155,4 +159,29 @@ fn a_long_history_is_written_in_several_files() {
     let saved = write_new(&disk.dir, None, &messages, &[]);
     assert!(saved.result.is_ok() && saved.numbers == [0, 1, 2]);
     assert!(open(&dir).1 == messages);
+}
+
+#[test]
+fn expired_messages_leave_the_disk_of_a_quiet_room() {
+    let (dir, start, author) = (TestDir::new(), Instant::now(), libp2p::PeerId::random());
+    let day = |number: u32| Timestamp::from_ms(1_800_000_000_000).ahead(limits::HISTORY_TIDY * number);
+    let mut history = History::new(Keep { age: 3 * limits::HISTORY_TIDY, bytes: 1 << 20 });
+    write(&mut open(&dir).0, 0..2);
+    for (number, (room, data)) in [(0, message(0)), (2, message(1))] {
+        history.insert(&room, Key::new(&author, day(number), [number as u8; 32]), &data, day(number));
+    }
+    let (mut disk, _) = open(&dir);
+    let mut stored_on = |number: u32| {
+        history.expire(day(number), |_| true);
+        disk.poll(&history, start + limits::HISTORY_TIDY * number);
+        smol::block_on(disk.finish());
+        (open(&dir).1, files(&dir))
+    };
+    let before = stored_on(2);
+    assert_eq!(before.0.len(), 2);
+    assert_eq!(stored_on(3), before, "nothing is written while all is remembered");
+    let after = stored_on(4);
+    assert_eq!(after.0, [message(1)]);
+    assert_eq!(stored_on(5), after);
+    assert_eq!(stored_on(6).0, []);
 }
