@@ -197,7 +197,7 @@ impl Book {
     /// There is a connection to `peer`. `dialled`: the address at which this node reached it; `None` if the peer
     /// dialled.
     ///
-    /// Call it for every connection.
+    /// Call it for every connection. Of the peers that are long gone, it leaves as many as a restart would.
     pub fn connected(&mut self, peer: PeerId, dialled: Option<&Multiaddr>, now: Instant) {
         if peer == self.local {
             return;
@@ -212,6 +212,7 @@ impl Book {
         }
         self.shrink(peer);
         self.note_change(&peer, before);
+        self.evict_beyond(limits::SAVED_PEERS, &|known| known.is_long_gone(now));
     }
 
     /// A dial of `peer` failed at the addresses `tried`: those of `DialError::Transport`; none if it could not even
@@ -376,7 +377,7 @@ impl Book {
     /// Evicts peers beyond the limits after a report about `peer`.
     fn shrink(&mut self, peer: PeerId) {
         let Some(source) = self.peers.get(&peer).and_then(KnownPeer::source) else {
-            return self.evict_beyond(limits::BOOK_PEERS, |_| true);
+            return self.evict_beyond(limits::BOOK_PEERS, &|_| true);
         };
         if source == Source::Dht
             && let Some(owner) = self.peers.get(&peer).and_then(|known| known.owner(&self.networks))
@@ -384,9 +385,9 @@ impl Book {
             self.shrink_owner(owner);
         }
         if let Some(quota) = quota(source) {
-            self.evict_beyond(quota, |known| known.source() == Some(source));
+            self.evict_beyond(quota, &|known| known.source() == Some(source));
         }
-        self.evict_beyond(limits::BOOK_PEERS, |_| true);
+        self.evict_beyond(limits::BOOK_PEERS, &|_| true);
     }
 
     /// Of hearsay about peers in one network, the earliest stays unless it has failed: a flood of later reports changes
@@ -407,9 +408,9 @@ impl Book {
     }
 
     /// Evicts the worst peers for which `counts` is true until at most `most` are left.
-    fn evict_beyond(&mut self, most: usize, counts: impl Fn(&KnownPeer) -> bool) {
+    fn evict_beyond(&mut self, most: usize, counts: &dyn Fn(&KnownPeer) -> bool) {
         while self.peers.len() > most && self.peers.values().filter(|known| counts(known)).count() > most {
-            let Some(worst) = self.worst(&counts) else { return };
+            let Some(worst) = self.worst(counts) else { return };
             let before = self.worth_saving(&worst);
             self.peers.remove(&worst);
             self.note_change(&worst, before);
@@ -418,7 +419,7 @@ impl Book {
 
     /// The peer to evict first: of those with the least credible source, the one with the most failures, then in the
     /// network with the most peers, then without membership, then with the oldest news.
-    fn worst(&self, counts: impl Fn(&KnownPeer) -> bool) -> Option<PeerId> {
+    fn worst(&self, counts: &dyn Fn(&KnownPeer) -> bool) -> Option<PeerId> {
         let may_go = |known: &KnownPeer| counts(known) && !known.is_pinned();
         let least = self.peers.values().filter(|known| may_go(known)).map(KnownPeer::source).min()?;
         let candidates = self.peers.iter().filter(|(_, known)| known.source() == least && may_go(known));

@@ -199,6 +199,9 @@ const _: () = assert!(CANDIDATES > DHT_PROVIDERS_PER_KEY);
 /// Peers in the address book, connected ones included. Unit: peers. At 8 addresses of about 120 bytes: 500 kB.
 pub const BOOK_PEERS: usize = 512;
 
+/// Of the peers that have been away for so long, the book keeps [`SAVED_PEERS`]. It is more than a weekend.
+pub(crate) const BOOK_AGE: Duration = Duration::from_secs(3 * 24 * 60 * 60);
+
 /// Addresses kept of one peer: QUIC and TCP, IPv4 and IPv6, in the LAN and outside. Unit: addresses.
 pub const BOOK_ADDRESSES: usize = 8;
 

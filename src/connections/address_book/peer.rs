@@ -30,6 +30,8 @@ pub(super) struct KnownPeer {
     pub(super) failures: u32,
     /// When this node last learnt a new address that is not hearsay; at first, when the record was created.
     pub(super) latest_news: Instant,
+    /// When its last connection ended; at first, when the record was created.
+    left: Instant,
     /// The peer was in a room of this node.
     pub(super) is_member: bool,
     /// Starts of this node since it was last connected.
@@ -54,6 +56,7 @@ impl KnownPeer {
             failed: None,
             failures: 0,
             latest_news: now,
+            left: now,
             is_member: false,
             missed: 0,
         }
@@ -89,6 +92,7 @@ impl KnownPeer {
             if now.saturating_duration_since(since) >= limits::REDIAL_SETTLED {
                 self.delay = REDIAL.first;
             }
+            self.left = now;
             self.back_off(now, jitter);
         }
     }
@@ -218,6 +222,13 @@ impl KnownPeer {
     /// Whether the record must not be evicted.
     pub(super) fn is_pinned(&self) -> bool {
         matches!(self.state, DialState::Connected(_) | DialState::Dialing)
+    }
+
+    /// Whether there has been neither a connection nor news for [`limits::BOOK_AGE`]. What the operator names has no age.
+    pub(super) fn is_long_gone(&self, now: Instant) -> bool {
+        now > self.left.max(self.latest_news) + limits::BOOK_AGE
+            && !self.is_pinned()
+            && self.source() != Some(Source::Operator)
     }
 
     pub(super) fn last_reached(&self) -> Option<Instant> {
