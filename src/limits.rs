@@ -101,6 +101,15 @@ pub const VALIDATED_PER_TURN: usize = 16;
 /// the latest timestamp is kept, see [`TRACES`]. At most `AUTHORS * (REPLAY_WINDOW * 8 + 120)` bytes: 1.2 MB.
 pub const AUTHORS: usize = 1024;
 
+/// An author that has been silent for so long keeps only its latest timestamp. Its messages have left a default history.
+pub(crate) const AUTHOR_SILENCE: Duration = HISTORY_AGE;
+
+/// How long a table of rate limits keeps a key that uses nothing. No bucket takes more than hours to fill.
+pub(crate) const BUCKET_AGE: Duration = HISTORY_AGE;
+
+/// The least time between two searches for silent authors, since each looks at all of them.
+pub(crate) const AUTHOR_SWEEP: Duration = Duration::from_secs(60 * 60);
+
 /// Latest timestamps remembered per author. A message older than all of them is stale, so this is how far
 /// gossip may reorder one author's messages.
 pub const REPLAY_WINDOW: usize = 128;

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::limits;
+
 /// A rate limit: `burst` events at once, and one more after each `interval`.
 #[derive(Debug)]
 pub(crate) struct Rate {
@@ -44,14 +46,17 @@ pub(crate) fn has_share(own: (&Rate, Option<Bucket>), all: (&Rate, Option<Bucket
 }
 
 /// Stores the bucket of a key. A table with `most` others forgets the bucket that is full first, which loses least.
+/// A new key also makes it forget those that have been full for [`limits::BUCKET_AGE`].
 pub(crate) fn store<K: Ord>(
     table: &mut crate::flat::FlatMap<K, Bucket>,
     most: usize,
     key: K,
     bucket: Bucket,
 ) {
-    if table.len() >= most && !table.contains_key(&key) {
-        let first = table.values().min().copied();
+    if !table.contains_key(&key) {
+        let is_full = table.len() >= most;
+        let first =
+            if is_full { table.values().min().copied() } else { bucket.checked_sub(limits::BUCKET_AGE) };
         table.retain(|_, full| Some(*full) > first);
     }
     table.insert(key, bucket);
@@ -92,6 +97,13 @@ mod tests {
             count
         };
         assert_eq!([take_all(), take_all(), take_all(), take_all()], [32, 16, 8, 4]);
+    }
+
+    #[test]
+    fn a_table_forgets_the_buckets_that_have_long_been_full() {
+        let (now, mut table) = (Instant::now(), crate::flat::FlatMap::default());
+        (0..10).for_each(|key| store(&mut table, 100, key, now + limits::BUCKET_AGE * key / 3));
+        assert!(table.keys().eq(&[7, 8, 9]));
     }
 
     #[test]

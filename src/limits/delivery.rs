@@ -18,6 +18,9 @@ const _: () = assert!((CURSOR_AUTHORS + 1) * CURSOR_WORD_CHARS < LINE_BYTES);
 /// Authors of a room whose messages are put in order, at 250 bytes each. The one that was silent longest makes way.
 pub(crate) const ORDER_AUTHORS: usize = MEMBERS;
 
+/// Those of them that may have been silent for [`super::AUTHOR_SILENCE`]. If one of these returns, what it said meanwhile is a gap.
+pub(crate) const ORDER_SILENT_AUTHORS: usize = 64;
+
 /// Readers of a room whose cursors tell which messages from before are worth waiting for.
 pub(crate) const ORDER_READERS: usize = 4;
 

@@ -94,7 +94,9 @@ impl Order {
     pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
         let key = sequence::key_of(&post);
         if !self.sequences.contains_key(&key) {
-            if self.sequences.len() >= limits::ORDER_AUTHORS {
+            let since = self.sequences.values().map(|sequence| sequence.waits_since);
+            let silent = since.filter(|since| now > *since + limits::AUTHOR_SILENCE).count();
+            if self.sequences.len() >= limits::ORDER_AUTHORS || silent > limits::ORDER_SILENT_AUTHORS {
                 self.evict(post.time, now);
             }
             self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));

@@ -49,6 +49,8 @@ pub struct Replay {
     traces: Traces,
     /// The number of fresh messages so far. It shows which author has been silent longest.
     messages: u64,
+    /// From this time on, a new author causes a search for silent ones.
+    sweep: Timestamp,
 }
 
 /// The filter of plain rooms, whose messages carry a sequence number instead of a time. Some programs count, others
@@ -99,7 +101,8 @@ impl Default for Replay {
 impl Replay {
     /// A filter that remembers `authors` with their latest timestamps, and `traces` more with one each.
     fn new(authors: usize, traces: usize) -> Self {
-        Replay { authors: HashMap::new(), most: authors, traces: Traces::new(traces), messages: 0 }
+        let (traces, sweep) = (Traces::new(traces), Timestamp::default());
+        Replay { authors: HashMap::new(), most: authors, traces, messages: 0, sweep }
     }
 
     /// Checks a message of `author` at `time`, and remembers it if it is fresh. The first message of an unknown author
@@ -154,24 +157,24 @@ impl Replay {
     }
 
     /// Makes room for an author. Those make way that have been silent longest, of those that peers of one network
-    /// delivered: the network that delivered most.
+    /// delivered: the network that delivered most. So do all that have been silent for [`limits::AUTHOR_SILENCE`].
     fn evict(&mut self, now: Timestamp) {
-        if self.authors.len() < self.most {
+        let is_full = self.authors.len() >= self.most;
+        if !is_full && now < self.sweep {
             return;
         }
+        self.sweep = now.ahead(limits::AUTHOR_SWEEP);
         let network = shares::greatest(self.authors.values().map(|window| Some(window.from)));
-        let is_there = |window: &Window| network.is_none_or(|network| network.contains(window.from));
+        let is_there =
+            |window: &Window| is_full && network.is_none_or(|network| network.contains(window.from));
         let last: Vec<u64> =
             self.authors.values().filter(|window| is_there(window)).map(|w| w.last).collect();
-        if last.is_empty() {
-            return;
-        }
         // Some at a time, so that a stream of new authors does not cause a search of the table for each of them.
-        let at = (self.most / 64).min(last.len() - 1);
+        let at = (self.most / 64).min(last.len().saturating_sub(1));
         let oldest = traces::nth_lowest(last, at);
-        let traces = &mut self.traces;
+        let (traces, since) = (&mut self.traces, now.back(limits::AUTHOR_SILENCE));
         self.authors.retain(|author, window| {
-            let stays = window.last > oldest || !is_there(window);
+            let stays = (window.last > oldest || !is_there(window)) && window.latest() >= since;
             if !stays {
                 traces.keep(author, window.latest(), now);
             }

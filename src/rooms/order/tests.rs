@@ -311,3 +311,14 @@ fn made_up_authors_neither_fill_the_memory_nor_cause_a_gap() {
     test.say(START + 1, &[1]);
     assert_eq!(test.turns(), "1");
 }
+
+#[test]
+fn few_of_the_authors_that_have_been_silent_for_days_stay() {
+    let mut test = Test::settled();
+    for _ in 0..2 * limits::ORDER_SILENT_AUTHORS {
+        test.now += limits::AUTHOR_SILENCE + Duration::from_secs(1);
+        test.author = PeerId::random();
+        test.say(START + 1, &[0]);
+    }
+    assert_eq!(test.order.sequences.len(), limits::ORDER_SILENT_AUTHORS + 1);
+}

@@ -226,3 +226,18 @@ fn the_nth_lowest_number_is_that_of_a_sorted_list() {
         }
     }
 }
+
+#[test]
+fn an_author_that_has_been_silent_for_days_keeps_only_a_trace() {
+    let (mut replay, authors) = (Replay::default(), (0..100).map(|_| PeerId::random()).collect::<Vec<_>>());
+    let times = (0..100).map(|n| NOON + 2 * n * HOUR);
+    for (author, time) in authors.iter().zip(times.clone()) {
+        assert_eq!(replay.check(*author, t(time), arrival(time, true)), Freshness::Fresh);
+    }
+    assert_eq!(replay.authors.len() as u64, limits::AUTHOR_SILENCE.as_millis() as u64 / (2 * HOUR) + 1);
+    let now = NOON + 200 * HOUR;
+    for (author, time) in authors.iter().zip(times) {
+        assert_ne!(replay.check(*author, t(time), arrival(now, false)), Freshness::Fresh);
+    }
+    assert_eq!(replay.check(authors[0], t(now), arrival(now, false)), Freshness::Fresh);
+}
