@@ -35,7 +35,11 @@ class Node:
             pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
             self.process = subprocess.Popen(command, env=self.environment, text=True, **pipes)
         threading.Thread(target=self.read, daemon=True).start()
-        self.peer: str = self.must("whoami")["peerId"]
+        try:
+            self.peer: str = self.must("whoami")["peerId"]
+        except (Failed, OSError):
+            self.close()
+            raise
 
     def read(self) -> None:
         for line in self.process.stdout or []:
@@ -45,6 +49,8 @@ class Node:
                 self.answers.pop(event["id"]).put(event)
             elif event["event"] == "message":
                 self.heard[event["text"]] = self.heard.get(event["text"], 0) + 1
+        for answer in list(self.answers.values()):
+            answer.put({"event": "error", "message": "it has ended"})
 
     def ask(self, cmd: str, **fields: object) -> Event:
         answer: queue.Queue[Event] = queue.Queue()
