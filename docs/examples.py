@@ -215,6 +215,8 @@ class Lab:
 
     def run(self, command: Command) -> None:
         if NODE.match(command.text):
+            # The node of an earlier `warren ssh` can hold the key for longer than `warren run` waits.
+            self.call(command.machine, "flock ~/.local/state/warren/commands-lock true")
             self.terminals.append(Terminal(self, command))
             self.terminals[-1].expect("start a node", lambda: self.call(command.machine, "warren ctl status")[0])
         elif PAIRING.match(command.text):
@@ -241,6 +243,8 @@ class Lab:
             return is_done and command.prints in output
 
         if not (soon(succeeds) if command.prints else succeeds()):
+            for terminal in self.terminals:
+                output += f"\n--- `{terminal.command.text}` on {terminal.command.machine}:\n{terminal.output}"
             raise command.failed(f"did not succeed with '{command.prints}'" if command.prints else "failed", output)
         if invitation := re.search(r"^warren:\S+$", output, re.MULTILINE):
             self.variables["INVITATION"] = invitation[0]
