@@ -10,7 +10,7 @@ from homes import LAN
 from internet import Failed, Space
 from lab import PAUSE, Lab
 from nodes import Node
-from programs import until
+from programs import PATIENCE, until
 
 # bench/web has modules of the same names as bench/meeting, so they are imported as a package.
 BENCH = Path(__file__).resolve().parents[1]
@@ -18,7 +18,11 @@ sys.path += [str(BENCH), str(BENCH / "web")]
 from web.family import painted  # type: ignore[import-not-found]  # noqa: E402
 from web.members import Page  # type: ignore[import-not-found]  # noqa: E402
 
+import browser  # noqa: E402
 from browser import Driver  # type: ignore[attr-defined]  # noqa: E402
+
+# A busy machine leaves the browser little time.
+browser.PATIENCE = PATIENCE  # type: ignore[attr-defined]
 
 WEB_PORT = 8080
 ROOMS = ["garden", "family"]
@@ -46,6 +50,7 @@ class Phone:
         self.page = page = Page(driver, is_confined=True)
         lab.callback(page.end)
         lab.callback(page.picture, self.folder / "last.png")
+        page.call("POST", "/timeouts", {"script": 1000 * PATIENCE})
         page.look(390, 844, False, True)
         page.open(f"http://{LAN}:{WEB_PORT}/peer", "phone")
         page.shows("#h-talk", "garden")
