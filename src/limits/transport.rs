@@ -326,6 +326,9 @@ pub const QUIC_REPLIES: usize = 32;
 /// With GRO each has room for 64 KiB, which is address space rather than memory: untouched pages cost nothing.
 pub const QUIC_RECEIVE_BUFFERS: usize = 8;
 
+/// So many calls of a new socket have one such buffer. Most sockets end sooner: those of AutoNAT's dials, and of hole punches.
+pub(crate) const QUIC_CALLS_OF_ONE_BUFFER: u32 = 100;
+
 /// Receiving system calls before other work. Unit: calls.
 ///
 /// Four full ones without GRO are 32 datagrams, about a millisecond of decryption on a router.

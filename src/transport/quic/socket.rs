@@ -190,14 +190,16 @@ pub(super) struct Receiver {
     /// Bytes of each buffer; they are contiguous.
     each: usize,
     metas: [RecvMeta; limits::QUIC_RECEIVE_BUFFERS],
+    /// Calls until it has all its buffers.
+    until_all: u32,
 }
 
 impl Receiver {
     pub(super) fn new(socket: &Socket) -> Self {
         let each = if socket.state.gro_segments() > 1 { MERGED_BYTES } else { DATAGRAM_BYTES };
         Receiver {
-            // The kernel allocates zeroed pages when they are touched.
-            buffers: vec![0; each * limits::QUIC_RECEIVE_BUFFERS].into(),
+            buffers: vec![0; each].into(),
+            until_all: limits::QUIC_CALLS_OF_ONE_BUFFER,
             each,
             metas: [RecvMeta::default(); limits::QUIC_RECEIVE_BUFFERS],
         }
@@ -229,11 +231,12 @@ impl Receiver {
         cx: &mut Context<'_>,
         take: &mut dyn FnMut(Meta, &[u8]),
     ) -> Poll<io::Result<()>> {
+        let buffers = self.buffers.len() / self.each;
         let count = ready!(socket.io.poll(Direction::Read, cx, 0, &mut || {
             let mut slices = self.buffers.chunks_exact_mut(self.each).map(IoSliceMut::new);
             let mut slices: [_; limits::QUIC_RECEIVE_BUFFERS] =
                 std::array::from_fn(|_| slices.next().unwrap_or_else(|| IoSliceMut::new(&mut [])));
-            socket.state.recv(socket.io.get_ref().into(), &mut slices, &mut self.metas)
+            socket.state.recv(socket.io.get_ref().into(), &mut slices[..buffers], &mut self.metas)
         }))?;
         for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
@@ -249,6 +252,11 @@ impl Receiver {
             for datagram in buffer[..meta.len.min(self.each)].chunks(meta.stride.max(1)) {
                 take(meta_of_each, datagram);
             }
+        }
+        self.until_all = self.until_all.saturating_sub(1);
+        if self.until_all == 0 && buffers == 1 {
+            // The kernel allocates zeroed pages when they are touched.
+            self.buffers = vec![0; self.each * limits::QUIC_RECEIVE_BUFFERS].into();
         }
         Poll::Ready(Ok(()))
     }
