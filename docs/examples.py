@@ -215,8 +215,6 @@ class Lab:
 
     def run(self, command: Command) -> None:
         if NODE.match(command.text):
-            # The node of an earlier `warren ssh` can hold the key for longer than `warren run` waits.
-            self.call(command.machine, "flock ~/.local/state/warren/commands-lock true")
             self.terminals.append(Terminal(self, command))
             self.terminals[-1].expect("start a node", lambda: self.call(command.machine, "warren ctl status")[0])
         elif PAIRING.match(command.text):

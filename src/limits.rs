@@ -482,10 +482,10 @@ pub const CONTROL_LOCK: Duration = Duration::from_millis(50);
 /// ... this many times.
 pub const CONTROL_LOCK_TRIES: usize = 20;
 
-/// How long a node waits for the lock of its key. The holder may be saying goodbye, as that of `warren ssh` does after ssh has ended.
+/// How long an embedded node waits for the lock of its key. The holder may be saying goodbye.
 pub const KEY_LOCK: Duration = GOODBYE.saturating_mul(2);
 
-/// The same for the node of a client, which cannot do with a temporary identity.
+/// The same for the program. The node of `warren ssh` holds the key for a little more than a second after ssh has ended.
 pub const KEY_LOCK_OF_CLIENT: Duration = GOODBYE.saturating_mul(4);
 
 /// How often a node that is built with glibc gives freed memory back to the system.

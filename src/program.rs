@@ -204,7 +204,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if features::HAS_TUNNELS {
         ports::raise_file_limit();
     }
-    let host = Host::open(&mut config, limits::KEY_LOCK)?;
+    let host = Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT)?;
     if features::HISTORY.is_built {
         config.settle_memory();
     }
