@@ -127,7 +127,8 @@ pub(crate) fn totals() -> impl Iterator<Item = (&'static str, usize)> {
     NAMES.into_iter().zip(&BYTES).map(|(name, bytes)| (name, bytes.load(Ordering::Relaxed)))
 }
 
-#[cfg(all(test, feature = "metrics"))]
+#[cfg(feature = "metrics")]
+#[cfg(test)]
 mod tests {
     use smol::{Executor, block_on};
 

@@ -32,6 +32,7 @@ use self::{
     autonat::AutoNat, hole_punch::HolePunch, portmap::PortMapping, stun::StunService, uplinks::Uplinks,
 };
 use crate::{
+    accounts::Account,
     api::{NatSummary, Reachability},
     config::ServerName,
     connections::table::ConnectionTable,
@@ -124,6 +125,7 @@ impl Traversal {
         side: Option<Side>,
         streams: &Streams,
     ) -> Self {
+        let _entered = Account::Nat.enter();
         let (stun, punch) = Side::split(side);
         Traversal {
             stun: StunService::from_settings(settings, stun, streams),

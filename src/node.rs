@@ -192,7 +192,6 @@ impl Node {
         key: Keypair,
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartFault> {
-        let _entered = Account::Node.enter();
         let local = key.public().to_peer_id();
         let built =
             transport::build(&key, config.transports).map_err(|e| StartFault::Transport(e.to_string()))?;
@@ -221,12 +220,6 @@ impl Node {
             &event_bus,
         );
         let tunnels = Tunnels::new(&config.tunnels, local, &streams, side.as_ref());
-        // These two spawn tasks.
-        Account::Discovery.switch();
-        let meeting = meeting::new(config, &key, side.as_ref());
-        Account::Nat.switch();
-        let traversal = Traversal::from_settings(&settings::nat(config), &key, side, &streams);
-        Account::Node.switch();
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
@@ -252,9 +245,9 @@ impl Node {
             paired: Paired::open(kept),
             #[cfg(feature = "pairing")]
             pairing: crate::pairing::Pairing::new(local, &streams),
-            meeting,
+            meeting: meeting::new(config, &key, side.as_ref()),
             mail,
-            traversal,
+            traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
             transfers: Transfers::new(
                 kept.map(|kept| [&*kept.transfers, &*kept.files]),
                 &streams,

@@ -14,6 +14,7 @@ use smol::{Executor, future};
 use warren_timer::Delay;
 
 use crate::{
+    accounts::Account,
     api::Handle,
     bell::WhenWoken,
     config::current::Config,
@@ -48,6 +49,7 @@ impl Host {
     }
 
     pub(crate) fn start(&self, config: &Config) -> Result<(Node, Handle), StartFault> {
+        let _entered = Account::Node.enter();
         Node::from_config(config, self.key.clone(), self.executor.clone())
     }
 

@@ -6,6 +6,7 @@ use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
 
 use super::Node;
 use crate::{
+    accounts::Account,
     api::current::{Event, MainlineStatus},
     config::{DEFAULT_ROOM, current::Config},
     discovery::mainline::{Counts, Mainline},
@@ -25,6 +26,7 @@ use crate::{
 
 /// It is on if the options say so.
 pub(super) fn new(config: &Config, key: &Keypair, side: Option<&Side>) -> Meeting {
+    let _entered = Account::Discovery.enter();
     let peers = config.kept.as_ref().map(|kept| kept.peers.as_path());
     let mainline = side.map(|_| Mainline::new(side, &config.mainline.hosts, peers));
     let mut meeting = Meeting::new(key, mainline, Instant::now());
