@@ -110,8 +110,7 @@ impl Bodies {
             }
             peers.truncate(most);
         }
-        peers.append(&mut far);
-        peers
+        in_turn(peers, &far, entry.is_young(view))
     }
 
     /// No peer of a round has sent the rest of a body.
@@ -274,7 +273,23 @@ impl Bodies {
     }
 }
 
+/// A dial in vain takes [`limits::BODY_SILENCE`]. Meanwhile a young body may reach a neighbour, so they are asked again after each.
+pub(super) fn in_turn(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: bool) -> Vec<PeerId> {
+    let again = if is_young { neighbours.len() } else { 0 };
+    for peer in far {
+        neighbours.push(*peer);
+        (0..again).for_each(|at| neighbours.push(neighbours[at]));
+    }
+    neighbours
+}
+
 impl Entry {
+    /// Whether a peer that asks for the body had better wait for this node than dial others. The first round counts, in which
+    /// the node asks the author. Later ones do not, or two nodes would wait for each other.
+    pub(super) fn is_coming(&self) -> bool {
+        matches!(self.state, State::Pulled) || self.search.is_asking && self.search.round == 0
+    }
+
     fn need(&self) -> Need {
         if self.waiters.is_empty() { Need::Keeping } else { Need::Reading }
     }

@@ -6,7 +6,6 @@ use libp2p::{PeerId, Stream};
 
 use super::{
     Bodies, Outcome, View,
-    shelf::State,
     wire::{self, Offered, Question},
 };
 use crate::{
@@ -65,7 +64,7 @@ impl Bodies {
                         served =
                             Some((id, weak, (entry.readers.clone(), body.file.is_some().then_some(body))));
                     }
-                    (Some(entry), _) if matches!(entry.state, State::Pulled) => answer.push(wire::FETCHES),
+                    (Some(entry), _) if entry.is_coming() => answer.push(wire::FETCHES),
                     _ => answer.push(wire::LACKS),
                 }
             }

@@ -72,6 +72,28 @@ fn an_attachment_is_precious_and_outlasts_the_camera_of_its_author() {
 }
 
 #[test]
+fn a_young_body_is_not_given_up_on_answers_from_before_a_dial() {
+    let [one, two, author, other] = [(); 4].map(|()| Keypair::generate_ed25519().public().to_peer_id());
+    let round = |is_young| fetching::in_turn(vec![one, two], &[author, other], is_young);
+    assert_eq!(round(true), [one, two, author, one, two, other, one, two]);
+    assert_eq!(round(false), [one, two, author, other]);
+}
+
+#[test]
+fn a_body_is_promised_while_the_first_round_asks_for_it() {
+    let mut story = Story::new();
+    let at = story.hear("den", 1, 100, Rank::Passing);
+    let entry = &mut story.shelf.entries[at];
+    assert!(!entry.is_coming());
+    entry.search.is_asking = true;
+    assert!(entry.is_coming());
+    entry.search.round = 1;
+    assert!(!entry.is_coming());
+    entry.state = State::Pulled;
+    assert!(entry.is_coming());
+}
+
+#[test]
 fn replaced_values_go_first_and_a_camera_evicts_nothing_that_is_retained() {
     let mut story = Story::new();
     for (kb, rank) in [(400, Rank::Current), (200, Rank::Passing), (200, Rank::Spare), (200, Rank::Current)] {
