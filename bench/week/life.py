@@ -257,7 +257,7 @@ class Life:
             self.offer(*((self.desk, guest) if number % 36 == 2 else (guest, self.desk)))
         else:
             self.later(DAY, lambda: self.desk.does("remove", room=PRIVATE, peerId=guest.peer))
-        for recipient in (self.desk, self.router):
+        for recipient in (self.desk, self.router) * 2:
             self.receive_file(guest, recipient)
         clients = [Client(guest.machine, TUNNEL_PORT, kind) for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)]
         for what, client in zip(("tunnels", "senders of UDP through a tunnel"), clients, strict=True):
