@@ -13,7 +13,7 @@ Fact = tuple[str, str]
 
 # Fields whose values programs compare with. Of all others, the type is the promise.
 WORDS = {"cmd", "direction", "error", "event", "family", "filtering", "keyType", "kind", "mapping", "path", "ports"}
-WORDS |= {"history", "nickTaken", "private", "retain", "state", "verdict"}
+WORDS |= {"history", "mainline", "nickTaken", "private", "retain", "role", "state", "verdict"}
 
 
 class Facts(set[Fact]):
@@ -57,6 +57,8 @@ def shape(name: str, value: object, left_out: list[str]) -> Iterator[str]:
         yield f"{name}=list"
         for inner in value:
             yield from shape(f"{name}[]", inner, left_out)
+    elif type(value) is int:
+        yield f"{name}=number"
     elif name.rpartition(".")[2] in WORDS and "/" not in str(value) and " " not in str(value):
         yield f"{name}={json.dumps(value)}"
     else:

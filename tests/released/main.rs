@@ -8,6 +8,10 @@
 #[path = "rust/v0_2.rs"]
 mod v0_2;
 
+#[rustfmt::skip]
+#[path = "rust/v0_3.rs"]
+mod v0_3;
+
 fn any<T>() -> T {
     unreachable!("nothing here is run")
 }

@@ -9,14 +9,17 @@ import re
 import shutil
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import sandbox
+import state_0_3
 from sandbox import FOLDER, Failure, Json, Node, Warren, at, control, until
 from scenes.servers import token_of
 
 FIXTURES = Path(__file__).resolve().with_name("state")
 PORTS = {"ada": 4101, "bob": 4102}
+NAMES = [*PORTS, *state_0_3.NAMES]
 TEXTS = ["first", "zweite: grüße", "third"]
 RETAINED = {"cellar/temp": "4.5", "door/photo": "/wD/"}
 FILES = {"received.txt": b"it is here\n", "offered.txt": b"it waits for acceptance\n"}
@@ -48,6 +51,8 @@ def make(warren: Warren, fixture: str) -> None:
         ada = leave_mail(warren, ada, bob)
     for node in ada, bob:
         node.stop()
+    if warren.release >= (0, 3):
+        known |= state_0_3.make(warren)
     keep(Path(fixture), known)
 
 
@@ -98,7 +103,7 @@ def leave_mail(warren: Warren, ada: Node, bob: Node) -> Node:
 def keep(fixture: Path, known: Json) -> None:
     """git keeps neither modes nor times, and a transfer knows its file by the time."""
     known |= {"made": int(time.time()), "files": {}}
-    for file in sorted(path for name in PORTS for path in [Path(f"{name}.conf"), *Path(name).rglob("*")]):
+    for file in sorted(path for name in NAMES for path in [Path(f"{name}.conf"), *Path(name).rglob("*")]):
         if file.is_file():
             (fixture / file).parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(file, fixture / file)
@@ -159,9 +164,16 @@ def find_all(warren: Warren, fixture: Path) -> Iterator[str]:
         yield from find_together(warren, ada, bob, known)
     for node in ada, bob:
         node.stop()
-        complaints = re.findall(r".*(?:damaged|malformed|cannot be read).*", node.log.read_text())
-        expect(f"complaints of {node.name}", complaints, [])
-    expect("files set aside", [str(file) for name in PORTS for file in Path(name).rglob("*damaged*")], [])
+    if warren.release >= (0, 3):
+        yield from (expect(*finding) for finding in state_0_3.find(warren, known))
+    for log in FOLDER.glob("*.log"):
+        complaints = re.findall(r".*(?:damaged|malformed|cannot be read).*", log.read_text())
+        expect(f"complaints of {log.stem}", complaints, [])
+    expect("files set aside", [str(file) for name in NAMES for file in Path(name).rglob("*damaged*")], [])
+    if warren.release >= (0, 3):
+        shutil.rmtree("ada")
+        restore(fixture)
+        yield expect(*state_0_3.find_names(warren))
 
 
 def find_clock(warren: Warren, known: Json) -> str:
@@ -216,8 +228,10 @@ def record(program: str, release: str) -> list[str]:
 
 def check(program: str) -> list[str]:
     failures = []
-    for fixture in sorted(FIXTURES.iterdir()):
-        done = sandbox.start("open", program, fixture.name, str(fixture))
+    fixtures = sorted(FIXTURES.iterdir())
+    with ThreadPoolExecutor() as pool:
+        results = list(pool.map(lambda fixture: sandbox.start("open", program, fixture.name, str(fixture)), fixtures))
+    for fixture, done in zip(fixtures, results, strict=True):
         if done.returncode:
             failures.append(f"the state of {fixture.name} does not open whole:\n{done.stderr}")
         else:

@@ -8,7 +8,7 @@ import facts as fact_files
 import sandbox
 from facts import Facts
 from sandbox import Warren
-from scenes import command_line, json_lines, mqtt, networks, servers, tunnels
+from scenes import command_line, contacts, delivery, json_lines, mqtt, mqtt_sessions, networks, servers, tunnels
 
 RECORDS = Path(__file__).resolve().with_name("surface")
 
@@ -32,6 +32,15 @@ SCENES: dict[Callable[[Warren, Facts], None], str] = {
     json_lines.files: "0.2",
     mqtt.broker: "0.2",
     tunnels.ports_and_requests: "0.2",
+    contacts.pairing: "0.3",
+    contacts.mainline: "0.3",
+    delivery.following: "0.3",
+    delivery.gaps: "0.3",
+    delivery.large_values: "0.3",
+    delivery.folders: "0.3",
+    delivery.short_commands: "0.3",
+    mqtt_sessions.mqtt_clients: "0.3",
+    mqtt_sessions.mqtt_tls: "0.3",
 }
 
 # Scenes mostly wait for their nodes.

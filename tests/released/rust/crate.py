@@ -92,8 +92,9 @@ class Crate:
         return self.index[str(number)]
 
     def impls(self, item: Json) -> list[Json]:
-        """The `impl` blocks of a type or trait, without those that hold for every type."""
-        blocks = [self.item(number)["inner"]["impl"] for number in tagged(item["inner"])[1].get("impls", [])]
+        """The `impl` blocks of a type or trait, without those that hold for every type, and hidden traits."""
+        items = map(self.item, tagged(item["inner"])[1].get("impls", []))
+        blocks = [one["inner"]["impl"] for one in items if not (one["inner"]["impl"]["trait"] and is_hidden(one))]
         return [block for block in blocks if not block["blanket_impl"] and not block["is_negative"]]
 
     def fields(self, shape: Json) -> tuple[list[Json], bool]:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from itertools import count
 
-from crate import Crate, Json, Unnameable, Writer, tagged
+from crate import Crate, Json, Unnameable, Writer, is_hidden, tagged
 
 # Programs cannot name the first three. Safety to unwind is not promised: any private field can change it.
 UNPROMISED_TRAITS = {"Freeze", "StructuralPartialEq", "UnsafeUnpin", "RefUnwindSafe", "UnwindSafe"}
@@ -13,14 +13,20 @@ NO_GENERICS: Json = {"params": [], "where_predicates": []}
 
 
 class Uses:
+    """Of the items that `crate` has beyond earlier releases. The modules of those releases use the others."""
+
     def __init__(self, crate: Crate) -> None:
         self.crate, self.write, self.numbers = crate, Writer(crate), count()
+        self.new = crate.names() - crate.promised
 
     def lines(self) -> Iterator[str]:
         roots = [path for path in self.crate.items if "::" not in path]
         yield f"use warren::{{{', '.join(roots)}}};"
         for path, item in self.crate.items.items():
             kind, inner = tagged(item["inner"])
+            if path not in self.new:
+                yield from self.members(path, item) if kind in ("struct", "enum") else []
+                continue
             if kind in ("module", "use", "trait"):
                 yield f"use {path if path not in roots else f'warren::{path}'} as _;"
             if kind in ("constant", "static"):
@@ -115,6 +121,7 @@ class Uses:
     def struct(self, path: str, item: Json) -> Iterator[str]:
         inner = item["inner"]["struct"]
         own, (fields, are_all) = applied(path, inner["generics"]), self.crate.fields(inner["kind"])
+        are_all, fields = are_all and not any(map(is_hidden, fields)), [f for f in fields if not is_hidden(f)]
         if are_all and "non_exhaustive" not in item["attrs"]:
             yield self.literal(path, inner["kind"], inner["generics"], own)
         else:
@@ -125,34 +132,39 @@ class Uses:
         own, generics, variants = (
             applied(path, inner["generics"]),
             inner["generics"],
-            map(self.crate.item, inner["variants"]),
+            [variant for variant in map(self.crate.item, inner["variants"]) if not is_hidden(variant)],
         )
         arms = []
         for variant in variants:
             name, shape = f"{path}::{variant['name']}", variant["inner"]["variant"]["kind"]
-            arms.append(name if shape == "plain" else f"{name} {{ .. }}")
+            arms.append(name if shape == "plain" and "non_exhaustive" not in variant["attrs"] else f"{name} {{ .. }}")
             if "non_exhaustive" in variant["attrs"]:
                 yield from (self.field(field, generics, own, name) for field in self.crate.fields(shape)[0])
             elif shape != "plain":
                 yield self.literal(name, shape, generics, own)
-        if "non_exhaustive" in item["attrs"] or inner["has_stripped_variants"]:
+        has_others = inner["has_stripped_variants"] or len(variants) < len(inner["variants"])
+        if "non_exhaustive" in item["attrs"] or has_others:
             arms.append("_")
         yield self.define(
             generics, f"x: {own}", "", f"match x {{ {' | '.join(arms)} => {{}} }}" if arms else "match x {}"
         )
 
     def impls(self, path: str, item: Json) -> Iterator[str]:
-        blocks = self.crate.impls(item)
-        for block in (block for block in blocks if not block["trait"]):
+        yield from self.members(path, item)
+        yield from self.implemented([block for block in self.crate.impls(item) if block["trait"]])
+
+    def members(self, path: str, item: Json) -> Iterator[str]:
+        for block in (block for block in self.crate.impls(item) if not block["trait"]):
             own = self.write.type(block["for"])
             for member in map(self.crate.item, block["items"]):
                 kind, inner = tagged(member["inner"])
                 name = f"{path}::{member['name']}"
+                if name not in self.new:
+                    continue
                 if kind == "function":
                     yield from self.function(name, inner, block["generics"], own)
                 else:
                     yield self.constant(name, inner["type"], Writer(self.crate, own))
-        yield from self.implemented([block for block in blocks if block["trait"]])
 
     def implemented(self, blocks: list[Json]) -> Iterator[str]:
         """One line for all traits that a type has under the same conditions."""

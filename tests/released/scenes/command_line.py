@@ -27,7 +27,11 @@ mailbox ADDR; mailbox-for PEER; max-circuits 8; max-circuits-per-peer 8; max-res
 mqtt 127.0.0.1:1883 & mqtt-room homes; mqtt 127.0.0.1:1883 & mqtt-room homes & mqtt-public;
 mqtt 127.0.0.1:1883 & mqtt-room homes & mqtt-users users; network-mib 8; nick ada; nick "Ada L" # comment;
 operator PEER; operator room family; port 4001; publish hello; relay ADDR; room den; room = den; room-file rooms;
-secret-key-seed 1; state-dir /run/state; stun-server stun.example.net:3478; udp-port 4001; web 127.0.0.1:8080
+secret-key-seed 1; state-dir /run/state; stun-server stun.example.net:3478; udp-port 4001; web 127.0.0.1:8080;
+batch-texts den; bootstrap meet.example.net:4001; bootstrap quic://192.0.2.7:4001; forward 2222 PEER:22;
+forward 5353/udp PEER:53/udp; keep 1h30m; keep 3 days; keep-bytes 1.5 MB; listen 4001;
+mainline-node dht.example.org:6881; mesh-degree 4; metrics 9464; mqtt 1883 & mqtt-room homes;
+stun-server public; stun-server stun.example.net; web *:8080
 """
 
 
