@@ -9,7 +9,7 @@ use std::{
 /// Bytes of README, of any other page, and of all pages together.
 const README_BYTES: usize = 7_000;
 const PAGE_BYTES: usize = 12_000;
-const MANUAL_BYTES: usize = 135_000;
+const MANUAL_BYTES: usize = 138_000;
 
 #[test]
 fn links_and_anchors_lead_somewhere() {
