@@ -10,11 +10,12 @@
 
 use std::{
     fs::{self, File, ReadDir},
-    hash::{DefaultHasher, Hasher},
     io::{self, Read},
     os::unix::{ffi::OsStrExt, fs::FileExt},
     path::{Path, PathBuf},
 };
+
+use sha2::{Digest, Sha256};
 
 use super::traits::Traits;
 use crate::limits;
@@ -35,8 +36,9 @@ pub(crate) struct Packer {
     file: Option<(File, u64, Traits)>,
     /// Bytes of that file that are not taken yet.
     left: u64,
-    /// Of all heads so far. If another build computes another one, its transfer fails as if the folder had changed.
-    heads: DefaultHasher,
+    /// A hash of all heads so far. It is stored with a transfer, so it must stay the same in later builds, which the standard
+    /// library's does not promise.
+    heads: u64,
     skipped: u64,
     first_skipped: PathBuf,
 }
@@ -69,7 +71,7 @@ impl Packer {
 
     /// Differs if any name, size or time so far does.
     pub(crate) fn fingerprint(&self) -> u64 {
-        self.heads.finish()
+        self.heads
     }
 
     /// Says what was left out so far. Empty: nothing.
@@ -158,7 +160,8 @@ impl Packer {
         let path = self.path.as_os_str().as_bytes();
         self.head =
             [&traits.encode()[..], &size.to_be_bytes(), &(path.len() as u16).to_be_bytes(), path].concat();
-        self.heads.write(&self.head);
+        let digest = Sha256::new().chain_update(self.heads.to_be_bytes()).chain_update(&self.head).finalize();
+        self.heads = digest.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         self.left = size;
         Ok(true)
     }
