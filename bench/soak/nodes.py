@@ -44,7 +44,7 @@ class Node:
     def read(self) -> None:
         for line in self.process.stdout or []:
             # A node that is killed may leave half a line.
-            event = json.loads(line) if line.endswith("\n") else {"event": "killed"}
+            event: Event = json.loads(line) if line.endswith("\n") else {"event": "killed"}
             if "id" in event:
                 self.answers.pop(event["id"]).put(event)
             elif event["event"] == "message":
