@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import os
 import socket
 import subprocess
@@ -101,9 +102,10 @@ class Service:
 
 class HomeAssistant:
     URL = "http://127.0.0.1:8123/"
+    TOKEN_SECONDS = 600
 
     def __init__(self, machine: Machine, programs: Path) -> None:
-        self.machine, self.token = machine, ""
+        self.machine, self.token, self.renewal = machine, "", math.inf
         folder = machine.folder / "hass"
         (folder / ".storage").mkdir(parents=True)
         (folder / "configuration.yaml").write_text("api:\n")
@@ -112,8 +114,15 @@ class HomeAssistant:
         user = {"client_id": self.URL, "name": "ada", "username": "ada", "password": "lab", "language": "en"}
         code = until("Home Assistant takes a user", lambda: self.ask("api/onboarding/users", user))["auth_code"]
         form = urllib.parse.urlencode({"client_id": self.URL, "grant_type": "authorization_code", "code": code})
-        self.token = json.loads(until("a token", lambda: self.fetch("auth/token", form.encode())))["access_token"]
+        self.refresh_token = self.log_in(form)["refresh_token"]
         self.wait()
+
+    def log_in(self, form: str) -> Any:
+        """The token that it gets expires after half an hour."""
+        self.renewal = time.monotonic() + self.TOKEN_SECONDS
+        grant = json.loads(until("a token", lambda: self.fetch("auth/token", form.encode())))
+        self.token = grant["access_token"]
+        return grant
 
     @staticmethod
     def entries() -> dict[str, Any]:
@@ -127,6 +136,9 @@ class HomeAssistant:
         return {"key": "core.config_entries", "version": 1, "minor_version": 5, "data": {"entries": [entry]}}
 
     def fetch(self, path: str, body: bytes | None = None) -> bytes | None:
+        if time.monotonic() > self.renewal:
+            form = {"client_id": self.URL, "grant_type": "refresh_token", "refresh_token": self.refresh_token}
+            self.log_in(urllib.parse.urlencode(form))
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
         request = urllib.request.Request(self.URL + path, body, headers)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
