@@ -2,7 +2,7 @@
 //!
 //! New messages are written together, and flash is written rarely: [`limits::HISTORY_SAVE`]. A retained value is written within
 //! seconds. A write adds to the latest file of this run while that is small, and otherwise makes a new one, which is complete or
-//! missing whenever the power goes. When there are many files, or much in them is forgotten ([`limits::HISTORY_TIDY`]), fewer
+//! missing whenever the power goes. When there are many files, or much in them is forgotten (`limits::HISTORY_TIDY`), fewer
 //! with all that is remembered take their place.
 //!
 //! The directory may have other files. Only those count as warren's that have both its kind of name and its first line, and no
