@@ -82,7 +82,8 @@ class Node:
         return {
             "resident": int(resident) * 1024,
             "heap": stats["heapBytes"],
-            **stats["heap"],
+            "history": stats["heap"].pop("history"),
+            **{f"heap_{name}": size for name, size in stats["heap"].items()},
             "descriptors": len(os.listdir(proc / "fd")),
             "files": len(sizes),
             "disk": sum(sizes),
