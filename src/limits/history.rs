@@ -82,7 +82,7 @@ pub const HISTORY_SAVE_BYTES: usize = 256 * 1024;
 /// Bytes of the messages in one file, which is in memory while it is written or read.
 pub(crate) const HISTORY_FILE_BYTES: usize = 3 * HISTORY_SAVE_BYTES;
 
-/// Files after which fewer with everything take their place, or twice as many as the history would fill.
+/// Files after which fewer with everything take their place, or four times as many as the history would fill.
 pub const HISTORY_FILES: usize = 32;
 
 /// How often a node looks whether its files have much that it has forgotten. A quiet room takes months to fill [`HISTORY_FILES`].

@@ -244,8 +244,11 @@ impl Disk {
         self.pending_bytes = 0;
         let left = self.slack.checked_sub(encoded_bytes(&messages)).filter(|_| !self.is_whole);
         // So no message is written more than twice on average, however long the history is.
-        let most = limits::HISTORY_FILES.max(2 * history.bytes() / limits::HISTORY_SAVE_BYTES);
-        self.is_replacing = std::mem::take(&mut self.is_whole) || left.is_none() && self.files.len() >= most;
+        let most = 2 * history.bytes().max(limits::HISTORY_FILE_BYTES);
+        // Each run begins a file, which may stay small.
+        let files = limits::HISTORY_FILES.max(2 * most / limits::HISTORY_SAVE_BYTES);
+        let is_full = self.stored_bytes >= most || self.files.len() >= files;
+        self.is_replacing = std::mem::take(&mut self.is_whole) || left.is_none() && is_full;
         let mut replaced = Vec::new();
         if self.is_replacing {
             (messages, replaced) = (history.stored().collect(), self.files.clone());

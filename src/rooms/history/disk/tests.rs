@@ -185,3 +185,31 @@ fn expired_messages_leave_the_disk_of_a_quiet_room() {
     assert_eq!(stored_on(5), after);
     assert_eq!(stored_on(6).0, []);
 }
+
+#[test]
+fn the_files_of_a_busy_room_hold_twice_the_history_at_most() {
+    let (dir, author, budget) = (TestDir::new(), libp2p::PeerId::random(), 2 << 20);
+    let mut history = History::new(Keep { age: limits::HISTORY_TIDY, bytes: budget });
+    let (mut disk, (room, _), data) = (open(&dir).0, message(0), [7; 10_000]);
+    let (mut peak, mut written, mut latest) = (0, 0, PathBuf::new());
+    let size = |file: &PathBuf| fs::metadata(file).expect("a file").len() as usize;
+    for number in 0..1_000_u64 {
+        let now = Timestamp::from_ms(1_800_000_000_000 + number);
+        history.insert(
+            &room,
+            Key::new(&author, now, Sha256::digest(number.to_be_bytes()).into()),
+            &data,
+            now,
+        );
+        disk.add(&room, &data, Instant::now());
+        if number % 25 == 24 {
+            smol::block_on(disk.end(&history));
+            let files = files(&dir);
+            peak = peak.max(files.iter().map(size).sum());
+            written += files.iter().filter(|file| **file > latest).map(size).sum::<usize>();
+            latest = files.last().expect("a file").clone();
+        }
+    }
+    assert!(peak <= 2 * budget as usize + 2 * limits::HISTORY_SAVE_BYTES, "{peak} bytes on disk");
+    assert!(written <= 2 * 1_000 * data.len(), "{written} bytes written");
+}
