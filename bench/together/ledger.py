@@ -14,7 +14,8 @@ class Ledger:
     """The lines that their authors' programs have accepted. A channel is a room, a topic, or the like."""
 
     def __init__(self) -> None:
-        self.lines: dict[str, list[tuple[float, str, str]]] = defaultdict(list)
+        # When each was begun, when it was accepted, its author, and its text.
+        self.lines: dict[str, list[tuple[float, float, str, str]]] = defaultdict(list)
         self.readers: list[Reader] = []
         self.numbers = itertools.count()
 
@@ -22,7 +23,7 @@ class Ledger:
         """An author has to write to a channel from one thread at a time."""
         began, text = time.monotonic(), f"{author} to {channel} {next(self.numbers)}"
         send(text)
-        self.lines[channel].append((began, author, text))
+        self.lines[channel].append((began, time.monotonic(), author, text))
 
     def reader(self, name: str, channels: list[str], since: float = 0, is_judged: bool = True) -> "Reader":
         """It is owed what others say in these channels from a time on. Its name begins with its name as an author."""
@@ -79,9 +80,14 @@ class Reader:
             self.read(text)
 
     def owed(self, before: float = math.inf) -> list[str]:
-        own, end = self.name.split()[0], min(self.until, before)
+        """A line whose author still waits for the answer when a reader leaves is not owed to that reader."""
+        own = self.name.split()[0]
         lines = [line for channel in self.channels for line in self.ledger.lines[channel][:]]
-        return [text for at, author, text in lines if author != own and self.since <= at <= end]
+        return [
+            text
+            for began, accepted, author, text in lines
+            if author != own and self.since <= began <= before and accepted <= self.until
+        ]
 
     def missing(self, before: float = math.inf) -> list[str]:
         return [text for text in self.owed(before) if text not in self.ever]
