@@ -106,7 +106,8 @@ pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {
     }
     let key = PublicKey::try_decode_protobuf(bytes).ok()?;
     if latest.len() >= limits::DECODED_KEYS {
-        latest.swap_remove(fastrand::usize(..limits::DECODED_KEYS));
+        // As good as chance. A draw would make seeded simulations depend on what the process has decoded before.
+        latest.swap_remove(usize::from(*bytes.last()?) % limits::DECODED_KEYS);
     }
     latest.push((bytes.into(), key.clone()));
     Some(key)
