@@ -50,15 +50,15 @@ fn check_seeds(usual: Range<u64>, setting: Setting) {
     let mut failures = Vec::new();
     for seed in seeds {
         let story = Story::play(seed, setting);
-        if let Err(why) = check(&story.network, setting) {
+        if let Err(why) = check(&story, setting) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("\n  ")));
         }
     }
     assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures.join("\n"));
 }
 
-fn check(network: &Network, setting: Setting) -> Result<(), String> {
-    let is_whole = !setting.is_tight && !setting.has_late_tails;
+fn check(Story { network, is_interrupted, .. }: &Story, setting: Setting) -> Result<(), String> {
+    let is_whole = !setting.is_tight && !setting.has_late_tails && !is_interrupted;
     let survived = if is_whole { remembered(network) } else { Lines::new() };
     for (at, machine) in network.machines.iter().enumerate() {
         for author in 0..network.machines.len() {

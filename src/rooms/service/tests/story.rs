@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::network::{FAST, Network, State, TICK, between};
-use crate::features;
+use super::network::{FAST, Machine, Network, State, TICK, between, room};
+use crate::{features, rooms::order::Order};
 
 /// Enough for a sweep that fails a few times, and far less than the time between two routine comparisons.
 const QUIET: Duration = Duration::from_secs(90);
@@ -24,6 +24,9 @@ pub(super) struct Story {
     pub(super) network: Network,
     /// For the report of a failure.
     pub(super) notes: Vec<String>,
+    /// A node was stopped while it waited for lines, which it then tells as a gap; or a fault has met its first comparison,
+    /// so that the rest of the history comes late.
+    pub(super) is_interrupted: bool,
     /// Envelopes a second of each member, beside bursts.
     rate: f64,
 }
@@ -53,7 +56,7 @@ impl Story {
         network.window >>= fastrand::u32(..4);
         network.machines.iter_mut().for_each(|machine| machine.speaker.padding = padding);
         let notes = vec![format!("links {links:?}, budgets {budgets:?}, padding {padding}")];
-        let mut story = Story { network, notes, rate: 0.05 + 0.4 * fastrand::f64() };
+        let mut story = Story { network, notes, is_interrupted: false, rate: 0.05 + 0.4 * fastrand::f64() };
         story.talk(seconds(1, 5));
         for round in 0..fastrand::usize(1..=2) {
             if round == 0 && fastrand::bool() {
@@ -78,6 +81,8 @@ impl Story {
             let (time, fault) = self.draw();
             self.note(format!("{fault:?} for {time:?}"));
             self.burst();
+            self.is_interrupted |=
+                self.network.machines.iter().any(|machine| !order_of(machine).is_settled());
             self.apply(&fault, Some(time));
             faults.push((self.network.elapsed() + time, fault));
             self.talk(seconds(0, 4));
@@ -135,6 +140,7 @@ impl Story {
         self.talk(between(Duration::ZERO, TICK * 20));
         self.note(format!("{at} ends: clean {is_clean}, silent {is_silent}"));
         if is_clean {
+            self.is_interrupted |= order_of(&self.network.machines[at]).bytes() > 0;
             self.network.say_goodbye(at);
             self.network.run(TICK * 10);
         }
@@ -176,6 +182,10 @@ impl Story {
         log::debug!("{text}");
         self.notes.push(format!("{:7.2} s  {text}", self.network.elapsed().as_secs_f64()));
     }
+}
+
+fn order_of(machine: &Machine) -> &Order {
+    &machine.node.rooms.joined.get(&room()).expect("a member").order
 }
 
 /// Of the next envelope.
