@@ -70,7 +70,8 @@ pub(super) struct Drops {
 
 pub(super) struct Core {
     endpoint: Endpoint,
-    connections: HashMap<Id, ConnectionState>,
+    /// Boxed: each has some kilobytes, and a table keeps its largest size, with up to half of its places empty.
+    connections: HashMap<Id, Box<ConnectionState>>,
     /// The connections by quinn-proto's handles, until they are drained.
     handles: HashMap<ConnectionHandle, Id>,
     next_id: u64,
@@ -343,7 +344,7 @@ impl Core {
         let id = Id(self.next_id);
         self.next_id += 1;
         self.handles.insert(connection.handle, id);
-        self.connections.insert(id, connection);
+        self.connections.insert(id, Box::new(connection));
         self.mark_ready(id);
         id
     }
