@@ -232,6 +232,8 @@ plain_install() {
     for file in $files; do place "$file"; done
     start='/usr/local/bin/warren run --room home'
     if has_systemd; then
+        # The service does not start without the group that may read its inbox.
+        getent group warren-files >/dev/null || run groupadd --system warren-files
         run systemctl daemon-reload
         run systemctl try-restart warren warren-relay
         start=$EDIT_AND_START
@@ -287,6 +289,7 @@ place() {
     case $1 in
         warren-*) write /usr/local/bin/warren 755 <"$work/$1" ;;
         peer.html) write $PAGE <"$work/$1" ;;
+        */make-inbox) write "${1#systemd}" 755 <"$work/$1" ;;
         # Settings are the administrator's.
         systemd/etc/*) [ -e "${1#systemd}" ] || write "${1#systemd}" <"$work/$1" ;;
         *) write "${1#systemd}" <"$work/$1" ;;
