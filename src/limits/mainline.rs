@@ -57,8 +57,8 @@ pub(crate) const MAINLINE_BUSY_SLOTS: usize = 128;
 /// Tries of a get or put that reaches nobody, and of a put that loses against another writer.
 pub(crate) const MAINLINE_TRIES: u8 = 3;
 
-/// The closest nodes of a slot are looked up again after this. A lookup costs about 10 kB.
-pub(crate) const MAINLINE_MEMORY: Duration = Duration::from_secs(10 * 60);
+/// The closest nodes of a slot are looked up again after this, as BEP 5 refreshes a bucket. A lookup costs about 10 kB.
+pub(crate) const MAINLINE_MEMORY: Duration = Duration::from_secs(15 * 60);
 
 /// The same if they are not [enough](MAINLINE_ENOUGH).
 pub(crate) const MAINLINE_SHORT_MEMORY: Duration = Duration::from_secs(30);
