@@ -133,7 +133,7 @@ pub enum CtlError {
         wait.as_secs(), if *has_more { "more than " } else { "" },
         if *unsent == 1 { "message was" } else { "messages were" })]
     Alone { room: Room, wait: Duration, unsent: usize, has_more: bool },
-    #[error("{failed} lines were not sent, {sent} were")]
+    #[error("{failed} of {} lines could not be sent", failed + sent)]
     Unsent { failed: usize, sent: usize },
     #[error("{received} of {count} messages came in time")]
     Few { received: usize, count: usize },

@@ -61,6 +61,9 @@ impl InputLines {
         match line.filter(|line| line.len() <= self.most) {
             None => bad(format!("it has more than {} bytes", self.most)),
             Some(line) if may_be_binary || is_text(line) => Some(Ok((self.number, line))),
+            Some(_) if self.splitter.is_data => {
+                bad(format!("it is {NOT_TEXT}, or send it with --file or --escape"))
+            }
             Some(_) => bad(format!("it is {NOT_TEXT}")),
         }
     }
