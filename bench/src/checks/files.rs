@@ -8,8 +8,8 @@
 //! The faults come at equal distances in the file. What was sent is what the kernel counts as read by the sender's processes: that
 //! includes pieces which never left the machine.
 //!
-//! The run fails unless the file arrives unchanged, at most 1 % is sent twice, and each node stays within 12 MB of its
-//! idle memory.
+//! The run fails unless the file arrives unchanged, a fault costs no more than what may be in flight, and each node stays within
+//! 12 MB of its idle memory.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -32,6 +32,9 @@ const MB: u64 = 1_000_000;
 
 /// How long the received file may not grow. A dead connection is noticed within 30 s.
 const PATIENCE: Duration = Duration::from_secs(90);
+
+/// What may be in flight: the largest window of a connection's bulk streams.
+const WINDOW: u64 = warren::limits::UNREAD_BYTES as u64 / 2;
 
 /// What a transfer may add to the memory of an idle node.
 const GROWTH_KB: u64 = 12_000;
@@ -147,14 +150,16 @@ fn transfer(args: &Args, path: &str, mut sides: [Side<'_>; 2], file: &Path, inbo
     ensure!(fs::read_dir(inbox)?.count() == 1, "more than the file is left");
     fs::remove_dir_all(inbox)?;
     let twice = sides[0].read.checked_sub(size).context("the kernel has not counted the sender's reads")?;
-    let twice = 100.0 * twice as f64 / size as f64;
+    let percent = 100.0 * twice as f64 / size as f64;
     let [sender, receiver] = sides.each_ref().map(|side| side.peak_kb.saturating_sub(side.idle_kb));
     println!(
-        "{path:<6}{} MB through {} faults in {time:.0} s: equal, {twice:.2} % sent twice, memory idle + {sender} kB \
+        "{path:<6}{} MB through {} faults in {time:.0} s: equal, {percent:.2} % sent twice, memory idle + {sender} kB \
          (sender), + {receiver} kB (receiver)",
         args.mb, args.faults
     );
-    ensure!(twice <= 1.0, "more than 1 % was sent twice");
+    // The 1 % is for the ends of circuits.
+    let most = (args.faults * WINDOW).max(size / 100);
+    ensure!(twice <= most, "{twice} bytes were sent twice, of which {most} may be");
     ensure!(sender.max(receiver) <= GROWTH_KB, "a node grew by more than {GROWTH_KB} kB");
     Ok(())
 }
