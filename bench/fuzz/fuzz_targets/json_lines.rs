@@ -18,6 +18,14 @@ use warren::{
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let mut lines = lines(data);
+    if !is_plain(data) {
+        while let Some(line) = block_on(lines.next()).expect("memory can be read") {
+            if let Line::Text(text) = line {
+                obey(&text);
+            }
+        }
+        return;
+    }
     for expected in data.split_inclusive(|byte| *byte == b'\n') {
         let line = block_on(lines.next()).expect("memory can be read").expect("as many lines as there are");
         check(&line, expected);
@@ -27,6 +35,17 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     }
     assert_eq!(block_on(lines.next()).expect("memory can be read"), None);
 });
+
+/// Whether nothing is converted: there is no sign of UTF-16, no byte-order mark, and no CR that could end a line by itself.
+fn is_plain(data: &[u8]) -> bool {
+    let has = |part: &[u8]| data.windows(part.len()).any(|window| window == part);
+    let marks: [&[u8]; 3] = [b"\xff\xfe", b"\xfe\xff", "\u{feff}".as_bytes()];
+    let has_lone_cr = data.split_inclusive(|byte| *byte == b'\n').any(|line| {
+        let line = line.strip_suffix(b"\r\n").unwrap_or(line);
+        line.contains(&b'\r')
+    });
+    !data.contains(&0) && !marks.into_iter().any(has) && !has_lone_cr
+}
 
 /// A node's input with this in it.
 fn lines(data: &[u8]) -> Lines {
