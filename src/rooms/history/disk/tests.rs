@@ -210,6 +210,6 @@ fn the_files_of_a_busy_room_hold_twice_the_history_at_most() {
             latest = files.last().expect("a file").clone();
         }
     }
-    assert!(peak <= 2 * budget as usize + 2 * limits::HISTORY_SAVE_BYTES, "{peak} bytes on disk");
+    assert!(peak <= 2 * budget + 2 * limits::HISTORY_SAVE_BYTES, "{peak} bytes on disk");
     assert!(written <= 2 * 1_000 * data.len(), "{written} bytes written");
 }
