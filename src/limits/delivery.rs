@@ -79,11 +79,7 @@ const _: () = assert!(CONFIRM_PATIENCE.as_secs() < DELIVERY.as_secs());
 /// Lines that share an envelope at most. As events they take a quarter of a reader's queue.
 pub(crate) const BATCH_LINES: usize = 512;
 
-/// The same while a member is of 0.1 or 0.2. Its readers lose what they cannot take at once, and only the checks of signatures
-/// keep its node from outrunning them.
-pub(crate) const BATCH_LINES_OLDER: usize = 4;
-
-/// How long a neighbour that has not announced itself may be such a member. Other libp2p programs never do.
+/// How long a neighbour that has not announced itself may be of 0.1 or 0.2, and so prevents batches. Other libp2p programs never do.
 pub(crate) const BATCH_UNSURE: Duration = Duration::from_secs(3);
 
 /// Messages that a face gives the node before it waits for an answer, and commands that are queued for the node.

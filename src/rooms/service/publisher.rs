@@ -204,14 +204,12 @@ impl Publisher {
     /// The next envelope for some lines, and how many it has.
     pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>) -> (Body, usize) {
         let first = &lines[0].0;
-        let has_older = lines.len() > 1 && target.state.members.has_older(target.now);
-        let most = match first.is_chat() {
-            true if has_older || self.is_plain() || !self.batch_texts.contains(target.room) => 1,
-            _ if has_older => limits::BATCH_LINES_OLDER,
-            _ => limits::BATCH_LINES,
-        };
-        let batch = (most.min(lines.len()) > 1)
-            .then(|| Content::batch_of(&mut lines.iter().map(|line| &line.0), most));
+        let is_batched = lines.len() > 1
+            && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
+            // Readers at 0.2 lose what they cannot take at once. Only a signature for each line keeps their node slow enough.
+            && !target.state.members.has_older(target.now);
+        let batch =
+            is_batched.then(|| Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES));
         let (content, count) = batch.flatten().unwrap_or_else(|| (first.clone(), 1));
         (Body::Said(content), count)
     }
