@@ -195,6 +195,9 @@ fn gaps_add_up_to_what_is_missing() {
     let (cursor, copy) = (bob.cursor(), bob.dir.path("copy"));
     fs::copy(&cursor, &copy).expect("copies");
     ada.publish(0..1000, WIDE);
+    // A reader that starts before the last lines are there gets more than the history ever holds at once.
+    let last = format!("{:0WIDE$}", 999);
+    until("the last line", || finish(&bob.dir, &["ctl", "history"]).stdout.contains(&last).then_some(()));
     let mut sub = bob.sub(&["--cursor", &cursor, "--json"]);
     let (mut next, mut missing) = (0, 0);
     while next < 1000 {
