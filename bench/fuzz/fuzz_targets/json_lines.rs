@@ -14,6 +14,7 @@ use warren::{
         stdio::{Line, Lines},
     },
     limits,
+    rooms::Invitation,
 };
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
@@ -93,12 +94,8 @@ fn obey(text: &str) {
         Err(bad) => {
             let line = json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message);
             let reading = json::read(&line).expect("one object");
-            assert_eq!(reading.text("event"), "error");
-            // What could be the secret of an invitation is left out.
-            let mut rest = bad.message.as_str();
-            for part in reading.text("message").split('…') {
-                rest = rest.split_once(part).expect("a part of the message").1;
-            }
+            let message = Invitation::hide_secrets(&bad.message);
+            assert_eq!((reading.text("event"), reading.text("message")), ("error", message.as_str()));
         }
     }
 }
