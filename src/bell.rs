@@ -1,6 +1,7 @@
 //! Wake-ups that say whom they are for.
 
 use std::{
+    panic::RefUnwindSafe,
     pin::Pin,
     sync::{
         Arc,
@@ -35,22 +36,32 @@ impl<T> Future for WhenWoken<'_, T> {
 }
 
 /// Tells a task that there is something to look at. Unlike a channel, it allocates nothing while the task waits.
+#[derive(Debug)]
 pub(crate) struct Bell {
     event: Arc<Event>,
     /// Rings it.
     pub(crate) waker: Waker,
 }
 
+#[derive(Debug)]
 struct Event {
     happened: AtomicBool,
     task: AtomicWaker,
 }
+
+// A panic leaves neither field half changed. Public types that hold a bell depend on this.
+impl RefUnwindSafe for Event {}
 
 impl Bell {
     /// One that has just rung.
     pub(crate) fn new() -> Self {
         let event = Arc::new(Event { happened: AtomicBool::new(true), task: AtomicWaker::new() });
         Bell { waker: Waker::from(event.clone()), event }
+    }
+
+    /// Makes the next poll ready, and wakes no task.
+    pub(crate) fn keep_ready(&self) {
+        self.event.happened.store(true, Ordering::Release);
     }
 
     /// Ready if it has rung since it was last ready.

@@ -149,6 +149,7 @@ pub mod cli;
 pub mod config;
 #[doc(hidden)]
 pub mod connections;
+mod delay;
 mod directory;
 #[doc(hidden)]
 pub mod discovery;

@@ -45,7 +45,6 @@ use std::{
 
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
-use warren_timer::Delay;
 
 pub(crate) use self::errands::Errands;
 use self::{
@@ -62,6 +61,7 @@ use crate::{
         Connections,
         dial_error::{detail, is_missing_family, is_permanent},
     },
+    delay::Delay,
     directory::{Directory, Paired, Seen},
     limits,
     mail::Mail,
@@ -149,8 +149,6 @@ impl Api {
 /// Fires when a subsystem has something to do.
 struct Timer {
     delay: Delay,
-    /// What `delay` is set to.
-    due: Option<Instant>,
     /// When the node waits no longer.
     expected: Option<Instant>,
     /// The wall clock at a time of the monotonic one, which stands still while the machine sleeps.
@@ -159,7 +157,7 @@ struct Timer {
 
 impl Timer {
     fn new(now: Instant) -> Self {
-        Timer { delay: Delay::never(), due: None, expected: None, clocks: (now, SystemTime::now()) }
+        Timer { delay: Delay::never(), expected: None, clocks: (now, SystemTime::now()) }
     }
 
     /// Whether this machine slept, or the program was stopped, since the last call.

@@ -3,7 +3,7 @@
 //! smol's crate for that, `blocking`, keeps its last thread for ever and wakes it twice a second: more than everything
 //! else that an idle node does. The work here happens about once in half an hour.
 
-use std::{io, thread};
+use std::{io, sync::Once, thread, time::Duration};
 
 use async_channel::{Receiver, bounded};
 use async_io::Async;
@@ -37,30 +37,38 @@ fn start(work: Box<dyn FnOnce() + Send>, stack_bytes: usize) -> io::Result<threa
     thread::Builder::new().name("on_thread".into()).stack_size(stack_bytes).spawn(work)
 }
 
-/// Finds out at the start whether the system allows a thread for [`on_thread`].
-pub(crate) fn try_thread() -> io::Result<()> {
-    detach(Box::new(|| ()))
-}
-
-/// Starts the thread of `async_io`, which waits for the library's streams. That crate starts it when it is first used, and
-/// panics if the system refuses it, so two threads are tried before: that one, and one for [`on_thread`].
+/// Starts the threads of async-io and futures-timer. These crates start them at their first use, and panic if the system
+/// refuses, so three threads are tried before: those two, and one for [`on_thread`].
 ///
 /// # Errors
-/// The system refuses threads: a limit of the user, the container or the memory is reached.
+/// The system refuses threads or descriptors: a limit of the user, the container or the memory is reached.
 pub fn start_reactor() -> io::Result<()> {
+    static STARTED: Once = Once::new();
+    if STARTED.is_completed() {
+        return Ok(());
+    }
     let (end, ended) = bounded::<()>(1);
     let attempt = |stack_bytes| {
         let ended = ended.clone();
         // It returns when the channel is closed.
         start(Box::new(move || _ = ended.recv_blocking()), stack_bytes)
     };
-    let attempts = [attempt(limits::REACTOR_STACK_BYTES)?, attempt(limits::THREAD_STACK_BYTES)?];
+    let attempts = [
+        attempt(limits::REACTOR_STACK_BYTES)?,
+        attempt(limits::REACTOR_STACK_BYTES)?,
+        attempt(limits::THREAD_STACK_BYTES)?,
+    ];
     drop(end);
     for thread in attempts {
         // It cannot panic.
         let _ = thread.join();
     }
-    Async::new_nonblocking(io::pipe()?.0).map(drop)
+    // async-io also panics if it cannot have its three descriptors.
+    let (file, _) = io::pipe()?;
+    drop([file.try_clone()?, file.try_clone()?, file.try_clone()?]);
+    Async::new_nonblocking(file)?;
+    STARTED.call_once(|| drop(futures_timer::Delay::new(Duration::ZERO)));
+    Ok(())
 }
 
 #[cfg(test)]

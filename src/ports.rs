@@ -17,12 +17,12 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
-use warren_timer::Delay;
 
 use self::udp::{Origin, UdpPort};
 use crate::{
     api::current::{Answer, OpenChannel, Refusal},
     config::{Port, Service},
+    delay::Delay,
     limits,
     transport::readiness::PolledSocket,
 };
@@ -157,7 +157,7 @@ impl Listener {
             if let (Some(flow), Some(udp)) = (flow, &mut self.udp) {
                 // The channel runs on the same thread, so no more comes than its queue has now.
                 while let Poll::Ready(Ok(length)) =
-                    flow.socket.poll_read(cx, &mut |mut socket| socket.read(&mut udp.buffer))
+                    flow.socket.poll_read(cx, |socket| socket.as_ref().read(&mut udp.buffer))
                 {
                     flow.origin.answer(self.socket.get_ref(), &udp.buffer[..length]);
                 }
@@ -182,7 +182,7 @@ impl Listener {
         let is_full = |most| count >= most || count >= limits::SERVICE_CHANNELS && spare_files() == 0;
         let Some(udp) = &mut self.udp else {
             let mut accepted = None;
-            ready!(self.socket.poll_read(cx, &mut |socket| {
+            ready!(self.socket.poll_read(cx, |socket| {
                 // Further clients wait in the kernel's queue.
                 accepted = if is_full(limits::TUNNEL_PLACES) { None } else { Some(socket.accept()?.0) };
                 Ok(0)
@@ -190,7 +190,7 @@ impl Listener {
             self.pause = accepted.is_none().then(|| Delay::new(limits::TCP_ACCEPT_PAUSE));
             return Poll::Ready(Ok(accepted));
         };
-        let length = ready!(self.socket.poll_read(cx, &mut |socket| udp.receive(socket)))?;
+        let length = ready!(self.socket.poll_read(cx, |socket| udp.receive(socket)))?;
         let is_known = |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
         if let Some(at) = self.clients.iter().rposition(is_known) {
             let client = self.clients.remove(at);

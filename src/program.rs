@@ -13,7 +13,6 @@ use std::{
 };
 
 use smol::{Executor, Task, future};
-use warren_timer::Delay;
 
 use self::named::Named;
 #[cfg(not(test))]
@@ -27,6 +26,7 @@ use crate::{
         self,
         current::{Config, ConfigError, IdConfig, IdentitySource, NatConfig},
     },
+    delay::Delay,
     embed::Host,
     face::{
         control::{Control, ControlError},
@@ -181,7 +181,7 @@ pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
 pub(crate) fn show_nat(args: cli::current::Nat) -> Result<(), Fault> {
     let config = NatConfig::check(args)?;
     logs::set(LogConfig::default());
-    on_thread::try_thread().map_err(Fault::Threads)?;
+    on_thread::start_reactor().map_err(Fault::Threads)?;
     let _waiting = waiting(&"answers of the router and of STUN servers");
     let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
     let running = features::CONTROL.is_built.then(ctl::advice).flatten();
@@ -200,7 +200,7 @@ type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
 
 fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
     logs::set(config.log);
-    on_thread::try_thread().map_err(Fault::Threads)?;
+    on_thread::start_reactor().map_err(Fault::Threads)?;
     if features::HAS_TUNNELS {
         ports::raise_file_limit();
     }
@@ -225,7 +225,7 @@ fn run_node(
     // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
     let is_reloadable = config.source.is_reloadable();
     let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
-    let hangups = is_reloadable.then(|| Signals::new(&[libc::SIGHUP])).transpose().map_err(Fault::Signals)?;
+    let hangups = is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
     let control = open_control(&config.control)?;
     let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
     let output = Output::stdout().map_err(Fault::Stdio)?;

@@ -10,7 +10,8 @@ use std::{
 
 use futures::FutureExt as _;
 use smol::future;
-use warren_timer::Delay;
+
+use crate::delay::Delay;
 
 /// The result of `future`, or `None` if it takes longer than `time`.
 pub(crate) fn timeout<T>(time: Duration, future: impl Future<Output = T>) -> impl Future<Output = Option<T>> {

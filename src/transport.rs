@@ -1,6 +1,6 @@
 //! TCP, QUIC and DNS for any libp2p swarm, without tokio.
 //!
-//! These are the transports of a warren node. They run on [`warren_timer`], and so under smol or any other executor.
+//! These are the transports of a warren node. They run on [`async_io`], and so under smol or any other executor.
 //!
 //! - [`tcp::Transport`] and [`quic::Transport`] take the places of `libp2p-tcp` and `libp2p-quic`.
 //! - [`dns::Transport`] resolves names before another transport dials.

@@ -2,11 +2,14 @@
 //
 // The nodes preload this library, which answers their `clock_gettime` from a shared page. clock.py loads it, too, and
 // calls `run_until`. warren makes its system calls itself, so its waits cannot be replaced like a function: a seccomp
-// filter hands them to `run_until`, which ends each when its epoll has an event or its virtual time is over.
+// filter hands them to `run_until`. That ends a wait when its epoll has an event, its futex has another value, or its
+// virtual time is over. The filter also refuses timerfd, so that async-io passes its timeouts to epoll.
 #define _GNU_SOURCE
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <linux/filter.h>
+#include <linux/futex.h>
 #include <linux/seccomp.h>
 #include <poll.h>
 #include <stdatomic.h>
@@ -28,9 +31,13 @@
 #define NEVER INT64_MAX
 // A reading of the clock takes so many nanoseconds, so that time passes for a node that is never idle.
 #define READING 1000
-// Real milliseconds for which a node may work without a wait.
-#define STUCK 120000
+// Real seconds for which a node may work without a wait.
+#define STUCK 120
 #define NODES 32
+// Threads of one node that can wait at once.
+#define WAITS 64
+// Real nanoseconds between two looks at a thread that works. Nothing tells of its end.
+#define LOOK 200000
 
 // Unit: nanoseconds. The wall clock is `now + wall`.
 static struct {
@@ -38,17 +45,25 @@ static struct {
     int64_t wall;
 } *shared;
 
+// A call that is held.
+struct wait {
+    pid_t thread;
+    uint64_t call;
+    int64_t due;
+    // The address of a futex, and the value that keeps the thread waiting. The address is 0 for epoll.
+    uint64_t futex;
+    uint32_t value;
+};
+
 static struct node {
     // 0: the slot is free.
     pid_t pid;
     // Tells of its waits; a copy of its epoll, or -1; /proc/PID/task.
     int listener, epoll, tasks;
-    // It is in the wait `call`, which ends at `due`. That is a ppoll on its epoll if `is_exact`.
-    bool is_waiting, is_exact;
-    uint64_t call;
-    int64_t due;
-    // It may have more than one thread.
-    bool has_threads;
+    struct wait waits[WAITS];
+    int waiting;
+    // None of its threads has run since all were seen to wait.
+    bool is_idle;
     // Its waits do not end.
     bool is_frozen;
 } nodes[NODES];
@@ -78,13 +93,19 @@ int64_t virtual_now(void) { return shared->now; }
 
 // Hands over the waits of the calling process and the program that it becomes. Returns the listener, or -1.
 int hand_over_waits(void) {
-    // The lower half of the timeout.
-    unsigned timeout = offsetof(struct seccomp_data, args[3]) + (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0);
+    // The lower halves of the arguments.
+    unsigned args = offsetof(struct seccomp_data, args) + (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0);
     struct sock_filter rules[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_ppoll, 3, 0),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_timerfd_create, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
+        // The operation by which Rust's std waits.
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_futex, 0, 2),
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, args + 1 * sizeof(__u64)),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, FUTEX_WAIT_BITSET_PRIVATE, 3, 4),
+        // Any timeout but 0.
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_epoll_pwait, 0, 3),
-        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, timeout),
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, args + 3 * sizeof(__u64)),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 0, 1, 0),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_USER_NOTIF),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
@@ -115,16 +136,15 @@ void remove_node(int slot) {
     node->pid = 0;
 }
 
-// `is_made`: the kernel makes the call. Otherwise it returns 0, as after a timeout.
-static void answer(struct node *node, uint64_t call, bool is_made) {
-    struct seccomp_notif_resp response = {.id = call, .flags = is_made ? SECCOMP_USER_NOTIF_FLAG_CONTINUE : 0};
+// Ends a wait, whose place the last one takes. The kernel makes the call only to fetch the events of an epoll.
+static void wake(struct node *node, struct wait *wait, bool is_timeout) {
+    struct seccomp_notif_resp response = {.id = wait->call};
+    if (wait->futex && is_timeout) response.error = -ETIMEDOUT;
+    if (!wait->futex && !is_timeout) response.flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE;
     // It fails if a signal has ended the call.
     ioctl(node->listener, SECCOMP_IOCTL_NOTIF_SEND, &response);
-}
-
-static void wake(struct node *node, bool has_event) {
-    answer(node, node->call, has_event && !node->is_exact);
-    node->is_waiting = false;
+    *wait = node->waits[--node->waiting];
+    node->is_idle = false;
     wakeups++;
 }
 
@@ -133,43 +153,57 @@ static bool peek(pid_t pid, uint64_t address, void *into, size_t size) {
     return process_vm_readv(pid, &ours, 1, &theirs, 1, 0) == (ssize_t)size;
 }
 
-// Takes the next call of a node. Only a wait of its main thread is held.
-static void receive(struct node *node) {
+static struct wait *wait_of(struct node *node, pid_t thread) {
+    for (int at = 0; at < node->waiting; at++)
+        if (node->waits[at].thread == thread) return &node->waits[at];
+    return NULL;
+}
+
+static struct wait *wait_in_epoll(struct node *node) {
+    for (int at = 0; at < node->waiting; at++)
+        if (!node->waits[at].futex) return &node->waits[at];
+    return NULL;
+}
+
+// Holds the next call of a node. Returns false if too many of its threads wait.
+static bool receive(struct node *node) {
     struct seccomp_notif call = {0};
-    if (ioctl(node->listener, SECCOMP_IOCTL_NOTIF_RECV, &call)) return;
+    if (ioctl(node->listener, SECCOMP_IOCTL_NOTIF_RECV, &call)) return true;
     const __u64 *args = call.data.args;
-    bool is_exact = call.data.nr == SYS_ppoll;
-    int64_t wait = (int)args[3] * (SECOND / 1000);
-    if (is_exact) {
-        struct timespec time;
-        bool is_timed = args[1] == 1 && peek(node->pid, args[2], &time, sizeof time);
-        wait = is_timed ? time.tv_sec * SECOND + time.tv_nsec : 0;
+    // A thread has a wait already if a signal has ended that.
+    struct wait *wait = wait_of(node, call.pid);
+    if (!wait && node->waiting == WAITS) return false;
+    if (!wait) wait = &node->waits[node->waiting++];
+    *wait = (struct wait){.thread = call.pid, .call = call.id, .due = NEVER};
+    node->is_idle = false;
+    if (call.data.nr == SYS_futex) {
+        struct timespec due;
+        wait->futex = args[0], wait->value = args[2];
+        if (args[3] && peek(node->pid, args[3], &due, sizeof due) && due.tv_sec < NEVER / SECOND)
+            wait->due = due.tv_sec * SECOND + due.tv_nsec;
+        return true;
     }
-    if (wait == 0 || (pid_t)call.pid != node->pid) {
-        answer(node, call.id, true);
-        return;
-    }
-    if (node->epoll < 0 && !is_exact) {
+    if ((int)args[3] > 0) wait->due = shared->now + (int)args[3] * (SECOND / 1000);
+    if (node->epoll < 0) {
         int process = syscall(SYS_pidfd_open, node->pid, 0);
         node->epoll = syscall(SYS_pidfd_getfd, process, (int)args[0], 0);
         close(process);
     }
-    node->is_waiting = node->has_threads = true;
-    node->is_exact = is_exact;
-    node->call = call.id;
-    node->due = wait < 0 ? NEVER : shared->now + wait;
+    return true;
 }
 
-// Whether another thread of a waiting node computes, or waits for the disk.
+// Whether a thread of a node computes, or waits for the disk.
 static bool has_busy_thread(struct node *node) {
     struct stat about;
-    node->has_threads = node->has_threads && !fstat(node->tasks, &about) && about.st_nlink > 3;
-    DIR *tasks = node->has_threads ? fdopendir(openat(node->tasks, ".", O_RDONLY | O_DIRECTORY)) : NULL;
+    // The folder has two links, and one for each thread.
+    if (!fstat(node->tasks, &about) && (int)about.st_nlink == 2 + node->waiting) return false;
+    if (!wait_of(node, node->pid) || !wait_in_epoll(node)) return true;
+    DIR *tasks = fdopendir(openat(node->tasks, ".", O_RDONLY | O_DIRECTORY));
     if (!tasks) return false;
     bool is_busy = false;
     for (struct dirent *task; !is_busy && (task = readdir(tasks));) {
         int thread = atoi(task->d_name);
-        if (!thread || thread == node->pid) continue;
+        if (!thread || wait_of(node, thread)) continue;
         char text[128] = {0};
         snprintf(text, sizeof text, "%d/stat", thread);
         int file = openat(node->tasks, text, O_RDONLY);
@@ -181,46 +215,61 @@ static bool has_busy_thread(struct node *node) {
     return is_busy;
 }
 
+// Ends the waits of a node whose time is over or whose futex has changed. Returns when the first other one is due.
+static int64_t end_waits(struct node *node) {
+    bool has_run = !node->is_idle;
+    // First: a thread that is done has changed its futexes and left its events.
+    if (has_run) node->is_idle = !has_busy_thread(node);
+    int64_t next = NEVER;
+    for (int at = node->waiting - 1; at >= 0; at--) {
+        struct wait *wait = &node->waits[at];
+        uint32_t value = wait->value;
+        if (has_run && wait->futex) peek(node->pid, wait->futex, &value, sizeof value);
+        if (value != wait->value || wait->due <= shared->now) {
+            wake(node, wait, value == wait->value);
+        } else if (wait->due < next) {
+            next = wait->due;
+        }
+    }
+    return next;
+}
+
 // Lets the nodes run until the clock shows `end`, or until `outside` can be read: then it returns -1. Otherwise it
 // returns the slot of a node that has ended, or -2 if one is stuck.
 int run_until(int64_t end, int outside) {
-    for (;;) {
+    for (time_t idle_at = time(NULL); time(NULL) < idle_at + STUCK;) {
         struct pollfd files[1 + 2 * NODES] = {{outside, POLLIN, 0}};
-        struct node *owners[1 + 2 * NODES], *next = NULL;
+        struct node *owners[1 + 2 * NODES];
         int count = 1;
-        bool is_running = false, has_threads = false;
+        int64_t due = end;
+        bool is_running = false;
         for (struct node *node = nodes; node < nodes + NODES; node++) {
             if (!node->pid || node->is_frozen) continue;
-            owners[count] = node;
+            int64_t next = end_waits(node);
+            if (next < due) due = next;
+            is_running |= !node->is_idle;
+            owners[count] = owners[count + 1] = node;
+            files[count++] = (struct pollfd){wait_in_epoll(node) ? node->epoll : -1, POLLIN, 0};
             files[count++] = (struct pollfd){node->listener, POLLIN, 0};
-            is_running |= !node->is_waiting;
-            if (!node->is_waiting) continue;
-            owners[count] = node;
-            files[count++] = (struct pollfd){node->epoll, POLLIN, 0};
-            // Before the poll: a thread that is done has left its event.
-            has_threads |= has_busy_thread(node);
-            if (!next || node->due < next->due) next = node;
         }
-        struct timespec limit = {is_running ? STUCK / 1000 : 0, has_threads ? 200000 : 0};
-        int ready = ppoll(files, count, &limit, NULL);
+        int ready = ppoll(files, count, &(struct timespec){0, is_running ? LOOK : 0}, NULL);
         // A signal is for the caller.
         if (ready < 0 || files[0].revents) return -1;
         for (int at = 1; at < count; at++) {
             struct node *node = owners[at];
             if (!files[at].revents) continue;
             if (files[at].fd != node->listener) {
-                if (node->is_waiting) wake(node, true);
-            } else if (files[at].revents & POLLIN) {
-                receive(node);
-            } else {
+                wake(node, wait_in_epoll(node), false);
+            } else if (!(files[at].revents & POLLIN)) {
                 return node - nodes;
+            } else if (!receive(node)) {
+                return -2;
             }
         }
-        if (!ready && is_running) return -2;
-        if (ready || has_threads) continue;
-        int64_t due = next && next->due < end ? next->due : end;
+        if (ready || is_running) continue;
+        idle_at = time(NULL);
         if (due > shared->now) shared->now = due;
         if (due == end) return -1;
-        wake(next, false);
     }
+    return -2;
 }

@@ -28,12 +28,12 @@ use std::{
 
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use libp2p::identity::Keypair;
-use warren_timer::Delay;
 
 use self::{client::Client, saved::Saved};
 pub(crate) use self::{item::Slot, votes::Seen};
 use crate::{
     config::ServerName,
+    delay::Delay,
     limits, random,
     transport::{Datagrams, Side, dns, quic::Datagram},
 };

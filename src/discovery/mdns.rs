@@ -1,4 +1,4 @@
-//! libp2p's [mDNS discovery](https://github.com/libp2p/specs/blob/master/discovery/mdns.md) on [`warren_timer`]: nodes on
+//! libp2p's [mDNS discovery](https://github.com/libp2p/specs/blob/master/discovery/mdns.md) on [`async_io`]: nodes on
 //! one link find each other by multicast DNS (RFC 6762), without any configuration.
 //!
 //! - It runs on every interface with a network of more than one machine, in IPv4 and IPv6, as interfaces change. Not on
@@ -35,13 +35,13 @@ use libp2p::{
         ToSwarm, dummy,
     },
 };
-use warren_timer::Delay;
 
 use self::{
     core::{Core, RateLimit, Segment, Subnet},
     socket::Socket,
 };
 use crate::{
+    delay::Delay,
     limits,
     transport::netlink::{self, Watch},
 };
@@ -213,7 +213,7 @@ impl Behaviour {
         if let Some(turn) = &mut self.turn
             && Pin::new(&mut *turn).poll(cx).is_ready()
         {
-            turn.reset(limits::MDNS_TURN);
+            *turn = Delay::new(limits::MDNS_TURN);
             // It is polled again, so that it wakes this task.
             cx.waker().wake_by_ref();
             self.core.end_turn(Instant::now());

@@ -11,13 +11,13 @@ use std::{
 
 use libp2p::identity::Keypair;
 use smol::{Executor, future};
-use warren_timer::Delay;
 
 use crate::{
     accounts::Account,
     api::Handle,
     bell::WhenWoken,
     config::current::Config,
+    delay::Delay,
     limits,
     node::{Node, StartFault},
     state_dir::{self, NoKey},
@@ -56,7 +56,7 @@ impl Host {
     /// Runs `work` and all tasks on this thread. It is on the heap, since a move of a node over the stack would touch half
     /// a megabyte of that, which stays resident.
     pub(crate) fn run(&self, mut work: Pin<Box<dyn Future<Output = ()> + '_>>) {
-        // `Executor::run` would pause only after 200 tasks, and until then no other socket is heard.
+        // `Executor::run` would pause only after 200 tasks, and until then the node would have no turn.
         let tasks = async {
             loop {
                 self.executor.tick().await;
@@ -69,7 +69,8 @@ impl Host {
                 }
             }
         };
-        warren_timer::block_on(future::or(WhenWoken::new(work.as_mut()), tasks));
+        // While `async_io::block_on` runs, the reactor's thread polls: it wakes about ten times after each event.
+        future::block_on(future::or(WhenWoken::new(work.as_mut()), tasks));
     }
 
     /// Lets the tasks of a node that has ended close their sockets, for a process that goes on.
@@ -79,7 +80,7 @@ impl Host {
                 self.executor.tick().await;
             }
         };
-        warren_timer::block_on(future::or(finished, Delay::new(limits::GOODBYE)));
+        future::block_on(future::or(finished, Delay::new(limits::GOODBYE)));
     }
 
     /// Starts a thread that can run a node.

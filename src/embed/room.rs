@@ -10,13 +10,13 @@ use std::{
 };
 
 use libp2p::PeerId;
-use warren_timer::Delay;
 
 use super::{
     Error, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
 };
 use crate::{
     api::current::{Answer, Command, Refusal},
+    delay::Delay,
     limits,
     model::{self, Content, Data, PeerName, Role},
 };

@@ -14,12 +14,12 @@ use async_channel::{Receiver, Sender};
 use async_io::Async;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
-use warren_timer::Delay;
 
 use super::{Error, ErrorKind, Result, Room, Warren};
 use crate::{
     api::current::{Call, OpenChannel, Refusal},
     config::{Grantee, Service},
+    delay::Delay,
     limits,
     tunnels::{Calls, Failure, Reason},
 };

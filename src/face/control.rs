@@ -22,11 +22,11 @@ use std::{
     time::Duration,
 };
 
+use async_io::Async;
 use futures::{StreamExt, stream::FuturesUnordered};
 use rustix::fs::Mode;
 use smol::future;
 use socket2::{Domain, SockAddr, Socket, Type};
-use warren_timer::{Direction, Watched};
 
 use super::{
     json::{self, BadLine, Upgrade},
@@ -41,7 +41,7 @@ use crate::{
 
 /// A listening control socket. Dropping it removes its file.
 pub struct Control {
-    listener: Watched<UnixListener>,
+    listener: Async<UnixListener>,
     path: PathBuf,
     /// Device and inode of the file: another node may have replaced it since.
     file: (u64, u64),
@@ -95,7 +95,7 @@ impl Control {
         socket.bind(&SockAddr::unix(path).map_err(error)?).map_err(error)?;
         let file = fs::symlink_metadata(path).map(|file| (file.dev(), file.ino())).map_err(error)?;
         socket.listen(limits::CONTROL_BACKLOG).map_err(error)?;
-        let listener = Watched::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
+        let listener = Async::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
         Ok(Self { listener, path: path.into(), file })
     }
 
@@ -103,7 +103,7 @@ impl Control {
     pub async fn serve(self, handle: Handle) {
         let mut clients = Clients::default();
         loop {
-            let accepted = async { Some(self.listener.call(Direction::Read, accept).await) };
+            let accepted = async { Some(self.listener.read_with(accept).await) };
             let ended = async {
                 handle.ended().await;
                 None

@@ -22,14 +22,13 @@ use std::{
 use async_io::Async;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use smol::{Executor, Task, future};
-use warren_timer::{Delay, Direction, Watched};
 
 pub use self::message::{Request, Response, take_request};
-use crate::{limits, task, timeout::timeout_or, transport::tcp};
+use crate::{delay::Delay, limits, task, timeout::timeout_or, transport::tcp};
 
 /// A listening server.
 pub struct HttpServer {
-    listener: Watched<TcpListener>,
+    listener: Async<TcpListener>,
 }
 
 /// The result of a request.
@@ -50,7 +49,7 @@ type Handler = Arc<dyn Fn(Request) -> future::Boxed<Outcome> + Send + Sync>;
 impl HttpServer {
     /// Listens at this address.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
-        Ok(Self { listener: Watched::new(TcpListener::bind(addr)?)? })
+        Ok(Self { listener: Async::new(TcpListener::bind(addr)?)? })
     }
 
     /// The listen address, with the port that the system assigned.
@@ -70,7 +69,7 @@ impl HttpServer {
     async fn accept(self, executor: Arc<Executor<'static>>, handler: Handler) {
         let mut connections = Connections::default();
         loop {
-            let accepted = self.listener.call(Direction::Read, TcpListener::accept).await;
+            let accepted = self.listener.read_with(TcpListener::accept).await;
             match accepted.and_then(|(socket, from)| Ok((tcp::Stream::new(socket)?, from))) {
                 Ok((stream, from)) => {
                     let handler = handler.clone();

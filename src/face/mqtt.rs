@@ -39,8 +39,6 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use warren_timer::Delay;
-
 pub(crate) use self::stored::SessionFile;
 use self::{
     broker::Broker, connection::Connection, counts::Count, link::Link, packet::Reason, room::RoomLink,
@@ -48,6 +46,7 @@ use self::{
 use crate::{
     api::Handle,
     config::{MqttConfig, MqttFiles},
+    delay::Delay,
     limits,
     transport::readiness::PolledSocket,
 };
@@ -188,7 +187,7 @@ impl Server {
         if self.pause.is_some() {
             return;
         }
-        let accepted = self.listener.poll_read(cx, &mut |listener| {
+        let accepted = self.listener.poll_read(cx, |listener| {
             let (socket, from) = listener.accept()?;
             let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
             let link = Link::new(socket)?;

@@ -21,7 +21,6 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 use smol::future;
-use warren_timer::Delay;
 
 pub(crate) use self::interactive::history_file;
 use self::{
@@ -38,6 +37,7 @@ use super::{
 };
 use crate::{
     api::current::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal},
+    delay::Delay,
     features, limits,
     model::{Invitation, Room},
 };

@@ -5,6 +5,7 @@
 //! and `/dev/null` are always ready.
 
 use std::{
+    future::poll_fn,
     io,
     os::fd::{AsFd, BorrowedFd, OwnedFd},
 };
@@ -14,9 +15,8 @@ use rustix::{
     fs::FileType,
     io::Errno,
 };
-use warren_timer::{Delay, Direction, Watched};
 
-use crate::{limits, text_input::Splitter};
+use crate::{delay::Delay, limits, text_input::Splitter, transport::readiness::Polled};
 
 /// Lines of an input, such as standard input.
 pub struct Lines {
@@ -49,7 +49,7 @@ pub struct Output {
 
 /// A file with or without support for polling.
 enum File {
-    Polled(Watched<OwnedFd>),
+    Polled(Polled<OwnedFd>),
     Direct(OwnedFd),
 }
 
@@ -174,7 +174,7 @@ impl File {
         // epoll refuses regular files. It also fails if the system is out of memory, and then blocking I/O still works.
         let polled = match rustix::fs::fstat(&fd).map(|stat| FileType::from_raw_mode(stat.st_mode)) {
             Ok(FileType::RegularFile) | Err(_) => None,
-            Ok(_) => fd.try_clone().ok().and_then(|fd| Watched::unchanged(fd).ok()),
+            Ok(_) => fd.try_clone().ok().and_then(|fd| Polled::unchanged(fd).ok()),
         };
         polled.map_or(Self::Direct(fd), Self::Polled)
     }
@@ -210,8 +210,9 @@ impl File {
     /// share the file, and a blocking call would stop the whole node.
     async fn wait(&self, flags: PollFlags) -> io::Result<()> {
         let Self::Polled(file) = self else { return Ok(()) };
-        let direction = if flags.contains(PollFlags::IN) { Direction::Read } else { Direction::Write };
-        file.call(direction, |_| self.is_ready(flags)?.then_some(()).ok_or(Errno::AGAIN.into())).await
+        let check = |_: &OwnedFd| self.is_ready(flags)?.then_some(()).ok_or(Errno::AGAIN.into());
+        let is_read = flags.contains(PollFlags::IN);
+        poll_fn(|cx| if is_read { file.poll_read(cx, check) } else { file.poll_write(cx, check) }).await
     }
 
     /// Polls the file without waiting.

@@ -85,8 +85,6 @@ impl WebServer {
     /// The address is in use or not of this machine, or there are no random numbers for a token.
     pub fn open(addr: SocketAddr, token: Option<&Path>) -> io::Result<Self> {
         let server = HttpServer::bind(addr)?;
-        // async-io takes its descriptors at its first use, and panics if none are left by then.
-        async_io::Async::new(io::pipe()?.0)?;
         let addr = server.local_addr()?;
         let token = Token::load(token)?;
         for addr in external_addrs(addr) {

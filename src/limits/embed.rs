@@ -15,5 +15,5 @@ pub(crate) const STREAM_RETRY: Duration = Duration::from_millis(250);
 
 const _: () = assert!(STREAM_REFUSED.as_millis() < TUNNEL_OPEN.as_millis());
 
-/// For how long tasks that are always ready, such as those of a download, run before sockets and the node have a turn.
+/// For how long tasks that are always ready, such as those of a download, run before the node has a turn.
 pub(crate) const TASKS_AT_ONCE: Duration = Duration::from_micros(300);

@@ -21,7 +21,7 @@ pub(crate) const REMEMBERED_FILE_BYTES: u64 = 32 * 1024;
 /// OpenWrt's service: eight transfers with the usual 2 MiB would take two thirds of that.
 pub(crate) const THREAD_STACK_BYTES: usize = 256 * 1024;
 
-/// Bytes of stack that the thread of `async_io` gets: the default of std.
+/// Bytes of stack that the threads of async-io and futures-timer get: the default of std.
 pub(crate) const REACTOR_STACK_BYTES: usize = 2 * 1024 * 1024;
 
 /// How long a retained value waits for others before it is written to `--history` ...

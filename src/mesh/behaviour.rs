@@ -15,13 +15,12 @@ use libp2p::{
         NotifyHandler, ToSwarm, behaviour::ConnectionEstablished,
     },
 };
-use warren_timer::Delay;
 
 use super::{
     Action, Event, Router,
     handler::{Handler, HandlerCommand, HandlerEvent},
 };
-use crate::{accounts::Account, net::scope};
+use crate::{accounts::Account, delay::Delay, net::scope};
 
 pub struct Behaviour {
     router: Router,

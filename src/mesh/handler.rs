@@ -19,10 +19,9 @@ use libp2p::{
         handler::{ConnectionEvent, FullyNegotiatedInbound, FullyNegotiatedOutbound},
     },
 };
-use warren_timer::Delay;
 
 use super::wire::Splitter;
-use crate::limits;
+use crate::{delay::Delay, limits};
 
 /// The versions of gossipsub, the latest first.
 const VERSIONS: [StreamProtocol; 3] = [

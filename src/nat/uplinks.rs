@@ -15,12 +15,12 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 use libp2p::Multiaddr;
-use warren_timer::Delay;
 
 use self::probe::{Examination, ProbeTarget};
 use crate::{
     api::{UplinkInfo, UplinkState, quic_addr},
     backoff::Backoff,
+    delay::Delay,
     limits,
     nat::Settings,
     net::scope,

@@ -43,7 +43,7 @@ type Verdicts = LinearMap<Family, Verdict, { limits::FAMILIES }>;
 /// There is no socket, or the system has no random numbers. The error is a message for humans.
 pub fn run(config: &NatConfig) -> Result<NatReport, String> {
     let executor = Executor::new();
-    warren_timer::block_on(executor.run(examine(config, &executor)))
+    smol::future::block_on(executor.run(examine(config, &executor)))
 }
 
 async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<NatReport, String> {

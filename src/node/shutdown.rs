@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future;
-use warren_timer::Delay;
 
 use super::{Node, Task, reply};
 use crate::{
     api::current::{Answer, Event, Refusal, Request},
+    delay::Delay,
     features, limits,
 };
 

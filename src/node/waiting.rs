@@ -74,10 +74,7 @@ impl Node {
     pub(super) async fn next(&mut self) -> Option<Task> {
         let due = self.next_timeout();
         let Self { swarm, api, timer, .. } = self;
-        if due != timer.due {
-            timer.due = due;
-            timer.delay.set(due);
-        }
+        timer.delay.set(due);
         timer.expected = due.map(|due| due.max(timer.clocks.0));
         let is_blocked = self.rooms.is_blocked();
         let inbox = &mut api.inbox;

@@ -166,6 +166,7 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
         (config.mainline, config.remembers) = Default::default();
         (config.mdns, config.portmap, config.dht, config.no_discovery) = (false, false, None, true);
     }
+    on_thread::start_reactor().map_err(|e| format!("the system refuses a thread ({e})"))?;
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
     // So that an interrupted command says goodbye, too. ssh ends its ProxyCommand by SIGHUP.

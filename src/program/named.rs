@@ -4,9 +4,8 @@
 use std::fmt::Display;
 
 use smol::future;
-use warren_timer::Delay;
 
-use crate::{api::Handle, backoff::Backoff, limits};
+use crate::{api::Handle, backoff::Backoff, delay::Delay, limits};
 
 /// Between attempts to open it.
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };

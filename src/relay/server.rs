@@ -36,7 +36,6 @@ use libp2p::{
         THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
     },
 };
-use warren_timer::Delay;
 
 pub use self::budget::Standing;
 use self::{
@@ -47,6 +46,7 @@ use self::{
 };
 use super::RelayLimits as Limits;
 use crate::{
+    delay::Delay,
     limits,
     net::{
         own_addresses::OwnAddresses,

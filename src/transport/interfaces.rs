@@ -5,9 +5,9 @@ use std::{
 };
 
 use futures::FutureExt;
-use warren_timer::Delay;
 
 use crate::{
+    delay::Delay,
     flat::FlatSet,
     limits,
     net::address::needs_zone,

@@ -1,4 +1,4 @@
-//! QUIC on [`warren_timer`]: a [`libp2p::Transport`] for programs that run on smol.
+//! QUIC on [`async_io`]: a [`libp2p::Transport`] for programs that run on smol.
 //!
 //! - One UDP socket per listener carries its connections, the dials of its IP family, and other protocols that need the
 //!   same port: [`Transport::datagrams`] returns STUN and punch packets.

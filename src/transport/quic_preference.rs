@@ -22,9 +22,8 @@ use libp2p::{
     },
     multiaddr::Protocol,
 };
-use warren_timer::Delay;
 
-use crate::limits;
+use crate::{delay::Delay, limits};
 
 /// Gives the QUIC dials of `T` a head start over its TCP dials of the same peer.
 pub(super) struct QuicPreference<T> {

@@ -1,43 +1,115 @@
-//! Sockets for tasks that poll many of them.
+//! Files for tasks that poll many things.
 
 use std::{
     io,
+    os::fd::AsFd,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
+use async_io::Async;
 use socket2::Socket;
-use warren_timer::{Direction, Watched};
 
-/// One of many sockets of a task: after a call has blocked, the next one is made only when the socket has had an event.
-pub(crate) struct PolledSocket(Watched<Arc<Socket>>);
+use crate::bell::Bell;
 
-/// A system call that reads or writes.
-type SocketCall<'a> = &'a mut dyn FnMut(&Socket) -> io::Result<usize>;
+/// An [`Async`] that remembers that a call has blocked, and makes the next one only after an event of the reactor.
+/// Otherwise each wake-up of a task would cost a system call for each of its files. One task at a time can wait in each
+/// direction.
+#[derive(Debug)]
+pub(crate) struct Polled<T> {
+    io: Async<T>,
+    readable: Bell,
+    writable: Bell,
+}
 
-impl PolledSocket {
-    /// Makes the socket non-blocking.
-    pub(crate) fn new(socket: Arc<Socket>) -> io::Result<Self> {
-        Watched::new(socket).map(PolledSocket)
+pub(crate) type PolledSocket = Polled<Arc<Socket>>;
+
+impl<T: AsFd> Polled<T> {
+    /// Makes the file non-blocking.
+    pub(crate) fn new(file: T) -> io::Result<Self> {
+        rustix::io::ioctl_fionbio(&file, true)?;
+        Self::unchanged(file)
     }
 
-    pub(crate) fn get_ref(&self) -> &Socket {
-        self.0.get_ref()
+    /// For a file that is non-blocking already, or must stay blocking.
+    pub(crate) fn unchanged(file: T) -> io::Result<Self> {
+        Ok(Polled { io: Async::new_nonblocking(file)?, readable: Bell::new(), writable: Bell::new() })
     }
 
-    pub(crate) fn poll_read(
-        &mut self,
+    pub(crate) fn get_ref(&self) -> &T {
+        self.io.get_ref()
+    }
+
+    /// Repeats a call that reads until it neither blocks nor is interrupted.
+    pub(crate) fn poll_read<R>(
+        &self,
         cx: &mut Context<'_>,
-        call: SocketCall<'_>,
-    ) -> Poll<io::Result<usize>> {
-        self.0.poll(Direction::Read, cx, 0, &mut || call(self.get_ref()))
+        call: impl FnMut(&T) -> io::Result<R>,
+    ) -> Poll<io::Result<R>> {
+        self.poll(&self.readable, Async::poll_readable, cx, call)
     }
 
-    pub(crate) fn poll_write(
-        &mut self,
+    /// The same for a call that writes.
+    pub(crate) fn poll_write<R>(
+        &self,
         cx: &mut Context<'_>,
-        call: SocketCall<'_>,
-    ) -> Poll<io::Result<usize>> {
-        self.0.poll(Direction::Write, cx, 0, &mut || call(self.get_ref()))
+        call: impl FnMut(&T) -> io::Result<R>,
+    ) -> Poll<io::Result<R>> {
+        self.poll(&self.writable, Async::poll_writable, cx, call)
+    }
+
+    fn poll<R>(
+        &self,
+        bell: &Bell,
+        poll_ready: fn(&Async<T>, &mut Context<'_>) -> Poll<io::Result<()>>,
+        cx: &mut Context<'_>,
+        mut call: impl FnMut(&T) -> io::Result<R>,
+    ) -> Poll<io::Result<R>> {
+        ready!(bell.poll(cx));
+        let result = loop {
+            match call(self.get_ref()) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    if let Err(error) = ready!(poll_ready(&self.io, &mut Context::from_waker(&bell.waker))) {
+                        break Err(error);
+                    }
+                }
+                result => break result,
+            }
+        };
+        bell.keep_ready();
+        Poll::Ready(result)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{Read, Write},
+        os::unix::net::UnixStream,
+        task::Waker,
+    };
+
+    use smol::future::{block_on, poll_fn};
+
+    use super::*;
+
+    #[test]
+    fn a_call_that_blocked_is_repeated_only_after_an_event() {
+        let (ours, mut theirs) = UnixStream::pair().expect("sockets");
+        let (ours, mut calls) = (Polled::new(ours).expect("a socket"), 0);
+        let mut read = |cx: &mut Context<'_>| {
+            ours.poll_read(cx, |mut socket| {
+                calls += 1;
+                socket.read(&mut [0])
+            })
+        };
+        for _ in 0..3 {
+            assert!((0..5).all(|_| read(&mut Context::from_waker(Waker::noop())).is_pending()));
+            theirs.write_all(b"x").expect("written");
+            assert_eq!(block_on(poll_fn(&mut read)).expect("read"), 1);
+        }
+        // After an event, async-io may report the socket as readable once more.
+        assert!((6..=8).contains(&calls), "{calls} calls");
     }
 }

@@ -1,4 +1,4 @@
-//! TCP on [`warren_timer`]: a [`libp2p::Transport`] for programs that run on smol.
+//! TCP on [`async_io`]: a [`libp2p::Transport`] for programs that run on smol.
 //!
 //! - Listening on `/ip4/0.0.0.0` or `/ip6/::` announces every address of the machine, and goes on announcing and
 //!   expiring them as interfaces change. IPv6 link-local addresses are not announced, since a dial needs a zone, whose

@@ -42,7 +42,6 @@ use std::{
 
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerEvent};
-use warren_timer::Delay;
 
 use self::{
     core::Core,
@@ -50,6 +49,7 @@ use self::{
 };
 pub use self::{error::Error, stream::Stream};
 use crate::{
+    delay::Delay,
     limits,
     unread::{Budget, Holder, Share, bulk},
 };

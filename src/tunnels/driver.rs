@@ -13,7 +13,6 @@ use std::{
 
 use futures::{StreamExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
-use warren_timer::Delay;
 
 use super::{
     endpoint::{Calls, TunnelEnd, Way, twin},
@@ -22,6 +21,7 @@ use super::{
 };
 use crate::{
     config::Service,
+    delay::Delay,
     features, limits, ports,
     protocols::Lease,
     transport::{Carrier, Carriers},
@@ -64,8 +64,6 @@ pub(super) struct Tunnel {
     /// The tunnel is over, and waits until then for its peer to receive that.
     ending: Option<Instant>,
     timer: Delay,
-    /// What `timer` is set to.
-    due: Option<Instant>,
 }
 
 impl Tunnel {
@@ -97,7 +95,6 @@ impl Tunnel {
             down: Some(now),
             ending: None,
             timer: Delay::never(),
-            due: None,
         }
     }
 
@@ -318,11 +315,7 @@ impl Future for Tunnel {
             }
             due = Some(end);
         }
-        // Deadlines move with each byte. A timer that fires too early costs less than setting it each time.
-        let due = self.due.filter(|set| now < *set).into_iter().chain(due).min();
-        if std::mem::replace(&mut self.due, due) != due {
-            self.timer.set(due);
-        }
+        self.timer.set(due);
         if Pin::new(&mut self.timer).poll(cx).is_ready() {
             cx.waker().wake_by_ref();
         }

@@ -267,7 +267,7 @@ impl TunnelEnd {
                     return Err(Reason::Lost);
                 }
             }
-            (None, false) => match self.socket.poll_write(cx, &mut check_connected) {
+            (None, false) => match self.socket.poll_write(cx, |socket| check_connected(socket)) {
                 Poll::Ready(Ok(_)) => channel.accept(log),
                 Poll::Ready(Err(_)) if self.try_other_loopback() => cx.waker().wake_by_ref(),
                 Poll::Ready(Err(_)) => return Err(Reason::Refused),
@@ -282,7 +282,7 @@ impl TunnelEnd {
         let unread = channel.unread();
         let has_data = !unread.is_empty();
         if has_data {
-            let written = ready!(self.socket.poll_write(cx, &mut |socket| socket.send(unread)));
+            let written = ready!(self.socket.poll_write(cx, |socket| socket.send(unread)));
             self.is_broken |= written.is_err();
             self.is_reset |= written.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::BrokenPipe);
             channel.consume(written.unwrap_or(unread.len()), log);
@@ -310,7 +310,7 @@ impl TunnelEnd {
         if room == 0 {
             return Poll::Pending;
         }
-        match ready!(self.socket.poll_read(cx, &mut |mut socket| socket.read(&mut buffer[..room]))) {
+        match ready!(self.socket.poll_read(cx, |socket| socket.as_ref().read(&mut buffer[..room]))) {
             Ok(0) if self.is_reset => return Poll::Ready(Err(Reason::Lost)),
             Ok(0) => channel.finish(log),
             Ok(length) => channel.send(&buffer[..length], log),

@@ -6,12 +6,11 @@ use std::{
     time::Instant,
 };
 
-use warren_timer::Delay;
-
 use super::endpoint::Reply;
 use crate::{
     api::current::OpenChannel,
     config::{ForwardRule, Service},
+    delay::Delay,
     limits,
     ports::{self, Listener},
 };

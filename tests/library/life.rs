@@ -249,8 +249,8 @@ fn child_starts_and_ends_nodes() {
         round().await?;
         assert_eq!(count("/proc/self/fd"), first.0);
         let began = Instant::now();
-        // The thread of the timers may start only now, and that of a node ends a moment after its shutdown.
-        while count("/proc/self/task") > first.1 + 1 {
+        // The thread of a node ends a moment after its shutdown.
+        while count("/proc/self/task") > first.1 {
             assert!(began.elapsed() < Duration::from_secs(10), "a thread is left");
             Timer::after(Duration::from_millis(10)).await;
         }

@@ -25,7 +25,7 @@ fn multiaddr(text: &str) -> Multiaddr {
 async fn next<T: Transport + Unpin>(transport: &mut T) -> TransportEvent<T::ListenerUpgrade, T::Error> {
     let event = poll_fn(|cx| Pin::new(&mut *transport).poll(cx));
     let late = async {
-        warren_timer::Delay::new(Duration::from_secs(20)).await;
+        async_io::Timer::after(Duration::from_secs(20)).await;
         panic!("no event");
     };
     smol::future::or(event, late).await

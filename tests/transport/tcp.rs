@@ -80,7 +80,7 @@ fn child_whose_link_is_cut() {
 #[test]
 #[ignore = "run by a_listener_survives_running_out_of_descriptors"]
 fn child_without_descriptors() {
-    warren_timer::block_on(async {
+    smol::block_on(async {
         let mut transport = Transport::default();
         let id = listen(&mut transport, "/ip4/127.0.0.1/tcp/0");
         let addr = socket_addr(&next_address(&mut transport).await);

@@ -19,5 +19,5 @@ fn main() -> Result<()> {
     let Built { transport, driver, .. } = build(&Keypair::generate_ed25519(), carriers)?;
     EXECUTOR.spawn(driver).detach();
     let spawn = |task| EXECUTOR.spawn(task).detach();
-    warren_timer::block_on(EXECUTOR.run(peer::run(transport, &addr, spawn)))
+    smol::block_on(EXECUTOR.run(peer::run(transport, &addr, spawn)))
 }

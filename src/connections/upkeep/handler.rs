@@ -22,13 +22,12 @@ use libp2p::{
         },
     },
 };
-use warren_timer::Delay;
 
 use super::{
     News, Shared,
     info::{self, Info},
 };
-use crate::{bell::Bell, limits, protocols::frame, timeout::io_timeout};
+use crate::{bell::Bell, delay::Delay, limits, protocols::frame, timeout::io_timeout};
 
 /// Each peer answers it, whatever program it runs.
 pub(crate) const PING: StreamProtocol = StreamProtocol::new(Kind::Ping.name());

@@ -6,15 +6,14 @@
 use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket},
-    pin::pin,
     task::{Context, Poll},
 };
 
 use rustix::net::sockopt::set_ip_multicast_if_with_ifindex;
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, Type};
-use warren_timer::{Direction, Watched};
 
 use super::core::{PORT, Segment};
+use crate::transport::readiness::Polled;
 
 const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
@@ -24,7 +23,7 @@ const TTL: u32 = 255;
 
 /// A segment's socket.
 pub(super) struct Socket {
-    io: Watched<UdpSocket>,
+    io: Polled<UdpSocket>,
     group: SocketAddr,
 }
 
@@ -63,7 +62,7 @@ impl Socket {
             socket.bind(&group.into())?;
             socket.join_multicast_v4_n(&GROUP_V4, &InterfaceIndexOrAddress::Index(segment.index))?;
         }
-        Ok(Socket { io: Watched::unchanged(socket.into())?, group })
+        Ok(Socket { io: Polled::unchanged(socket.into())?, group })
     }
 
     /// Sends a datagram to `to`, or to the group. The kernel may drop it: mDNS repeats its messages.
@@ -77,6 +76,6 @@ impl Socket {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        pin!(self.io.call(Direction::Read, |socket| socket.recv_from(buffer))).poll(cx)
+        self.io.poll_read(cx, |socket| socket.recv_from(buffer))
     }
 }

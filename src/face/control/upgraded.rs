@@ -190,7 +190,7 @@ impl UpgradedClient {
 fn read(client: &mut PolledSocket, sockets: &mut Vec<Socket>) -> impl Future<Output = Option<()>> {
     poll_fn(|cx| {
         client
-            .poll_read(cx, &mut |socket| passing::take(socket.as_fd(), &mut [0], sockets))
+            .poll_read(cx, |socket| passing::take(socket.as_fd(), &mut [0], sockets))
             .map(|read| matches!(read, Ok(1)).then_some(()))
     })
 }

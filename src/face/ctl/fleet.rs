@@ -127,18 +127,20 @@ impl Addressee {
             command,
             Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
         );
+        let no_thread = |e| CtlError::Failed(format!("the system refuses a thread ({e})"));
+        on_thread::start_reactor().map_err(no_thread)?;
         let fleet = connect(self.control.clone())?.upgrade(&Upgrade::Fleet { or_members })?.value;
         let (nodes, mut answers, mut failed) = (fleet.list("nodes"), Vec::new(), Vec::new());
         for node in nodes {
             let peer = (!answers.is_empty()).then(|| node.text("peerId").into());
             let (one, call) = (Addressee { is_all: !answers.is_empty(), peer, ..self.clone() }, call.clone());
             let answer = on_thread::boxed(move || one.connect()?.ask(&call));
-            answers.push(answer.map_err(|e| CtlError::Failed(format!("the system refuses a thread ({e})")))?);
+            answers.push(answer.map_err(no_thread)?);
         }
         let _waiting = waiting(&"the other nodes of the fleet");
         for (node, answer) in nodes.iter().zip(answers) {
             let rest = deadline.saturating_duration_since(Instant::now());
-            let answer = warren_timer::block_on(timeout(rest, answer.recv())).and_then(Result::ok);
+            let answer = smol::future::block_on(timeout(rest, answer.recv())).and_then(Result::ok);
             let answer = answer.map_or_else(
                 || Err(CtlError::Failed("no answer in time; --timeout waits longer".into())),
                 |answer| *answer,

@@ -32,7 +32,6 @@ use crate::{
     model::PeerName,
     on_thread, ports,
     standard_streams::{print_error, write},
-    timeout::timeout,
 };
 
 /// Forwards a port until it is interrupted, or standard input and output until the peer closes.
@@ -188,11 +187,13 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         false => (client.into_stream()?, None),
     };
     let mut socket = channel.get_ref().try_clone().map_err(CtlError::Broken)?;
-    let upload = move || {
+    let mut upload = move || {
         let mut input = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, io::stdin());
         copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
-    let uploaded = on_thread::boxed(upload).map_err(CtlError::Stdio)?;
+    let (done, uploaded) = std::sync::mpsc::channel();
+    // Nobody waits for the result after a failure of the other direction.
+    on_thread::detach(Box::new(move || drop(done.send(upload())))).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node says why.
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
@@ -209,8 +210,8 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         client.patience = limits::TUNNEL_PATIENCE * 2;
         client.upgrade_again().map_err(|e| CtlError::Failed(e.to_string()))?;
     }
-    match warren_timer::block_on(timeout(limits::GOODBYE, uploaded.recv())) {
-        Some(Ok(uploaded)) if uploaded.is_ok() => Ok(()),
+    match uploaded.recv_timeout(limits::GOODBYE) {
+        Ok(Ok(())) => Ok(()),
         _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),
     }
 }

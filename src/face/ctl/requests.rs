@@ -102,7 +102,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
             let server = server.clone();
             workers.push(on_thread::boxed(move || server.work()).map_err(system)?);
         }
-        let is_stopped = warren_timer::block_on(smol::future::or(signals.next().map(|()| true), async {
+        let is_stopped = smol::future::block_on(smol::future::or(signals.next().map(|()| true), async {
             workers[0].recv().await.is_ok_and(|_| false)
         }));
         // It may be closed already. Each worker notices it, and returns that as its error.

@@ -44,7 +44,7 @@ fn server() -> SocketAddr {
                 }
             }
         };
-        warren_timer::block_on(executor.run(server.run(executor.clone(), handler)));
+        future::block_on(executor.run(server.run(executor.clone(), handler)));
     });
     addr
 }

@@ -6,11 +6,11 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use warren_timer::Delay;
 
 use super::Uptime;
 use crate::{
     api::current::{Body, BodyCommand, Command, Handle, Refusal},
+    delay::Delay,
     limits,
     model::{Data, Room, large::Large},
 };

@@ -20,10 +20,10 @@ use tungstenite::{
     Error, Message, WebSocket,
     protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode},
 };
-use warren_timer::Delay;
 
 use crate::{
     api::current::{Command, Handle},
+    delay::Delay,
     face::{
         json_lines::{self, Carrier, LineSource, Sink},
         stdio::Line,

@@ -20,9 +20,8 @@ use std::{
 
 use futures::io::{AsyncRead, AsyncWrite};
 use libp2p::{Multiaddr, StreamProtocol};
-use warren_timer::Delay;
 
-use crate::{backoff::Backoff, protocols::frame};
+use crate::{backoff::Backoff, delay::Delay, protocols::frame};
 use crate::{limits, timeout::timeout};
 
 /// Between attempts, which take every second pause of it.

@@ -33,7 +33,6 @@ use futures::{
     io::{AsyncRead, AsyncWrite},
 };
 use libp2p::StreamProtocol;
-use warren_timer::{Delay, Direction, Watched};
 
 use self::wire::PunchHello;
 pub use self::{
@@ -41,9 +40,11 @@ pub use self::{
     plan::{Nat, Part, Plan, PlanKind},
 };
 use crate::{
+    delay::Delay,
     limits,
     nat::stun::survey,
     timeout::timeout,
+    transport::readiness::Polled,
     transport::{
         egress,
         quic::{Datagrams, PUNCH_MAGIC},
@@ -232,7 +233,7 @@ async fn send_paced<T>(ip: Ipv4Addr, ports: &[u16], send: impl Fn(SocketAddr)) -
 
 /// Two sequential NATs: sends probes from one new socket to port after port, until one arrives from the peer.
 async fn sweep(ip: Ipv4Addr, ports: &[u16], token: PunchToken) -> Result<PunchedPath, Error> {
-    let socket = survey::socket(ip.into()).and_then(Watched::new)?;
+    let socket = survey::socket(ip.into()).and_then(Polled::new)?;
     let send = send_paced(ip, ports, |to| {
         let _ = socket.get_ref().send_to(&packet(PacketType::Probe, token), to);
     });
@@ -242,7 +243,7 @@ async fn sweep(ip: Ipv4Addr, ports: &[u16], token: PunchToken) -> Result<Punched
 }
 
 /// Acknowledges a probe, several times in case that some are lost.
-fn acknowledge(socket: &Watched<UdpSocket>, to: SocketAddr, token: PunchToken) {
+fn acknowledge(socket: &Polled<UdpSocket>, to: SocketAddr, token: PunchToken) {
     for _ in 0..limits::PUNCH_ANSWERS {
         let _ = socket.get_ref().send_to(&packet(PacketType::Ack, token), to);
     }
@@ -258,7 +259,7 @@ async fn open(
 ) -> Result<PunchedPath, Error> {
     let mut sockets = Vec::with_capacity(count);
     for n in 0..count {
-        match survey::socket(to.ip()).and_then(Watched::new) {
+        match survey::socket(to.ip()).and_then(Polled::new) {
             Ok(socket) => sockets.push(socket),
             // If the machine has no more sockets, fewer are enough; but one is needed.
             Err(e) if n == 0 => return Err(e.into()),
@@ -295,13 +296,13 @@ async fn open(
 
 /// Waits until a packet of this punch arrives, and returns its source.
 async fn receive(
-    socket: &Watched<UdpSocket>,
+    socket: &Polled<UdpSocket>,
     fits: impl Fn(SocketAddr) -> bool,
     token: PunchToken,
 ) -> SocketAddr {
     let mut buffer = [0; 64];
     loop {
-        match socket.call(Direction::Read, |socket| socket.recv_from(&mut buffer)).await {
+        match future::poll_fn(|cx| socket.poll_read(cx, |socket| socket.recv_from(&mut buffer))).await {
             Ok((len, sender)) if fits(sender) && read_packet(&buffer[..len], token).is_some() => {
                 return sender;
             }
@@ -452,12 +453,12 @@ mod tests {
     #[test]
     fn early_sockets_send_openers_before_probes() {
         smol::block_on(async {
-            let peer = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).and_then(Watched::new).expect("a socket");
+            let peer = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).and_then(Polled::new).expect("a socket");
             let to = peer.get_ref().local_addr().expect("bound");
             let answer = async {
                 let (mut buffer, mut received) = ([0; 64], Vec::new());
                 loop {
-                    let read = peer.call(Direction::Read, |peer| peer.recv_from(&mut buffer));
+                    let read = future::poll_fn(|cx| peer.poll_read(cx, |peer| peer.recv_from(&mut buffer)));
                     let (len, from) = read.await.expect("a datagram");
                     received.push(read_packet(&buffer[..len], [9; 16]));
                     if received.len() == 3 {

@@ -12,11 +12,10 @@ use std::{
 use async_channel::{Receiver, Sender};
 use futures::{
     FutureExt, StreamExt,
-    future::{BoxFuture, poll_fn},
+    future::poll_fn,
     stream::{self, BoxStream},
 };
 use rustix::time::{ClockId, clock_gettime};
-use warren_timer::Delay;
 
 use self::link::GatewayLink;
 use super::{
@@ -26,7 +25,7 @@ use super::{
     route::{Route, routes},
     spacing::Spacing,
 };
-use crate::{limits, timeout::timeout, transport::netlink::routes::Changes};
+use crate::{delay::Delay, limits, timeout::timeout, transport::netlink::routes::Changes};
 
 pub(super) struct Driver {
     config: Config,
@@ -48,7 +47,7 @@ pub(super) struct Driver {
     /// The latest routes of IPv4 and IPv6.
     routes: [Option<Route>; 2],
     links: [Option<GatewayLink>; 2],
-    timer: Timer,
+    timer: Delay,
 }
 
 /// An input of the driver.
@@ -89,7 +88,7 @@ impl Driver {
             moves: Spacing::new(limits::PORTMAP_MOVES),
             routes: [None, None],
             links: [None, None],
-            timer: Timer::default(),
+            timer: Delay::never(),
         }
     }
 
@@ -171,7 +170,7 @@ impl Driver {
             }
             return Poll::Ready(Input::RoutesChanged);
         }
-        self.timer.poll(cx).map(|()| Input::Due)
+        self.timer.poll_unpin(cx).map(|()| Input::Due)
     }
 
     fn poll_links(&mut self, cx: &mut Context<'_>) -> Poll<()> {
@@ -259,7 +258,7 @@ impl Driver {
             self.timer.set(self.due());
             let due = poll_fn(|cx| match self.poll_links(cx) {
                 Poll::Ready(()) => Poll::Ready(false),
-                Poll::Pending => self.timer.poll(cx).map(|()| true),
+                Poll::Pending => self.timer.poll_unpin(cx).map(|()| true),
             });
             if due.await {
                 let now = Instant::now();
@@ -279,29 +278,4 @@ fn rng() -> fastrand::Rng {
 /// The processor time of this thread so far.
 fn processor_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
-}
-
-/// One timer for the earliest deadline.
-#[derive(Default)]
-struct Timer {
-    at: Option<Instant>,
-    delay: Option<BoxFuture<'static, ()>>,
-}
-
-impl Timer {
-    fn set(&mut self, at: Option<Instant>) {
-        if self.at != at {
-            self.at = at;
-            self.delay = at.map(|at| Delay::new(at.saturating_duration_since(Instant::now())).boxed());
-        }
-    }
-
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(delay) = &mut self.delay else { return Poll::Pending };
-        let done = delay.poll_unpin(cx);
-        if done.is_ready() {
-            *self = Self::default();
-        }
-        done
-    }
 }

@@ -19,7 +19,6 @@ use futures::{
 };
 use libp2p::swarm::ConnectionId;
 use smol::future::{or, race};
-use warren_timer::Delay;
 
 pub use self::named::NamedServers;
 use self::{
@@ -36,6 +35,7 @@ use super::{
 };
 use crate::{
     api::StunCounts,
+    delay::Delay,
     limits, random,
     transport::{
         dns,

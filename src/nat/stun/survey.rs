@@ -10,14 +10,13 @@ use std::{
     time::Instant,
 };
 
-use warren_timer::Delay;
-
 use super::{
     block::Block,
     message::{self, TransactionId},
     verdict::{Mapping, Observation, Verdict},
 };
 use crate::{
+    delay::Delay,
     limits, random,
     transport::egress::{self, Egress},
 };

@@ -8,9 +8,9 @@ use std::{
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 use socket2::{Domain, Socket, Type};
-use warren_timer::Delay;
 
 use crate::{
+    delay::Delay,
     limits,
     net::scope,
     transport::{dns, egress, nat64, netlink::routes::gateways},

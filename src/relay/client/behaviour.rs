@@ -25,14 +25,13 @@ use libp2p::{
     },
 };
 
-use warren_timer::Delay;
-
 use super::{
     Error, ListenerEvent, Relay, TransportRequest,
     handler::{Handler, HandlerCommand, HandlerEvent, HopRequest},
     wire,
 };
 use crate::{
+    delay::Delay,
     limits,
     metrics::DialOutcome,
     named_hosts::HostError,

@@ -15,10 +15,9 @@ use libp2p::{
     swarm::{self, NetworkBehaviour, SwarmEvent, dial_opts::DialOpts},
     yamux,
 };
-use warren_timer::Delay;
 
 use super::*;
-use crate::timeout::timeout;
+use crate::{delay::Delay, timeout::timeout};
 
 #[derive(NetworkBehaviour)]
 struct Server {

@@ -8,9 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use warren_timer::Delay;
-
 use crate::{
+    delay::Delay,
     flat::FlatMap,
     limits,
     net::scope::Prefix,

@@ -9,10 +9,9 @@ use std::{
 };
 
 use futures::io::{AsyncRead, AsyncWrite};
-use warren_timer::Delay;
 
 use super::budget::Meter;
-use crate::{limits, relay::RelayLimits as Limits};
+use crate::{delay::Delay, limits, relay::RelayLimits as Limits};
 
 thread_local! {
     /// The read buffer of all circuits; bytes that cannot be written at once are copied. Nothing that is polled with it

@@ -5,12 +5,12 @@ use std::{io, pin::Pin, sync::Arc, time::Duration};
 use async_channel::Sender;
 use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::Stream;
-use warren_timer::Delay;
 
 use super::Asker;
 use crate::{
     api::current::{FileCommand, Transfer, TransferState as State, obstacle},
     backoff::Backoff,
+    delay::Delay,
     limits,
     protocols::{Lease, Streams},
     timeout::timeout,

@@ -16,13 +16,12 @@ use libp2p::{
     core::transport::{DialOpts, TransportError},
     multiaddr::Protocol,
 };
-use warren_timer::Delay;
 
 use super::{
     Error,
     resolver::{Family, Resolver},
 };
-use crate::{limits, resolved::ResolvedNames, sort};
+use crate::{delay::Delay, limits, resolved::ResolvedNames, sort};
 
 /// Resolves names and dials the results at the same time: an address is dialled as soon as it is known, and while one
 /// does not answer the next is dialled in parallel. The first connection wins.

@@ -14,14 +14,15 @@ use futures::{
     AsyncReadExt, AsyncWriteExt,
     future::{Either, poll_fn, select},
 };
-use warren_timer::{Direction, Watched};
 
 use super::{
     Config, LookupError, ServerError,
     message::{ParsedResponse, Query, Record, RecordType, is_name, is_not_understood},
     system::{ResolvConf, Settings},
 };
-use crate::{limits, net::address::Endpoint, on_thread, timeout::timeout, transport::tcp};
+use crate::{
+    limits, net::address::Endpoint, on_thread, timeout::timeout, transport::readiness::Polled, transport::tcp,
+};
 
 /// The requested IP addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,7 +204,7 @@ impl Resolver {
 /// datagrams from other hosts.
 struct Exchange {
     server: SocketAddr,
-    socket: Watched<UdpSocket>,
+    socket: Polled<UdpSocket>,
     /// The server has not refused EDNS.
     may_know_edns: bool,
     strays: usize,
@@ -225,7 +226,7 @@ impl Exchange {
                 server.set_port(port);
                 slot.insert(Exchange {
                     server,
-                    socket: Watched::new(connect(server)?)?,
+                    socket: Polled::new(connect(server)?)?,
                     may_know_edns: true,
                     strays: 0,
                 })
@@ -253,8 +254,7 @@ impl Exchange {
     fn poll(&mut self, query: &Query, cx: &mut Context<'_>) -> Poll<io::Result<ParsedResponse>> {
         let mut buf = [0; limits::DNS_UDP_BYTES + 1];
         while self.strays < limits::DNS_STRAYS {
-            let length =
-                ready!(pin!(self.socket.call(Direction::Read, |socket| socket.recv(&mut buf))).poll(cx))?;
+            let length = ready!(self.socket.poll_read(cx, |socket| socket.recv(&mut buf)))?;
             match query.read(&buf[..length]) {
                 ParsedResponse::Stray => self.strays += 1,
                 ParsedResponse::Failed(code) if is_not_understood(code) && self.may_know_edns => {

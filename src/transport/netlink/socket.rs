@@ -3,7 +3,6 @@
 use std::{
     io,
     os::fd::OwnedFd,
-    pin::pin,
     sync::Once,
     task::{Context, Poll, ready},
 };
@@ -18,10 +17,8 @@ use rustix::{
     },
 };
 
-use warren_timer::{Delay, Direction, Watched};
-
 use super::message::{dump_request, progress};
-use crate::limits;
+use crate::{delay::Delay, limits, transport::readiness::Polled};
 
 /// Receives the messages of multicast groups: the kernel reports each change to them.
 pub(super) struct Subscription {
@@ -30,7 +27,7 @@ pub(super) struct Subscription {
 }
 
 enum Source {
-    Socket(Watched<OwnedFd>),
+    Socket(Polled<OwnedFd>),
     /// The kernel refuses such a socket, as the rules of some containers and of Android want it. What there is has to be
     /// looked up after this delay.
     Timer(Delay),
@@ -39,7 +36,7 @@ enum Source {
 impl Subscription {
     pub(super) fn new(groups: u32) -> io::Result<Self> {
         let source = match subscribe(groups) {
-            Ok(socket) => Source::Socket(Watched::unchanged(socket)?),
+            Ok(socket) => Source::Socket(Polled::unchanged(socket)?),
             Err(error) => {
                 static WARNING: Once = Once::new();
                 WARNING.call_once(|| {
@@ -75,7 +72,7 @@ impl Subscription {
                 Err(error) => Err(error.into()),
             }
         };
-        pin!(socket.call(Direction::Read, next)).poll(cx)
+        socket.poll_read(cx, next)
     }
 }
 

@@ -7,13 +7,13 @@ use libp2p::PeerId;
 use quinn_proto::ClientConfig;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with};
 use smol::future;
-use warren_timer::Delay;
 
 use super::{
     Connecting, Connection, Error,
     endpoint::{ConnectionGuard, Endpoint, Lease},
 };
 use crate::{
+    delay::Delay,
     limits,
     net::address,
     timeout::timeout,

@@ -1,7 +1,7 @@
 //! Moves datagrams between the sockets and their cores: one future for all sockets of a transport.
 
 use std::{
-    pin::{Pin, pin},
+    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::Instant,
@@ -9,14 +9,13 @@ use std::{
 
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use quinn_proto::Transmit;
-use warren_timer::Delay;
 
 use super::{
     demux::DatagramKind,
     endpoint::{Endpoint, EndpointState},
     socket::Receiver,
 };
-use crate::limits;
+use crate::{delay::Delay, limits};
 
 /// Has to run as long as the transport is used, as a task beside the swarm. Ends when the transport is dropped and the
 /// last connection has been closed and drained, which takes some round trips after its close.
@@ -115,14 +114,12 @@ impl EndpointDriver {
             if self.unsent.is_none() {
                 self.sending.clear();
                 self.unsent = state.core.poll_transmit(now, socket.segments(), &mut self.sending);
-            // An error concerns the socket, and the next send returns it.
-            } else if pin!(socket.writable()).poll(cx).is_pending() {
-                return false;
             }
             let Some(transmit) = &self.unsent else { return false };
-            if socket.send(transmit, &self.sending) {
-                self.unsent = None;
+            if socket.poll_send(cx, transmit, &self.sending).is_pending() {
+                return false;
             }
+            self.unsent = None;
         }
         true
     }

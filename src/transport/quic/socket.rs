@@ -13,12 +13,12 @@ use quinn_proto::{EcnCodepoint, Transmit};
 use quinn_udp::{RecvMeta, UdpSocketState};
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, Type};
-use warren_timer::{Direction, Watched};
 
 use super::core::Meta;
 use crate::{
     limits,
     transport::egress::{self, Egress},
+    transport::readiness::Polled,
 };
 
 /// Bytes of a datagram's buffer without GRO: more than an Ethernet frame carries.
@@ -47,7 +47,7 @@ impl Datagram {
 
 /// The socket. Sending needs no exclusive access, so that the protocols beside QUIC can use it too.
 pub(super) struct Socket {
-    io: Watched<UdpSocket>,
+    io: Polled<UdpSocket>,
     state: UdpSocketState,
     /// Its bound address; the IP may be a wildcard.
     pub(super) local: SocketAddr,
@@ -78,7 +78,7 @@ impl Socket {
     /// Wraps a non-blocking socket that is already bound.
     pub(super) fn from_udp(socket: UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        let io = Watched::unchanged(socket)?;
+        let io = Polled::unchanged(socket)?;
         let local = io.get_ref().local_addr()?;
         Ok(Socket { io, state, local, translated: OnceLock::new(), receiver: AtomicWaker::new() })
     }
@@ -93,7 +93,7 @@ impl Socket {
         self.state.max_gso_segments().clamp(1, limits::QUIC_SEGMENTS)
     }
 
-    /// Sends what `transmit` describes. `false`: the socket is full, see [`Self::writable`].
+    /// Sends what `transmit` describes. `false`: the socket is full.
     ///
     /// Any other failure concerns this one datagram (no route, a firewall, too long for the path), and QUIC handles it
     /// like a datagram that was lost on its way.
@@ -178,9 +178,12 @@ impl Socket {
         self.send_to(bytes, request.from, request.local_ip.filter(|_| self.local.ip().is_unspecified()))
     }
 
-    /// Ready when [`Self::send`] may work again.
-    pub(super) fn writable(&self) -> impl Future<Output = io::Result<()>> {
-        self.io.ready(Direction::Write)
+    /// As [`Self::send`], and pending while the socket is full.
+    pub(super) fn poll_send(&self, cx: &mut Context<'_>, transmit: &Transmit, bytes: &[u8]) -> Poll<()> {
+        let send =
+            |_: &UdpSocket| self.send(transmit, bytes).then_some(()).ok_or(io::ErrorKind::WouldBlock.into());
+        // If the reactor fails, the datagrams are lost like any others.
+        self.io.poll_write(cx, send).map(drop)
     }
 }
 
@@ -232,11 +235,11 @@ impl Receiver {
         take: &mut dyn FnMut(Meta, &[u8]),
     ) -> Poll<io::Result<()>> {
         let buffers = self.buffers.len() / self.each;
-        let count = ready!(socket.io.poll(Direction::Read, cx, 0, &mut || {
+        let count = ready!(socket.io.poll_read(cx, |udp| {
             let mut slices = self.buffers.chunks_exact_mut(self.each).map(IoSliceMut::new);
             let mut slices: [_; limits::QUIC_RECEIVE_BUFFERS] =
                 std::array::from_fn(|_| slices.next().unwrap_or_else(|| IoSliceMut::new(&mut [])));
-            socket.state.recv(socket.io.get_ref().into(), &mut slices[..buffers], &mut self.metas)
+            socket.state.recv(udp.into(), &mut slices[..buffers], &mut self.metas)
         }))?;
         for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));

@@ -1,9 +1,7 @@
 use std::{io, time::Duration};
 
-use warren_timer::Delay;
-
 use super::{Error, Stream, socket};
-use crate::net::address::Endpoint;
+use crate::{delay::Delay, net::address::Endpoint};
 
 /// Connects to `target`, from `local_port` if that is possible.
 ///

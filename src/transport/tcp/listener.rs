@@ -1,7 +1,6 @@
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
-    pin::pin,
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
@@ -10,13 +9,14 @@ use futures::{FutureExt, future::Ready};
 use libp2p::Multiaddr;
 use rustix::io::Errno;
 use socket2::SockRef;
-use warren_timer::{Delay, Direction, Watched};
 
 use super::{Error, Stream, socket};
 use crate::{
     backoff::Backoff,
+    delay::Delay,
     limits,
     net::address::tcp_multiaddr,
+    transport::readiness::Polled,
     transport::{
         egress::{self, Exit},
         handshakes::Handshakes,
@@ -31,7 +31,7 @@ const RETRY: Backoff = Backoff { first: limits::TCP_ACCEPT_PAUSE, most: limits::
 pub(super) struct Listener {
     /// What the socket is bound to; may be a wildcard.
     pub(super) bound: SocketAddr,
-    socket: Watched<TcpListener>,
+    socket: Polled<TcpListener>,
     /// Set while accepting waits until resources are free again.
     pause: Option<Delay>,
     /// How long the next pause is.
@@ -49,7 +49,7 @@ impl Listener {
         shared: bool,
         handshakes: Handshakes,
     ) -> io::Result<Self> {
-        let socket = Watched::unchanged(socket::listen(addr, backlog, shared)?)?;
+        let socket = Polled::unchanged(socket::listen(addr, backlog, shared)?)?;
         let bound = socket.get_ref().local_addr()?;
         let next_pause = RETRY.first;
         Ok(Listener {
@@ -85,7 +85,7 @@ impl Listener {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr, SocketAddr)>> {
         let (mut skipped, mut refused) = (0, 0);
         loop {
-            let accepted = ready!(pin!(self.socket.call(Direction::Read, TcpListener::accept)).poll(cx));
+            let accepted = ready!(self.socket.poll_read(cx, TcpListener::accept));
             if let Ok((_, remote)) = &accepted
                 && !self.handshakes.may_begin(remote.ip(), Instant::now())
             {

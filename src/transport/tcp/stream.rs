@@ -1,4 +1,5 @@
 use std::{
+    future::poll_fn,
     io::{self, IoSlice, IoSliceMut, Read, Write},
     net::{IpAddr, Shutdown, SocketAddr, TcpStream},
     pin::Pin,
@@ -11,11 +12,11 @@ use futures::io::{AsyncRead, AsyncWrite};
 use libp2p::Multiaddr;
 use rustix::{io::Errno, net::sockopt};
 use socket2::{Domain, Socket, Type};
-use warren_timer::{Direction, Watched};
 
 use crate::{
     limits,
     net::{address, scope},
+    transport::readiness::Polled,
 };
 
 /// The far ends of connections that are dead and not yet dropped, the oldest first.
@@ -41,12 +42,12 @@ pub(crate) fn give_up(addr: &Multiaddr) {
 /// that a message sent costs no `recv` that finds nothing.
 #[derive(Debug)]
 pub struct Stream {
-    io: Watched<TcpStream>,
+    io: Polled<TcpStream>,
 }
 
 impl Stream {
     pub(crate) fn new(socket: TcpStream) -> io::Result<Self> {
-        Ok(Stream { io: Watched::new(socket)? })
+        Ok(Stream { io: Polled::new(socket)? })
     }
 
     /// Begins a connection that is none of libp2p. The first write waits for it, and has its error.
@@ -68,7 +69,7 @@ impl Stream {
             // Writing nothing blocks during the handshake.
             None => (&*socket).write(&[]),
         };
-        self.io.call(Direction::Write, check).await?;
+        poll_fn(|cx| self.io.poll_write(cx, check)).await?;
         Ok(self)
     }
 
@@ -80,13 +81,8 @@ impl Stream {
     /// The next byte, which stays unread. `None` at the end of the stream.
     pub(crate) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
         let mut byte = [0];
-        let peeked = self.io.poll(Direction::Read, cx, 0, &mut || self.get_ref().peek(&mut byte));
+        let peeked = self.io.poll_read(cx, |socket| socket.peek(&mut byte));
         peeked.map_ok(|count| (count > 0).then_some(byte[0]))
-    }
-
-    #[cfg(test)]
-    pub(super) fn is_readable(&self) -> bool {
-        !self.io.is_blocked(Direction::Read)
     }
 }
 
@@ -106,7 +102,7 @@ impl Drop for Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.io.poll(Direction::Read, cx, buf.len(), &mut || self.get_ref().read(buf))
+        self.io.poll_read(cx, |mut socket| socket.read(buf))
     }
 
     fn poll_read_vectored(
@@ -114,13 +110,13 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         bufs: &mut [IoSliceMut<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.io.poll(Direction::Read, cx, 0, &mut || self.get_ref().read_vectored(bufs))
+        self.io.poll_read(cx, |mut socket| socket.read_vectored(bufs))
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.io.poll(Direction::Write, cx, buf.len(), &mut || self.get_ref().write(buf))
+        self.io.poll_write(cx, |mut socket| socket.write(buf))
     }
 
     fn poll_write_vectored(
@@ -128,8 +124,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // The system takes only so many slices, so a short write does not show that the socket is full.
-        self.io.poll(Direction::Write, cx, 0, &mut || self.get_ref().write_vectored(bufs))
+        self.io.poll_write(cx, |mut socket| socket.write_vectored(bufs))
     }
 
     /// Nothing to do: the kernel has all written data already.

@@ -87,7 +87,7 @@ impl TunnelEnd {
 
     /// Sends a datagram of the peer. An error loses it, as UDP may.
     fn deliver(&mut self, datagram: &[u8], cx: &mut Context<'_>) -> Poll<()> {
-        let sent = ready!(self.socket.poll_write(cx, &mut |socket| socket.send(datagram)));
+        let sent = ready!(self.socket.poll_write(cx, |socket| socket.send(datagram)));
         self.flow.is_answered = true;
         // On loopback, ICMP reports a closed port at once.
         if self.other_loopback.is_some()
@@ -115,7 +115,9 @@ impl TunnelEnd {
         }
         if flow.behind.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
             // A socket holds some hundred.
-            (0..limits::PORT_SENDERS).take_while(|_| self.socket.get_ref().read(&mut [0]).is_ok()).count();
+            (0..limits::PORT_SENDERS)
+                .take_while(|_| self.socket.get_ref().as_ref().read(&mut [0]).is_ok())
+                .count();
         }
         let is_blocked = !flow.leaving.is_empty()
             || channel.reset.is_some()
@@ -125,21 +127,19 @@ impl TunnelEnd {
                 .map_or(room == 0, |route| route.is_full && flow.beyond >= limits::UDP_ALLOWANCE);
         let (flags, buffer) =
             if is_blocked { (RecvFlags::PEEK, &mut [][..]) } else { (RecvFlags::empty(), &mut *way.buffer) };
-        let length = match self
-            .socket
-            .poll_read(cx, &mut |socket| Ok(rustix::net::recv(socket, &mut *buffer, flags)?.0))
-        {
-            Poll::Ready(Ok(length)) => length,
-            // ICMP has reported that nothing listens. That may change.
-            Poll::Ready(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
-                return Poll::Ready(Ok(()));
-            }
-            Poll::Pending if !self.reply.as_ref().is_some_and(Sender::is_closed) => {
-                flow.behind = None;
-                return Poll::Pending;
-            }
-            _ => return Poll::Ready(Err(Reason::Lost)),
-        };
+        let length =
+            match self.socket.poll_read(cx, |socket| Ok(rustix::net::recv(socket, &mut *buffer, flags)?.0)) {
+                Poll::Ready(Ok(length)) => length,
+                // ICMP has reported that nothing listens. That may change.
+                Poll::Ready(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
+                    return Poll::Ready(Ok(()));
+                }
+                Poll::Pending if !self.reply.as_ref().is_some_and(Sender::is_closed) => {
+                    flow.behind = None;
+                    return Poll::Pending;
+                }
+                _ => return Poll::Ready(Err(Reason::Lost)),
+            };
         if is_blocked {
             flow.behind.get_or_insert(now);
             return Poll::Pending;

@@ -8,10 +8,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
-use warren_timer::Delay;
-
 use super::{Error, PacketType, PunchToken, PunchedPath, packet, read_packet};
-use crate::{limits, nat::stun::survey};
+use crate::{delay::Delay, limits, nat::stun::survey};
 
 /// Sends to these ports from one new socket after the other. Each probe takes one of `spare`; without any, this node
 /// still waits for those of the peer.

@@ -3,21 +3,19 @@
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket},
-    pin::pin,
     task::{Context, Poll},
     time::Instant,
 };
 
 use futures::{FutureExt, future::BoxFuture};
 use socket2::{Domain, Socket, Type};
-use warren_timer::{Direction, Watched};
 
 use super::super::{
     Doubt, Event,
     core::{GatewayAction, GatewayCore},
     pcp, upnp,
 };
-use crate::limits;
+use crate::{limits, transport::readiness::Polled};
 
 pub(super) struct GatewayLink {
     pub(super) core: GatewayCore,
@@ -168,14 +166,14 @@ fn log_failure(error: &io::Error) {
     log::debug!("cannot receive the gateway's announcements: {error}");
 }
 
-struct Receiver(Watched<UdpSocket>);
+struct Receiver(Polled<UdpSocket>);
 
 impl Receiver {
     fn new(socket: UdpSocket) -> io::Result<Self> {
-        Watched::new(socket).map(Self)
+        Polled::new(socket).map(Self)
     }
 
     fn poll(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<(usize, SocketAddr)>> {
-        pin!(self.0.call(Direction::Read, |socket| socket.recv_from(buffer))).poll(cx)
+        self.0.poll_read(cx, |socket| socket.recv_from(buffer))
     }
 }

@@ -7,8 +7,8 @@ use std::{
     time::Instant,
 };
 
+use async_io::Async;
 use socket2::SockRef;
-use warren_timer::{Direction, Watched};
 
 use super::{Network, Url, head};
 use crate::{limits, timeout::timeout};
@@ -35,7 +35,7 @@ const SPECIFIC: usize = 5;
 /// maps ports: the gateway may be a printer server, too.
 pub(super) struct Search {
     network: Network,
-    socket: Watched<UdpSocket>,
+    socket: Async<UdpSocket>,
     /// Searches sent.
     sent: usize,
     /// When to send the next one, or to end.
@@ -48,7 +48,7 @@ pub(super) struct Search {
 
 impl Search {
     pub(super) fn new(network: Network) -> io::Result<Self> {
-        let socket = Watched::new(UdpSocket::bind(SocketAddr::new(network.own, 0))?)?;
+        let socket = Async::new(UdpSocket::bind(SocketAddr::new(network.own, 0))?)?;
         // The group of IPv6 has its interface as its scope.
         if let IpAddr::V4(own) = network.own {
             let options = SockRef::from(socket.get_ref());
@@ -72,7 +72,7 @@ impl Search {
                 return Ok(None);
             }
             if now < self.due {
-                if let Some(readable) = timeout(self.due - now, self.socket.ready(Direction::Read)).await {
+                if let Some(readable) = timeout(self.due - now, self.socket.readable()).await {
                     readable?;
                 }
                 continue;
@@ -97,7 +97,7 @@ impl Search {
                     "M-SEARCH * HTTP/1.1\r\nHOST: {group}\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\nST: {target}\r\n\r\n"
                 );
                 if let Err(error) =
-                    self.socket.call(Direction::Write, |socket| socket.send_to(request.as_bytes(), to)).await
+                    self.socket.write_with(|socket| socket.send_to(request.as_bytes(), to)).await
                 {
                     log::debug!("searching for UPnP at {to}: {error}");
                 }

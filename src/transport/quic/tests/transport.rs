@@ -13,10 +13,9 @@ use libp2p::{
     identity::Keypair,
     multiaddr::Protocol,
 };
-use warren_timer::Delay;
 
 use super::super::{Connection, DatagramKind, Driver, Error, Event, Stream, Transport};
-use crate::{net::address, transport::interfaces::AddressChange};
+use crate::{delay::Delay, net::address, transport::interfaces::AddressChange};
 
 const NEW: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::New };
 const REUSE: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::Reuse };
