@@ -74,6 +74,5 @@ pub(crate) mod json;
 pub(crate) mod kad;
 pub(crate) mod limits;
 pub(crate) mod node;
-pub mod ping;
 pub(crate) mod program;
 pub(crate) mod subsystems;

@@ -1,5 +1,7 @@
 //! Swarms in memory: this behaviour at one end, and at the other upstream's, or streams that a test writes by hand.
 
+use std::time::Duration;
+
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt};
 use libp2p::{
     StreamProtocol, Swarm, Transport as _,
@@ -17,6 +19,7 @@ use smol::{Task, block_on, future};
 
 use super::{info::Info, *};
 use crate::{
+    connections::checks,
     protobuf::{write_bytes, write_varint},
     protocols::{Streams, streams},
     timeout::timeout,
@@ -25,6 +28,7 @@ use crate::{
 #[derive(NetworkBehaviour)]
 struct Ours {
     upkeep: Behaviour,
+    ping: ping::Behaviour,
     streams: streams::Behaviour,
 }
 
@@ -50,16 +54,27 @@ fn swarm<B: NetworkBehaviour>(behaviour: impl FnOnce(PublicKey) -> B) -> Swarm<B
 }
 
 fn upkeep(key: &PublicKey) -> Behaviour {
-    Behaviour::new(key, "ours", Handshakes::default())
+    Behaviour::new(key, "ours")
+}
+
+fn ours() -> Swarm<Ours> {
+    swarm(|key| Ours {
+        upkeep: upkeep(&key),
+        ping: ping::Behaviour::default(),
+        streams: streams::Behaviour::default(),
+    })
 }
 
 /// Our swarm, which dials the other one.
 fn dial<B: NetworkBehaviour>(other: &mut Swarm<B>) -> Swarm<Ours> {
-    let mut ours = swarm(|key| Ours { upkeep: upkeep(&key), streams: streams::Behaviour::default() });
+    dial_from(ours(), other)
+}
+
+fn dial_from<A: NetworkBehaviour, B: NetworkBehaviour>(mut one: Swarm<A>, other: &mut Swarm<B>) -> Swarm<A> {
     let at: Multiaddr = Protocol::Memory(fastrand::u64(1..)).into();
     other.listen_on(at.clone()).expect("a free number");
-    ours.dial(at.with(Protocol::P2p(*other.local_peer_id()))).expect("a dial");
-    ours
+    one.dial(at.with(Protocol::P2p(*other.local_peer_id()))).expect("a dial");
+    one
 }
 
 /// Runs both swarms until `pick` finds something in an event of the first.
@@ -83,14 +98,14 @@ fn until<A: NetworkBehaviour, B: NetworkBehaviour, T>(
 
 fn introduction(event: OursEvent) -> Option<Introduction> {
     match event {
-        OursEvent::Upkeep(Event { news: News::Identified(introduction), .. }) => Some(introduction),
+        OursEvent::Upkeep(Event { introduction, .. }) => Some(introduction),
         _ => None,
     }
 }
 
-fn pinged(event: OursEvent) -> Option<Result<Duration, Failure>> {
+fn pinged(event: OursEvent) -> Option<Result<Duration, ping::Failure>> {
     match event {
-        OursEvent::Upkeep(Event { news: News::Pinged(result), .. }) => Some(result),
+        OursEvent::Ping(ping::Event { result, .. }) => Some(result),
         _ => None,
     }
 }
@@ -150,7 +165,7 @@ fn this_node_learns_who_upstream_is_and_what_changes() {
     let mut theirs = upstream();
     let mut ours = dial(&mut theirs);
     let first = until(&mut ours, &mut theirs, introduction);
-    assert!(first.agent_version == "theirs" && first.protocols.contains(&PING));
+    assert!(first.agent_version == "theirs" && first.protocols.contains(&ping::PROTOCOL_NAME));
     let new = addr("/ip4/8.8.8.8/tcp/1");
     listen(theirs.behaviour_mut(), &new);
     until(&mut ours, &mut theirs, |event| {
@@ -185,13 +200,17 @@ fn framed(messages: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-/// A peer that identifies itself with these bytes and leaves the stream open, and that does not know pings.
-fn by_hand(answer: Vec<u8>) -> (Swarm<libp2p_stream::Behaviour>, Task<()>) {
-    let theirs = swarm(|_| libp2p_stream::Behaviour::new());
+/// A peer that identifies itself with these bytes and leaves the stream open.
+fn by_hand(answer: impl FnOnce(&PublicKey) -> Vec<u8>) -> (Swarm<libp2p_stream::Behaviour>, Task<()>) {
+    let mut bytes = Vec::new();
+    let theirs = swarm(|key| {
+        bytes = answer(&key);
+        libp2p_stream::Behaviour::new()
+    });
     let mut asked = theirs.behaviour().new_control().accept(identify::PROTOCOL_NAME).expect("a new protocol");
     let task = smol::spawn(async move {
         let mut stream = asked.next().await.expect("a stream").1;
-        stream.write_all(&answer).await.expect("written");
+        stream.write_all(&bytes).await.expect("written");
         stream.flush().await.expect("flushed");
         let _ = stream.read(&mut [0]).await;
     });
@@ -203,7 +222,7 @@ fn ten_messages_of_eight_kilobytes_are_one_answer_and_a_push_keeps_what_it_leave
     let (nowhere, public) = (addr("/ip4/172.17.0.1/tcp/1"), addr("/ip4/8.8.8.8/tcp/1"));
     let mut messages = vec![message(&[(2, nowhere.as_ref()); 819]); 9];
     messages.push(message(&[(2, public.as_ref()), (3, b"/old"), (6, b"go"), (8, &[0; 8000])]));
-    let (mut theirs, _task) = by_hand(framed(&messages));
+    let (mut theirs, _task) = by_hand(|_| framed(&messages));
     let mut ours = dial(&mut theirs);
     let whole =
         until(&mut ours, &mut theirs, |event| introduction(event).filter(|info| info.agent_version == "go"));
@@ -220,11 +239,56 @@ fn ten_messages_of_eight_kilobytes_are_one_answer_and_a_push_keeps_what_it_leave
     assert_eq!((pushed.agent_version, pushed.listen_addrs), (whole.agent_version, whole.listen_addrs));
 }
 
+/// When upstream reads the larger message, too, it can replace this module's identify.
 #[test]
-fn a_peer_without_pings_is_reported_as_such() {
-    let (mut theirs, _task) = by_hand(Vec::new());
-    let mut ours = dial(&mut theirs);
-    assert!(matches!(until(&mut ours, &mut theirs, pinged), Err(Failure::Unsupported)));
+fn a_peer_with_many_addresses_is_identified_here_and_not_by_upstream() {
+    let peer_with = |addresses: usize| {
+        by_hand(|key| {
+            let mut answer = info::name(key, "go");
+            (0..addresses)
+                .for_each(|n| info::add_address(&mut answer, &addr(&format!("/ip6/2001:db8::{n}/tcp/1"))));
+            framed(&[answer])
+        })
+    };
+    for (addresses, by_upstream) in [(150, Some(150)), (200, None)] {
+        let (mut theirs, _task) = peer_with(addresses);
+        assert_eq!(until(&mut dial(&mut theirs), &mut theirs, introduction).listen_addrs.len(), addresses);
+        let (mut theirs, _task) = peer_with(addresses);
+        let read = until(&mut dial_from(upstream(), &mut theirs), &mut theirs, |event| match event {
+            UpstreamEvent::Identify(identify::Event::Error { .. }) => Some(None),
+            event => received(event).map(|info| Some(info.listen_addrs.len())),
+        });
+        assert_eq!(read, by_upstream);
+    }
+}
+
+/// Whether a swarm still answers pings on one stream after it has answered one on another.
+fn answers_after_a_check<B: NetworkBehaviour>(answerer: Swarm<B>) -> bool {
+    let mut asker = swarm(|_| libp2p_stream::Behaviour::new());
+    let (mut control, peer) = (asker.behaviour().new_control(), *answerer.local_peer_id());
+    let answerer = dial_from(answerer, &mut asker);
+    let pings = async {
+        let mut streams = Vec::new();
+        for _ in 0..2 {
+            let mut stream = control.open_stream(peer, ping::PROTOCOL_NAME).await.expect("a stream");
+            checks::ping(&mut stream).await.expect("a pong");
+            streams.push(stream);
+        }
+        checks::ping(&mut streams[0]).await.is_ok()
+    };
+    let ask = async {
+        while !matches!(asker.select_next_some().await, SwarmEvent::ConnectionEstablished { .. }) {}
+        future::or(pings, asker.count().then(|_| future::pending())).await
+    };
+    let answer = answerer.count().then(|_| future::pending());
+    block_on(timeout(Duration::from_secs(60), future::or(ask, answer))).expect("a result")
+}
+
+/// When upstream keeps both streams, too, it can answer the pings.
+#[test]
+fn a_check_breaks_the_regular_pings_at_upstream_and_not_here() {
+    assert!(answers_after_a_check(ours()));
+    assert!(!answers_after_a_check(upstream()));
 }
 
 #[test]
