@@ -247,6 +247,70 @@ mod dht {
         bob.meets(&ada);
     }
 
+    /// Has 32 peers send 28 requests each, all but the last byte. Then it completes them, and returns the bytes of those
+    /// that are answered: the server had all of these open at once.
+    async fn unfinished_bytes(executor: &smol::LocalExecutor<'_>, server: &str) -> usize {
+        use futures::{AsyncReadExt, AsyncWriteExt};
+        // A length of 16,000, FIND_NODE, a key, and a field of 15,992 bytes that nobody knows.
+        let mut request = vec![0x80, 0x7d, 0x08, 4, 0x12, 1, b'k', 0x7a, 0xf8, 0x7c];
+        request.resize(2 + 16_000 - 1, 0);
+        let mut streams = Vec::new();
+        for _ in 0..32 {
+            let mut swarm = swarm_of(executor, &Keypair::generate_ed25519(), libp2p_stream::Behaviour::new());
+            swarm.dial(server.parse::<Multiaddr>().expect("a multiaddr")).expect("dials");
+            let peer = loop {
+                match swarm.select_next_some().await {
+                    SwarmEvent::ConnectionEstablished { peer_id, .. } => break peer_id,
+                    SwarmEvent::OutgoingConnectionError { error, .. } => panic!("{error}"),
+                    _ => {}
+                }
+            };
+            let mut control = swarm.behaviour().new_control();
+            executor.spawn(swarm.count()).detach();
+            for _ in 0..28 {
+                if let Ok(mut stream) =
+                    control.open_stream(peer, StreamProtocol::new("/warren/kad/1.0.0")).await
+                    && stream.write_all(&request).await.and(stream.flush().await).is_ok()
+                {
+                    streams.push(stream);
+                }
+            }
+        }
+        let mut answered = 0;
+        for mut stream in streams {
+            let sent = stream.write_all(&[0]).await.and(stream.flush().await);
+            answered += usize::from(sent.is_ok() && stream.read_exact(&mut [0]).await.is_ok());
+        }
+        answered * request.len()
+    }
+
+    /// When upstream has such a limit, too, it can replace `discovery::kademlia`. A smaller packet size than its default is
+    /// no cure, since answers have up to 16,000 bytes.
+    #[test]
+    fn unfinished_requests_have_a_limit_here_and_none_in_upstream_kademlia() {
+        /// What a router's node may take beyond its idle memory.
+        const BUDGET_BYTES: usize = 12_000_000;
+        let (executor, key, relay) = (smol::LocalExecutor::new(), Keypair::generate_ed25519(), relay());
+        let me = key.public().to_peer_id();
+        let mut config = kad::Config::new(StreamProtocol::new("/warren/kad/1.0.0"));
+        config.set_substreams_timeout(Duration::from_millis(1)).set_query_timeout(Duration::from_millis(1));
+        let mut kad = kad::Behaviour::with_config(me, MemoryStore::new(me), config);
+        kad.set_mode(Some(kad::Mode::Server));
+        let mut upstream = swarm_of(&executor, &key, kad);
+        smol::block_on(executor.run(async {
+            let addr = loop {
+                if let SwarmEvent::NewListenAddr { address, .. } = upstream.select_next_some().await {
+                    break address.to_string();
+                }
+            };
+            executor.spawn(upstream.count()).detach();
+            let theirs = unfinished_bytes(&executor, &addr).await;
+            let ours = unfinished_bytes(&executor, &relay.addr).await;
+            println!("unfinished requests: {theirs} bytes at upstream, {ours} here");
+            assert!(theirs > BUDGET_BYTES && (1..BUDGET_BYTES / 4).contains(&ours));
+        }));
+    }
+
     #[derive(NetworkBehaviour)]
     struct Lies {
         kad: kad::Behaviour<MemoryStore>,
