@@ -116,7 +116,8 @@ options! {
     author_rate: Option<String> = value("n").reloads().needs(features::MODERATION);
 
     /// peer that may offer files, which wait for acceptance, as `[SIZE] from PEER [to DIR]`; PEER is a peer ID or 'room
-    /// NAME'; may be repeated (default: none; of any size; to `files` in the state directory)
+    /// NAME'; may be repeated (default: contacts and members of private rooms; of any size; to `files` in the state
+    /// directory)
     allow_files: Vec<String> = value("rule").only(Mode::Run).reloads().needs(features::TRANSFERS);
 
     /// as --allow-files, but the files are accepted at once: '100M from PEER to /srv/inbox'; may be repeated

@@ -466,7 +466,7 @@ impl Transfers {
 }
 
 /// The directory of the first rule that lets a peer send so many bytes, and whether it needs no acceptance. A contact or a
-/// member of a private room may offer any file, unless a rule names it and so limits the size.
+/// member of a private room may offer any file, unless a rule names it and so limits the size, or `--allow-files` lists who may.
 fn rule<'a>(
     rules: &'a [FileRule],
     peer: &PeerId,
@@ -482,7 +482,8 @@ fn rule<'a>(
     }
     let is_member = || rooms.order().iter().any(|room| rooms.includes(&Grantee::Room(room.clone()), peer));
     let is_known = features::PAIRING.is_built && (rooms.contact_name(peer).is_some() || is_member());
-    (is_known && !is_named && size <= limits::FILE_BYTES).then_some((None, false))
+    let has_list = rules.iter().any(|rule| !rule.is_automatic);
+    (is_known && !is_named && !has_list && size <= limits::FILE_BYTES).then_some((None, false))
 }
 
 fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {

@@ -285,6 +285,31 @@ fn only_a_named_peer_offers_and_only_while_it_is_named() {
 }
 
 #[test]
+#[cfg(feature = "pairing")]
+fn a_member_that_allow_files_does_not_list_cannot_offer() {
+    let dir = Arc::new(Dir::new());
+    let mut bob = node(&dir, "bob", &["--config", &dir.file("config", "", 0o600)]);
+    let invited = bob.done("invite", &[("room", "den"), ("role", "member")]);
+    let mut ada = node(&dir, "ada", &["--bootstrap", &bob.addr, "--room", invited.text("invitation")]);
+    let (peer, path) = (bob.peer.clone(), dir.file("f", "x", 0o600));
+    let mut can_offer = |bob: &mut Node| {
+        let before = bob.done("files", &[]).list("files").len();
+        ada.done("send_file", &[("peerId", &peer), ("path", &path)]);
+        until("the offer or its refusal", || {
+            let is_refused = ada.done("files", &[]).list("files").last()?.text("state") == "failed";
+            let is_listed = bob.done("files", &[]).list("files").len() > before;
+            (is_refused || is_listed).then_some(is_listed)
+        })
+    };
+    until("that the owner lists the newcomer", || can_offer(&mut bob).then_some(()));
+    for (rule, is_allowed) in [(named(&dir).1, false), ("from room den".into(), true)] {
+        dir.file("config", format!("allow-files {rule}"), 0o600);
+        bob.done("reload", &[]);
+        assert_eq!(can_offer(&mut bob), is_allowed, "{rule}");
+    }
+}
+
+#[test]
 fn a_member_of_a_private_room_sends_more_files_than_the_list_holds() {
     let dir = Arc::new(Dir::new());
     let mut bob = node(&dir, "bob", &["--accept-files", "from room den"]);
