@@ -3,6 +3,7 @@
 // The node and the client each use a part of them.
 #[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod archive;
+pub(crate) mod durable;
 #[cfg_attr(not(any(feature = "history", feature = "transfers")), allow(dead_code))]
 pub(crate) mod name;
 #[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
@@ -11,7 +12,7 @@ pub(crate) mod traits;
 use std::{
     fs, io,
     io::{Read, Write},
-    os::unix::fs::{DirBuilderExt, FileTypeExt, OpenOptionsExt},
+    os::unix::fs::{FileTypeExt, OpenOptionsExt},
     path::Path,
 };
 
@@ -108,10 +109,7 @@ pub(crate) fn replace(
     if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
         return Err(irregular());
     }
-    let dir = match path.parent() {
-        Some(dir) if !dir.as_os_str().is_empty() => dir,
-        _ => Path::new("."),
-    };
+    let dir = durable::dir_of(path);
     if !dir.exists() {
         make_private_dir(dir)?;
     }
@@ -125,12 +123,9 @@ pub(crate) fn replace(
         let _ = fs::remove_file(&temporary);
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
         file.write_all(bytes)?;
-        file.sync_all()?;
+        durable::sync(&file)?;
         make_way.map_or(Ok(()), |make_way| make_way(path))?;
-        fs::rename(&temporary, path)?;
-        // Without this a power cut may undo the rename. Some file systems cannot sync a directory, and take that risk.
-        let _ = fs::File::open(dir).and_then(|dir| dir.sync_all());
-        Ok(())
+        durable::rename(&temporary, path)
     };
     write().inspect_err(|_| {
         // Only the first error is reported.
@@ -165,7 +160,7 @@ pub(crate) fn target_of(temporary: &str) -> Option<&str> {
 /// # Errors
 /// Those of the file system.
 pub fn make_private_dir(dir: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
+    durable::make_dirs(dir)
 }
 
 #[cfg(test)]

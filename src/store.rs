@@ -55,7 +55,7 @@ pub(crate) fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
 pub(crate) fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::OpenOptions::new().append(true).open(path)?;
     file.write_all(bytes)?;
-    file.sync_all()
+    files::durable::sync(&file)
 }
 
 /// Whether anything has this name, even a broken link.
@@ -84,7 +84,7 @@ pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 pub(crate) fn set_aside(path: &Path) -> io::Result<()> {
     match find_aside(path, false) {
         _ if !exists(path) => Ok(()),
-        Some(aside) => fs::rename(path, aside),
+        Some(aside) => files::durable::rename(path, &aside),
         None => Err(io::Error::other("too many of its damaged copies are beside it; remove them")),
     }
 }

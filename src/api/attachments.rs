@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     features,
-    files::{self, archive, name},
+    files::{self, archive, durable, name},
     limits,
     model::{Data, Room, large::ATTACHMENT},
 };
@@ -108,22 +108,25 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
 async fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
     for attempt in 1..=limits::FILE_NAME_TRIES {
         let path = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
-        let mut file = match File::create_new(&path) {
+        let file = match File::create_new(&path) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => continue,
             file => file?,
         };
-        let mut part = vec![0; limits::PART_BYTES];
-        for offset in (0..body.len()).step_by(part.len()) {
-            if let Err(e) = body.read_at(offset, &mut part).and_then(|count| file.write_all(&part[..count])) {
-                // The first error says more.
-                let _ = fs::remove_file(&path);
-                return Err(e);
-            }
-            future::yield_now().await;
-        }
+        // The first error says more than one of the removal.
+        fill(file, path.as_ref(), body).await.inspect_err(|_| drop(fs::remove_file(&path)))?;
         return Ok(path);
     }
     Err(io::ErrorKind::AlreadyExists.into())
+}
+
+async fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
+    let mut part = vec![0; limits::PART_BYTES];
+    for offset in (0..body.len()).step_by(part.len()) {
+        let count = body.read_at(offset, &mut part)?;
+        file.write_all(&part[..count])?;
+        future::yield_now().await;
+    }
+    durable::settle_on_thread(&file, path).await
 }
 
 /// `list`: the node's transfers.

@@ -5,7 +5,7 @@
 //!                 length of the room's name u8, the name, the hash of each piece, the pieces as peers exchange them
 //! ```
 //! NAME is the SHA-256 of the body's hash and the room's name, in URL-safe Base64. Only a file with both that name and that first
-//! line is warren's, and no other is removed. Files are not synced: each piece is verified whenever it is read.
+//! line is warren's, and no other is removed. A file is synced with its last piece, and each piece is verified whenever it is read.
 
 use std::{
     fs::{self, File},
@@ -96,18 +96,22 @@ impl Folder {
         let _ = fs::remove_file(self.path(entry));
     }
 
-    fn path(&self, entry: &Entry) -> PathBuf {
+    pub(super) fn path(&self, entry: &Entry) -> PathBuf {
         let name = message_id(&[&entry.id.hash, entry.room.as_str().as_bytes()].concat());
         self.0.join(base64::encode_url(&name) + ".body")
     }
 }
 
 impl Draft {
-    /// Adds the next piece, which is verified.
-    pub(super) fn add(&mut self, piece: &[u8]) -> io::Result<()> {
+    /// Adds the next piece, which is verified. The last one counts only when the file is on the disk.
+    pub(super) async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
         match &self.pieces.file {
             Some((file, offset)) => {
                 file.write_all_at(piece, offset + (self.count * limits::BODY_PIECE_BYTES) as u64)?;
+                let is_last = (self.count + 1) * limits::BODY_PIECE_BYTES >= self.pieces.id.size;
+                if let Some(path) = self.path.as_ref().filter(|_| is_last) {
+                    files::durable::settle_on_thread(file, path).await?;
+                }
             }
             None => self.pieces.bytes.extend_from_slice(piece),
         }

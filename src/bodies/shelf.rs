@@ -80,6 +80,8 @@ pub(super) enum State {
 /// The first pieces of a body.
 pub(super) struct Draft {
     pub(super) pieces: Pieces,
+    /// Where the file of the pieces is, if they have one.
+    pub(super) path: Option<std::path::PathBuf>,
     pub(super) count: usize,
     /// The latest holder has added some.
     pub(super) has_grown: bool,

@@ -123,7 +123,8 @@ impl Bodies {
         } else {
             pieces.bytes.try_reserve_exact(pieces.id.size).ok()?;
         }
-        Some(Box::new(Draft { pieces, count: 0, has_grown: false }))
+        let path = self.folder.as_ref().map(|folder| folder.path(&self.shelf.entries[at]));
+        Some(Box::new(Draft { pieces, path, count: 0, has_grown: false }))
     }
 
     /// The node has all of a body now.
@@ -248,12 +249,13 @@ impl Bodies {
         let entry =
             Some(&self.shelf.entries[at]).filter(|entry| !entry.has_file && entry.rank() > Rank::Spare)?;
         let body = entry.memory.clone().filter(|_| self.may_write)?;
-        let file = self.folder.as_ref()?.create(entry, &body.hashes).ok();
+        let folder = self.folder.as_ref()?;
+        let (file, path) = (folder.create(entry, &body.hashes).ok(), Some(folder.path(entry)));
         Some(async move {
             let pieces = Pieces { id: body.id, hashes: Vec::new(), bytes: Vec::new(), file };
-            let mut draft = Draft { pieces, count: 0, has_grown: false };
+            let mut draft = Draft { pieces, path, count: 0, has_grown: false };
             for piece in body.bytes.chunks(limits::BODY_PIECE_BYTES) {
-                if draft.pieces.file.is_none() || draft.add(piece).is_err() {
+                if draft.pieces.file.is_none() || draft.add(piece).await.is_err() {
                     return false;
                 }
                 future::yield_now().await;

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     api::TransferState,
     files::name,
-    files::{self, traits::Kind},
+    files::{self, durable, traits::Kind},
     limits, store,
 };
 
@@ -146,11 +146,10 @@ impl PartialFile {
     pub(super) fn sync(&self, begun: &[u8]) -> io::Result<()> {
         match &self.contents {
             Contents::File(_) => {
-                self.data.sync_all().and_then(|()| self.data.write_all_at(begun, self.offset))
+                durable::sync(&self.data).and_then(|()| self.data.write_all_at(begun, self.offset))
             }
             Contents::Archive(Unpacker { head, written, .. }, path) => {
-                // One call for each file would take far longer.
-                rustix::fs::syncfs(&self.data)?;
+                durable::sync_file_system(&self.data)?;
                 let numbers = [self.offset, *written, head.len() as u64].map(u64::to_be_bytes);
                 files::write_atomically(
                     Path::new(path),
@@ -187,12 +186,13 @@ impl PartialFile {
                     rename(&from, &dir, &name, is_folder, &mut |_| {})?;
                 }
             }
+            // The folder is gone, but its descriptor still names the file system.
+            durable::sync_file_system(&self.data)?;
+            durable::sync_path(Path::new(&dir))
         } else {
             rename(Path::new(&part), &dir, &name, kind == Kind::Folder, &mut save)?;
+            durable::settle(&self.data, Path::new(&record.transfer.path))
         }
-        // Some file systems cannot sync a directory.
-        let _ = File::open(dir).and_then(|dir| dir.sync_all());
-        Ok(())
     }
 }
 

@@ -137,7 +137,7 @@ impl Worker {
                 return Ok(());
             }
             file.set_len(transfer.size)?;
-            file.sync_all()?;
+            files::durable::settle(&file, source.as_ref())?;
         } else {
             record.traits = Traits::of(&fs::metadata(&source)?);
         }

@@ -6,8 +6,8 @@
 //! POSITION        one line for each event since
 //! ```
 //!
-//! Positions are appended without waiting for the disk: after a power cut the latest lines come again. A torn last line is
-//! ignored, and any other kind of file is refused.
+//! Positions are appended without waiting for the disk until `sub` ends: after a power cut the latest lines come again. A torn
+//! last line is ignored, and any other kind of file is refused.
 
 use std::{
     fs::{self, File},
@@ -19,6 +19,7 @@ use rustix::{fs::FlockOperation, io::Errno};
 
 use super::CtlError;
 use crate::{
+    files::durable,
     limits,
     model::{Room, cursor::Cursor},
 };
@@ -95,10 +96,17 @@ impl CursorFile {
         let _ = fs::remove_file(&temporary);
         let mut file = open_locked(&temporary)?;
         file.write_all(format!("{}{}", self.head, self.words).as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, &self.path)?;
+        durable::sync(&file)?;
+        durable::rename(temporary.as_ref(), self.path.as_ref())?;
         self.file = file;
         Ok(())
+    }
+}
+
+impl Drop for CursorFile {
+    fn drop(&mut self) {
+        // The output may be a file, which must have the lines before the cursor says so. After a failure, lines come again.
+        let _ = durable::sync(io::stdout()).and_then(|()| durable::sync(&self.file));
     }
 }
 

@@ -7,6 +7,7 @@ use crate::{
         json::{Object, Reading},
         peer_page::PeerPage,
     },
+    files::durable,
     model::Role,
     standard_streams::print_error,
 };
@@ -30,5 +31,7 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     }
     let role = args.private.then_some(Role::Member);
     let answer = invitation(&mut client, room, role)?.value;
-    print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())
+    print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())?;
+    // The output is usually a file, perhaps on a stick that is pulled next.
+    durable::sync(std::io::stdout()).map_err(CtlError::Stdio)
 }

@@ -20,7 +20,11 @@ pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     files::remove_leftovers(&path);
     // After a downgrade there are both, and neither may replace the other. A link to /dev/null keeps its effect.
     let is_taken_over = fs::metadata(&former).is_ok_and(|there| !there.is_dir()) && !path.exists();
-    if is_taken_over && fs::rename(&former, &path).is_err() { former } else { path }
+    if is_taken_over && files::durable::rename(&former, &path).is_err() && !path.exists() {
+        former
+    } else {
+        path
+    }
 }
 
 pub(super) struct LineHistory {
@@ -73,6 +77,16 @@ impl LineHistory {
         let file =
             fs::OpenOptions::new().append(true).create(true).mode(0o600).custom_flags(flags).open(path);
         let _ = file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()));
+    }
+}
+
+/// Typing does not wait for the disk, so the lines are synced when the chat ends.
+impl Drop for LineHistory {
+    fn drop(&mut self) {
+        if let Some(path) = &self.path {
+            // No line may have been typed yet.
+            let _ = files::open(path).and_then(|file| files::durable::settle(&file, path));
+        }
     }
 }
 
