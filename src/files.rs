@@ -4,10 +4,17 @@
 #[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod archive;
 pub(crate) mod durable;
+#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
+pub(crate) mod exceptions;
 #[cfg_attr(not(any(feature = "history", feature = "transfers")), allow(dead_code))]
 pub(crate) mod name;
+pub(crate) mod os_text;
+#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
+pub(crate) mod packer;
 #[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod traits;
+#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
+pub(crate) mod walk;
 
 use std::{
     fs, io,
@@ -136,13 +143,13 @@ pub(crate) fn replace(
 /// Removes the temporary files that interrupted writes of `path` left behind, since flash is small. To be called only
 /// while no other process writes `path`.
 pub fn remove_leftovers(path: &Path) {
-    let (Some(dir), Some(name)) = (path.parent(), path.file_name().and_then(|name| name.to_str())) else {
+    let (Some(dir), Some(name)) = (path.parent(), path.file_name().map(os_text::encode)) else {
         return;
     };
     // Nothing can be removed from an unreadable directory.
     let Ok(entries) = fs::read_dir(dir) else { return };
     for entry in entries.flatten() {
-        if entry.file_name().to_str().and_then(target_of) == Some(name) {
+        if target_of(&os_text::encode(entry.file_name())) == Some(&name) {
             // If this fails, the file only takes space.
             let _ = fs::remove_file(entry.path());
         }

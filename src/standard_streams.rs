@@ -8,7 +8,9 @@ use std::{
 };
 
 use crate::{
-    features, limits,
+    features,
+    files::os_text,
+    limits,
     model::{Invitation, unprintable},
     on_thread,
 };
@@ -38,7 +40,7 @@ pub fn write(bytes: impl AsRef<[u8]>) -> io::Result<()> {
 /// control the terminal are escaped, and the keys of private rooms left out.
 pub fn print_error(message: &str) {
     let mut line = String::from("warren: ");
-    for c in Invitation::hide_secrets(message).chars() {
+    for c in Invitation::hide_secrets(&os_text::shown(message)).chars() {
         match unprintable(c) {
             true => line.extend(c.escape_default()),
             false => line.push(c),

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     features,
-    files::{self, archive, durable, name},
+    files::{self, archive, durable, name, os_text},
     limits,
     model::{Data, Room, large::ATTACHMENT},
 };
@@ -84,7 +84,7 @@ impl Handle {
 
 fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot attach '{path}': {why}"));
-    let file = files::open(Path::new(path)).map_err(|e| refuse(&e))?;
+    let file = files::open(&os_text::decode(path)).map_err(|e| refuse(&e))?;
     let size = file.metadata().map_or(0, |about| about.len()).try_into().unwrap_or(usize::MAX);
     if size > most {
         return Err(Refusal::TooLarge { size, most });
@@ -107,14 +107,15 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
 /// Writes a new file, and returns its path. A name that is taken gets a number.
 async fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
     for attempt in 1..=limits::FILE_NAME_TRIES {
-        let path = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
+        let text = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
+        let path = os_text::decode(&text);
         let file = match File::create_new(&path) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => continue,
             file => file?,
         };
         // The first error says more than one of the removal.
-        fill(file, path.as_ref(), body).await.inspect_err(|_| drop(fs::remove_file(&path)))?;
-        return Ok(path);
+        fill(file, &path, body).await.inspect_err(|_| drop(fs::remove_file(&path)))?;
+        return Ok(text);
     }
     Err(io::ErrorKind::AlreadyExists.into())
 }
@@ -136,13 +137,12 @@ fn part_of(list: Answer, number: u64, offset: u64) -> Result<Answer, Refusal> {
     let found =
         all.iter().find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);
     let transfer = found.ok_or_else(|| refuse(&"this node has not received it whole"))?;
+    let path = os_text::decode(&transfer.path);
     // A link could lead to any file of the node's user.
-    if !fs::symlink_metadata(&transfer.path)
-        .is_ok_and(|about| about.is_file() && about.len() == transfer.size)
-    {
+    if !fs::symlink_metadata(&path).is_ok_and(|about| about.is_file() && about.len() == transfer.size) {
         return Err(refuse(&"it is a folder, or was moved or changed; look on the node's machine"));
     }
     let mut bytes = vec![0; transfer.size.saturating_sub(offset).min(limits::PART_BYTES as u64) as usize];
-    let read = files::open(Path::new(&transfer.path)).and_then(|file| file.read_exact_at(&mut bytes, offset));
+    let read = files::open(&path).and_then(|file| file.read_exact_at(&mut bytes, offset));
     read.map(|()| Answer::Bytes(bytes)).map_err(|e| refuse(&e))
 }

@@ -39,6 +39,10 @@ pub(crate) mod obstacle {
     pub(crate) const TOO_OLD: &str =
         "the peer's warren is too old for folders and bundles; upgrade it, or send single files";
     pub(crate) const TOO_MANY: &str = "too many transfers are open; wait for one, or cancel it";
+    /// The beginning of the cause of a folder that is on the receiver's disk, but not all of it as it was offered.
+    pub(crate) const PARTIAL: &str = "arrived with exceptions: ";
+    /// The beginning of the cause of a folder that has such exceptions when it is offered.
+    pub(crate) const OFFERED_PARTLY: &str = "offered with exceptions: ";
 }
 
 /// A file on its way to or from a peer.
@@ -61,6 +65,14 @@ pub struct Transfer {
     pub path: String,
     /// Why it has failed, or waits. Empty if there is nothing to say.
     pub cause: String,
+}
+
+impl Transfer {
+    /// What a folder that has arrived lacks, or has under another name. Such a transfer counts as failed, because programs rely
+    /// on [`TransferState::Done`] for all of it.
+    pub(crate) fn exceptions(&self) -> Option<&str> {
+        self.cause.strip_prefix(obstacle::PARTIAL).filter(|_| self.state == TransferState::Failed)
+    }
 }
 
 /// How far a transfer is.

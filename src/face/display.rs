@@ -346,6 +346,10 @@ pub(super) fn transfer_state(transfer: &JsonValue) -> String {
         ("done", _) if transfer.text("direction") == "inbound" => {
             format!("saved as {}", transfer.text("path"))
         }
+        (_, cause) if transfer.has("partial") => match transfer.text("direction") {
+            "inbound" => format!("saved as {}; it {cause}", transfer.text("path")),
+            _ => cause.into(),
+        },
         (state, "") => state.into(),
         (state, cause) => format!("{state} ({cause})"),
     })

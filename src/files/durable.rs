@@ -70,6 +70,6 @@ pub(super) fn make_dirs(dir: &Path) -> io::Result<()> {
 }
 
 /// The directory that has the entry of a path.
-pub(super) fn dir_of(path: &Path) -> &Path {
+pub(crate) fn dir_of(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

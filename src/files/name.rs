@@ -1,4 +1,5 @@
-//! The names that received files get in the receiver's directory. What is inside a folder keeps its name. Pure.
+//! The names that received files get in the receiver's directory. What is inside a folder keeps its name if the disk takes it.
+//! Pure.
 
 use crate::{limits, model::is_invisible};
 
@@ -18,6 +19,15 @@ pub(crate) fn safe(name: &str) -> String {
     }
     let (stem, extension) = split(if safe.is_empty() { "_" } else { &safe });
     [&stem[..stem.floor_char_boundary(limits::FILE_NAME_BYTES - extension.len())], extension].concat()
+}
+
+/// A short form of a [safe] name in ASCII, for a disk that refuses even the safe one.
+#[cfg(feature = "transfers")]
+pub(crate) fn plain(name: &str) -> String {
+    let name = name.trim_end_matches('.').replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "_");
+    let (stem, extension) = split(&name);
+    // Windows reserves names such as `aux.c`.
+    ["_", &stem[..stem.len().min(limits::PLAIN_STEM_BYTES)], extension].concat()
 }
 
 /// The stem, and an extension such as `.pdf` or `.tar.gz`.

@@ -19,6 +19,17 @@ pub const FILE_NAME_BYTES: usize = 240;
 /// Bytes of an extension with its dot, which a name keeps when it is shortened or numbered.
 pub(crate) const FILE_EXTENSION_BYTES: usize = 24;
 
+/// Bytes before the extension in the plainest form of a name. With all additions it fits in the 143 bytes of eCryptfs.
+#[cfg(feature = "transfers")]
+pub(crate) const PLAIN_STEM_BYTES: usize = 80;
+
+/// Bytes of text that name the exceptions of a folder: about 70 of them. Each listed transfer holds its text in memory.
+pub(crate) const EXCEPTIONS_BYTES: usize = 4096;
+
+/// Bytes of the list of a folder's entries that are held in memory if the state directory cannot take it: a million files.
+#[cfg(feature = "transfers")]
+pub(crate) const FOLDER_LIST_MEMORY_BYTES: u64 = 64 * 1024 * 1024;
+
 /// Names in a path inside a folder. The sender has a descriptor open for each.
 pub(crate) const FOLDER_DEPTH: usize = 100;
 

@@ -12,7 +12,7 @@ use libp2p::PeerId;
 use super::{
     record::Record,
     unpacker::Unpacker,
-    wire::{self, HASH_BYTES, Offer, OfferStatus},
+    wire::{self, HASH_BYTES, Offer, OfferStatus, Preface, Reply, Version},
     worker::{Fault, Worker},
 };
 use crate::{
@@ -29,11 +29,19 @@ use crate::{
 pub fn file(input: &[u8]) {
     let Some((&mode, mut data)) = input.split_first() else { return };
     let (is_old, is_damaged) = (mode & 1 == 1, mode & 2 == 2);
-    let Ok(offer) = smol::future::block_on(Offer::read(&mut data, is_old)) else { return };
+    let version = if is_old { Version::One } else { Version::ALL[1 + usize::from(mode >> 2 & 1)] };
+    if let Ok(reply) = smol::future::block_on(Reply::read(&mut { data })) {
+        assert!(!reply.exceptions.contains(char::is_control));
+    }
+    if let Ok(preface) = Preface::read(&mut { data }) {
+        assert!(data[1..].starts_with(&preface.encode()[1..]));
+    }
+    let preface = if version == Version::Three { Preface::default().encode() } else { Vec::new() };
+    let Ok(offer) = smol::future::block_on(Offer::read(&mut data, version)) else { return };
     assert!(
         name::safe(&offer.name) == offer.name && !offer.name.starts_with('.') && !offer.name.contains('/')
     );
-    let again = smol::future::block_on(Offer::read(&mut &*offer.encode(), is_old));
+    let again = smol::future::block_on(Offer::read(&mut &*offer.encode(), version));
     assert!(again.is_ok_and(|again| again.encode() == offer.encode()));
     let Some(scratch) = Scratch::new() else { return };
     let data = &data[..data.len().min(limits::PIECE_BYTES)];
@@ -50,8 +58,9 @@ pub fn file(input: &[u8]) {
         let mut hash = wire::hash(data);
         hash[0] ^= u8::from(is_damaged && attempt == 0);
         let end = data.len().min(step.saturating_add(expected));
-        let mut stream = Sender { bytes: &[&hash, &data[expected..end]].concat(), reply: Vec::new() };
-        let result = worker.receive(&mut stream, &mut buffer, is_old);
+        let mut stream =
+            Sender { bytes: &[&preface[..], &hash, &data[expected..end]].concat(), reply: Vec::new() };
+        let result = worker.receive(&mut stream, &mut buffer, version);
         // Without a reply, the disk is full.
         assert!(stream.reply.is_empty() || stream.reply == OfferStatus::Send.encode(expected as u64));
         match result {
@@ -61,7 +70,7 @@ pub fn file(input: &[u8]) {
         }
     }
     let Record { transfer, traits, .. } = &worker.record;
-    assert!(transfer.state == TransferState::Done);
+    assert!(worker.record.has_arrived());
     assert!(traits.kind.is_archive() || fs::read(&transfer.path).is_ok_and(|stored| stored == data));
     scratch.check();
 }
@@ -96,7 +105,7 @@ fn receiver(Offer { token, name, traits, .. }: Offer, size: usize, scratch: &Scr
         cause: String::new(),
     };
     let (traits, skipped, file) = (traits.unwrap_or_default(), String::new(), String::new());
-    let record = Record { transfer, token, modified: 0, traits, skipped, has_begun: false, file };
+    let record = Record { transfer, token, modified: 0, traits, skipped, list: None, has_begun: false, file };
     let (reports, stop) = (async_channel::bounded(1).0, async_channel::bounded(1).1);
     Worker { slot: 0, record, reports, stop, next_report: Instant::now() }
 }
@@ -217,9 +226,12 @@ mod tests {
         scratch.check();
         assert!(
             unpack(false, &entry(Kind::File, "f", b"first"))
-                && !unpack(false, &entry(Kind::File, "f", b"other"))
+                && unpack(false, &entry(Kind::File, "f", b"other"))
         );
         assert_eq!(fs::read(scratch.inbox().join("f")).expect("made"), b"first");
+        let others = fs::read_dir(scratch.inbox()).expect("the inbox").flatten();
+        let mut others = others.filter(|entry| entry.file_name().to_string_lossy().starts_with("f~"));
+        assert_eq!(fs::read(others.next().expect("a substitute").path()).expect("made"), b"other");
         let nested = |depth| entry(Kind::Folder, &vec!["d"; depth].join("/"), b"");
         assert!((1..=limits::FOLDER_DEPTH).all(|depth| unpack(false, &nested(depth))));
         assert!(!unpack(false, &nested(limits::FOLDER_DEPTH + 1)));

@@ -1,14 +1,16 @@
 //! An incomplete file with the hashes of its pieces, or an incomplete folder with a checkpoint. Both are hidden, in the directory
 //! of the complete one. All functions block.
 //!
-//! A checkpoint is written when all before it is synced. It has [`CHECKPOINT`], then the offset, the state of the [`Unpacker`]
-//! (bytes written, length of the head), each in 8 bytes and big-endian, the head, and what has arrived of the next piece.
+//! A checkpoint is written when all before it is synced. It has [`CHECKPOINT`], and six numbers of 8 bytes, big-endian: the
+//! offset, and of the [`Unpacker`] the bytes written, the length of the head, the reason to drop the file or 0, the count of
+//! unnamed exceptions, and the length of the named ones. Then follow the head, the named exceptions, and what has arrived of
+//! the next piece. Version 1 has only the first three numbers.
 
 use std::{
     fs::{self, File},
     io,
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use rustix::{
@@ -17,6 +19,7 @@ use rustix::{
 };
 
 use super::{
+    placer::{self, Placer},
     record::Record,
     unpacker::{self, Unpacker},
     wire::{self, HASH_BYTES, PIECE},
@@ -24,13 +27,20 @@ use super::{
 use crate::{
     api::TransferState,
     files::name,
-    files::{self, durable, traits::Kind},
+    files::{
+        self, durable,
+        exceptions::{Exceptions, Reason},
+        os_text,
+        packer::Mark,
+        traits::Kind,
+    },
     limits, store,
 };
 
 const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
 
-const CHECKPOINT: &[u8] = b"warren folder 1\n";
+const CHECKPOINT: &[u8] = b"warren folder 2\n";
+const CHECKPOINT_1: &[u8] = b"warren folder 1\n";
 
 pub(super) struct PartialFile {
     /// The file or the folder.
@@ -49,55 +59,48 @@ enum Contents {
     /// With the file of hashes.
     File(File),
     /// With the path of the checkpoint.
-    Archive(Unpacker, String),
+    Archive(Box<Unpacker>, PathBuf),
 }
 
 impl PartialFile {
     /// Opens or creates it, and puts what has arrived of the next piece into `buffer`.
     pub(super) fn open(record: &Record, buffer: &mut [u8]) -> io::Result<Self> {
-        files::make_private_dir(Path::new(record.dir()))?;
-        let mode = fs::metadata(record.dir())?.mode();
+        let dir = os_text::decode(record.dir());
+        files::make_private_dir(&dir)?;
+        let mode = fs::metadata(dir)?.mode();
         let group = if mode & Mode::SGID.bits() == 0 { 0 } else { mode & 0o070 };
         let (path, beside, size) = (record.beside("part"), record.beside("hashes"), record.transfer.size);
+        let (mut offset, mut begun) = (0, 0);
         let (data, contents) = if record.traits.kind.is_archive() {
-            let mut unpacker = Unpacker::default();
-            unpacker.is_repeating = match rustix::fs::mkdirat(CWD, path.as_bytes(), Mode::RWXU) {
-                Err(Errno::EXIST) => true,
-                made => made.map(|()| false)?,
+            let checkpoint = match store::read(&beside, 2 * PIECE) {
+                Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
+                bytes => bytes?,
             };
-            if !unpacker.is_repeating {
-                // A user may have removed the folder, and left its checkpoint.
-                let _ = fs::remove_file(&beside);
+            let mut unpacker = Box::<Unpacker>::default();
+            // A user may have removed the folder, and left its checkpoint.
+            if let Some(found) = read_checkpoint(&checkpoint, size, buffer).filter(|_| store::exists(&path)) {
+                (*unpacker, offset, begun) = found;
+            } else {
+                // Nothing is known about what is there. Usually that is nothing, and otherwise the next call fails.
+                let _ = (fs::remove_file(&beside), fs::remove_dir_all(&path));
+                rustix::fs::mkdirat(CWD, &path, Mode::RWXU)?;
             }
+            unpacker.placer = Placer::new(record.token, record.traits.kind == Kind::Bundle);
+            unpacker.placer.has_substitutes = unpacker.is_repeating;
             let flags = (OFlags::NOFOLLOW | OFlags::DIRECTORY).bits().cast_signed();
             (File::options().read(true).custom_flags(flags).open(path)?, Contents::Archive(unpacker, beside))
         } else {
             (create(&path)?, Contents::File(create(&beside)?))
         };
-        let mut part = PartialFile { data, contents, size, group, offset: 0, begun: 0 };
+        let mut part = PartialFile { data, contents, size, group, offset, begun };
         part.restore(buffer)?;
         check_space(&part.data, size - part.offset)?;
         Ok(part)
     }
 
-    /// Finds out how far it is. A file ends before the first damaged one of the pieces that may not have been synced.
+    /// Finds out how far a file is. It ends before the first damaged one of the pieces that may not have been synced.
     fn restore(&mut self, buffer: &mut [u8]) -> io::Result<()> {
-        let hashes = match &mut self.contents {
-            Contents::File(hashes) => hashes,
-            Contents::Archive(unpacker, path) => {
-                let Ok(bytes) = store::read(Path::new(path), 2 * PIECE) else { return Ok(()) };
-                let mut read = || {
-                    let (numbers, rest) = bytes.strip_prefix(CHECKPOINT)?.split_at_checked(24)?;
-                    let (head, begun) = rest.split_at_checked(wire::number(&numbers[16..]) as usize)?;
-                    self.offset = Some(wire::number(&numbers[..8])).filter(|offset| *offset <= self.size)?;
-                    (unpacker.written, unpacker.head) = (wire::number(&numbers[8..16]), head.into());
-                    self.begun = begun.len();
-                    let data = &mut wire::piece(buffer, self.offset, self.size)[HASH_BYTES..];
-                    data.get_mut(..begun.len()).map(|data| data.copy_from_slice(begun))
-                };
-                return read().ok_or_else(|| io::ErrorKind::InvalidData.into());
-            }
-        };
+        let Contents::File(hashes) = &self.contents else { return Ok(()) };
         let length = self.data.metadata()?.len().min(self.size);
         // A byte behind a multiple of `SYNC_BYTES` is written only after all before it are synced.
         self.offset = length.saturating_sub(1) / SYNC_BYTES * SYNC_BYTES;
@@ -121,19 +124,20 @@ impl PartialFile {
     }
 
     /// Appends a verified piece.
-    pub(super) fn append(&mut self, hash: &[u8], data: &[u8]) -> io::Result<()> {
+    pub(super) fn append(&mut self, hash: &[u8], data: &[u8], marks: &[Mark]) -> io::Result<()> {
         if self.offset > 0 && self.offset.is_multiple_of(SYNC_BYTES) {
             self.sync(&[])?;
         }
         // Other transfers fill the same file system.
         check_space(&self.data, self.size - self.offset)?;
         match &mut self.contents {
+            Contents::File(_) if !marks.is_empty() => return Err(wire::malformed()),
             Contents::File(hashes) => {
                 hashes.write_all_at(hash, hash_offset(self.offset))?;
                 unpacker::write_behind(&self.data, data, self.offset)?;
             }
             Contents::Archive(unpacker, _) => {
-                unpacker.write(&self.data, self.group, data)?;
+                unpacker.write_piece(&self.data, self.group, data, marks)?;
                 // An earlier run has written nothing behind the next checkpoint.
                 unpacker.is_repeating &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
@@ -148,12 +152,17 @@ impl PartialFile {
             Contents::File(_) => {
                 durable::sync(&self.data).and_then(|()| self.data.write_all_at(begun, self.offset))
             }
-            Contents::Archive(Unpacker { head, written, .. }, path) => {
+            Contents::Archive(unpacker, path) => {
                 durable::sync_file_system(&self.data)?;
-                let numbers = [self.offset, *written, head.len() as u64].map(u64::to_be_bytes);
+                let Unpacker { head, written, spoiled, exceptions: Exceptions { named, unnamed }, .. } =
+                    &**unpacker;
+                let spoiled = spoiled.map_or(0, |reason| reason as u64);
+                let numbers =
+                    [self.offset, *written, head.len() as u64, spoiled, *unnamed, named.len() as u64];
+                let numbers = numbers.map(u64::to_be_bytes);
                 files::write_atomically(
-                    Path::new(path),
-                    &[CHECKPOINT, numbers.as_flattened(), head, begun].concat(),
+                    path,
+                    &[CHECKPOINT, numbers.as_flattened(), head, named.as_bytes(), begun].concat(),
                 )
             }
         }
@@ -162,7 +171,7 @@ impl PartialFile {
     /// Gives the complete file or folder its name, or the files of a bundle theirs.
     pub(super) fn finish(&self, record: &mut Record) -> io::Result<()> {
         if matches!(&self.contents, Contents::Archive(unpacker, _) if !unpacker.head.is_empty()) {
-            return Err(unpacker::malformed());
+            return Err(wire::malformed());
         }
         unpacker::apply(&self.data, record.traits, self.group);
         self.sync(&[])?;
@@ -171,7 +180,12 @@ impl PartialFile {
         // Before the renaming: in the other order, a crash between the two steps would have the file received twice.
         let mut save = |path: &str| {
             record.transfer.path = path.into();
-            record.set(TransferState::Done, "");
+            match &self.contents {
+                Contents::Archive(unpacker, _) if !unpacker.exceptions.is_empty() => {
+                    record.set_partial(&unpacker.exceptions.to_string())
+                }
+                _ => record.set(TransferState::Done, ""),
+            }
             record.save();
         };
         if kind == Kind::Bundle {
@@ -188,20 +202,54 @@ impl PartialFile {
             }
             // The folder is gone, but its descriptor still names the file system.
             durable::sync_file_system(&self.data)?;
-            durable::sync_path(Path::new(&dir))
+            durable::sync_path(&os_text::decode(dir))
         } else {
-            rename(Path::new(&part), &dir, &name, kind == Kind::Folder, &mut save)?;
-            durable::settle(&self.data, Path::new(&record.transfer.path))
+            rename(&part, &dir, &name, kind == Kind::Folder, &mut save)?;
+            durable::settle(&self.data, &os_text::decode(&record.transfer.path))
         }
     }
+}
+
+/// Returns the state at a checkpoint, its offset, and how many bytes of the next piece are now in `buffer`. `None`: it is damaged.
+fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
+    let (mut rest, count) =
+        bytes.strip_prefix(CHECKPOINT).zip(Some(6)).or(bytes.strip_prefix(CHECKPOINT_1).zip(Some(3)))?;
+    let (mut numbers, mut unpacker) = ([0; 6], Unpacker::default());
+    for number in &mut numbers[..count] {
+        *number = wire::number(rest.split_off(..8)?);
+    }
+    let [offset, written, head_bytes, spoiled, unnamed, named_bytes] = numbers;
+    unpacker.head = rest.split_off(..head_bytes as usize)?.into();
+    let named = str::from_utf8(rest.split_off(..named_bytes as usize)?).ok()?.into();
+    (unpacker.exceptions, unpacker.spoiled) = (Exceptions { named, unnamed }, Reason::decode(spoiled as u8));
+    (unpacker.written, unpacker.is_repeating) = (written, true);
+    let piece = (offset <= size).then(|| wire::piece(buffer, offset, size))?;
+    piece[HASH_BYTES..].get_mut(..rest.len())?.copy_from_slice(rest);
+    Some((unpacker, offset, rest.len()))
 }
 
 fn hash_offset(offset: u64) -> u64 {
     offset / PIECE * HASH_BYTES as u64
 }
 
-/// Moves something to `name` in `dir`, or to `name-2.ext` and so on. It replaces nothing. `before` gets the new path.
+/// As [`rename_to`], and to a plainer name if the disk refuses this one.
 fn rename(
+    from: &Path,
+    dir: &str,
+    name: &str,
+    is_folder: bool,
+    before: &mut dyn FnMut(&str),
+) -> io::Result<()> {
+    match rename_to(from, dir, name, is_folder, before) {
+        Err(e) if Errno::from_io_error(&e).is_some_and(placer::is_about_name) => {
+            rename_to(from, dir, &name::plain(name), is_folder, before)
+        }
+        result => result,
+    }
+}
+
+/// Moves something to `name` in `dir`, or to `name-2.ext` and so on. It replaces nothing. `before` gets the new path.
+fn rename_to(
     from: &Path,
     dir: &str,
     name: &str,
@@ -210,11 +258,12 @@ fn rename(
 ) -> io::Result<()> {
     let parts = if is_folder { (name, "") } else { name::split(name) };
     for attempt in 1..=limits::FILE_NAME_TRIES {
-        let path = name::numbered(dir, parts, attempt);
+        let text = name::numbered(dir, parts, attempt);
+        let path = os_text::decode(&text);
         if fs::symlink_metadata(&path).is_ok() {
             continue;
         }
-        before(&path);
+        before(&text);
         return match rustix::fs::renameat_with(CWD, from, CWD, &path, RenameFlags::NOREPLACE) {
             Err(Errno::EXIST) => continue,
             // NFS and old kernels do not know the flag.
@@ -230,13 +279,14 @@ fn rename(
 
 /// Fails if nothing can be received in a directory. One that is missing is not made yet: its disk may be mounted later.
 pub(super) fn check_writable(dir: &str) -> io::Result<()> {
-    let nearest = Path::new(dir).ancestors().find(|dir| store::exists(dir)).unwrap_or(Path::new("/"));
+    let dir = os_text::decode(dir);
+    let nearest = dir.ancestors().find(|dir| store::exists(dir)).unwrap_or(Path::new("/"));
     let probe = nearest.join(format!(".warren-{}", fastrand::u64(..)));
     fs::create_dir(&probe).and_then(|()| fs::remove_dir(&probe))
 }
 
 /// Opens or creates a file, but follows no link: other users may write to the directory.
-pub(super) fn create(path: &str) -> io::Result<File> {
+pub(super) fn create(path: &Path) -> io::Result<File> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     File::options()
         .read(true)

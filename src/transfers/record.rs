@@ -1,13 +1,20 @@
 //! What a node remembers of a transfer. Each slot of the list has one small file, which is written when a transfer begins, is
 //! accepted, and ends. Progress is not in it: the incomplete file has that.
 
-use std::{fs, path::Path};
+use std::{
+    fs::{self, File},
+    os::unix::ffi::OsStrExt,
+    path::PathBuf,
+    sync::Arc,
+};
+
+use libp2p::Stream;
 
 use super::wire::OfferStatus;
 use crate::{
     api::current::{Transfer, TransferState as State, obstacle},
     files::{
-        self,
+        self, durable, os_text,
         traits::{Kind, Traits},
     },
     limits,
@@ -28,9 +35,11 @@ pub(crate) struct Record {
     pub(super) traits: Traits,
     /// What is left out of a folder to send, in words.
     pub(super) skipped: String,
+    /// The [list](super::listing) of a folder to send, if it is only in memory.
+    pub(super) list: Option<Arc<File>>,
     /// The receiver has asked for pieces.
     pub(super) has_begun: bool,
-    /// Where this is saved. Empty: the node has no state directory.
+    /// Where this is saved, as [`os_text`] like the path of the transfer. Empty: the node has no state directory.
     pub(super) file: String,
 }
 
@@ -38,30 +47,43 @@ impl Record {
     /// Reads a record as it is after a restart. `None`: there is none that this node can read. If the file is still there then,
     /// it must be left alone.
     pub(super) fn load(file: String) -> Option<Self> {
-        let (stored, bytes) = StateFile::open(Some(Path::new(&file)), 8 * limits::FILE_PATH_BYTES as u64);
-        let Some(mut record) = Self::decode(&String::from_utf8_lossy(&bytes?), &file) else {
+        let path = os_text::decode(&file);
+        let (stored, bytes) = StateFile::open(Some(&path), 8 * limits::FILE_PATH_BYTES as u64);
+        let Some(mut record) = Self::decode(&bytes?, &file) else {
             stored.set_damaged();
             // If this fails, the file stays.
-            let _ = store::set_aside(Path::new(&file));
+            let _ = store::set_aside(&path);
             return None;
         };
-        files::remove_leftovers(Path::new(&file));
+        files::remove_leftovers(&path);
         let Transfer { state, is_inbound, size, .. } = record.transfer;
-        match state {
-            // The node ended just before it gave the file its name.
-            State::Done if is_inbound && Path::new(&record.beside("part")).exists() => {
-                record.set(State::Waiting, "")
-            }
-            State::Done => record.transfer.offset = size,
-            State::Running => record.set(State::Waiting, ""),
-            _ => {}
+        if state == State::Running || is_inbound && record.has_arrived() && !record.is_in_place() {
+            record.set(State::Waiting, "");
+        } else if record.has_arrived() {
+            record.transfer.offset = size;
         }
         Some(record)
     }
 
+    /// Whether the node, which has saved the record of a complete file, also got as far as giving that its name on the disk.
+    fn is_in_place(&self) -> bool {
+        let path = os_text::decode(&self.transfer.path);
+        // On FAT, a power cut between the rename and the sync leaves an empty entry.
+        let is_whole = || match self.traits.kind.is_archive() {
+            true => {
+                fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_some_and(|entry| entry.is_ok()))
+            }
+            false => fs::metadata(&path).is_ok_and(|about| about.len() == self.transfer.size),
+        };
+        let settle =
+            || File::open(&path).and_then(|file| durable::settle(&file, &path)).map(|()| self.clean());
+        // The hashes are removed after the sync.
+        !self.beside("part").exists() && (!self.beside("hashes").exists() || is_whole() && settle().is_ok())
+    }
+
     /// Fields end with NUL, which no path has.
-    fn decode(text: &str, file: &str) -> Option<Self> {
-        let mut fields = text.split('\0');
+    fn decode(bytes: &[u8], file: &str) -> Option<Self> {
+        let mut fields = bytes.split(|byte| *byte == 0).map(|field| os_text::with_mark(field, os_text::MARK));
         let mut numbers = [0; 6];
         for number in &mut numbers {
             *number = fields.next()?.parse().ok()?;
@@ -74,10 +96,10 @@ impl Record {
         let (mut traits, mut skipped) = (Traits::default(), String::new());
         if let word @ [_, ..] = fields.next()?.as_bytes() {
             traits.kind = Kind::ALL.into_iter().find(|kind| kind.word().as_bytes() == word)?;
-            (traits.modified, skipped) = (fields.next()?.parse().ok(), fields.next()?.into());
+            (traits.modified, skipped) = (fields.next()?.parse().ok(), fields.next()?);
             fields.next()?;
         }
-        let (name, path, cause, is_inbound) = (name.into(), path.into(), cause.into(), is_inbound == 1);
+        let is_inbound = is_inbound == 1;
         let transfer =
             Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
         Some(Record {
@@ -86,6 +108,7 @@ impl Record {
             modified,
             traits,
             skipped,
+            list: None,
             has_begun: has_begun == 1,
             file: file.into(),
         })
@@ -95,10 +118,10 @@ impl Record {
     /// that is logged, and returned for whoever began it.
     pub(super) fn save(&self) -> Option<String> {
         let Transfer { number, peer, is_inbound, name, size, state, path, cause, .. } = &self.transfer;
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         for number in [*number, *size, (*is_inbound).into(), self.token, self.modified, self.has_begun.into()]
         {
-            text += &format!("{number}\0");
+            bytes.extend(format!("{number}\0").bytes());
         }
         let time = self.traits.modified.map(|time| time.to_string()).unwrap_or_default();
         for field in [
@@ -111,13 +134,16 @@ impl Record {
             &time,
             &self.skipped,
         ] {
-            text = text + field + "\0";
+            bytes.extend(os_text::decode(field).as_os_str().as_bytes().iter().chain(&[0]));
         }
         if self.file.is_empty() {
             return None;
         }
-        let e = files::write_atomically(Path::new(&self.file), text.as_bytes()).err()?;
-        let why = format!("cannot save the transfer in '{}', so a restart forgets it: {e}", self.file);
+        let e = files::write_atomically(&os_text::decode(&self.file), &bytes).err()?;
+        let why = format!(
+            "cannot save the transfer in '{}', so a restart forgets it: {e}",
+            os_text::shown(&self.file)
+        );
         log::warn!("{why}");
         Some(why)
     }
@@ -125,27 +151,35 @@ impl Record {
     /// Removes the files that the node made for a transfer that has ended. Blocks.
     pub(super) fn clean(&self) {
         // They may never have been made.
-        let remove = |path: String| drop(fs::remove_file(path));
+        let remove = |path: PathBuf| drop(fs::remove_file(path));
         match (self.transfer.is_inbound, self.transfer.path.is_empty()) {
             (true, false) => {
                 if self.traits.kind.is_archive() {
                     let _ = fs::remove_dir_all(self.beside("part"));
                 }
                 remove(self.beside("part"));
-                remove(self.beside("hashes"));
+                if fs::remove_file(self.beside("hashes")).is_ok() {
+                    // If a power cut brings them back, the next start only looks at the received file once more.
+                    let _ = durable::sync_path(&os_text::decode(self.dir()));
+                }
             }
             (false, true) => remove(self.source()),
-            _ => {}
+            (false, false) => self.list_path().into_iter().for_each(remove),
+            (true, true) => {}
         }
     }
 
     /// The path of the file to send.
-    pub(super) fn source(&self) -> String {
-        if self.transfer.path.is_empty() {
-            format!("{}.upload", self.file)
-        } else {
-            self.transfer.path.clone()
+    pub(super) fn source(&self) -> PathBuf {
+        match &*self.transfer.path {
+            "" => os_text::decode(format!("{}.upload", self.file)),
+            path => os_text::decode(path),
         }
+    }
+
+    /// Where the list of a folder to send is saved.
+    pub(super) fn list_path(&self) -> Option<PathBuf> {
+        (!self.file.is_empty()).then(|| os_text::decode(format!("{}.list", self.file)))
     }
 
     /// The directory of the file to receive.
@@ -154,22 +188,45 @@ impl Record {
     }
 
     /// The path of a hidden file in it. No received file has such a name.
-    pub(super) fn beside(&self, kind: &str) -> String {
-        format!("{}/.warren-{}-{}.{kind}", self.dir(), self.transfer.number, self.token)
+    pub(super) fn beside(&self, kind: &str) -> PathBuf {
+        os_text::decode(format!("{}/.warren-{}-{}.{kind}", self.dir(), self.transfer.number, self.token))
     }
 
     pub(super) fn set(&mut self, state: State, cause: &str) {
         self.transfer.state = state;
         self.transfer.cause = cause.into();
-        if state == State::Done {
+        if self.has_arrived() {
             self.transfer.offset = self.transfer.size;
+        }
+        if state.has_ended() {
+            self.list = None;
+        }
+    }
+
+    pub(super) fn set_partial(&mut self, exceptions: &str) {
+        self.set(State::Failed, &[obstacle::PARTIAL, exceptions].concat());
+    }
+
+    /// Whether it is on the receiver's disk, perhaps with exceptions.
+    pub(super) fn has_arrived(&self) -> bool {
+        self.transfer.state == State::Done || self.transfer.exceptions().is_some()
+    }
+
+    /// Tells the sender how the transfer has ended.
+    pub(super) fn give_verdict(&self, stream: Stream) {
+        match (self.transfer.state, self.transfer.exceptions()) {
+            (_, Some(exceptions)) => OfferStatus::Partial.end_with(exceptions, stream),
+            (State::Done, _) => OfferStatus::Done.end(stream),
+            (State::Cancelled, _) => OfferStatus::Cancelled.end(stream),
+            _ => OfferStatus::Failed.end(stream),
         }
     }
 
     /// The receiver has replied with something else than a valid request for pieces.
-    pub(super) fn on_verdict(&mut self, verdict: OfferStatus) {
+    pub(super) fn on_verdict(&mut self, verdict: OfferStatus, exceptions: &str) {
         let (state, cause) = match verdict {
             OfferStatus::Done => (State::Done, ""),
+            OfferStatus::Partial => return self.set_partial(exceptions),
             OfferStatus::Cancelled => (State::Cancelled, "by the peer"),
             // What has arrived is not given up for a mistake in the receiver's configuration.
             OfferStatus::NotAllowed => {

@@ -12,7 +12,7 @@ use self::slot::{Lane, Slot, StreamProgress, Wait};
 use super::{
     part,
     record::{NOT_ALLOWED, Record},
-    wire::{self, Offer, OfferStatus},
+    wire::{Offer, OfferStatus, Version},
     worker::{Job, Report, Worker},
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
     config::{FileRule, Grantee},
     directory::Directory,
     features,
-    files::{archive, name, traits::Kind},
+    files::{archive, name, os_text, traits::Kind},
     flat::FlatMap,
     limits,
     net::CircuitLimit,
@@ -42,8 +42,7 @@ const NO_STATE: &str = "this node has no state directory for the file; start it 
 const OFFERS: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::FILE_OFFER_INTERVAL };
 
 pub(crate) struct Transfers {
-    protocol: Protocol<()>,
-    old_protocol: Protocol<()>,
+    protocols: [(Protocol<()>, Version); 3],
     streams: Streams,
     event_bus: EventBus,
     rules: Vec<FileRule>,
@@ -65,9 +64,8 @@ pub(crate) struct Transfers {
 
 /// What [`Transfers::next`] has waited for.
 pub(crate) enum Event {
-    /// `true`: it is of the old protocol.
-    Inbound(PeerId, Box<Stream>, bool),
-    Offer(PeerId, Box<(Stream, Offer)>),
+    Inbound(PeerId, Box<Stream>, Version),
+    Offer(PeerId, Box<(Stream, Offer)>, Version),
     Report(Box<Report>),
     /// A slot has changed by itself.
     Changed,
@@ -82,12 +80,12 @@ impl Transfers {
         let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
         let (mut slots, mut spared) = (Vec::new(), Vec::new());
         if let Some([dir, _]) = &dirs
-            && Path::new(dir).exists()
+            && os_text::decode(dir).exists()
         {
             for number in 0..limits::TRANSFERS {
                 let file = format!("{dir}/{number}");
                 let Some(record) = Record::load(file.clone()) else {
-                    if store::exists(Path::new(&file)) {
+                    if store::exists(&os_text::decode(&file)) {
                         spared.push(number);
                     }
                     continue;
@@ -102,8 +100,8 @@ impl Transfers {
         }
         let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
         Transfers {
-            protocol: Protocol::new(streams, wire::PROTOCOL, 1, false),
-            old_protocol: Protocol::new(streams, wire::OLD_PROTOCOL, 1, false),
+            protocols: Version::ALL
+                .map(|version| (Protocol::new(streams, version.protocol(), 1, false), version)),
             streams: streams.clone(),
             event_bus: event_bus.clone(),
             rules: Vec::new(),
@@ -121,7 +119,7 @@ impl Transfers {
     /// Applies the rules, also to running transfers, and reports their directories that cannot be written.
     pub(crate) fn configure(&mut self, rules: &[FileRule], rooms: &Rooms) {
         self.rules = rules.to_vec();
-        for protocol in [&mut self.protocol, &mut self.old_protocol] {
+        for (protocol, _) in &mut self.protocols {
             protocol.offer(features::PAIRING.is_built || !rules.is_empty());
         }
         for (index, rule) in rules.iter().enumerate() {
@@ -129,6 +127,7 @@ impl Transfers {
                 && rules[..index].iter().all(|earlier| earlier.dir != rule.dir)
                 && let Err(e) = part::check_writable(dir)
             {
+                let dir = os_text::shown(dir);
                 let problem = format!(
                     "no files can be received in '{dir}': {e}; let the node's user write there (under systemd also \
                      by ReadWritePaths=), or name another directory"
@@ -165,7 +164,7 @@ impl Transfers {
     }
 
     pub(crate) async fn next(&mut self) -> Event {
-        let Self { protocol, old_protocol, slots, callers, reports, .. } = self;
+        let Self { protocols: [one, two, three], slots, callers, reports, .. } = self;
         let step = future::poll_fn(|cx| {
             for slot in &mut *slots {
                 if let Some(Poll::Ready(step)) = slot.wait.as_mut().map(|wait| wait.as_mut().poll(cx)) {
@@ -176,34 +175,34 @@ impl Transfers {
             }
             for index in (0..callers.len()).rev() {
                 if let Poll::Ready(step) = callers[index].1.as_mut().poll(cx)
-                    && let ((peer, _), Some(Ok(StreamProgress::OfferRead(stream, offer)))) =
+                    && let ((peer, _), Some(Ok(StreamProgress::OfferRead(stream, version, offer)))) =
                         (callers.swap_remove(index), step)
                 {
-                    return Poll::Ready(Event::Offer(peer, Box::new((stream, offer))));
+                    return Poll::Ready(Event::Offer(peer, Box::new((stream, offer)), version));
                 }
             }
             Poll::Pending
         });
         // This struct holds a sender itself, and the protocol has no tasks.
         let report = async { reports.recv().await.map_or(Event::Changed, Event::Report) };
-        let inbound = async |protocol: &mut Protocol<()>, is_old| match protocol.next().await {
-            StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream, is_old),
+        let inbound = async |(protocol, version): &mut (Protocol<()>, Version)| match protocol.next().await {
+            StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream, *version),
             StreamEvent::Done(()) => Event::Changed,
         };
-        let inbound = future::or(inbound(protocol, false), inbound(old_protocol, true));
+        let inbound = future::or(inbound(three), future::or(inbound(two), inbound(one)));
         future::or(report, future::or(step, inbound)).await
     }
 
     pub(crate) fn on_event(&mut self, event: Event, rooms: &Rooms) {
         match event {
-            Event::Inbound(peer, stream, is_old) => return self.on_inbound(peer, *stream, is_old, rooms),
-            Event::Offer(peer, read) => match (read.1.traits.is_none(), self.on_offer(peer, read.1, rooms)) {
-                (is_old, Ok(slot)) => {
+            Event::Inbound(peer, stream, version) => return self.on_inbound(peer, *stream, version, rooms),
+            Event::Offer(peer, read, version) => match self.on_offer(peer, read.1, rooms) {
+                Ok(slot) => {
                     // The sender has given up the earlier stream, whose end may not have shown here.
                     slot.cut();
-                    slot.job = Some(Job::Carry(read.0, is_old));
+                    slot.job = Some(Job::Carry(read.0, version));
                 }
-                (_, Err(verdict)) => verdict.end(read.0),
+                Err(verdict) => verdict.end(read.0),
             },
             Event::Report(report) => {
                 let slot = &mut self.slots[report.slot];
@@ -222,7 +221,7 @@ impl Transfers {
     }
 
     /// Nothing is read from a peer that may not offer, and nothing is kept for it.
-    fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, is_old: bool, rooms: &Rooms) {
+    fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, version: Version, rooms: &Rooms) {
         let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
         if rule(&self.rules, &peer, 0, rooms).is_none() {
             log::debug!("refused a file from {peer}, which --allow-files does not name");
@@ -231,7 +230,9 @@ impl Transfers {
             OfferStatus::Busy.end(stream);
         } else {
             let read = async move {
-                Offer::read(&mut stream, is_old).await.map(|offer| StreamProgress::OfferRead(stream, offer))
+                Offer::read(&mut stream, version)
+                    .await
+                    .map(|offer| StreamProgress::OfferRead(stream, version, offer))
             };
             self.callers.push((peer, slot::wait(limits::TRANSFER_STALL, Box::pin(read))));
         }
@@ -307,8 +308,16 @@ impl Transfers {
         let (state, cause, file) = (State::Preparing, String::new(), self.file_of(index).unwrap_or_default());
         let transfer =
             Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
-        let slot =
-            Slot::new(Record { transfer, token, modified: 0, traits, skipped, has_begun: false, file });
+        let slot = Slot::new(Record {
+            transfer,
+            token,
+            modified: 0,
+            traits,
+            skipped,
+            list: None,
+            has_begun: false,
+            file,
+        });
         match self.slots.get_mut(index) {
             Some(old) => *old = slot,
             None => self.slots.push(slot),
@@ -377,8 +386,8 @@ impl Transfers {
                 (peer, name, if details.has_more { 0 } else { size }, String::new())
             }
             FileCommand::Send { peer, path } => {
-                let path =
-                    absolute(Path::new(&path)).ok_or_else(|| refuse("the path is too long, or not text"))?;
+                let path = absolute(&os_text::decode(path))
+                    .ok_or_else(|| refuse("the path is too long, or has a NUL"))?;
                 let name = archive::name_of(&path);
                 if name.is_empty() {
                     return Err(Refusal::File(format!("cannot send '{path}': name a file or folder in it")));
@@ -520,5 +529,7 @@ fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
 /// A path that means the same after a restart in another directory.
 fn absolute(path: &Path) -> Option<String> {
     let path = std::env::current_dir().unwrap_or_default().join(path);
-    path.to_str().filter(|path| (1..=limits::FILE_PATH_BYTES).contains(&path.len())).map(String::from)
+    let bytes = path.as_os_str().as_encoded_bytes();
+    ((1..=limits::FILE_PATH_BYTES).contains(&bytes.len()) && !bytes.contains(&0))
+        .then(|| os_text::encode(&path))
 }

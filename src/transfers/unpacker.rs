@@ -1,22 +1,22 @@
 //! Makes the files of an [archive](crate::files::archive) as its bytes arrive. All functions block.
-//!
-//! Each name of a path is opened relative to the one before it, and none may be a link. So nothing is made outside the folder.
 
 use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt};
 
-use rustix::{
-    fs::{Advice, Mode, OFlags, Timespec, Timestamps},
-    io::Errno,
-};
+use rustix::fs::{Advice, Mode, Timespec, Timestamps};
 
-use super::wire::number;
+use super::{
+    placer::{Made, Place, Placer},
+    wire::{malformed, number},
+};
 use crate::{
-    files::traits::{Kind, Traits},
+    files::{
+        archive::{Entry, FIXED_BYTES, Head},
+        exceptions::{Exceptions, Reason},
+        packer::Mark,
+        traits::{Kind, Traits},
+    },
     limits,
 };
-
-/// Bytes of an entry before its path.
-const FIXED_BYTES: usize = 19;
 
 #[derive(Default)]
 pub(super) struct Unpacker {
@@ -24,12 +24,33 @@ pub(super) struct Unpacker {
     pub(super) head: Vec<u8>,
     /// Bytes of its contents that are written.
     pub(super) written: u64,
-    /// An earlier run may have made the next files already. Otherwise a name that is taken is an error.
+    /// Why its file is dropped when all of it has passed.
+    pub(super) spoiled: Option<Reason>,
+    /// Those of the entries before it.
+    pub(super) exceptions: Exceptions,
+    /// An earlier run may have made the next files already.
     pub(super) is_repeating: bool,
-    file: Option<File>,
+    pub(super) placer: Placer,
+    place: Option<Place>,
 }
 
 impl Unpacker {
+    /// Writes a piece, and drops the files that the sender has marked in it.
+    pub(super) fn write_piece(
+        &mut self,
+        root: &File,
+        group: u32,
+        piece: &[u8],
+        marks: &[Mark],
+    ) -> io::Result<()> {
+        let mut done = 0;
+        for &(at, reason) in marks {
+            self.write(root, group, piece.get(done..at).filter(|_| at < piece.len()).ok_or_else(malformed)?)?;
+            (self.spoiled, done) = (Some(reason), at);
+        }
+        self.write(root, group, &piece[done..])
+    }
+
     /// `group`: as for [`apply`].
     pub(super) fn write(&mut self, root: &File, group: u32, mut bytes: &[u8]) -> io::Result<()> {
         loop {
@@ -46,54 +67,77 @@ impl Unpacker {
                 bytes = rest;
                 continue;
             }
-            let traits = self.head.first_chunk().copied().and_then(Traits::decode).ok_or_else(malformed)?;
-            let left = number(&self.head[9..17]).checked_sub(self.written).ok_or_else(malformed)?;
-            if traits.kind == Kind::Bundle || traits.kind == Kind::Folder && left > 0 {
-                return Err(malformed());
-            }
-            let file = self.file.take().map_or_else(|| self.open(root, traits.kind), Ok)?;
+            let Head { entry, size, path } =
+                Head::read(&mut &*self.head).ok().flatten().ok_or_else(malformed)?;
+            let left = size.checked_sub(self.written).ok_or_else(malformed)?;
             let (part, rest) = bytes.split_at(left.min(bytes.len() as u64) as usize);
-            write_behind(&file, part, self.written)?;
-            if (part.len() as u64) < left {
-                self.written += part.len() as u64;
-                self.file = Some(file);
-                return Ok(());
-            }
-            // Until its second entry, a folder has to keep the bit by which it hands down its group.
-            if traits.modified.is_some() || traits.kind != Kind::Folder {
-                apply(&file, traits, group);
+            match entry {
+                Entry::Present(traits) if !traits.kind.is_archive() => {
+                    let place = self.add_to_file(root, &path, part)?;
+                    if self.written < size {
+                        self.place = Some(place);
+                        return Ok(());
+                    }
+                    self.end_file(place, &path, traits, group)?;
+                }
+                _ if size > 0 || self.spoiled.is_some() => return Err(malformed()),
+                Entry::Present(Traits { kind: Kind::Bundle, .. }) => return Err(malformed()),
+                // Until its second entry, a folder has to keep the bit by which it hands down its group.
+                Entry::Present(Traits { modified: None, .. }) => {
+                    if !self.is_repeating {
+                        // An archive of another program may name a folder more than once.
+                        self.placer.forget_listings();
+                    }
+                    let place = self.placer.open(root, &path, true, Made::Perhaps)?;
+                    self.note_name(&place, &path);
+                }
+                Entry::Present(traits) => {
+                    apply(&self.placer.open(root, &path, true, Made::Yes)?.file, traits, group)
+                }
+                Entry::LeftOut(reason) => self.exceptions.on_left_out(&path, reason),
+                Entry::TakenBack(reason) => {
+                    self.placer.forget_listings();
+                    self.placer.open(root, &path, false, Made::Perhaps)?.remove_file()?;
+                    self.exceptions.on_left_out(&path, reason);
+                }
             }
             self.head.clear();
             (self.written, bytes) = (0, rest);
         }
     }
 
-    /// Opens or makes the file or folder of the current entry.
-    fn open(&self, root: &File, kind: Kind) -> io::Result<File> {
-        let mut names = self.head[FIXED_BYTES..].split(|byte| *byte == b'/').enumerate().peekable();
-        let mut opened: Option<File> = None;
-        while let Some((depth, name)) = names.next() {
-            if matches!(name, b"" | b"." | b"..") || depth >= limits::FOLDER_DEPTH {
-                return Err(malformed());
-            }
-            let parent = opened.as_ref().unwrap_or(root);
-            let flags = match (names.peek(), kind) {
-                (Some(_), _) => OFlags::DIRECTORY,
-                (None, Kind::Folder) => match rustix::fs::mkdirat(parent, name, Mode::RWXU) {
-                    Ok(()) | Err(Errno::EXIST) => OFlags::DIRECTORY,
-                    Err(e) => return Err(e.into()),
-                },
-                _ if self.is_repeating => OFlags::WRONLY | OFlags::CREATE,
-                _ => OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL,
-            };
-            let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            opened = Some(match rustix::fs::openat(parent, name, flags, Mode::RUSR | Mode::WUSR) {
-                // Unlike a missing disk, a folder that the archive lacks does not come back.
-                Err(Errno::NOENT) => return Err(malformed()),
-                result => result?.into(),
-            });
+    /// Writes the next bytes of the current file, unless it is spoiled.
+    fn add_to_file(&mut self, root: &File, path: &[u8], bytes: &[u8]) -> io::Result<Place> {
+        let made = if self.is_repeating { Made::Perhaps } else { Made::No };
+        let place = self.place.take().map_or_else(|| self.placer.open(root, path, false, made), Ok)?;
+        if self.is_repeating && place.file.metadata()?.len() < self.written {
+            self.spoiled.get_or_insert(Reason::Lost);
         }
-        opened.ok_or_else(malformed)
+        if self.spoiled.is_none() {
+            match write_behind(&place.file, bytes, self.written) {
+                // A file on FAT has less than 4 GiB.
+                Err(e) if e.kind() == io::ErrorKind::FileTooLarge => self.spoiled = Some(Reason::TooLarge),
+                result => result?,
+            }
+        }
+        self.written += bytes.len() as u64;
+        Ok(place)
+    }
+
+    fn end_file(&mut self, place: Place, path: &[u8], traits: Traits, group: u32) -> io::Result<()> {
+        if let Some(reason) = self.spoiled.take() {
+            self.exceptions.on_left_out(path, reason);
+            return place.remove_file();
+        }
+        apply(&place.file, traits, group);
+        self.note_name(&place, path);
+        Ok(())
+    }
+
+    fn note_name(&mut self, place: &Place, path: &[u8]) {
+        if place.is_renamed {
+            self.exceptions.on_renamed(path, &place.name);
+        }
     }
 }
 
@@ -119,6 +163,54 @@ pub(super) fn write_behind(file: &File, bytes: &[u8], offset: u64) -> io::Result
     Ok(())
 }
 
-pub(super) fn malformed() -> io::Error {
-    io::Error::other("the peer sent a malformed folder")
+#[cfg(test)]
+mod tests {
+    use std::{fs, io::Read};
+
+    use super::*;
+    use crate::files::{TestDir, packer::Packer};
+
+    /// The archive of a folder whose only file is changed by `change` while it is read.
+    fn archive(change: fn(&File)) -> Vec<u8> {
+        let dir = TestDir::new();
+        let file = File::create(dir.0.join("log")).expect("made");
+        file.write_all_at(&[7; 1000], 0).expect("written");
+        let (mut packer, mut bytes) = (Packer::folder(dir.0.clone()).expect("a folder"), vec![0; 500]);
+        packer.read_exact(&mut bytes).expect("packed");
+        change(&file);
+        packer.read_to_end(&mut bytes).expect("packed");
+        bytes
+    }
+
+    #[test]
+    fn a_file_that_changes_while_it_is_copied_is_taken_back() {
+        let (dir, mut unpacker) = (TestDir::new(), Unpacker::default());
+        let bytes = archive(|file| file.set_len(600).expect("cut"));
+        unpacker.write(&File::open(&dir.0).expect("there"), 0, &bytes).expect("valid");
+        assert_eq!(unpacker.exceptions.to_string(), "'log' is left out (it has changed)");
+        assert_eq!(fs::read_dir(&dir.0).expect("there").count(), 0);
+    }
+
+    #[test]
+    fn a_file_whose_beginning_is_gone_at_a_resumption_is_left_out() {
+        let (dir, mut unpacker, bytes) = (TestDir::new(), Unpacker::default(), archive(|_| {}));
+        let root = File::open(&dir.0).expect("there");
+        unpacker.write(&root, 0, &bytes[..500]).expect("valid");
+        (unpacker.place, unpacker.is_repeating) = (None, true);
+        fs::remove_file(dir.0.join("log")).expect("there");
+        unpacker.write(&root, 0, &bytes[500..]).expect("valid");
+        assert_eq!(unpacker.exceptions.to_string(), "'log' is left out (its beginning was lost)");
+        assert_eq!(fs::read_dir(&dir.0).expect("there").count(), 0);
+    }
+
+    #[test]
+    fn marks_outside_the_piece_or_out_of_order_are_refused() {
+        let bytes = archive(|_| {});
+        for (marks, is_valid) in [([0, 900], true), ([900, 0], false), ([0, bytes.len()], false)] {
+            let (dir, marks) = (TestDir::new(), marks.map(|at| (at, Reason::Changed)));
+            let result =
+                Unpacker::default().write_piece(&File::open(&dir.0).expect("there"), 0, &bytes, &marks);
+            assert_eq!(result.is_ok(), is_valid, "{marks:?}");
+        }
+    }
 }

@@ -5,28 +5,30 @@ use std::{
     fs::{self, File},
     io::{self, Read, Write},
     os::unix::fs::FileExt,
-    path::Path,
     pin::Pin,
     task::{Context, Poll},
     time::Instant,
 };
 
 use async_channel::{Receiver, Sender};
-use futures::{AsyncRead, AsyncWrite};
+use futures::{AsyncRead, AsyncWrite, io::AllowStdIo};
 use libp2p::Stream;
 use rustix::io::Errno;
 use smol::future;
 
 use super::{
+    listing,
     part::{self, PartialFile},
     record::Record,
-    wire::{self, HASH_BYTES, OfferStatus, PIECE, Reply},
+    wire::{self, HASH_BYTES, OfferStatus, PIECE, Preface, Reply, Version},
 };
 use crate::{
-    api::{Transfer, TransferState as State},
+    api::current::{Transfer, TransferState as State, obstacle},
     files::{
         self,
-        archive::{Packer, changed},
+        archive::changed,
+        exceptions::Exceptions,
+        packer::Packer,
         traits::{Kind, Traits},
     },
     limits,
@@ -38,8 +40,8 @@ pub(super) enum Job {
     Save,
     /// Append these bytes to an upload, and examine the file to send when it is complete. `true`: it is not, whatever its size.
     Prepare(Vec<u8>, bool),
-    /// Send or receive pieces. `true`: the sender speaks the old protocol.
-    Carry(Stream, bool),
+    /// Send or receive pieces.
+    Carry(Stream, Version),
 }
 
 /// What a worker reports about the transfer in a slot.
@@ -85,14 +87,15 @@ impl Worker {
                 return self.report(None, true);
             }
             Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(Fault::Disk),
-            Job::Carry(mut stream, is_old) => {
+            Job::Carry(mut stream, version) => {
                 crate::protocols::mark_bulk(&mut stream);
                 let mut stream = Blocking { stream, stop: self.stop.clone() };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {
-                    self.receive(&mut stream, buffer, is_old).map(|()| OfferStatus::Done.end(stream.stream))
+                    self.receive(&mut stream, buffer, version)
+                        .map(|()| self.record.give_verdict(stream.stream))
                 } else {
-                    self.send(&mut stream, buffer)
+                    self.send(&mut stream, buffer, version)
                 }
             }
         };
@@ -101,7 +104,7 @@ impl Worker {
             Err(Fault::Cut(e)) => self.record.set(State::Waiting, &format!("interrupted: {e}")),
             Err(Fault::Disk(e)) => {
                 let state = if self.can_wait(&e) { State::Waiting } else { State::Failed };
-                self.record.set(state, &format!("'{}': {e}", self.record.source()))
+                self.record.set(state, &format!("'{}': {e}", self.record.source().display()))
             }
         }
         self.report(Some(&self.record), true);
@@ -137,34 +140,36 @@ impl Worker {
                 return Ok(());
             }
             file.set_len(transfer.size)?;
-            files::durable::settle(&file, source.as_ref())?;
+            files::durable::settle(&file, &source)?;
         } else {
             record.traits = Traits::of(&fs::metadata(&source)?);
         }
-        (record.transfer.size, record.modified) = match Source::open(record)? {
-            Source::Folder(mut packer) => {
-                let size = packer.advance(u64::MAX, &mut [])?;
-                record.skipped = packer.skipped();
-                (size, packer.fingerprint())
+        let mut notes = Vec::new();
+        (record.transfer.size, record.modified) = if is_folder(record) {
+            let summary = listing::make(record)?;
+            if !summary.exceptions.is_empty() {
+                notes.push(format!("{}{}", obstacle::OFFERED_PARTLY, summary.exceptions));
             }
-            Source::File(file) => {
-                let version = version(&file)?;
-                // Files in /proc claim to be empty.
-                if file.read_at(&mut [0], version.0)? > 0 {
-                    return Err(changed());
-                }
-                version
+            (summary.size, summary.fingerprint)
+        } else {
+            let file = files::open(&source)?;
+            let version = version(&file)?;
+            // Files in /proc claim to be empty.
+            if file.read_at(&mut [0], version.0)? > 0 {
+                return Err(changed());
             }
+            version
         };
         record.transfer.offset = 0;
         record.set(State::Waiting, "");
-        record.transfer.cause = record.save().unwrap_or_default();
+        notes.extend(record.save());
+        record.transfer.cause = notes.join("; ");
         Ok(())
     }
 
-    fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8]) -> Result<(), Fault> {
+    fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8], version: Version) -> Result<(), Fault> {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
-        let (mut source, mut offset) = (Source::open(&self.record)?, sent / PIECE * PIECE);
+        let (mut source, mut offset) = (Source::open(&mut self.record, version)?, sent / PIECE * PIECE);
         if let Source::Folder(packer) = &mut source {
             packer.advance(offset, &mut [])?;
         }
@@ -172,17 +177,27 @@ impl Worker {
             self.progress(sent);
             let piece = wire::piece(buffer, offset, size);
             source.read(&mut piece[HASH_BYTES..], offset, (size, modified))?;
+            let mut preface = Preface::default();
+            if let Source::Folder(packer) = &mut source {
+                check_exceptions(&packer.exceptions, version)?;
+                preface.marks = std::mem::take(&mut packer.marks);
+                preface.is_blank =
+                    !preface.marks.is_empty() && piece[HASH_BYTES..].iter().all(|byte| *byte == 0);
+            }
+            if version == Version::Three {
+                stream.write_all(&preface.encode()).map_err(Fault::Cut)?;
+            }
             let (hash, length) = (wire::hash(&piece[HASH_BYTES..]), piece.len() - HASH_BYTES);
             // The hash replaces the end of what the receiver has.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
-            stream.write_all(rest).map_err(Fault::Cut)?;
+            stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(Fault::Cut)?;
             offset += length as u64;
             sent = offset;
         }
-        let mut reply = Reply::default();
-        stream.flush().and_then(|()| stream.read_exact(&mut reply)).map_err(Fault::Cut)?;
-        self.record.on_verdict(OfferStatus::decode(&reply).0);
+        stream.flush().map_err(Fault::Cut)?;
+        let reply = future::block_on(Reply::read(&mut AllowStdIo::new(stream))).map_err(Fault::Cut)?;
+        self.record.on_verdict(reply.verdict, &reply.exceptions);
         Ok(())
     }
 
@@ -190,13 +205,13 @@ impl Worker {
         &mut self,
         stream: &mut (impl Read + Write),
         buffer: &mut [u8],
-        is_old: bool,
+        version: Version,
     ) -> Result<(), Fault> {
         let mut part = PartialFile::open(&self.record, buffer)?;
-        if is_old {
+        if version == Version::One {
             part.begun = 0;
         }
-        let result = self.receive_pieces(stream, buffer, &mut part);
+        let result = self.receive_pieces(stream, buffer, &mut part, version);
         if let Err(Fault::Cut(_)) = result {
             // A relay may cut each connection before a piece is whole.
             part.sync(&buffer[HASH_BYTES..][..part.begun])?;
@@ -212,6 +227,7 @@ impl Worker {
         stream: &mut (impl Read + Write),
         buffer: &mut [u8],
         part: &mut PartialFile,
+        version: Version,
     ) -> Result<(), Fault> {
         let (size, reply) =
             (self.record.transfer.size, OfferStatus::Send.encode(part.offset + part.begun as u64));
@@ -219,7 +235,15 @@ impl Worker {
         while part.offset < size {
             self.progress(part.offset + part.begun as u64);
             let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
+            let preface = match version {
+                Version::Three => Preface::read(stream).map_err(Fault::Cut)?,
+                _ => Preface::default(),
+            };
             stream.read_exact(hash).map_err(Fault::Cut)?;
+            if preface.is_blank {
+                data.fill(0);
+                part.begun = data.len();
+            }
             while part.begun < data.len() {
                 // The end of the stream is an error.
                 part.begun += stream.read(&mut data[part.begun..]).map_err(Fault::Cut)?;
@@ -228,7 +252,7 @@ impl Worker {
                 part.begun = 0;
                 return Err(Fault::Cut(io::Error::other("a piece does not match its hash")));
             }
-            part.append(hash, data)?;
+            part.append(hash, data, &preface.marks)?;
         }
         Ok(())
     }
@@ -260,29 +284,40 @@ enum Source {
 }
 
 impl Source {
-    fn open(record: &Record) -> io::Result<Self> {
-        Ok(match (record.traits.kind, &*record.transfer.path) {
-            // An upload is an archive already.
-            (Kind::Folder, path) if !path.is_empty() => Source::Folder(Box::new(Packer::folder(path)?)),
-            _ => Source::File(files::open(Path::new(&record.source()))?),
-        })
+    fn open(record: &mut Record, version: Version) -> io::Result<Self> {
+        if !is_folder(record) {
+            return files::open(&record.source()).map(Source::File);
+        }
+        let (packer, exceptions) = listing::open(record)?;
+        check_exceptions(&exceptions, version).map(|()| Source::Folder(Box::new(packer)))
     }
 
     /// Reads the next piece. The size and the time are checked after that, so the receiver never completes a mix of two versions.
     fn read(&mut self, data: &mut [u8], offset: u64, (size, modified): (u64, u64)) -> io::Result<()> {
-        let (read, is_same) = match self {
-            Source::File(file) => (file.read_exact_at(data, offset), version(file)? == (size, modified)),
-            Source::Folder(packer) => {
-                let is_whole = packer.read(data)? == data.len();
-                let is_last = offset + data.len() as u64 == size;
-                (
-                    Ok(()),
-                    is_whole && (!is_last || packer.read(&mut [0])? == 0 && packer.fingerprint() == modified),
-                )
+        match self {
+            Source::File(file) => {
+                let read = file.read_exact_at(data, offset);
+                if version(file)? == (size, modified) { read } else { Err(changed()) }
             }
-        };
-        if is_same { read } else { Err(changed()) }
+            Source::Folder(packer) => packer.read_exact(data),
+        }
     }
+}
+
+/// Whether the node has to pack what it sends. An upload is an archive already.
+fn is_folder(record: &Record) -> bool {
+    record.traits.kind == Kind::Folder && !record.transfer.path.is_empty()
+}
+
+/// Fails if there are any, and the receiver cannot be told of them: it would keep zeros in place of a file.
+fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()> {
+    if exceptions.is_empty() || version == Version::Three {
+        return Ok(());
+    }
+    let named = &exceptions.named;
+    Err(io::Error::other(format!(
+        "{named}, and the peer's warren takes only whole folders; upgrade it, or send the folder again"
+    )))
 }
 
 /// The size of a file, and when it was last modified.

@@ -1,5 +1,6 @@
 //! Files between two peers: who may send them, where they arrive, and what cuts, restarts and hostile senders come to.
 
+mod exceptions;
 mod folders;
 
 use std::{fs, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
@@ -217,6 +218,12 @@ fn damaged_pieces_are_sent_again_and_a_file_arrives_once() {
     drop(bob);
     assert_eq!(Client::offer(&start(), &key, 7, b"f", size).reply(), Some((DONE, 0)));
     assert_eq!(entries(&dir.path("in")), ["f"]);
+    // As FAT is after a power cut between the renaming and the sync.
+    for name in ["in/f", "in/.warren-1-7.hashes"] {
+        dir.file(name, "", 0o600);
+    }
+    assert_eq!(Client::offer(&start(), &key, 7, b"f", size).reply(), Some((SEND, 0)));
+    fs::remove_file(dir.path("in/.warren-1-7.hashes")).expect("there");
     // As if the node had ended between its record and the renaming.
     fs::rename(&whole, &part).expect("renamed");
     assert_eq!(Client::offer(&start(), &key, 7, b"f", size).reply(), Some((SEND, 0)));

@@ -7,7 +7,6 @@ use std::{
         fd::AsFd,
         unix::fs::{FileExt, FileTypeExt},
     },
-    path::Path,
     time::Instant,
 };
 
@@ -30,7 +29,10 @@ use crate::{
     },
     files::{
         self,
-        archive::{Packer, name_of},
+        archive::name_of,
+        exceptions::Reason,
+        os_text,
+        packer::Packer,
         traits::{Kind, Traits},
     },
     limits,
@@ -46,7 +48,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
             "name a file or folder, or - for standard input; with --name, only one".into(),
         ));
     }
-    if Path::new(&peer).exists()
+    if os_text::decode(&peer).exists()
         && paths.last().is_some_and(|last| last.contains(':') && examine(last).is_err())
     {
         return Err(CtlError::Usage(
@@ -90,7 +92,9 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
                     queue.push((path, is_small));
                     sender.poll()?;
                 }
-                Err(e @ (CtlError::Refused(_) | CtlError::File { .. })) => keep(&mut sender.failure, e),
+                Err(e @ (CtlError::Refused(_) | CtlError::File { .. } | CtlError::Failed(_))) => {
+                    keep(&mut sender.failure, e)
+                }
                 result => result?,
             }
         }
@@ -144,27 +148,39 @@ impl Sender<'_> {
         // Paths of open descriptors mean something else to the node.
         let is_own = given.starts_with("/dev/fd/") || given.starts_with("/proc/");
         if (is_folder || size.is_some()) && !(is_own || job.has("copy") || job.has("name")) {
-            let path = std::env::current_dir().unwrap_or_default().join(given);
-            let command = Object::command("send_file").text("path", &path.to_string_lossy());
+            let path = std::env::current_dir().unwrap_or_default().join(os_text::decode(given));
+            let command = Object::command("send_file").text("path", &os_text::encode(path));
             let patience = self.client.patience;
             self.client.patience = if is_folder { limits::FOLDER_SURVEY } else { patience };
             let answer = self.client.ask(&command.text("nick", self.peer));
             self.client.patience = patience;
-            return self.on_offered(given, &answer.map_err(advise)?);
+            let answer = answer.map_err(advise)?;
+            self.on_offered(given, &answer)?;
+            return match answer.value.list("files").first().map(|transfer| transfer.text("cause")) {
+                Some(cause) if job.has("no_wait") && cause.starts_with(obstacle::OFFERED_PARTLY) => {
+                    Err(CtlError::Failed(format!("'{given}' is {cause}")))
+                }
+                _ => Ok(()),
+            };
         }
         let name = job
             .words("name")
             .pop()
             .map_or_else(|| name_of(if given == "-" { STDIN } else { given }), String::from);
         if is_folder {
-            let mut packer = Packer::folder(given).map_err(failed)?;
+            let mut packer = Packer::folder(os_text::decode(given)).map_err(failed)?;
             self.upload(given, &name, traits, None, &mut packer)?;
             Some(packer.skipped()).filter(|text| !text.is_empty()).inspect(|text| print_error(text));
+            if !packer.exceptions.is_empty() {
+                // A receiver of 0.3 refuses such a folder without naming them.
+                let why = format!("'{given}' is {}{}", obstacle::OFFERED_PARTLY, packer.exceptions);
+                return Err(CtlError::Failed(why));
+            }
             return Ok(());
         }
         let file = match given {
             "-" | STDIN => io::stdin().as_fd().try_clone_to_owned().map(File::from),
-            _ => File::open(given),
+            _ => File::open(os_text::decode(given)),
         };
         self.upload(given, &name, traits, size, &mut Input(file.map_err(failed)?))
     }
@@ -243,6 +259,16 @@ impl Sender<'_> {
                 continue;
             };
             match transfer.text("state") {
+                "failed" if transfer.has("partial") => {
+                    if self.job.is_json && !self.job.has("no_wait") {
+                        print(&answer.line)?;
+                    }
+                    let mut why = format!("'{given}' {}", transfer.text("cause"));
+                    if transfer.has("path") && why.contains(Reason::Unreadable.words()) {
+                        why += USE_COPY;
+                    }
+                    keep(&mut self.failure, CtlError::Failed(why));
+                }
                 "cancelled" | "failed" => keep(&mut self.failure, failed(&given, &transfer_state(transfer))),
                 "done" if self.job.has("no_wait") => {}
                 "done" if self.job.is_json => print(&answer.line)?,
@@ -272,18 +298,21 @@ impl Sender<'_> {
     }
 }
 
+const USE_COPY: &str = "; if the node cannot read your files, use --copy";
+
 const STDIN: &str = "/dev/stdin";
 
 /// What a path leads to. Only a regular file has a size, and only if that is true: those in `/proc` and `/sys` claim any.
 fn examine(path: &str) -> io::Result<(Traits, Option<u64>)> {
     let about = match path {
         "-" | STDIN => None,
-        _ => Some(fs::metadata(path)?).filter(|about| !about.file_type().is_fifo()),
+        _ => Some(fs::metadata(os_text::decode(path))?).filter(|about| !about.file_type().is_fifo()),
     };
     let Some(about) = about else { return Ok((Traits::default(), None)) };
     let size = about.len();
     let has_size = !about.is_dir()
-        && files::open(Path::new(path))?.read_at(&mut [0; 2], size.saturating_sub(1))? as u64 == size.min(1);
+        && files::open(&os_text::decode(path))?.read_at(&mut [0; 2], size.saturating_sub(1))? as u64
+            == size.min(1);
     Ok((Traits::of(&about), has_size.then_some(size)))
 }
 
@@ -322,7 +351,7 @@ fn advise(mut error: CtlError) -> CtlError {
     if let CtlError::Refused(refused) = &mut error
         && (refused.why.ends_with("(os error 2)") || refused.why.ends_with("(os error 13)"))
     {
-        refused.why += "; if the node cannot read your files, use --copy";
+        refused.why += USE_COPY;
     }
     error
 }

@@ -38,6 +38,7 @@ pub(super) fn transfer(object: Object, transfer: &Transfer) -> String {
         .number("size", transfer.size)
         .number("offset", transfer.offset)
         .text("state", transfer.state.word())
+        .flag_if("partial", transfer.exceptions().is_some())
         .maybe("path", Some(&transfer.path).filter(|path| !path.is_empty()))
         .maybe("cause", Some(&transfer.cause).filter(|cause| !cause.is_empty()))
         .line()

@@ -3,7 +3,7 @@
 use std::{io, pin::Pin, sync::Arc, time::Duration};
 
 use async_channel::Sender;
-use futures::{AsyncReadExt, AsyncWriteExt};
+use futures::AsyncWriteExt;
 use libp2p::Stream;
 
 use super::Asker;
@@ -11,12 +11,13 @@ use crate::{
     api::current::{FileCommand, Transfer, TransferState as State, obstacle},
     backoff::Backoff,
     delay::Delay,
+    files::traits::Kind,
     limits,
     protocols::{Lease, Streams},
     timeout::timeout,
     transfers::{
         record::Record,
-        wire::{OLD_PROTOCOL, Offer, OfferStatus, PROTOCOL, Reply},
+        wire::{Offer, OfferStatus, Reply, Version},
         worker::Job,
     },
 };
@@ -24,7 +25,7 @@ use crate::{
 /// Between offers of one file.
 const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limits::TRANSFER_RETRY_MOST };
 
-/// The error of an offer that needs the new protocol, to a peer that has only the old one.
+/// The error of an offer that needs version 2 of the protocol, to a peer that has only version 1.
 const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
 
 pub(super) struct Slot {
@@ -66,9 +67,9 @@ pub(super) type Wait = Pin<Box<dyn Future<Output = Option<io::Result<StreamProgr
 
 /// What has happened on a stream.
 pub(crate) enum StreamProgress {
-    OfferRead(Stream, Offer),
-    OfferWritten(Stream),
-    ReplyRead(Stream, Reply),
+    OfferRead(Stream, Version, Offer),
+    OfferWritten(Stream, Version),
+    ReplyRead(Stream, Version, Reply),
 }
 
 pub(super) fn wait(
@@ -118,7 +119,7 @@ impl Slot {
     fn on_ended(&mut self) {
         self.cut();
         self.is_unsaved = true;
-        let is_withdrawn = !self.record.transfer.is_inbound && self.state() != State::Done;
+        let is_withdrawn = !self.record.transfer.is_inbound && !self.record.has_arrived();
         self.wait = self.lease.take().filter(|_| is_withdrawn).map(|lease| self.withdraw(lease));
     }
 
@@ -165,7 +166,7 @@ impl Slot {
     /// A worker reports its copy of the record.
     pub(super) fn on_report(&mut self, record: Record) {
         // A file that was complete before it was cancelled is there.
-        if !self.state().has_ended() || record.transfer.state == State::Done {
+        if !self.state().has_ended() || record.has_arrived() {
             self.record = record;
             if self.state().has_ended() {
                 self.on_ended();
@@ -178,20 +179,21 @@ impl Slot {
         match step {
             _ if self.state().has_ended() => {}
             None => self.end(State::Failed, "it has waited too long"),
-            Some(Ok(StreamProgress::OfferWritten(mut stream))) => {
+            Some(Ok(StreamProgress::OfferWritten(mut stream, version))) => {
                 if !self.record.has_begun {
                     self.record.set(State::Offered, "");
                 }
                 let read = async move {
-                    let mut reply = Reply::default();
-                    stream.read_exact(&mut reply).await?;
-                    Ok(StreamProgress::ReplyRead(stream, reply))
+                    let reply = Reply::read(&mut stream).await?;
+                    Ok(StreamProgress::ReplyRead(stream, version, reply))
                 };
                 self.wait = Some(wait(limits::TRANSFER_PATIENCE, Box::pin(read)));
             }
-            Some(Ok(StreamProgress::ReplyRead(stream, reply))) => self.on_reply(stream, &reply),
+            Some(Ok(StreamProgress::ReplyRead(stream, version, reply))) => {
+                self.on_reply(stream, version, &reply)
+            }
             Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => {
-                self.on_verdict(OfferStatus::NotAllowed)
+                self.on_verdict(OfferStatus::NotAllowed, "")
             }
             Some(Err(e)) if e.kind() == TOO_OLD => {
                 self.lease = None;
@@ -201,10 +203,10 @@ impl Slot {
         }
     }
 
-    fn on_reply(&mut self, stream: Stream, reply: &Reply) {
-        let ((verdict, offset), size) = (OfferStatus::decode(reply), self.record.transfer.size);
+    fn on_reply(&mut self, stream: Stream, version: Version, reply: &Reply) {
+        let (verdict, offset, size) = (reply.verdict, reply.offset, self.record.transfer.size);
         if verdict != OfferStatus::Send || offset > size {
-            return self.on_verdict(verdict);
+            return self.on_verdict(verdict, &reply.exceptions);
         }
         if std::mem::replace(&mut self.confirmed, offset) < offset || !self.record.has_begun {
             // The next cut may be a relay's limit, and no reason to wait.
@@ -213,11 +215,11 @@ impl Slot {
         }
         self.record.transfer.offset = offset;
         self.is_unsaved |= !std::mem::replace(&mut self.record.has_begun, true);
-        self.job = Some(Job::Carry(stream, false));
+        self.job = Some(Job::Carry(stream, version));
     }
 
-    fn on_verdict(&mut self, verdict: OfferStatus) {
-        self.record.on_verdict(verdict);
+    fn on_verdict(&mut self, verdict: OfferStatus, exceptions: &str) {
+        self.record.on_verdict(verdict, exceptions);
         if self.state().has_ended() {
             // The receiver needs no withdrawal.
             self.lease = None;
@@ -236,12 +238,7 @@ impl Slot {
         }
         if state.has_ended() {
             if let (Some(Job::Carry(stream, _)), true) = (self.job.take(), is_inbound) {
-                let verdict = match state {
-                    State::Done => OfferStatus::Done,
-                    State::Cancelled => OfferStatus::Cancelled,
-                    _ => OfferStatus::Failed,
-                };
-                verdict.end(stream);
+                self.record.give_verdict(stream);
             }
             return None;
         }
@@ -271,7 +268,10 @@ impl Slot {
     /// Offers the file after the pause.
     fn offer(&mut self, lease: Arc<Lease>) -> Wait {
         let (offer, pause) = (self.as_offer(), RETRY.advance(&mut self.pause));
-        let write = async move { send(&lease, &offer, pause).await.map(StreamProgress::OfferWritten) };
+        let write = async move {
+            let (stream, version) = send(&lease, &offer, pause).await?;
+            Ok(StreamProgress::OfferWritten(stream, version))
+        };
         wait(limits::TRANSFER_PATIENCE, Box::pin(write))
     }
 
@@ -279,17 +279,17 @@ impl Slot {
     fn withdraw(&self, lease: Arc<Lease>) -> Wait {
         let withdrawal = self.as_offer();
         let write = async move {
-            let (mut pause, mut reply) = (Duration::ZERO, Reply::default());
+            let mut pause = Duration::ZERO;
             loop {
                 let sent = match send(&lease, &withdrawal, pause).await {
                     Err(e) if matches!(e.kind(), io::ErrorKind::Unsupported | TOO_OLD) => return Err(e),
                     sent => sent,
                 };
-                if let Ok(mut stream) = sent
-                    && stream.read_exact(&mut reply).await.is_ok()
-                    && OfferStatus::decode(&reply).0 != OfferStatus::Busy
+                if let Ok((mut stream, version)) = sent
+                    && let Ok(reply) = Reply::read(&mut stream).await
+                    && reply.verdict != OfferStatus::Busy
                 {
-                    return Ok(StreamProgress::ReplyRead(stream, reply));
+                    return Ok(StreamProgress::ReplyRead(stream, version, reply));
                 }
                 pause = RETRY.after(pause);
             }
@@ -310,20 +310,24 @@ impl Slot {
 }
 
 /// Writes an offer to a new stream, after a pause.
-async fn send(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<Stream> {
+async fn send(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<(Stream, Version)> {
     Delay::new(pause).await;
-    let (mut stream, offer) = match lease.open(PROTOCOL).await {
-        Err(e) if e.kind() == io::ErrorKind::Unsupported => {
-            let stream = lease.open(OLD_PROTOCOL).await?;
-            if offer.traits.is_some_and(|traits| traits.kind.is_archive()) {
-                return Err(TOO_OLD.into());
-            }
-            (stream, Offer { traits: None, name: offer.name.clone(), ..*offer }.encode())
-        }
-        stream => (stream?, offer.encode()),
+    let kind = offer.traits.unwrap_or_default().kind;
+    let mut version = if kind == Kind::Folder { Version::Three } else { Version::Two };
+    let mut stream = loop {
+        version = match (lease.open(version.protocol()).await, version) {
+            (Err(e), Version::Three) if e.kind() == io::ErrorKind::Unsupported => Version::Two,
+            (Err(e), Version::Two) if e.kind() == io::ErrorKind::Unsupported => Version::One,
+            (stream, _) => break stream?,
+        };
+    };
+    let offer = match version {
+        Version::One if kind.is_archive() => return Err(TOO_OLD.into()),
+        Version::One => Offer { traits: None, name: offer.name.clone(), ..*offer }.encode(),
+        _ => offer.encode(),
     };
     // A receiver that refuses does not read the offer. Its reply says so, and any other error shows there, too.
     let _ = stream.write_all(&offer).await;
     let _ = stream.flush().await;
-    Ok(stream)
+    Ok((stream, version))
 }

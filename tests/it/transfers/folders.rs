@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures::AsyncWriteExt;
+use libp2p::identity::Keypair;
 use sha2::{Digest, Sha256};
 use warren::limits::PIECE_BYTES;
 
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// ada, and bob, who has `option` for her, with a size and the directory `in`.
-fn pair(option: &str, size: &str) -> (Arc<Dir>, Node, Node) {
+pub(super) fn pair(option: &str, size: &str) -> (Arc<Dir>, Node, Node) {
     let dir = Arc::new(Dir::new());
     let mut ada = node(&dir, "ada", &[]);
     let rule = format!("{size} from {} to {}", ada.peer, dir.path("in"));
@@ -79,7 +80,7 @@ fn a_folder_arrives_as_it_is_without_its_links() {
 }
 
 #[test]
-fn a_folder_is_one_offer_that_outlasts_a_restart_and_fails_if_it_changes() {
+fn a_folder_is_one_offer_that_outlasts_a_restart_and_names_what_has_vanished() {
     let (dir, mut ada, mut bob) = pair("--allow-files", "");
     for (number, folder) in (1..).zip(["kept", "changed"]) {
         fs::create_dir(dir.path(folder)).expect("made");
@@ -96,8 +97,8 @@ fn a_folder_is_one_offer_that_outlasts_a_restart_and_fails_if_it_changes() {
         ctl(&dir, "bob", &["files", "--accept", number]).expect("known");
     }
     reaches(&mut ada, 1, "done");
-    assert!(reaches(&mut ada, 2, "failed").text("cause").contains("has changed"));
-    until("no part left", || (entries(&dir.path("in")) == ["kept"]).then_some(()));
+    assert!(reaches(&mut ada, 2, "failed").text("cause").contains("'a' is left out (it has vanished)"));
+    until("no part left", || (entries(&dir.path("in")) == ["changed", "kept"]).then_some(()));
     assert!(tree(&dir.path("in/kept")) == tree(&dir.path("kept")));
 }
 
@@ -147,29 +148,56 @@ fn a_pipe_and_a_file_without_a_size_are_read_to_their_end() {
     assert!(ctl(&dir, "ada", &["send-file", "bob", "/dev/zero"]).expect_err("endless").contains("regular"));
 }
 
+/// The entry of a file in an archive.
+pub(super) fn entry(path: &str, contents: &[u8]) -> Vec<u8> {
+    let (size, length) = (contents.len() as u64, path.len() as u16);
+    [&[0; 9][..], &size.to_be_bytes(), &length.to_be_bytes(), path.as_bytes(), contents].concat()
+}
+
+/// Offers the folder `d` as 0.3 does. Expects the first offset, and sends the archive up to the second.
+pub(super) fn send_archive(key: &Keypair, bob: &Node, archive: &[u8], mut from: usize, to: usize) -> Client {
+    let offer = [&[0; 9][..], &(archive.len() as u64).to_be_bytes(), b"\x01d\x02", &[0; 8]].concat();
+    let mut peer = smol::block_on(Silent::dial_as(key, &bob.addr));
+    let stream = smol::block_on(peer.open("/warren/file/2.0.0"));
+    let mut client = Client(peer, Box::new(stream));
+    smol::block_on(client.0.drive(client.1.write_all(&offer))).expect("it reads");
+    assert_eq!(client.reply(), Some((SEND, from)));
+    while from < to {
+        let piece = archive.chunks(PIECE_BYTES).nth(from / PIECE_BYTES).expect("a piece");
+        let end = to.min((from / PIECE_BYTES + 1) * PIECE_BYTES);
+        let bytes = [&Sha256::digest(piece)[..], &archive[from..end]].concat();
+        smol::block_on(client.0.drive(client.1.write_all(&bytes))).expect("it reads");
+        from = end;
+    }
+    client
+}
+
+#[test]
+fn a_folder_resumes_at_a_checkpoint_of_0_3_and_begins_anew_after_an_empty_one() {
+    let contents = noise(2 * PIECE_BYTES);
+    let archive = entry("f", &contents);
+    let (head, written) = archive[..PIECE_BYTES].split_at(archive.len() - contents.len());
+    let numbers = [PIECE_BYTES, written.len(), head.len()].map(|number| (number as u64).to_be_bytes());
+    let of_0_3 = [b"warren folder 1\n", numbers.as_flattened(), head, &archive[PIECE_BYTES..][..5]].concat();
+    for (checkpoint, offset) in [(of_0_3, PIECE_BYTES + 5), (Vec::new(), 0)] {
+        let dir = Arc::new(Dir::new());
+        let (key, rule) = named(&dir);
+        fs::create_dir_all(dir.path("in/.warren-1-0.part")).expect("made");
+        dir.file("in/.warren-1-0.part/f", written, 0o600);
+        dir.file("in/.warren-1-0.hashes", checkpoint, 0o600);
+        let bob = node(&dir, "bob", &["--accept-files", &rule]);
+        assert_eq!(send_archive(&key, &bob, &archive, offset, archive.len()).reply(), Some((DONE, 0)));
+        assert!(fs::read(dir.path("in/d/f")).expect("arrived") == contents);
+    }
+}
+
 #[test]
 fn a_folder_resumes_at_the_byte_of_a_cut_and_at_its_checkpoint_after_a_crash() {
     let dir = Arc::new(Dir::new());
     let (key, rule) = named(&dir);
     let contents = noise(2 * PIECE_BYTES);
-    let archive = [&[0; 9][..], &(contents.len() as u64).to_be_bytes(), b"\0\x01f", &contents].concat();
-    let offer = [&[0; 9][..], &(archive.len() as u64).to_be_bytes(), b"\x01d\x02", &[0; 8]].concat();
-    // Expects the first offset, and sends the archive up to the second.
-    let send = |bob: &Node, mut from: usize, to: usize| {
-        let mut peer = smol::block_on(Silent::dial_as(&key, &bob.addr));
-        let stream = smol::block_on(peer.open("/warren/file/2.0.0"));
-        let mut client = Client(peer, Box::new(stream));
-        smol::block_on(client.0.drive(client.1.write_all(&offer))).expect("it reads");
-        assert_eq!(client.reply(), Some((SEND, from)));
-        while from < to {
-            let piece = archive.chunks(PIECE_BYTES).nth(from / PIECE_BYTES).expect("a piece");
-            let end = to.min((from / PIECE_BYTES + 1) * PIECE_BYTES);
-            let bytes = [&Sha256::digest(piece)[..], &archive[from..end]].concat();
-            smol::block_on(client.0.drive(client.1.write_all(&bytes))).expect("it reads");
-            from = end;
-        }
-        client
-    };
+    let archive = entry("f", &contents);
+    let send = |bob: &Node, from, to| send_archive(&key, bob, &archive, from, to);
     let bob = node(&dir, "bob", &["--accept-files", &rule]);
     let mut client = send(&bob, 0, PIECE_BYTES + 100);
     smol::block_on(client.0.drive(client.1.close())).expect("closed");

@@ -84,7 +84,8 @@ function rowOf(file) {
   const isOffer = isOffered(file);
   const isHere = isInbound && state === "done";
   const isLoading = downloads.has(transfer);
-  const how = isHere ? "saved as " + path : cause ? `${state} (${plain(cause)})` : state;
+  const usual = isHere ? "saved as " + path : cause ? `${state} (${plain(cause)})` : state;
+  const how = !file.partial ? usual : isInbound ? `saved as ${path}; it ${cause}` : cause;
   const action = (text, key, act = () => want(key, { transfer })) =>
     button(key, act, text, { ariaLabel: `${text} ${name}` });
   const bar = (isLoading || /preparing|running/.test(state)) && el("progress", { ariaLabel: name });
@@ -128,7 +129,8 @@ on("file_progress", update);
 on("file", (file) => {
   update(file);
   if (isOffered(file)) toast(`${label(file)} offers ${fileName(file)}. See Files.`);
-  if (file.state === "failed") toast(`${fileName(file)}: ${plain(file.cause || "failed")}`);
+  if (file.partial) toast(`${fileName(file)} arrived with exceptions. See Files.`);
+  else if (file.state === "failed") toast(`${fileName(file)}: ${plain(file.cause || "failed")}`);
 });
 on("looked", async () => {
   const { files } = await ask("files");

@@ -1,0 +1,168 @@
+//! Makes the bytes of an [archive](super::archive). Blocks.
+//!
+//! A head promises a size. If its file then changes or cannot be read, zeros fill that size, so all other entries keep their
+//! offsets. [`Heads`] says how the receiver learns to drop such a file.
+
+use std::{
+    fs::{self, File},
+    io::{self, BufReader, Read},
+    os::unix::fs::FileExt,
+    path::PathBuf,
+};
+
+use rustix::fs::OFlags;
+
+use super::{
+    archive::{Entry, Head, changed, name_of, open_in},
+    exceptions::{Exceptions, Reason},
+    os_text,
+    traits::{Kind, Traits},
+    walk::{Walk, reason_of},
+};
+
+pub(crate) struct Packer {
+    root: PathBuf,
+    heads: Heads,
+    current: Option<Current>,
+    /// The spoiled files in the bytes of the latest [`Self::advance`].
+    pub(crate) marks: Vec<Mark>,
+    /// What was left out so far.
+    pub(crate) exceptions: Exceptions,
+}
+
+/// The index of a byte of an entry whose file the receiver has to drop.
+pub(crate) type Mark = (usize, Reason);
+
+/// Where the entries come from.
+enum Heads {
+    /// A folder as it is now. A spoiled file is taken back by one more entry.
+    Walk(Walk),
+    /// A folder as it was offered. The size of the archive is fixed, so the caller sends [`Packer::marks`] beside it.
+    Listed(BufReader<File>),
+    /// The paths of a bundle that are still to come, the next one last. A spoiled file is an error.
+    Bundle(Vec<String>),
+}
+
+/// The entry that is being packed.
+struct Current {
+    head: Head,
+    /// The bytes of the head that are not taken yet.
+    encoded: Vec<u8>,
+    /// The number of bytes of the contents that are not taken yet.
+    left: u64,
+    /// It is opened at the first read.
+    file: Option<File>,
+    spoiled: Option<Reason>,
+}
+
+impl Packer {
+    pub(crate) fn folder(root: PathBuf) -> io::Result<Self> {
+        Ok(Self::new(Heads::Walk(Walk::new(&root)?), root))
+    }
+
+    /// `heads`: those of an earlier [`Walk`], one after the other.
+    pub(crate) fn listed(root: PathBuf, heads: BufReader<File>) -> Self {
+        Self::new(Heads::Listed(heads), root)
+    }
+
+    pub(crate) fn bundle(paths: Vec<String>) -> Self {
+        Self::new(Heads::Bundle(paths), PathBuf::new())
+    }
+
+    fn new(heads: Heads, root: PathBuf) -> Self {
+        Packer { root, heads, current: None, marks: Vec::new(), exceptions: Exceptions::default() }
+    }
+
+    /// Goes on by `most` bytes, or to the end, and returns by how many. They are put into `buffer`, unless that is empty.
+    pub(crate) fn advance(&mut self, most: u64, buffer: &mut [u8]) -> io::Result<u64> {
+        self.marks.clear();
+        let mut done = 0;
+        while done < most {
+            let Some(mut current) = self.unfinished()? else { break };
+            let of_head = (most - done).min(current.encoded.len() as u64) as usize;
+            let of_contents = (most - done - of_head as u64).min(current.left);
+            if !buffer.is_empty() {
+                let (head, rest) = buffer[done as usize..].split_at_mut(of_head);
+                head.copy_from_slice(&current.encoded[..of_head]);
+                self.fill(&mut current, &mut rest[..of_contents as usize])?;
+                self.marks.extend(current.spoiled.map(|reason| (done as usize, reason)));
+            }
+            current.encoded.drain(..of_head);
+            current.left -= of_contents;
+            done += of_head as u64 + of_contents;
+            self.current = Some(current);
+        }
+        Ok(done)
+    }
+
+    /// As [`Walk::skipped`].
+    pub(crate) fn skipped(&self) -> String {
+        if let Heads::Walk(walk) = &self.heads { walk.skipped() } else { String::new() }
+    }
+
+    /// Takes the entry that has the next byte. `None`: the archive has ended.
+    fn unfinished(&mut self) -> io::Result<Option<Current>> {
+        let mut file = None;
+        let head = match (self.current.take(), &mut self.heads) {
+            (Some(current), _) if !current.encoded.is_empty() || current.left > 0 => {
+                return Ok(Some(current));
+            }
+            (Some(Current { head, spoiled: Some(reason), .. }), Heads::Walk(_)) => {
+                Some(Head { entry: Entry::TakenBack(reason), size: 0, ..head })
+            }
+            (_, Heads::Walk(walk)) => walk.next_head()?,
+            (_, Heads::Listed(heads)) => Head::read(heads)?,
+            (_, Heads::Bundle(paths)) => {
+                let Some(path) = paths.pop() else { return Ok(None) };
+                let about = file.insert(super::open(&os_text::decode(&path))?).metadata()?;
+                let path = format!("{} {}", paths.len(), name_of(&path)).into();
+                Some(Head { entry: Entry::Present(Traits::of(&about)), size: about.len(), path })
+            }
+        };
+        if let Some(Head { entry: Entry::LeftOut(reason), path, .. }) = &head {
+            self.exceptions.on_left_out(path, *reason);
+        }
+        Ok(head.map(|head| Current { encoded: head.encode(), left: head.size, head, file, spoiled: None }))
+    }
+
+    /// Fills a buffer with the next bytes of an entry's contents, or with zeros if its file is spoiled.
+    fn fill(&mut self, current: &mut Current, buffer: &mut [u8]) -> io::Result<()> {
+        let is_file = matches!(current.head.entry, Entry::Present(traits) if traits.kind != Kind::Folder);
+        if is_file
+            && current.spoiled.is_none()
+            && let Err(e) = self.read_file(current, buffer)
+        {
+            if let Heads::Bundle(_) = self.heads {
+                return Err(e);
+            }
+            // If the whole folder is gone, its disk may come back.
+            fs::read_dir(&self.root)?;
+            self.exceptions.on_left_out(&current.head.path, *current.spoiled.insert(reason_of(e)?));
+        }
+        if current.spoiled.is_some() {
+            buffer.fill(0);
+        }
+        Ok(())
+    }
+
+    /// The size and the time are checked after the read, so the receiver never keeps a mix of two versions.
+    fn read_file(&self, Current { head, left, file, .. }: &mut Current, buffer: &mut [u8]) -> io::Result<()> {
+        let file = match file {
+            Some(file) => file,
+            None => {
+                let (root, mut names) = (super::open_any(&self.root)?, head.path.split(|byte| *byte == b'/'));
+                file.insert(names.try_fold(root, |folder, name| open_in(folder, name, OFlags::RDONLY))?)
+            }
+        };
+        let read = file.read_exact_at(buffer, head.size - *left);
+        let about = file.metadata()?;
+        let is_same = about.len() == head.size && Entry::Present(Traits::of(&about)) == head.entry;
+        if is_same { read } else { Err(changed()) }
+    }
+}
+
+impl Read for Packer {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.advance(buffer.len() as u64, buffer).map(|count| count as usize)
+    }
+}
