@@ -401,7 +401,7 @@ fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {
 fn path(option: &'static str, value: Option<String>) -> Result<Option<PathBuf>, ConfigError> {
     match value {
         Some(value) if value.is_empty() => Err(ConfigError::Empty(option)),
-        value => Ok(value.map(PathBuf::from)),
+        value => Ok(value.map(crate::files::os_text::decode)),
     }
 }
 

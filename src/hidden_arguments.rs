@@ -15,7 +15,7 @@ const SEPARATOR: char = '\u{1e}';
 pub(super) fn hide(args: Vec<String>) -> Vec<String> {
     let show =
         |args: &[String]| -> Vec<String> { args.iter().map(|arg| Invitation::hide_secrets(arg)).collect() };
-    if let Ok(hidden) = env::var(VARIABLE) {
+    if let Some(hidden) = env::var_os(VARIABLE).map(crate::os_text::encode) {
         let hidden: Vec<String> = hidden.split(SEPARATOR).map(str::to_owned).collect();
         // Otherwise it is that of an earlier warren, which has started this one.
         if show(&hidden) == args {

@@ -5,6 +5,10 @@ mod heap;
 mod hidden_arguments;
 #[cfg(all(target_env = "musl", target_feature = "crt-static"))]
 mod libc_shims;
+// The library has the same file, and does not export it.
+#[allow(dead_code)]
+#[path = "files/os_text.rs"]
+mod os_text;
 mod processes;
 mod time_zone;
 
@@ -18,16 +22,7 @@ fn main() -> ExitCode {
         time_zone::adopt_that_of_openwrt();
         local_time::set_offset(time_zone::offset);
     }
-    let args: Result<Vec<String>, _> = std::env::args_os().skip(1).map(|arg| arg.into_string()).collect();
-    let args = match args {
-        Ok(args) => args,
-        Err(arg) => {
-            return entry::usage(&format!(
-                "the argument '{}' is not UTF-8; write it in UTF-8",
-                arg.display()
-            ));
-        }
-    };
+    let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
     let args = if features::PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
     let execute = |args: &[String]| processes::execute(b"ssh", args, None);
     entry::main(&args, heap::TRIM, execute, processes::spawn)

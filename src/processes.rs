@@ -66,6 +66,10 @@ pub(super) fn spawn(command: &[String], variable: &str, files: [BorrowedFd<'_>; 
     Pid::from_raw(child).ok_or(io::ErrorKind::NotFound.into())
 }
 
+fn bytes_of(text: &str) -> Vec<u8> {
+    crate::os_text::decode(text).into_os_string().into_encoded_bytes()
+}
+
 /// A list of strings as C wants it.
 struct CStrings {
     strings: Vec<CString>,
@@ -75,7 +79,7 @@ struct CStrings {
 
 impl CStrings {
     fn of(args: &[String]) -> Self {
-        Self::new(&mut args.iter().map(|arg| arg.clone().into_bytes()))
+        Self::new(&mut args.iter().map(|arg| bytes_of(arg)))
     }
 
     /// That of this process, with `variable` in place of one of the same name.
@@ -83,7 +87,7 @@ impl CStrings {
         let replaced = variable.and_then(|variable| variable.split('=').next());
         let kept = env::vars_os().filter(|(name, _)| replaced.is_none_or(|replaced| name != replaced));
         let kept = kept.map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes()].concat());
-        Self::new(&mut kept.chain(variable.map(Vec::from)))
+        Self::new(&mut kept.chain(variable.map(bytes_of)))
     }
 
     /// Arguments and variables come from C strings, so none has a zero.

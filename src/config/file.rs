@@ -1,6 +1,6 @@
 //! The configuration file, which has the options of the command line, one per line; and the file with rooms.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::{ConfigError, check, rooms};
 use crate::{
@@ -24,7 +24,7 @@ impl ConfigFile {
     pub(super) fn read(given: &NodeOptions) -> Result<(Self, NodeOptions), ConfigError> {
         let (mut file, mut values) = (ConfigFile::default(), Values::new());
         if let Some(path) = &given.config {
-            file.path = path.into();
+            file.path = crate::files::os_text::decode(path);
             file.text = text_input::read(&file.path, limits::CONFIG_FILE_BYTES)
                 .map_err(|why| ConfigError::File { file: path.into(), why })?;
         }
@@ -77,7 +77,8 @@ impl ConfigFile {
 /// The rooms and invitations in a file.
 pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
-    let text = text_input::read(Path::new(path), limits::CONFIG_FILE_BYTES).map_err(error)?;
+    let text =
+        text_input::read(&crate::files::os_text::decode(path), limits::CONFIG_FILE_BYTES).map_err(error)?;
     let (mut lines, mut next) = (Vec::new(), 0);
     for (number, line) in entries(&text) {
         let mut room = [without_comment(line).to_owned()];

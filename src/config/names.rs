@@ -1,7 +1,5 @@
 //! The names of contacts in options. They are replaced by peer IDs before the options are checked.
 
-use std::path::PathBuf;
-
 use libp2p::PeerId;
 
 use super::{
@@ -17,7 +15,7 @@ use crate::{cli::current::NodeOptions, limits, model::spelling, store};
 /// Looks the names up in the file of the identity that the options name. A name that no contact ever had is an error.
 pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, ConfigError> {
     if replace(&mut options.clone(), &ContactList::default()).is_some() {
-        let dir = options.state_dir.clone().map(PathBuf::from);
+        let dir = options.state_dir.clone().map(crate::files::os_text::decode);
         let identity =
             identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
         let list = read(Kept::new(&identity, dir).as_ref());

@@ -1,6 +1,6 @@
 //! Reads the configuration file again, and names the options that have changed.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use super::current::{Config, ConfigError};
 use crate::{
@@ -63,10 +63,10 @@ impl ConfigSource {
         if !self.is_reloadable() {
             return Err(ConfigError::NoFile);
         }
-        if let Some(file) = self.file().map(Path::new)
-            && fs::metadata(file).is_ok_and(|found| !found.is_file())
+        if let Some(file) = self.file().map(crate::files::os_text::decode)
+            && fs::metadata(&file).is_ok_and(|found| !found.is_file())
         {
-            return Err(ConfigError::Unrepeatable(file.into()));
+            return Err(ConfigError::Unrepeatable(file));
         }
         Config::new(NodeOptions::clone(&self.given))
     }

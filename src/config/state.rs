@@ -113,7 +113,7 @@ pub(crate) fn user_file() -> Option<String> {
     let path =
         features::HISTORY.is_built.then(|| usual_dir("XDG_CONFIG_HOME", ".config"))??.join("warren.conf");
     let is_there = !path.starts_with("/etc/warren") && path.exists();
-    path.into_os_string().into_string().ok().filter(|_| is_there)
+    is_there.then(|| crate::files::os_text::encode(path))
 }
 
 fn usual_dir(variable: &str, in_home: &str) -> Option<PathBuf> {

@@ -276,7 +276,7 @@ fn is_nobody_there(error: &CtlError, word: &Option<String>) -> bool {
 /// The given path, or else all default paths that exist.
 fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
     let of = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    if let Some(path) = word.map(PathBuf::from).or_else(|| of("WARREN_CONTROL")) {
+    if let Some(path) = word.map(crate::files::os_text::decode).or_else(|| of("WARREN_CONTROL")) {
         return Ok(vec![path]);
     }
     let mut found = Vec::new();

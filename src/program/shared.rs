@@ -59,7 +59,7 @@ impl Place {
         let (mut node, mut child, mut why) = (UnixStream::connect(&self.socket), None, String::new());
         if node.is_err() {
             let (mut ours, theirs) = UnixStream::pair().ok()?;
-            let program = env::current_exe().ok()?.into_os_string().into_string().ok()?;
+            let program = files::os_text::encode(env::current_exe().ok()?);
             let command = [vec![program, "forward".into()], options?].concat();
             spawn(&command, &format!("{VARIABLE}=1"), [theirs.as_fd(); 2]).ok()?;
             drop(theirs);

@@ -158,7 +158,7 @@ impl Program {
         Self::spawn(name, command, dir)
     }
 
-    fn spawn(name: &str, mut command: Command, dir: &Dir) -> Self {
+    pub(crate) fn spawn(name: &str, mut command: Command, dir: &Dir) -> Self {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
         let log = dir.0.join(format!("{name}-{}.log", NUMBER.fetch_add(1, Ordering::Relaxed)));
         let stderr = File::create(&log).expect("a log file");

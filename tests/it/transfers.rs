@@ -2,6 +2,7 @@
 
 mod exceptions;
 mod folders;
+mod latin1;
 
 use std::{fs, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
 

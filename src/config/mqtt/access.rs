@@ -2,7 +2,6 @@
 
 use std::{
     num::NonZeroU32,
-    path::Path,
     sync::{Arc, Mutex},
     task::Context,
 };
@@ -84,7 +83,7 @@ impl MqttFiles {
         for (option, path, parse) in kinds {
             let Some(path) = path else { continue };
             let mut read = || {
-                let text = text_input::read(Path::new(path), limits::MQTT_USERS_BYTES)?;
+                let text = text_input::read(&crate::files::os_text::decode(path), limits::MQTT_USERS_BYTES)?;
                 all.hashes.push((option, Sha256::digest(&text).into()));
                 parse(&mut access, path, &text)
             };

@@ -13,20 +13,22 @@ use std::{
     fs::{self, File},
     io::{self, Read as _, Write as _},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
 };
 
 use rustix::{fs::FlockOperation, io::Errno};
 
 use super::CtlError;
 use crate::{
-    files::durable,
+    files::{durable, os_text},
     limits,
     model::{Room, cursor::Cursor},
+    store,
 };
 
 /// A cursor file, which no other process uses.
 pub(super) struct CursorFile {
-    path: String,
+    path: PathBuf,
     /// It holds the lock.
     file: File,
     /// The first line, with its end.
@@ -38,10 +40,10 @@ pub(super) struct CursorFile {
 impl CursorFile {
     /// Returns the file, and its cursor unless it was missing or empty.
     pub(super) fn open(path: String, room: &Room) -> Result<(Self, Option<Cursor>), CtlError> {
+        let path = os_text::decode(path);
         let file = open_locked(&path).map_err(|e| failure(&path, &e))?;
         // The file is replaced from time to time, and a link to it must stay one.
-        let real = fs::canonicalize(&path).ok().and_then(|real| real.into_os_string().into_string().ok());
-        let path = real.unwrap_or(path);
+        let path = fs::canonicalize(&path).unwrap_or(path);
         let mut this =
             CursorFile { path, file, head: format!("warren cursor 1 {room}\n"), words: String::new() };
         let cursor = this.read().map_err(|e| failure(&this.path, &e))?;
@@ -91,13 +93,13 @@ impl CursorFile {
     /// The new file is locked before it has the name, so that no other process gets between.
     fn rewrite(&mut self) -> io::Result<()> {
         self.words = format!("{}\n", parse(&self.words)?);
-        let temporary = format!("{}.warren-new", self.path);
+        let temporary = store::with_suffix(&self.path, ".warren-new");
         // A process that was killed may have left one.
         let _ = fs::remove_file(&temporary);
         let mut file = open_locked(&temporary)?;
         file.write_all(format!("{}{}", self.head, self.words).as_bytes())?;
         durable::sync(&file)?;
-        durable::rename(temporary.as_ref(), self.path.as_ref())?;
+        durable::rename(&temporary, &self.path)?;
         self.file = file;
         Ok(())
     }
@@ -115,7 +117,7 @@ fn parse(words: &str) -> io::Result<Cursor> {
 }
 
 /// Creates the file if it is missing. A file system without locks is not an error.
-fn open_locked(path: &str) -> io::Result<File> {
+fn open_locked(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
     let is_locked =
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK);
@@ -127,8 +129,8 @@ fn open_locked(path: &str) -> io::Result<File> {
     }
 }
 
-fn failure(path: &str, why: &io::Error) -> CtlError {
-    CtlError::Failed(format!("--cursor '{path}' cannot be used: {why}"))
+fn failure(path: &Path, why: &io::Error) -> CtlError {
+    CtlError::Failed(format!("--cursor '{}' cannot be used: {why}", path.display()))
 }
 
 #[cfg(test)]

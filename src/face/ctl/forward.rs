@@ -144,7 +144,7 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     // ssh and its proxy name the host in their errors. Any peer can take a nickname, and ssh refuses some characters.
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     let host = if is_contact && is_plain && !name.starts_with('-') { name } else { &peer };
-    let program = env::current_exe().map_or("warren".into(), |path| path.display().to_string());
+    let program = env::current_exe().map_or("warren".into(), crate::files::os_text::encode);
     let mut proxy = format!("-oProxyCommand={} forward --stdio {host}:%p", quote(&program));
     if args.mainline {
         proxy += " --mainline";

@@ -41,15 +41,16 @@ pub(super) fn for_node(
     chore: &crate::api::current::Chore,
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
-    use crate::api::current::Chore;
+    use crate::{api::current::Chore, files::os_text};
     let (call, room, path) = match chore {
         Chore::Attach { room, path } => (Object::command("attach"), room, path),
         Chore::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
         Chore::Download { .. } => return Err(CtlError::Usage("only programs download".into())),
     };
     client.patience = limits::CONTROL_TIMEOUT + limits::BODY_PATIENCE_MOST;
-    let whole = std::path::absolute(path).map_err(|e| CtlError::Failed(format!("'{path}': {e}")))?;
-    Ok(call.maybe("room", room.as_ref()).text("path", &whole.to_string_lossy()))
+    let whole =
+        std::path::absolute(os_text::decode(path)).map_err(|e| CtlError::Failed(format!("'{path}': {e}")))?;
+    Ok(call.maybe("room", room.as_ref()).text("path", &os_text::encode(whole)))
 }
 
 /// The events that were in the socket when a value had its turn. The node holds later ones back until that is read.

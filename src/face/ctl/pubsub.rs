@@ -329,7 +329,7 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
         return Err(CtlError::TwoTexts(text.clone()));
     }
     let (mut bytes, most) = (Vec::new(), if is_data { limits::LARGE_BYTES } else { limits::TEXT_BYTES });
-    let file = if path == "-" { input::standard() } else { File::open(&path) };
+    let file = if path == "-" { input::standard() } else { File::open(crate::files::os_text::decode(&path)) };
     // A text in UTF-16 has up to twice the bytes, and a mark.
     let stored = if is_data { most } else { 2 * most + 2 };
     let result = file.and_then(|file| {
