@@ -1,8 +1,8 @@
 # shellcheck shell=bash
-# What .ci/run and .ci/nightly share: where things lie, how tools are installed, how steps run and are counted.
+# What the scripts of .ci share: where things lie, how tools are installed, how steps run and are counted.
 # Sourced, never run. A script that sources this defines one function for each step and then calls `steps`.
 set -euo pipefail
-script=$(realpath -- "$0")
+invocation=("$(realpath -- "$0")" "$@")
 cd "$(dirname -- "${BASH_SOURCE[0]}")/.."
 
 # Builds lie outside the checkout, so that a second run is quick.
@@ -11,6 +11,10 @@ target=$cache/target
 export WARREN_CACHE=$cache CARGO_TARGET_DIR=$target CARGO_TERM_COLOR=never
 mkdir -p "$cache"
 
+# What the function of each step gets as its arguments.
+step_options=()
+
+# A program that leaves a check out prints "skipped: WHAT AND WHY", in any language. `steps` finds that in its output.
 skip() { printf 'skipped: %s\n' "$*"; }
 
 # Installs the Debian packages that are missing. Arguments: pairs of a command and the package that brings it.
@@ -32,25 +36,42 @@ need() {
 # rust_component NAME PROGRAM: has rustup install a part of the toolchain whose program is missing.
 rust_component() { "$2" --version >/dev/null 2>&1 || rustup component add "$1"; }
 
+# choose_steps [--list | NAME...]: sets `chosen` to the steps that a command line names, or to the script's array ALL.
+# shellcheck disable=SC2034
+choose_steps() {
+    local name
+    if [ "$*" = --list ]; then echo "${ALL[*]}"; exit; fi
+    for name; do
+        [[ $name != *' '* && " ${ALL[*]} " = *" $name "* ]] && continue
+        echo "${0##*/}: no step is called '$name'; there are: ${ALL[*]}" >&2
+        exit 2
+    done
+    if [ $# = 0 ]; then chosen=("${ALL[@]}"); else chosen=("$@"); fi
+}
+
 # steps NAME...: runs each function as a step, and ends with a table of them, slowest first. A step that fails does not
-# keep the others from running. Exit code 1 if one failed.
+# keep the others from running. A step that left anything out counts as skipped, unless it also failed.
 #
-# Each step is a process of its own: the same script again, with WARREN_CI_STEP in its environment. `set -e` holds in
-# there, as it would not in a function that stands in a condition.
+# Exit code 1 if a step failed. If WARREN_ALLOWED_SKIPS names a file, also if a skip is not a line of that file.
 steps() {
     if [ -n "${WARREN_CI_STEP-}" ]; then
         local step=$WARREN_CI_STEP
         unset WARREN_CI_STEP
-        "$step"
+        "$step" "${step_options[@]}"
         return
     fi
-    local name began seconds verdict table='' failed=0 begun=$SECONDS
+    local name began seconds verdict output reason table='' skips=() status=0 begun=$SECONDS
+    local -A count=([passed]=0 [FAILED]=0 [skipped]=0)
     for name in "$@"; do
         printf '\n== %s\n' "$name"
-        began=$SECONDS verdict=passed
-        WARREN_CI_STEP=$name "$BASH" "$script" || verdict=FAILED
-        [ "$verdict" = passed ] || failed=$((failed + 1))
-        seconds=$((SECONDS - began))
+        began=$SECONDS verdict=passed output=$(mktemp)
+        run_step "$name" | tee "$output" || verdict=FAILED status=1
+        while read -r _ reason; do
+            skips+=("$name: $reason")
+            [ "$verdict" = FAILED ] || verdict=skipped
+        done < <(LC_ALL=C grep -ao 'skipped: .*' "$output" | awk '!seen[$0]++')
+        rm "$output"
+        count[$verdict]=$((count[$verdict] + 1)) seconds=$((SECONDS - began))
         printf '== %s: %s after %d s\n' "$name" "$verdict" "$seconds"
         table+="$seconds $name $verdict"$'\n'
     done
@@ -58,6 +79,35 @@ steps() {
     printf '%s' "$table" | sort -rn | while read -r seconds name verdict; do
         printf '%8d  %-16s %s\n' "$seconds" "$name" "$verdict"
     done
-    printf '%8d  all\n\n%d passed, %d failed\n' $((SECONDS - begun)) $(($# - failed)) "$failed"
-    [ "$failed" = 0 ]
+    printf '%8d  all\n' $((SECONDS - begun))
+    report_skips "${skips[@]}" || status=1
+    printf '\n%d passed, %d failed, %d skipped\n' "${count[passed]}" "${count[FAILED]}" "${count[skipped]}"
+    return "$status"
+}
+
+# Each step is a process of its own: the same script again, with WARREN_CI_STEP in its environment. `set -e` holds in
+# there, as it would not in a function that stands in a condition.
+#
+# The output ends at a mark, because a process that the step leaves behind would keep the pipe open.
+run_step() {
+    local mark="end of a step of process $$" status=0
+    {
+        WARREN_CI_STEP=$1 "$BASH" "${invocation[@]}" 2>&1 || status=$?
+        echo "$mark"
+        exit "$status"
+    } | LC_ALL=C sed -u "/^$mark/Q; /$mark/{s///;q}"
+}
+
+# report_skips SKIP...: lists them, and fails if one is not allowed.
+report_skips() {
+    local line status=0
+    [ $# = 0 ] || printf '\nLeft out:\n'
+    for line; do
+        echo "  $line"
+        if [ -n "${WARREN_ALLOWED_SKIPS-}" ] && ! grep -qxF -- "$line" "$WARREN_ALLOWED_SKIPS"; then
+            echo "    NOT ALLOWED: provide what is missing, or add the line above to $WARREN_ALLOWED_SKIPS"
+            status=1
+        fi
+    done
+    return "$status"
 }

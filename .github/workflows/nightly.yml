@@ -1,10 +1,12 @@
-# Each step of .ci/nightly is a job: a runner has six hours and a small disk.
+# Each step of .ci/nightly is a job: a runner has six hours and a small disk. A skip fails its job as it fails a
+# release, since a green job would hide it.
 name: nightly
 
 on:
   schedule:
     - cron: '17 2 * * *'
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -32,5 +34,5 @@ jobs:
         name: ${{ fromJSON(needs.list.outputs.names) }}
     uses: ./.github/workflows/debian.yml
     with:
-      run: .ci/nightly ${{ matrix.name }}
+      run: .ci/release nightly ${{ matrix.name }}
       minutes: 180

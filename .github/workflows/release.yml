@@ -21,7 +21,11 @@ jobs:
   checks:
     needs: notes
     uses: ./.github/workflows/debian.yml
-    with: {run: .ci/run, minutes: 90}
+    with: {run: .ci/release run, minutes: 90}
+
+  nightly:
+    needs: notes
+    uses: ./.github/workflows/nightly.yml
 
   binaries:
     needs: notes
@@ -34,7 +38,7 @@ jobs:
     with: {run: .ci/release study, minutes: 120, upload: study.tar.gz}
 
   assets:
-    needs: [checks, binaries, study]
+    needs: [checks, nightly, binaries, study]
     uses: ./.github/workflows/debian.yml
     with: {run: .ci/release assets, minutes: 90, download: true, upload: assets}
     secrets:

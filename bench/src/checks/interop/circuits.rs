@@ -72,7 +72,7 @@ pub(super) fn run(peer: &Program, warren: &Program, scratch: &Scratch, logs: Opt
     }
     let lab = Lab::new()?;
     if let Err(e) = lab.slow_down(DELAY) {
-        println!("      without delay, as it cannot be made: {e:#}");
+        println!("skipped: the delay between the homes: {e:#}");
     }
     reflector::verify(&lab, &[PortRestricted, SymmetricRandom], false)?;
     let meetings = meetings(peer, warren);
