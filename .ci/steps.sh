@@ -33,6 +33,16 @@ need() {
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
 }
 
+# from_conda PROGRAM VERSION: puts conda-forge's build of a program that Debian lacks on the path. Without micromamba it
+# installs nothing, and the caller finds the machine's own program or none.
+from_conda() {
+    local prefix=$cache/$1-$2
+    if [ ! -x "$prefix/bin/$1" ] && command -v micromamba >/dev/null; then
+        micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$1=$2"
+    fi
+    PATH=$prefix/bin:$PATH
+}
+
 # rust_component NAME PROGRAM: has rustup install a part of the toolchain whose program is missing.
 rust_component() { "$2" --version >/dev/null 2>&1 || rustup component add "$1"; }
 

@@ -15,4 +15,4 @@ concurrency:
 jobs:
   checks:
     uses: ./.github/workflows/debian.yml
-    with: {run: .ci/run, minutes: 90}
+    with: {run: .ci/run, minutes: 90, checks: true}

@@ -7,6 +7,7 @@ on:
       run: {type: string, required: true}
       minutes: {type: number, required: true}
       runner: {type: string, default: ubuntu-24.04}
+      checks: {type: boolean, default: false, description: Provide what only .ci/run and .ci/nightly need}
       download: {type: boolean, default: false, description: Put what earlier jobs uploaded into target/publish}
       upload: {type: string, default: '', description: A file or folder in target/publish for later jobs}
     secrets:
@@ -38,6 +39,12 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
+      # It brings kubo, the interpreters of Home Assistant and zigbee2mqtt, and the tools that Debian lacks.
+      - if: inputs.checks
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-version: 2.9.0-0
+          init-shell: none
       - name: Install tools
         run: |
           git config --global --add safe.directory "$PWD"

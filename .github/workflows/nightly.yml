@@ -36,3 +36,4 @@ jobs:
     with:
       run: .ci/release nightly ${{ matrix.name }}
       minutes: 180
+      checks: true

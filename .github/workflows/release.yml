@@ -21,7 +21,7 @@ jobs:
   checks:
     needs: notes
     uses: ./.github/workflows/debian.yml
-    with: {run: .ci/release run, minutes: 90}
+    with: {run: .ci/release run, minutes: 90, checks: true}
 
   nightly:
     needs: notes
