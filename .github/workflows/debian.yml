@@ -30,6 +30,7 @@ jobs:
       # A runner's disk is small.
       CARGO_INCREMENTAL: '0'
       CARGO_PROFILE_DEV_DEBUG: '0'
+      WARREN_ADVISORIES: https://github.com/RustSec/advisory-db
     steps:
       - uses: actions/checkout@v5
         with:

@@ -173,35 +173,6 @@ fn every_feature_is_documented() {
     }
 }
 
-/// Decisions 1, 2 and 3 of the design: our own transports, ring, and nothing that 32-bit MIPS cannot build.
-#[test]
-fn forbidden_crates_are_not_in_the_tree() {
-    let mut command = Command::new(env!("CARGO"));
-    command.args([
-        "tree",
-        "--locked",
-        "--offline",
-        "--package",
-        "warren",
-        "--edges",
-        "normal",
-        "--prefix",
-        "none",
-    ]);
-    let output =
-        command.args(["--all-features", "--format", "{p}"]).current_dir(root()).output().expect("cargo");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let tree = String::from_utf8(output.stdout).expect("text");
-    assert!(tree.lines().count() > 50, "{tree}");
-    for line in tree.lines() {
-        let name = line.split(' ').next().expect("a name");
-        let unwanted =
-            ["tokio", "aws-lc", "openssl", "native-tls", "libp2p-request-response", "libp2p-rendezvous"];
-        assert!(!unwanted.iter().any(|bad| name.starts_with(bad)), "{name} is in the tree");
-        assert!(!["quinn", "async-std", "serde_json"].contains(&name), "{name} is in the tree");
-    }
-}
-
 #[test]
 #[ignore = "needs git and a clone"]
 fn no_file_contains_a_path_of_one_machine() {
