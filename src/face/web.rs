@@ -13,7 +13,7 @@ mod wording;
 use std::{
     convert::Infallible,
     io,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
     sync::Arc,
 };
@@ -254,8 +254,8 @@ fn authority(request: &Request, port: u16) -> Option<&str> {
         _ => (host, 80),
     };
     let is_ip = match name.strip_prefix('[') {
-        Some(rest) => rest.strip_suffix(']')?.parse::<std::net::Ipv6Addr>().is_ok(),
-        None => name.parse::<std::net::Ipv4Addr>().is_ok(),
+        Some(rest) => rest.strip_suffix(']')?.parse::<Ipv6Addr>().is_ok(),
+        None => name.parse::<Ipv4Addr>().is_ok(),
     };
     (named == port && (is_ip || name.eq_ignore_ascii_case("localhost"))).then_some(host)
 }
@@ -292,7 +292,7 @@ fn accept_key(key: &[u8]) -> String {
 }
 
 /// The addresses at which other machines can open the page that listens at `addr`: those of this machine if it listens
-/// at all interfaces.
+/// at all interfaces. A machine without any gets its loopback address, since browsers may refuse to open 0.0.0.0.
 fn external_addrs(addr: SocketAddr) -> Vec<SocketAddr> {
     if !addr.ip().is_unspecified() {
         return vec![addr];
@@ -301,7 +301,8 @@ fn external_addrs(addr: SocketAddr) -> Vec<SocketAddr> {
     // If the kernel does not list them, the operator knows the address.
     let own = transport::local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip).filter(is_fit);
     let own: Vec<_> = own.take(limits::WEB_URLS).map(|ip| SocketAddr::new(ip, addr.port())).collect();
-    if own.is_empty() { vec![addr] } else { own }
+    let loopback = if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+    if own.is_empty() { vec![SocketAddr::new(loopback, addr.port())] } else { own }
 }
 
 #[cfg(test)]
