@@ -48,6 +48,7 @@ pub use self::{
 #[cfg(not(test))]
 pub use crate::v0_2::api::{Answer, Command, Event, Item, Refusal, Request};
 use crate::{
+    faults::FaultList,
     limits,
     model::{Content, Nick, Pattern, Room},
 };
@@ -200,6 +201,8 @@ pub struct Handle {
     /// Separate for the same reason: metrics are of interest just then.
     snapshots: SnapshotSender,
     event_bus: EventBus,
+    /// The standing faults, which outlast the node.
+    pub(crate) faults: FaultList,
     /// Its client is an operator, which may do less than the page.
     is_operator: bool,
     /// Its client is a page that may pair and grant rights.
@@ -229,6 +232,7 @@ impl Handle {
                 stop,
                 snapshots,
                 event_bus,
+                faults: FaultList::current(),
                 is_operator: false,
                 may_grant: false,
                 largest_body: 0,

@@ -36,6 +36,7 @@ use crate::{
     model::{Room, Timestamp, cursor::author_of, large::BodyId},
     protocols::{Caller, Protocol, StreamEvent, Streams},
     rooms::{Reference, Rooms},
+    store::Retry,
 };
 
 type Reply = Sender<Result<Answer, Refusal>>;
@@ -46,8 +47,12 @@ pub(crate) struct Bodies {
     memory_budget: usize,
     /// `None`: bodies are in memory only.
     folder: Option<Folder>,
-    /// No write has failed.
+    /// No write has failed, or it is time to try again.
     may_write: bool,
+    /// A write has failed, and not all bodies have been written since.
+    retry: Option<Retry>,
+    /// The budget of the shelf while the disk works.
+    disk_budget: usize,
     is_writing: bool,
     protocol: Protocol<Outcome>,
     streams: Streams,
@@ -85,7 +90,7 @@ enum Outcome {
     Pulled(Call, Box<Draft>, io::Result<()>),
     /// The file of a body was verified for a client.
     Verified(Room, Body, Reply, bool),
-    Written(Room, BodyId, bool),
+    Written(Room, BodyId, io::Result<()>),
     Nothing,
 }
 
@@ -95,6 +100,8 @@ impl Bodies {
         let mut shelf = Shelf { entries: Vec::new(), budget };
         let folder = history.filter(|_| budget > 0).map(|history| Folder::open(history, &mut shelf, now));
         Bodies {
+            disk_budget: shelf.budget,
+            retry: None,
             shelf,
             memory_budget: budget,
             may_write: folder.is_some(),
@@ -150,8 +157,8 @@ impl Bodies {
             StreamEvent::Done(Outcome::Verified(room, body, answer, is_sound)) => {
                 self.on_verified(room, body, answer, is_sound, view);
             }
-            StreamEvent::Done(Outcome::Written(room, id, is_written)) => {
-                self.on_written(&room, id, is_written)
+            StreamEvent::Done(Outcome::Written(room, id, result)) => {
+                self.on_written(&room, id, result, view.now)
             }
             StreamEvent::Done(Outcome::Nothing) => return,
         }
@@ -229,6 +236,7 @@ impl Bodies {
         self.poll_held(view);
         self.poll_searches(view);
         self.poll_offers(view);
+        self.poll_retry(now);
         self.poll_disk(now);
         self.losses.report(Some(now));
         if !self.shelf.entries.is_empty() || self.losses.is_pending() {

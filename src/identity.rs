@@ -16,7 +16,10 @@ use libp2p::identity::{KeyType, Keypair, PublicKey, ed25519, secp256k1};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use crate::{files, limits, store};
+use crate::{
+    faults::{Kind, faults},
+    files, limits, store,
+};
 
 /// Why a key cannot be loaded or saved.
 #[derive(Debug, thiserror::Error)]
@@ -83,7 +86,9 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
         return Err(IdentityError::Exposed("write", path.into(), mode));
     }
     if mode & 0o044 != 0 {
-        log::warn!("{}", IdentityError::Exposed("read", path.into(), mode));
+        let (message, key) = (IdentityError::Exposed("read", path.into(), mode).to_string(), path.to_owned());
+        let is_exposed = move || key.metadata().is_ok_and(|file| file.mode() & 0o044 != 0);
+        faults!(Kind::Identity).begin_while(&path.display(), message, is_exposed);
     }
     let mut bytes = Vec::new();
     file.take(limits::KEY_FILE_BYTES).read_to_end(&mut bytes).map_err(read)?;

@@ -158,6 +158,7 @@ mod embed;
 pub mod entry;
 #[doc(hidden)]
 pub mod face;
+mod faults;
 #[doc(hidden)]
 pub mod features;
 #[doc(hidden)]

@@ -16,6 +16,7 @@ mod contacts;
 mod delivery;
 mod discovery;
 mod embed;
+mod faults;
 mod history;
 #[cfg(feature = "kad")]
 mod kademlia;
@@ -55,7 +56,8 @@ pub use self::{
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
 };
 pub(crate) use self::{
-    bodies::*, clients::*, contacts::*, delivery::*, embed::*, ports::*, presence::*, store::*, upkeep::*,
+    bodies::*, clients::*, contacts::*, delivery::*, embed::*, faults::*, ports::*, presence::*, store::*,
+    upkeep::*,
 };
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;

@@ -32,6 +32,7 @@ use self::{
 pub(crate) use crate::discovery::mainline::Event;
 use crate::{
     discovery::mainline::{Mainline, Slot},
+    faults::{Kind, faults},
     limits,
     model::{Room, relation::Relation},
     nat::hole_punch::udp::Nat,
@@ -94,8 +95,9 @@ impl Meeting {
                 mainline.stop();
                 (self.schedule, self.due, self.probe, self.told) = (None, None, None, None);
             }
-            None if is_on => log::warn!("the mainline DHT needs QUIC, so it stays off"),
-            None => {}
+            None if is_on => faults!(Kind::Unavailable)
+                .begin(&"--mainline", "the mainline DHT needs QUIC, so it stays off".into()),
+            None => faults!(Kind::Unavailable).end(&"--mainline"),
         }
     }
 

@@ -29,6 +29,7 @@ mod relaying;
 mod reload;
 mod remembered;
 mod remote;
+mod review;
 pub(crate) mod settings;
 mod shutdown;
 #[cfg(feature = "metrics")]
@@ -39,7 +40,7 @@ mod snapshot;
 mod waiting;
 
 use std::{
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Instant, SystemTime},
 };
 
@@ -63,6 +64,7 @@ use crate::{
     },
     delay::Delay,
     directory::{Directory, Paired, Seen},
+    faults::{FaultList, Kind, faults},
     limits,
     mail::Mail,
     meeting::Meeting,
@@ -114,18 +116,11 @@ struct Exposure {
     is_external: bool,
     /// A peer at a public IPv4 address has dialled it.
     was_dialled: bool,
-    /// What to do for peers to reach this relay, as the log has it already.
-    advice: Option<String>,
 }
 
 impl Exposure {
     fn new(config: &Config) -> Self {
-        Exposure {
-            is_relay: config.is_relay,
-            is_external: !config.external.is_empty(),
-            was_dialled: false,
-            advice: None,
-        }
+        Exposure { is_relay: config.is_relay, is_external: !config.external.is_empty(), was_dialled: false }
     }
 }
 
@@ -137,12 +132,18 @@ struct Api {
     stats: Stats,
     metrics: Metrics,
     started: Instant,
+    faults: FaultList,
+    /// When the faults were last brought up to date.
+    reviewed: Instant,
+    /// Set when the node, at its end, has written its files or has failed to.
+    saved: Arc<OnceLock<()>>,
 }
 
 impl Api {
     fn new(inbox: Inbox, event_bus: EventBus, started: Instant) -> Self {
         let (errands, stats, metrics) = (ErrandQueue::default(), Stats::default(), Metrics::default());
-        Api { inbox, errands, event_bus, stats, metrics, started }
+        let (faults, saved) = (FaultList::current(), Arc::default());
+        Api { inbox, errands, event_bus, stats, metrics, started, faults, reviewed: started, saved }
     }
 }
 
@@ -278,6 +279,7 @@ impl Node {
 
     /// Runs until [`Command::Quit`](crate::api::Command::Quit), [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
+        self.api.faults.make_current();
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.begin(&mut self.rooms);
         // The short-lived node of a command may have taken them, and told nobody.
@@ -295,6 +297,8 @@ impl Node {
                 }
             }
             let task = self.next().await;
+            // A program may run several nodes on one thread.
+            self.api.faults.make_current();
             self.rooms.set_clocks(SystemTime::now(), Instant::now());
             let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
             match task {
@@ -372,6 +376,8 @@ impl Node {
         self.poll_bodies();
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
         self.poll_bodies();
+        Account::Node.switch();
+        self.poll_faults(now);
     }
 
     /// Has the rooms do something, and passes on what they report.
@@ -410,16 +416,20 @@ impl Node {
     fn poll_listening(&mut self, now: Instant) {
         for (place, addr) in self.listening.due(now) {
             match self.swarm.listen_on(addr.clone()) {
-                Ok(listener) => self.listening.on_listening(place, listener),
+                Ok(listener) => {
+                    self.listening.on_listening(place, listener);
+                    faults!(Kind::NotListening).end(&addr);
+                }
                 Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
             }
         }
     }
 
     fn on_listen_failure(&mut self, place: usize, addr: &Multiaddr, why: String, now: Instant) {
-        let is_new = self.listening.on_failure(place, why.clone(), now);
-        let level = if is_new { log::Level::Warn } else { log::Level::Debug };
-        log::log!(level, "not listening on {addr} yet, and trying again until that works: {why}");
+        let message = format!("not listening on {addr} yet, and trying again until that works: {why}");
+        if self.listening.on_failure(place, why, now) {
+            faults!(Kind::NotListening).begin(addr, message);
+        }
     }
 
     fn who_am_i(&self) -> WhoAmI {

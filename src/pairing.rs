@@ -219,12 +219,15 @@ impl Pairing {
         &mut self,
         mut partner: Box<Partner>,
         is_host: bool,
-        stored: Receiver<io::Result<()>>,
+        stored: Vec<Receiver<io::Result<()>>>,
         mut outcome: PairOutcome,
     ) {
         self.protocol.spawn(async move {
-            if let Ok(Err(e)) = stored.recv().await {
-                outcome.message += &format!("\n{}", Refusal::NotStored(e.to_string()));
+            for file in stored {
+                if let Ok(Err(e)) = file.recv().await {
+                    outcome.message += &format!("\n{}", Refusal::NotStored(e.to_string()));
+                    outcome.is_incomplete = true;
+                }
             }
             if is_host {
                 let told = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));

@@ -38,6 +38,7 @@ use crate::{
         stdio::{Lines, Output},
         web::WebServer,
     },
+    faults::{Kind, faults},
     features,
     identity::{self, IdentityError},
     limits,
@@ -80,6 +81,12 @@ pub(crate) enum Fault {
     /// There is no control socket, although the operator named one.
     #[error("{0}")]
     Control(String),
+    #[error("the node has ended without saving all: {0}")]
+    Unsaved(String),
+    #[error(
+        "there is no home directory for a key, so no node would have this peer ID; give --identity or --state-dir"
+    )]
+    NoHome,
     /// `warren ctl` failed.
     #[error("{why}")]
     Ctl { code: u8, why: String },
@@ -152,6 +159,7 @@ pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
             identity::load_or_create(path, config.generate)?
         }
         IdentitySource::Seed(seed) => identity::from_seed(*seed),
+        IdentitySource::Temporary if config.identity_out.is_none() => return Err(Fault::NoHome),
         IdentitySource::Temporary => (config.generate)(),
     };
     if let Some(path) = &config.identity_out {
@@ -277,7 +285,7 @@ fn run_node(
     let mut result = Ok(false);
     host.run(Box::pin(async {
         result = run_to_end(node, &ending, face, stop).await;
-        if matches!(result, Ok(true)) {
+        if matches!(result, Ok(true) | Err(Fault::Unsaved(_))) {
             // The clients of the servers receive the last events, unless they do not read.
             let finished = async {
                 for server in [control, web].into_iter().flatten() {
@@ -359,7 +367,10 @@ fn open_control(wanted: &config::ControlSocket) -> Result<Option<Named<Control>>
                 .map_err(|e| Fault::Control(e.to_string()))
         }
         config::ControlSocket::Usual(path) => Ok(Control::new(path)
-            .inspect_err(|e| log::warn!("{e}; this node runs without a control socket"))
+            .inspect_err(|e| {
+                let message = format!("{e}; this node runs without a control socket");
+                faults!(Kind::Unavailable).begin(&path.display(), message);
+            })
             .ok()
             .map(Named::from)),
         config::ControlSocket::Off => Ok(None),
@@ -378,6 +389,12 @@ async fn run_to_end(
     let face = std::pin::pin!(face);
     // Face and node share a task, and each would be polled for the wake-ups of the other.
     let mut face = WhenWoken::new(face);
+    let saved = node.saved();
+    let until_saved = || async {
+        while saved.get().is_none() {
+            Delay::new(limits::DELIVERY_LOOK).await;
+        }
+    };
     let (ended, has_node_ended) = {
         let node = async {
             node.run().await;
@@ -386,6 +403,8 @@ async fn run_to_end(
         let closed = async { Some((&mut face).await) };
         let stop = async {
             stop.await;
+            // Some supervisors signal both the process and its group.
+            timeout(limits::GOODBYE, until_saved()).await;
             None
         };
         let node = std::pin::pin!(future::or(node, stop));
@@ -393,11 +412,20 @@ async fn run_to_end(
         match future::or(closed, &mut node).await {
             Some(result) => {
                 handle.stop();
-                (result, timeout(limits::GOODBYE, node).await.is_some())
+                let late = async {
+                    until_saved().await;
+                    Delay::new(limits::GOODBYE).await;
+                    false
+                };
+                (result, future::or(async { node.await.is_none() }, late).await)
             }
             None => (timeout(limits::GOODBYE, face).await.unwrap_or(Ok(())), true),
         }
     };
+    let cut = saved.get().is_none().then(|| "a second signal came before its files were written".into());
+    if let Some(why) = handle.faults.why_unsaved().or(cut) {
+        return Err(Fault::Unsaved(why));
+    }
     match ended {
         Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(Fault::Stdio(e)),
         _ => Ok(has_node_ended),

@@ -6,6 +6,7 @@ use libp2p::identity::Keypair;
 
 use crate::{
     config::current::{Config, IdentitySource, Kept},
+    faults::{Kind, faults},
     files,
     identity::{self, IdentityError},
     store::{self, InUse},
@@ -34,7 +35,9 @@ pub(crate) fn open_directory(
             return Ok((identity::from_seed(*seed), None));
         }
         IdentitySource::Temporary => {
-            log::warn!("no home directory: using a temporary identity (--identity sets a permanent one)");
+            report_temporary(
+                "no home directory: using a temporary identity (--identity sets a permanent one)".into(),
+            );
             return Ok((identity::generate(), None));
         }
         IdentitySource::File(path) => (path, true),
@@ -49,21 +52,25 @@ pub(crate) fn open_directory(
             return Ok((key, lock));
         }
         Ok((_, Err(InUse))) if is_named => return Err(NoKey::InUse(path.display().to_string())),
-        Ok((_, Err(InUse))) => log::warn!(
+        Ok((_, Err(InUse))) => report_temporary(format!(
             "another warren uses '{}', perhaps a command such as 'warren ssh'; this one uses a temporary identity without \
              your contacts and rooms (start it again when the other has ended, or give it its own --state-dir)",
             path.display()
-        ),
+        )),
         // A machine whose disk is full or read-only can still take part in rooms.
         Err(e @ (IdentityError::Read(..) | IdentityError::Write(..)))
             if !is_named && !config.needs_key_file =>
         {
-            log::warn!("{e}; using a temporary identity");
+            report_temporary(format!("{e}; using a temporary identity"));
         }
         Err(e) => return Err(NoKey::File(e)),
     }
     config.kept = None;
     Ok((identity::generate(), None))
+}
+
+fn report_temporary(why: String) {
+    faults!(Kind::Identity).begin(&"temporary key", why);
 }
 
 fn remove_leftovers(kept: &Kept) {

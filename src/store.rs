@@ -1,7 +1,7 @@
 //! The store for a node's state: one policy for all files beside the key.
 //!
-//! - A write is atomic, and runs on a thread. Whoever waits for it learns the result. One that fails is logged once, and tried
-//!   again until it works or a later write replaces it.
+//! - A write is atomic, and runs on a thread. Whoever waits for it learns the result. One that fails is a standing fault, and is
+//!   tried again until it works or a later write replaces it.
 //! - A damaged file is never overwritten: the write that replaces it first renames it to `NAME.damaged`.
 //! - A file of a later version, or one that cannot be read, is left alone. Every write to it is refused.
 //!
@@ -9,6 +9,7 @@
 //! line are of version 1, and gain the line with version 2.
 
 mod file;
+mod retry;
 
 use std::{
     fs,
@@ -21,8 +22,11 @@ use std::{
 
 use rustix::{fs::FlockOperation, io::Errno};
 
-pub(crate) use self::file::StateFile;
-use crate::{files, limits, text_input};
+pub(crate) use self::{file::StateFile, retry::Retry};
+use crate::{
+    faults::{Kind, Reporter, faults},
+    files, limits, text_input,
+};
 
 /// Bytes in which the first line of a file has ended if it names a version, even in UTF-16.
 const VERSION_LINE_BYTES: usize = 256;
@@ -92,6 +96,23 @@ pub(crate) fn set_aside(path: &Path) -> io::Result<()> {
 /// A file that [`set_aside`] has made of this one, and that the user has not removed yet.
 pub(crate) fn damaged_copy(path: &Path) -> Option<PathBuf> {
     find_aside(path, true)
+}
+
+/// Reports a damaged file. The fault stands until the file has changed and the user has removed its damaged copies.
+pub(crate) fn report_damage(reporter: &Reporter, path: &Path, message: String) {
+    let stamp = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
+    let (file, damaged) = (path.to_owned(), stamp(path));
+    let stands = move || damaged.is_some() && stamp(&file) == damaged || damaged_copy(&file).is_some();
+    reporter.begin_while(&path.display(), message, stands);
+}
+
+/// Reports what an earlier run has set aside of a file, until the user removes it.
+fn report_damaged_copy(path: &Path) {
+    if let Some(copy) = damaged_copy(path) {
+        let (name, copy, file) = (path.display(), copy.display(), path.to_owned());
+        let message = format!("'{name}' was damaged; restore what is missing, and remove '{copy}'");
+        faults!(Kind::Damaged).begin_while(&name, message, move || damaged_copy(&file).is_some());
+    }
 }
 
 fn find_aside(path: &Path, is_taken: bool) -> Option<PathBuf> {

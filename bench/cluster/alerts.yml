@@ -10,6 +10,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
 
+      - alert: WarrenFault
+        expr: warren_faults > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has a fault of the kind {{ $labels.kind }}: 'warren status' there describes it"
+
       - alert: WarrenAlone
         expr: sum by (instance) (warren_peers) == 0
         for: 10m

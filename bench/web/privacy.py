@@ -271,6 +271,7 @@ def node_page(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str
         tab.click("#close")
         check("an invitation says what kind of room it opens", True)
         trouble(user, picture)
+        standing_fault(user, Path(home, "paster", "muted"), bob.peer)
         print(f"      ({time.monotonic() - began:.0f} s for all this)", flush=True)
     finally:
         ada.end()
@@ -286,6 +287,15 @@ def trouble(user: User, picture: Callable[[str], None]) -> None:
     picture("trouble")
     user.tab.click("#dismiss")
     check("trouble of the node is in sight until it is closed", not user.text("#trouble:not([hidden])"))
+
+
+def standing_fault(user: User, muted: Path, peer: str) -> None:
+    muted.mkdir()
+    user.tab.type("#text", f"/mute {peer}" + ENTER)
+    user.shows("#faulty:not([hidden])", f"'{muted}' cannot be written")
+    muted.rmdir()
+    until("the end of the fault", lambda: not user.text("#faulty:not([hidden])"))
+    check("a standing fault is in sight until its file is written", muted.is_file())
 
 
 def peer_page(tab: Tab, owner: Node, listener: Node, picture: Callable[[str], None]) -> None:

@@ -7,6 +7,9 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use super::{HostKind, HostState, NamedHost, Reachability, RouterReport, Support};
 use crate::{features, metrics::DialOutcome, model::Room, net::scope};
 
+/// How the advice begins when all is well.
+pub(crate) const NOTHING_TO_DO: &str = "nothing to do";
+
 /// What the advice depends on.
 #[derive(Clone, Debug)]
 pub struct Picture<'a> {
@@ -84,7 +87,7 @@ impl Picture<'_> {
             Reachability::Unreachable if self.reservations == 0 => {
                 "others cannot dial this node, and no relay helps them: name one with --relay ADDRESS".into()
             }
-            _ => "nothing to do: others are here".into(),
+            _ => format!("{NOTHING_TO_DO}: others are here"),
         }
     }
 }

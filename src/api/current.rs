@@ -25,6 +25,7 @@ pub(crate) use super::{
 };
 use crate::{
     config::OptionChanges,
+    faults::StandingFault,
     features, limits,
     model::{
         Content, Data, Invitation, MuteError, Nick, PeerName, PeerNameError, Reach, Role, Room,
@@ -257,7 +258,7 @@ pub(crate) enum Answer {
     /// To [`Command::Stats`], with the bytes in and out, the lines that the gaps of each room have reported, and the mainline DHT if it is on.
     Stats(Box<Stats>, [u64; 2], Vec<(Room, u64)>, Option<Box<MainlineStatus>>),
     /// To [`Command::Status`], with the bytes in and out, those that all history may take, how far back that of each
-    /// room reaches, and the mainline DHT if it is on.
+    /// room reaches, the mainline DHT if it is on, and the standing faults.
     Status(
         WhoAmI,
         Box<Stats>,
@@ -266,6 +267,7 @@ pub(crate) enum Answer {
         Option<usize>,
         Vec<(Room, Reach)>,
         Option<Box<MainlineStatus>>,
+        Vec<StandingFault>,
     ),
     /// To [`Command::Nat`].
     Nat(NatInfo),
@@ -478,11 +480,6 @@ impl Handle {
     /// Readers that subscribe from now on do without [`Event::History`], or not, until their client says otherwise.
     pub(crate) fn set_live_default(&self, is_live: bool) {
         self.event_bus.set_live_default(is_live);
-    }
-
-    /// Has the status say why the server of an option cannot listen. `None`: it can.
-    pub(crate) fn set_unopened(&self, option: &str, why: Option<String>) {
-        self.event_bus.set_unopened(option, why);
     }
 
     /// Subscribes another client, whose number is returned, to the events that `wants` selects. It gets messages only by

@@ -37,8 +37,6 @@ struct Readers {
     rooms: Vec<(Room, bool)>,
     /// What [`Queue::is_live`] is at first.
     is_live: bool,
-    /// For each server that cannot listen yet, its option and why.
-    unopened: Vec<(String, String)>,
     /// The node has ended.
     is_closed: bool,
 }
@@ -279,19 +277,6 @@ impl EventBus {
     /// The same for the readers that subscribe from now on.
     pub(super) fn set_live_default(&self, is_live: bool) {
         lock(&self.0).is_live = is_live;
-    }
-
-    /// Notes why the server of an option cannot listen, or that it can.
-    pub(super) fn set_unopened(&self, option: &str, why: Option<String>) {
-        let unopened = &mut lock(&self.0).unopened;
-        unopened.retain(|(other, _)| other != option);
-        unopened.extend(why.map(|why| (option.into(), why)));
-    }
-
-    /// What to do about a server that cannot listen.
-    pub(crate) fn advice_on_servers(&self) -> Option<String> {
-        let (option, why) = lock(&self.0).unopened.first()?.clone();
-        Some(format!("{option} does not work yet ({why}): free that address, or give another one"))
     }
 
     /// A client is there for one room only.

@@ -33,6 +33,8 @@ pub(crate) struct PairOutcome {
     pub(crate) contact: Option<(PeerId, Nick)>,
     /// A private room that both ends are in by this pairing.
     pub(crate) room: Option<Room>,
+    /// The contact, a right or the room is missing or not stored.
+    pub(crate) is_incomplete: bool,
     /// Who came and what it may do, or why nobody did, in lines.
     pub(crate) message: String,
 }

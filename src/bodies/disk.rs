@@ -36,7 +36,7 @@ const MAGIC: &[u8] = b"warren body 1\n";
 /// More than a header has.
 const HEADER_BYTES: u64 = 256;
 
-pub(super) struct Folder(PathBuf);
+pub(super) struct Folder(pub(super) PathBuf);
 
 impl Folder {
     /// Enters the bodies of earlier runs, and sets the budget for a node with a disk. It leaves half of the free space.

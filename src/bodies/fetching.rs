@@ -218,7 +218,7 @@ impl Bodies {
             self.on_full(at, full, view);
             return Ok(None);
         }
-        Ok(self.begin_draft(at, pieces))
+        Ok(self.begin_draft(at, pieces, view.now))
     }
 
     pub(super) fn on_pulled(
@@ -236,9 +236,11 @@ impl Bodies {
             }
             if draft.count == draft.pieces.count() {
                 self.complete(at, Arc::new(draft.pieces), view.now);
-            } else if result.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::StorageFull) {
+            } else if let Err(e) = &result
+                && e.kind() == io::ErrorKind::StorageFull
+            {
                 self.release(at);
-                self.on_write_failure();
+                self.on_write_failure(e, view.now);
             } else {
                 entry.state = State::Partial(draft);
             }

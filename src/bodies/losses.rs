@@ -2,7 +2,11 @@
 
 use std::time::Instant;
 
-use crate::{limits, metrics::BodyLoss};
+use crate::{
+    faults::{Kind, faults},
+    limits,
+    metrics::BodyLoss,
+};
 
 /// What the warning of each [`BodyLoss`] says.
 const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
@@ -11,7 +15,7 @@ const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
     "evicted although they are retained; raise --keep-bytes",
     "not found at any member that this node reaches",
     "damaged on disk, and are fetched again",
-    "not written to disk, so bodies are in memory only from now on",
+    "not written to disk, so bodies are in memory only until it works again",
 ];
 
 /// For each kind, how many no warning has named yet, and when the next one may be logged.
@@ -26,9 +30,13 @@ impl Losses {
 
     /// Logs the warnings that are due. `None`: all are.
     pub(super) fn report(&mut self, now: Option<Instant>) {
-        for ((count, quiet), text) in self.0.iter_mut().zip(WARNINGS) {
+        for (kind, ((count, quiet), text)) in self.0.iter_mut().zip(WARNINGS).enumerate() {
             if *count > 0 && now.is_none_or(|now| *quiet <= Some(now)) {
-                log::warn!("{count} large values were {text}");
+                let message = format!("{count} large values were {text}");
+                match kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
+                    true => faults!(Kind::OverBudget).occur(&"large values", message),
+                    false => log::warn!("{message}"),
+                }
                 (*count, *quiet) = (0, now.map(|now| now + limits::BODY_TIDY));
             }
         }

@@ -10,9 +10,11 @@ use super::{
 };
 use crate::{
     api::current::{Answer, Body, Pieces, Refusal},
+    faults::{Kind, faults},
     limits,
     metrics::BodyLoss,
     model::{Room, Timestamp, cursor::author_of, large::BodyId},
+    store::Retry,
 };
 
 /// The body of a client that waits for room.
@@ -67,12 +69,16 @@ impl Bodies {
 
     /// Writes what is not written yet.
     pub(crate) async fn end(&mut self) {
+        self.may_write = self.folder.is_some();
         for at in 0..self.shelf.entries.len() {
             if let Some(write) = self.begin_write(at)
-                && !write.await
+                && let Err(e) = write.await
             {
-                self.on_write_failure();
+                self.on_write_failure(&e, Instant::now());
             }
+        }
+        if self.may_write {
+            self.on_all_written();
         }
         self.losses.report(None);
     }
@@ -110,16 +116,13 @@ impl Bodies {
     }
 
     /// Where the pieces of a body go, for which there is room: in memory, or in a file if little memory is left.
-    pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
+    pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces, now: Instant) -> Option<Box<Draft>> {
         let is_tight = self.shelf.memory() + pieces.id.size > self.memory_budget / limits::BODY_SHARE;
         let entry = &mut self.shelf.entries[at];
         if let Some(folder) = self.folder.as_ref().filter(|_| is_tight && self.may_write) {
-            pieces.file = folder.create(entry, &pieces.hashes).ok();
-            entry.has_file = pieces.file.is_some();
-            if !entry.has_file {
-                self.on_write_failure();
-                return None;
-            }
+            let file = folder.create(entry, &pieces.hashes);
+            entry.has_file = file.is_ok();
+            pieces.file = Some(file.inspect_err(|e| self.on_write_failure(e, now)).ok()?);
         } else {
             pieces.bytes.try_reserve_exact(pieces.id.size).ok()?;
         }
@@ -230,7 +233,7 @@ impl Bodies {
                 self.release(at);
             } else if entry.has_file || is_spare {
                 self.wake_at(now + if is_tight { limits::BODY_FRESH } else { limits::BODY_TIDY });
-            } else if !is_tight && now < write_time(entry) {
+            } else if !is_tight && self.retry.is_none() && now < write_time(entry) {
                 let due = write_time(entry);
                 self.wake_at(due);
             } else if !self.is_writing
@@ -245,40 +248,65 @@ impl Bodies {
     }
 
     /// Creates the file of a body that is in memory only and worth keeping. The future fills it, and tells whether that worked.
-    fn begin_write(&self, at: usize) -> Option<impl Future<Output = bool> + use<>> {
-        let entry =
-            Some(&self.shelf.entries[at]).filter(|entry| !entry.has_file && entry.rank() > Rank::Spare)?;
+    fn begin_write(&self, at: usize) -> Option<impl Future<Output = io::Result<()>> + use<>> {
+        let entry = Some(&self.shelf.entries[at]).filter(|entry| is_unwritten(entry))?;
         let body = entry.memory.clone().filter(|_| self.may_write)?;
         let folder = self.folder.as_ref()?;
-        let (file, path) = (folder.create(entry, &body.hashes).ok(), Some(folder.path(entry)));
+        let (file, path) = (folder.create(entry, &body.hashes), Some(folder.path(entry)));
         Some(async move {
-            let pieces = Pieces { id: body.id, hashes: Vec::new(), bytes: Vec::new(), file };
+            let pieces = Pieces { id: body.id, hashes: Vec::new(), bytes: Vec::new(), file: Some(file?) };
             let mut draft = Draft { pieces, path, count: 0, has_grown: false };
             for piece in body.bytes.chunks(limits::BODY_PIECE_BYTES) {
-                if draft.pieces.file.is_none() || draft.add(piece).await.is_err() {
-                    return false;
-                }
+                draft.add(piece).await?;
                 future::yield_now().await;
             }
-            true
+            Ok(())
         })
     }
 
-    pub(super) fn on_written(&mut self, room: &Room, id: BodyId, is_written: bool) {
+    pub(super) fn on_written(&mut self, room: &Room, id: BodyId, result: io::Result<()>, now: Instant) {
+        let is_written = result.is_ok();
         self.is_writing = false;
         if let Some(at) = self.shelf.find(room, id) {
             let entry = &mut self.shelf.entries[at];
             entry.has_file = is_written;
             self.folder.iter().filter(|_| !is_written).for_each(|folder| folder.remove(entry));
         }
-        if !is_written {
-            self.on_write_failure();
+        if let Err(e) = result {
+            self.on_write_failure(&e, now);
         }
     }
 
-    pub(super) fn on_write_failure(&mut self) {
-        self.losses.add(BodyLoss::Unwritten);
+    pub(super) fn on_write_failure(&mut self, error: &io::Error, now: Instant) {
+        if self.retry.is_none() {
+            self.losses.add(BodyLoss::Unwritten);
+        }
+        self.retry = Some(Retry::after(self.retry.take(), now));
         (self.may_write, self.shelf.budget) = (false, self.memory_budget);
+        if let Some(dir) = self.folder.as_ref().map(|folder| folder.0.display()) {
+            faults!(Kind::NotStored).begin(&dir, format!("cannot write large values in '{dir}': {error}"));
+        }
+    }
+
+    /// After a failure, lets the bodies be written again when it is time.
+    pub(super) fn poll_retry(&mut self, now: Instant) {
+        let (Some(retry), Some(folder)) = (&mut self.retry, &self.folder) else { return };
+        let unwritten = self.shelf.entries.iter().filter(|entry| is_unwritten(entry));
+        let bytes = unwritten.map(|entry| entry.id.size).sum();
+        self.may_write = self.may_write || retry.is_due(&folder.0, bytes, now);
+        if !self.may_write {
+            let next = retry.next;
+            self.wake_at(next);
+        } else if bytes == 0 {
+            self.on_all_written();
+        }
+    }
+
+    fn on_all_written(&mut self) {
+        if let (Some(_), Some(folder)) = (self.retry.take(), &self.folder) {
+            self.shelf.budget = self.disk_budget;
+            faults!(Kind::NotStored).end(&folder.0.display());
+        }
     }
 
     /// The file of a body was read for a client.
@@ -309,6 +337,11 @@ impl Bodies {
             _ => {}
         }
     }
+}
+
+/// Whether a body is in memory only, and worth keeping.
+fn is_unwritten(entry: &Entry) -> bool {
+    entry.memory.is_some() && !entry.has_file && entry.rank() > Rank::Spare
 }
 
 fn write_time(entry: &Entry) -> Instant {

@@ -149,7 +149,7 @@ pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Resu
         if !draft.pieces.has(draft.count, &piece) {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        draft.add(&piece).await.map_err(|_| io::ErrorKind::StorageFull)?;
+        draft.add(&piece).await.map_err(|e| io::Error::new(io::ErrorKind::StorageFull, e))?;
         future::yield_now().await;
     }
     send(stream, if draft.count == draft.pieces.count() { &HAS_ALL } else { &[] }).await?;

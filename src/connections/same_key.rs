@@ -9,11 +9,12 @@
 //!     1: the address of the other one ──▶
 //! ```
 
-use std::io;
+use std::{io, time::Instant};
 
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 
 use crate::{
+    faults::{Kind, faults},
     limits,
     protocols::{Protocol, StreamEvent, Streams, frame},
     timeout::timeout,
@@ -36,14 +37,14 @@ pub struct SameKey {
     protocol: Protocol<Received>,
     /// Peers that were reported in the log, the latest last.
     known: heapless::Deque<PeerId, { limits::SAME_KEY_PEERS }>,
-    /// A peer reported that another node has the key of this one.
-    is_warned: bool,
+    /// When a peer last reported that another node has the key of this one.
+    warned: Option<Instant>,
 }
 
 impl SameKey {
     pub fn new(streams: &Streams) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
-        SameKey { protocol, known: heapless::Deque::new(), is_warned: false }
+        SameKey { protocol, known: heapless::Deque::new(), warned: None }
     }
 
     /// Two working connections of a peer lead to two runs of its program.
@@ -89,21 +90,24 @@ impl SameKey {
     }
 
     pub fn on_event(&mut self, event: Event) {
+        // Any peer can send reports, so only one counts while its fault stands.
+        let is_warned = self.warned.is_some_and(|warned| warned.elapsed() < limits::FAULT_LAPSE);
         match event {
-            StreamEvent::Inbound(caller, stream) if !self.is_warned => {
+            StreamEvent::Inbound(caller, stream) if !is_warned => {
                 let receive = async move {
                     let report = timeout(limits::CHECK_TIMEOUT, read(*stream)).await?.ok()?;
                     Some((caller.peer, Multiaddr::try_from(report.addr).ok()?))
                 };
                 self.protocol.serve(caller, receive, None);
             }
-            StreamEvent::Done(Some((from, addr))) if !self.is_warned => {
-                self.is_warned = true;
-                log::warn!(
+            StreamEvent::Done(Some((from, addr))) if !is_warned => {
+                self.warned = Some(Instant::now());
+                let message = format!(
                     "another running node has the same key as this one, and so the same peer ID: {from} sees it at {addr}. \
                      Each of the two misses messages. Give one a key of its own: stop it, remove its identity.key, start it \
                      again"
                 );
+                faults!(Kind::Identity).occur(&"shared key", message);
             }
             _ => {}
         }

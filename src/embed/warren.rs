@@ -143,13 +143,15 @@ impl Warren {
     /// Call this before the process ends, which would otherwise cut the node off.
     ///
     /// # Errors
-    /// [`Stopped`](crate::ErrorKind::Stopped) if the node's thread has panicked. A second call is no error.
+    /// [`Stopped`](crate::ErrorKind::Stopped) if the node's thread has panicked, and
+    /// [`Storage`](crate::ErrorKind::Storage) if the node has ended without saving all. A second call is no error.
     pub async fn shutdown(&self) -> Result<()> {
-        // It is refused only if the node ends already.
-        let _ = self.ask(Command::Quit).await;
+        // Any other refusal means that the node ends already.
+        let unsaved = self.ask(Command::Quit).await.err().filter(|e| e.kind() == crate::ErrorKind::Storage);
         // Nothing is ever sent.
         let _ = self.0.ending.over.recv().await;
-        self.0.ending.was_orderly.get().copied().ok_or_else(Error::crashed)
+        self.0.ending.was_orderly.get().copied().ok_or_else(Error::crashed)?;
+        unsaved.map_or(Ok(()), Err)
     }
 
     pub(super) fn new(id: PeerId, handle: Handle, errands: Errands, ending: Ending) -> Self {

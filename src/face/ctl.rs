@@ -304,14 +304,19 @@ fn owner(path: &Path) -> String {
     name.map_or_else(|| format!("user {}", file.uid()), |name| format!("user '{name}'"))
 }
 
-/// Prints the node's line, even if it is a refusal.
+/// Prints the node's line, even if it is a refusal. A closed output does not hide the refusal.
 fn print_json(answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
-    if let Ok(ReceivedLine { line, .. }) | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })) =
-        &answer
-    {
-        print(line)?;
+    match &answer {
+        Ok(ReceivedLine { line, .. }) => print(line)?,
+        Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })) => print_progress(line)?,
+        Err(_) => {}
     }
     answer.map(drop)
+}
+
+/// Prints a line before the command's work is done. The work goes on if the reader has closed the output.
+fn print_progress(text: &str) -> Result<(), CtlError> {
+    unless_closed(print(text))
 }
 
 /// Whether a person reads the output.

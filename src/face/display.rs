@@ -166,6 +166,7 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     }
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
+    status.list("faults").iter().for_each(|fault| row("fault", text::one_line(fault.text("message"))));
     row("advice", status.text("advice").into());
     // Scripts expect it last.
     if is_brief && let Some(advice) = lines.pop() {
@@ -429,6 +430,7 @@ mod tests {
                 None,
                 Vec::new(),
                 Some(Box::new(dht)),
+                Vec::new(),
             ),
         );
         let parts = [

@@ -35,7 +35,9 @@ use crate::{
         Answer, Diagnosis, Event, MainlineStatus, Message, NamedHost, NatInfo, NatSummary, PeerInfo, Refusal,
         RoomInfo, RouterReport, Stats, Support, UplinkInfo, WhoAmI,
     },
-    base64, features,
+    base64,
+    faults::StandingFault,
+    features,
     model::{Content, Invitation, Nick, Reach, Role, Room},
     nat_report::NatReport,
 };
@@ -125,6 +127,7 @@ pub(crate) fn event_line(event: &Event) -> String {
                 .maybe("peerId", contact.map(|(peer, _)| peer))
                 .maybe("name", contact.map(|(_, name)| name))
                 .maybe("room", outcome.room.as_ref())
+                .flag_if("incomplete", contact.is_some() && outcome.is_incomplete)
                 .text("message", &outcome.message)
                 .line()
         }
@@ -180,11 +183,12 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
         Answer::Stats(stats, bytes, ..) => traffic(self::stats(ok, stats), Some(bytes)),
-        Answer::Status(me, stats, diagnosis, bytes, budget, reaches, dht) => {
+        Answer::Status(me, stats, diagnosis, bytes, budget, reaches, dht, faults) => {
             let ok = if features::MAINLINE.is_built { mainline(ok, dht.as_deref()) } else { ok };
             self::diagnosis(traffic(self::stats(who_am_i(ok, me), stats), Some(bytes)), diagnosis)
                 .maybe_number("keepBytes", budget.map(|bytes| bytes as f64))
                 .array("histories", reaches.iter().map(reach))
+                .array("faults", faults.iter().map(fault))
         }
         Answer::Nat(info) => nat_info(ok, info),
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
@@ -465,6 +469,15 @@ fn diagnosis(object: Object, diagnosis: &Diagnosis) -> Object {
         .text("verdict", diagnosis.verdict.word())
         .number("members", diagnosis.members)
         .text("advice", &diagnosis.advice)
+}
+
+fn fault(fault: &StandingFault) -> String {
+    Object::new()
+        .text("kind", fault.kind.word())
+        .text("subject", &fault.subject)
+        .text("message", &fault.message)
+        .number("forMs", fault.lasted.as_millis())
+        .line()
 }
 
 fn uplinks(object: Object, all: &[UplinkInfo]) -> Object {

@@ -9,7 +9,7 @@ mod process;
 #[cfg(test)]
 mod tests;
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 
 use smol::Executor;
 
@@ -86,7 +86,8 @@ async fn own_metrics(handle: &Handle) -> Option<String> {
     // The types of a snapshot are those of 0.2, and have no place for this.
     let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Stats)).await?;
     let Ok(Answer::Stats(_, _, lost, mainline)) = answer else { return None };
-    encode::encode(snapshot(handle).await?, lost, mainline, process::Usage::now()).ok()
+    let faults = handle.faults.standing(Instant::now());
+    encode::encode(snapshot(handle).await?, lost, mainline, faults, process::Usage::now()).ok()
 }
 
 /// Metrics in the format that the client accepts.

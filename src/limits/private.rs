@@ -9,6 +9,9 @@ use super::*;
 /// Members of a private room. Each costs some 160 bytes of its notice, and an owner 2 ms of a slow router's time with each change.
 pub const PRIVATE_MEMBERS: usize = 256;
 
+/// Removed members that a notice lists beside those, at some 100 bytes each. 0.2 and 0.3 keep as many.
+pub(crate) const PRIVATE_REMOVED: usize = PRIVATE_MEMBERS / 2;
+
 /// Open invitations and keepers of a private room.
 pub const PRIVATE_INVITATIONS: usize = 64;
 
@@ -68,4 +71,7 @@ pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 pub const NOTICE_ASK_BYTES: usize = 512;
 
 const _: () = assert!((NOTICE_OWN_BURST + 2 * DHT_QUERY_BURST) as usize + ROOMS < STREAM_BURST as usize);
-const _: () = assert!(NOTICE_BYTES > PRIVATE_MEMBERS * 240 + PRIVATE_INVITATIONS * 160 + PRIVATE_EPOCHS * 50);
+const _: () = assert!(
+    NOTICE_BYTES
+        > PRIVATE_MEMBERS * 240 + PRIVATE_REMOVED * 100 + PRIVATE_INVITATIONS * 160 + PRIVATE_EPOCHS * 50
+);

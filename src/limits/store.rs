@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 /// How long after a write that failed the store tries again. The pause doubles each time ...
-pub(crate) const STORE_RETRY: Duration = super::PRIVATE_SAVE_RETRY;
+pub(crate) const STORE_RETRY: Duration = Duration::from_secs(2);
 
-/// ... up to this: a full disk seldom has room a minute later, and each attempt wears flash.
-pub(crate) const STORE_RETRY_MOST: Duration = Duration::from_secs(30 * 60);
+/// ... up to this, so that a fault ends soon after its cause.
+pub(crate) const STORE_RETRY_MOST: Duration = super::PRIVATE_SAVE_RETRY;
+
+/// The time between two attempts while the disk reports too little room, since each one wears flash. A file system that
+/// compresses may take the bytes all the same.
+pub(crate) const STORE_RETRY_FULL: Duration = Duration::from_secs(10 * 60);
 
 /// Damaged versions of one file that are kept beside it. With as many, the next damaged one stays in its place.
 pub(crate) const DAMAGED_COPIES: u32 = 32;

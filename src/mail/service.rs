@@ -21,6 +21,7 @@ use crate::{
     config::MailConfig,
     connections::Connections,
     directory::{Directory, Seen, SeenPeer},
+    faults::{Kind, faults},
     flat::FlatMap,
     limits,
     model::PeerName,
@@ -80,6 +81,8 @@ pub(crate) enum Outcome {
     Offered(u32, io::Result<Verdict>),
     /// The mailbox of this node says that it is none.
     Disowned,
+    /// It says that it holds mail for this node.
+    Owned,
     Nothing,
 }
 
@@ -195,10 +198,15 @@ impl Mail {
                 StreamEvent::Done(Outcome::Offered(attempt, result)) => {
                     self.on_offered(attempt, result, directory, now)
                 }
-                StreamEvent::Done(Outcome::Disowned) => self.report(format!(
-                    "the node at --mailbox holds no mail for this one; start it with --mailbox-for {}",
-                    self.store.local
-                )),
+                StreamEvent::Done(Outcome::Disowned) => {
+                    let why = format!(
+                        "the node at --mailbox holds no mail for this one; start it with --mailbox-for {}",
+                        self.store.local
+                    );
+                    faults!(Kind::Configuration).shown(self.is_attended).begin(&"--mailbox", why.clone());
+                    self.event_bus.emit(Event::Problem(why));
+                }
+                StreamEvent::Done(Outcome::Owned) => return faults!(Kind::Configuration).end(&"--mailbox"),
                 StreamEvent::Done(Outcome::Nothing) => return,
             },
         }
@@ -365,6 +373,8 @@ impl Mail {
             && let Some(why) = &failure
         {
             self.event_bus.emit(Event::Problem(format!("{why}; direct messages end with this run")));
+            // The store repeats only a write of the whole file.
+            self.is_unsaved = true;
         }
         self.take_effect(failure);
     }

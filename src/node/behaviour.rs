@@ -195,8 +195,12 @@ fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behavio
 /// `None` if the machine does not allow it: the node works without mDNS.
 #[cfg(feature = "mdns")]
 fn local_discovery(key: &Keypair) -> Option<mdns::Behaviour> {
+    use crate::faults::{Kind, faults};
+
     let found = mdns::Behaviour::new(key.public().to_peer_id());
-    found.inspect_err(|e| log::warn!("peers on the local network cannot be found: {e}")).ok()
+    let why = found.as_ref().err().map(|e| format!("peers on the local network cannot be found: {e}"));
+    faults!(Kind::Unavailable).set(&"mDNS", why);
+    found.ok()
 }
 
 /// How many connections there may be in all: see [`Admission`].

@@ -160,16 +160,20 @@ impl Node {
     }
 
     fn status(&mut self) -> Answer {
-        self.connections.check_named(&self.swarm, Instant::now());
+        let now = Instant::now();
+        self.connections.check_named(&self.swarm, now);
+        self.review_faults(now);
+        let faults = self.api.faults.standing(now);
         let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
         Answer::Status(
             self.who_am_i(),
             stats,
-            self.diagnosis(),
+            self.diagnosis(faults.first()),
             self.bytes(),
             budget,
             self.rooms.reaches(),
             self.mainline_status(),
+            faults,
         )
     }
 }

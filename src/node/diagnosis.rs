@@ -7,16 +7,11 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 
 use super::Node;
 use crate::{
-    api::{Diagnosis, Forwarding, HostState, NamedHost, Picture, Reachability},
-    features,
+    api::{Diagnosis, Forwarding, HostState, NamedHost, Picture, Reachability, advice::NOTHING_TO_DO},
+    faults::{Kind, StandingFault, faults},
     net::scope,
     rooms::members::Members,
 };
-
-const HAS_SERVERS: bool = features::CONTROL.is_built
-    || features::METRICS.is_built
-    || features::MQTT.is_built
-    || features::WEB.is_built;
 
 impl Node {
     /// The bootstrap peers, relays and STUN servers that the operator named.
@@ -26,7 +21,8 @@ impl Node {
         self.connections.bootstraps.named(now).chain(relays.named(now)).chain(stun).collect()
     }
 
-    pub(super) fn diagnosis(&mut self) -> Diagnosis {
+    /// `gravest`: the first of the standing faults.
+    pub(super) fn diagnosis(&mut self, gravest: Option<&StandingFault>) -> Diagnosis {
         let addrs = self.advertised();
         let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
         let own = addrs.iter().find(is_public).or(addrs.first()).cloned();
@@ -44,14 +40,15 @@ impl Node {
             forwarding: self.forwarding(),
             own: own.map(|addr| self.with_peer_id(addr)),
         };
-        let of_servers = HAS_SERVERS.then(|| self.api.event_bus.advice_on_servers()).flatten();
-        let advice = match of_servers.or_else(|| self.meeting_advice()) {
+        let advice = match self.meeting_advice() {
             Some(advice) => advice,
             None if self.has_only_contacts() && named.iter().all(|host| host.state != HostState::Down) => {
-                "nothing to do: this node is in no room, and waits for its contacts".into()
+                format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
             }
             None => picture.advice(),
         };
+        let gravest = gravest.filter(|fault| fault.kind.is_urgent() || advice.starts_with(NOTHING_TO_DO));
+        let advice = gravest.map_or(advice, |fault| fault.message.clone());
         let uplinks = self.traversal.uplinks().map(|uplinks| uplinks.infos()).unwrap_or_default();
         Diagnosis { named, uplinks, verdict, members, advice }
     }
@@ -62,14 +59,9 @@ impl Node {
     }
 
     /// A relay that no peer can dial says so, once for each reason.
-    pub(super) fn warn_of_hidden_relay(&mut self) {
-        let advice = self.forwarding().map(|forwarding| forwarding.to_string());
-        if self.exposure.advice != advice {
-            if let Some(advice) = &advice {
-                log::warn!("nobody outside can dial this relay: {advice}");
-            }
-            self.exposure.advice = advice;
-        }
+    pub(super) fn warn_of_hidden_relay(&self) {
+        let why = self.forwarding().map(|advice| format!("nobody outside can dial this relay: {advice}"));
+        faults!(Kind::Unavailable).set(&"relay", why);
     }
 
     /// The port that has to be opened for this relay, if peers outside cannot dial it, or the router maps no port.

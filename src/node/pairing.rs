@@ -58,7 +58,13 @@ impl Node {
                     of reach. Two homes need the DHT (--mainline) at both ends, or a common relay (--bootstrap)"
                 ),
             };
-            self.tell(PairOutcome { number: open.number, contact: None, room: None, message });
+            self.tell(PairOutcome {
+                number: open.number,
+                contact: None,
+                room: None,
+                is_incomplete: false,
+                message,
+            });
         }
         if self.pairing.is_seeking() {
             for peer in self.connections.table.peers.keys().chain(self.connections.lan_peers()) {
@@ -77,11 +83,20 @@ impl Node {
         match event {
             pairing::Event::Met(number, partner) => {
                 let Some(open) = self.close_pairing(&|open| open.number == number) else { return };
-                let mut outcome = PairOutcome { number, contact: None, room: None, message: String::new() };
+                let mut outcome = PairOutcome {
+                    number,
+                    contact: None,
+                    room: None,
+                    is_incomplete: false,
+                    message: String::new(),
+                };
                 if let Err(refusal) = self.take_partner(&open.wish, &partner, &mut outcome) {
                     outcome.message += &refusal.to_string();
+                    outcome.is_incomplete = true;
                 }
-                self.pairing.confirm(partner, open.is_host(), self.paired.file().written(), outcome);
+                let mut stored = vec![self.paired.file().written()];
+                stored.extend(outcome.room.as_ref().and_then(|_| self.rooms.keys_written()));
+                self.pairing.confirm(partner, open.is_host(), stored, outcome);
             }
             pairing::Event::Ended(outcome) => self.tell(outcome),
             pairing::Event::Changed => {}

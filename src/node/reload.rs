@@ -10,6 +10,7 @@ use super::{Node, nick_of, others, reply, settings};
 use crate::{
     api::current::{Answer, Refusal},
     config::current::{Config, ConfigError, ConfigSource, OptionChanges},
+    faults::{Kind, faults},
     features, limits, logs,
     model::Room,
     on_thread,
@@ -62,7 +63,7 @@ impl Node {
             Err(e) => {
                 let refusal = Refusal::Reload(e.to_string());
                 // A signal has no reader for the answer.
-                log::warn!("{refusal}");
+                self.report_reload(&refusal);
                 reply(&answer, Err(refusal));
             }
         }
@@ -78,17 +79,23 @@ impl Node {
         match &result {
             Ok(changes) => {
                 log::info!("reloaded; {}", changes.sentence());
-                if !changes.restart.is_empty() {
-                    log::warn!(
-                        "changed in the file, but only a restart changes it: {}",
-                        changes.restart.join(", ")
-                    );
-                }
+                let options = changes.restart.join(", ");
+                let pending = format!("changed in the file, but only a restart changes it: {options}");
+                faults!(Kind::Configuration).end(&"reload");
+                faults!(Kind::Configuration).set(&"restart", (!options.is_empty()).then_some(pending));
             }
-            Err(refusal) => log::warn!("{refusal}"),
+            Err(refusal) => self.report_reload(refusal),
         }
         if let Some(asker) = self.reloads.asker.take() {
             reply(&asker, result.map(Answer::Reloaded));
+        }
+    }
+
+    /// A reload has failed. That stands until one succeeds, unless there is no file that the user could mend.
+    fn report_reload(&self, refusal: &Refusal) {
+        match self.reloads.now.source.is_reloadable() {
+            true => faults!(Kind::Configuration).begin(&"reload", refusal.to_string()),
+            false => log::warn!("{refusal}"),
         }
     }
 

@@ -1,6 +1,9 @@
 //! The end of a node: state is saved, messages arrive, and peers receive a goodbye.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
 
 use futures::StreamExt;
 use libp2p::PeerId;
@@ -14,6 +17,11 @@ use crate::{
 };
 
 impl Node {
+    /// What is set when the node, at its end, has written its files or has failed to.
+    pub(crate) fn saved(&self) -> Arc<OnceLock<()>> {
+        self.api.saved.clone()
+    }
+
     /// Whether the node can end now. Otherwise the MQTT server has its last turns, and then stops it again.
     pub(super) fn may_end(&self, was_held: &mut bool) -> bool {
         let is_held = features::MQTT.is_built && self.api.event_bus.announce_end();
@@ -35,6 +43,7 @@ impl Node {
         if features::MAINLINE.is_built || features::HISTORY.is_built {
             self.remembered.file.flush().await;
         }
+        self.api.saved.get_or_init(|| ());
         if (quit.is_some() || was_held) && self.rooms.has_just_sent() {
             self.deliver(if quit.is_some() { limits::DELIVERY } else { limits::MQTT_DELIVERY }).await;
         }
@@ -43,7 +52,8 @@ impl Node {
         // Messages have arrived and were shown until now.
         self.rooms.save().await;
         if let Some(request) = quit {
-            reply(&request.answer, Ok(Answer::Done));
+            let unsaved = self.api.faults.why_unsaved().map(Refusal::NotStored);
+            reply(&request.answer, unsaved.map_or(Ok(Answer::Done), Err));
         }
         // Commands that are still queued are refused rather than forgotten.
         for request in self.api.inbox.requests.drain() {

@@ -5,7 +5,13 @@ use std::fmt::Display;
 
 use smol::future;
 
-use crate::{api::Handle, backoff::Backoff, delay::Delay, limits};
+use crate::{
+    api::Handle,
+    backoff::Backoff,
+    delay::Delay,
+    faults::{Kind, faults},
+    limits,
+};
 
 /// Between attempts to open it.
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
@@ -39,11 +45,9 @@ impl<T> Named<T> {
         let opened = match open() {
             Ok(opened) => Ok(opened),
             Err(e) if is_permanent(&e) => return Err(e),
-            Err(e) => {
-                log::warn!("{option} does not work yet, and is tried again until it does: {e}");
-                Err(e.to_string())
-            }
+            Err(e) => Err(e.to_string()),
         };
+        report(&option, opened.as_ref().err());
         Ok(Self { option, opened, open: Box::new(move || open().map_err(|e| e.to_string())) })
     }
 
@@ -53,15 +57,14 @@ impl<T> Named<T> {
         let retry = async {
             let mut delay = RETRY.first;
             loop {
-                node.set_unopened(&option, opened.as_ref().err().cloned());
                 if let Ok(opened) = opened {
                     return Some(opened);
                 }
                 Delay::new(RETRY.advance(&mut delay)).await;
                 opened = open();
-                match &opened {
-                    Ok(_) => log::info!("{option} works now"),
-                    Err(e) => log::debug!("{option} still does not work: {e}"),
+                report(&option, opened.as_ref().err());
+                if opened.is_ok() {
+                    log::info!("{option} works now");
                 }
             }
         };
@@ -71,4 +74,10 @@ impl<T> Named<T> {
         };
         future::or(retry, ended).await
     }
+}
+
+/// `why`: it does not work.
+fn report(option: &str, why: Option<&String>) {
+    let message = |why| format!("{option} does not work yet ({why}): free that address, or give another one");
+    faults!(Kind::NotListening).set(&option, why.map(message));
 }

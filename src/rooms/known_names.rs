@@ -31,7 +31,7 @@ impl KnownNames {
     /// `keys`: the file of private rooms. `is_own`: this node has the identity that the files belong to, and may write them.
     pub(super) fn open(keys: Option<&Path>, is_own: bool) -> Self {
         let path = keys.map(|keys| store::with_suffix(keys, ".names"));
-        let (mut file, bytes) = StateFile::open(path.as_deref(), limits::ROOM_NAMES_FILE_BYTES);
+        let (mut file, bytes) = StateFile::open_cache(path.as_deref(), limits::ROOM_NAMES_FILE_BYTES);
         if !is_own {
             file = StateFile::default();
         }

@@ -5,6 +5,7 @@
 
 mod confidential;
 mod delivering;
+mod exclusion;
 mod joined;
 mod joining;
 mod lagging;

@@ -4,14 +4,16 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    time::Instant,
 };
 
 use async_channel::Receiver;
 
-use crate::{backoff::Backoff, files, limits, on_thread};
-
-/// Between writes that fail.
-const RETRY: Backoff = Backoff { first: limits::STORE_RETRY, most: limits::STORE_RETRY_MOST };
+use super::Retry;
+use crate::{
+    faults::{Kind, Reporter, faults},
+    files, on_thread,
+};
 
 /// Receives why a file lacks the latest write, if it does.
 type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
@@ -27,6 +29,8 @@ pub(crate) struct StateFile {
 /// What the node shares with the thread, which runs only while there is something to write.
 struct Writer {
     path: PathBuf,
+    /// For writes that fail.
+    faults: Reporter,
     queue: Mutex<Queue>,
     /// Ends the thread's pause after a failure.
     wake: Condvar,
@@ -50,8 +54,18 @@ struct Queue {
 
 impl StateFile {
     /// Reads a file of at most `most` bytes. Returns no bytes if it is missing, unreadable or of a later version; the last two
-    /// are logged, and are an [obstacle](Self::obstacle).
+    /// are a standing fault, and an [obstacle](Self::obstacle).
     pub(crate) fn open(path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotStored, path, most)
+    }
+
+    /// The same for a file that the next start can do without: a node that could not write it still stops with success.
+    pub(crate) fn open_cache(path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotCached, path, most)
+    }
+
+    /// `unwritten`: the fault that a failed write is.
+    fn open_as(unwritten: Kind, path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
         let Some(path) = path else { return (Self::default(), None) };
         let name = path.display();
         let (bytes, obstacle) = match super::read(path, most + 1) {
@@ -63,10 +77,12 @@ impl StateFile {
             Err(e) => (None, Some(format!("'{name}' cannot be read, and is left alone: {e}"))),
         };
         if let Some(why) = obstacle {
-            log::warn!("{why}");
+            faults!(Kind::Unreadable).begin(&name, format!("{why}; the next start reads it again"));
             return (Self::refusing(why), None);
         }
-        let writer = Writer { path: path.into(), queue: Mutex::default(), wake: Condvar::new() };
+        super::report_damaged_copy(path);
+        let faults = faults!(unwritten);
+        let writer = Writer { path: path.into(), faults, queue: Mutex::default(), wake: Condvar::new() };
         let file = StateFile { writer: Some(Arc::new(writer)), obstacle: None };
         if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > most) {
             file.set_damaged();
@@ -96,7 +112,10 @@ impl StateFile {
             && !std::mem::replace(&mut writer.lock().is_damaged, true)
         {
             let name = writer.path.display();
-            log::warn!("'{name}' is damaged; the node reads what it can, and keeps it as '{name}.damaged'");
+            let message = format!(
+                "'{name}' is damaged; the node reads what it can, and keeps it as '{name}.damaged' until you remove that"
+            );
+            super::report_damage(&faults!(Kind::Damaged), &writer.path, message);
         }
     }
 
@@ -130,14 +149,14 @@ impl StateFile {
 
     /// Waits until all writes have ended, as a node does before it ends.
     pub(crate) async fn flush(&self) {
-        // A failure was logged.
+        // A failure is a standing fault.
         let _ = self.written().recv().await;
     }
 
     /// Replaces the file, and blocks until that has ended: for the start, and for what must not be sent before it is stored.
     pub(crate) fn write_now(&self, bytes: Vec<u8>) {
         self.write(bytes);
-        // A failure was logged.
+        // A failure is a standing fault.
         let _ = self.written().recv_blocking();
     }
 
@@ -183,7 +202,7 @@ impl Drop for StateFile {
 impl Writer {
     /// Writes until the queue is empty. `may_pause`: after a failure it waits, and tries again.
     fn work(&self, may_pause: bool) {
-        let (mut queue, mut pause) = (self.lock(), RETRY.first);
+        let (mut queue, mut retry) = (self.lock(), None);
         while queue.bytes.is_some() || !queue.waiters.is_empty() {
             let waiters = std::mem::take(&mut queue.waiters);
             let mut is_repeated = false;
@@ -191,12 +210,9 @@ impl Writer {
                 let (is_appended, is_damaged) = (queue.is_appended, queue.is_damaged);
                 drop(queue);
                 let failure = self.write(&bytes, is_appended, is_damaged);
+                self.faults.set(&self.path.display(), failure.clone());
                 queue = self.lock();
-                match &failure {
-                    None => queue.is_damaged = false,
-                    Some(why) if queue.failure.is_none() => log::warn!("{why}; the node goes on"),
-                    Some(_) => {}
-                }
+                queue.is_damaged &= failure.is_some();
                 is_repeated = failure.is_some() && !is_appended && queue.bytes.is_none();
                 if is_repeated {
                     (queue.bytes, queue.is_appended) = (Some(bytes), false);
@@ -208,8 +224,8 @@ impl Writer {
             }
             if is_repeated && queue.waiters.is_empty() {
                 if may_pause && !queue.is_closed {
-                    queue = self.wake.wait_timeout(queue, pause).unwrap_or_else(PoisonError::into_inner).0;
-                    pause = RETRY.after(pause);
+                    let next = Retry::after(retry.take(), Instant::now());
+                    queue = self.pause(queue, retry.insert(next));
                 }
                 if !may_pause || queue.is_closed {
                     break;
@@ -217,6 +233,23 @@ impl Writer {
             }
         }
         queue.has_thread = false;
+    }
+
+    /// Waits until the next attempt is due, somebody waits for it, or the node has ended.
+    fn pause<'a>(&'a self, mut queue: MutexGuard<'a, Queue>, retry: &mut Retry) -> MutexGuard<'a, Queue> {
+        while queue.waiters.is_empty() && !queue.is_closed {
+            let rest = retry.next.saturating_duration_since(Instant::now());
+            queue = self.wake.wait_timeout(queue, rest).unwrap_or_else(PoisonError::into_inner).0;
+            let bytes = queue.bytes.as_ref().map_or(0, Vec::len);
+            // The disk may be slow to answer, and the node must not wait for that.
+            drop(queue);
+            let is_due = retry.is_due(&self.path, bytes, Instant::now());
+            queue = self.lock();
+            if is_due {
+                break;
+            }
+        }
+        queue
     }
 
     /// Returns why it failed.

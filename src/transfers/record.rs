@@ -13,6 +13,7 @@ use libp2p::Stream;
 use super::wire::OfferStatus;
 use crate::{
     api::current::{Transfer, TransferState as State, obstacle},
+    faults::{self, faults},
     files::{
         self, durable, os_text,
         traits::{Kind, Traits},
@@ -139,12 +140,11 @@ impl Record {
         if self.file.is_empty() {
             return None;
         }
-        let e = files::write_atomically(&os_text::decode(&self.file), &bytes).err()?;
-        let why = format!(
-            "cannot save the transfer in '{}', so a restart forgets it: {e}",
-            os_text::shown(&self.file)
-        );
-        log::warn!("{why}");
+        let (faults, name) = (faults!(faults::Kind::NotCached), os_text::shown(&self.file));
+        let written = files::write_atomically(&os_text::decode(&self.file), &bytes);
+        let e = written.inspect(|()| faults.end(&name)).err()?;
+        let why = format!("cannot save the transfer in '{name}', so a restart forgets it: {e}");
+        faults.occur(&name, why.clone());
         Some(why)
     }
 

@@ -11,6 +11,7 @@ use crate::{
     api::current::OpenChannel,
     config::{ForwardRule, Service},
     delay::Delay,
+    faults::{Kind, faults},
     limits,
     ports::{self, Listener},
 };
@@ -28,7 +29,7 @@ pub(super) struct Forward {
 impl Forward {
     /// A rule that stays keeps its port. TCP connections outlast their rule.
     pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule]) {
-        all.retain(|forward| rules.contains(&forward.rule));
+        all.extract_if(.., |forward| !rules.contains(&forward.rule)).for_each(|gone| gone.set_fault(None));
         for rule in rules {
             if all.iter().all(|forward| forward.rule != *rule) {
                 let retry = Delay::at(Instant::now());
@@ -65,11 +66,17 @@ impl Forward {
             Ok(listeners) => {
                 log::info!("forwarding {listen} to {port} at {peer}");
                 (self.listeners, self.reported) = (listeners, None);
+                self.set_fault(None);
             }
-            Err(refusal) if self.reported.is_none() => self.report(&refusal),
-            Err(_) => {}
+            Err(refusal) => self.set_fault(Some(refusal.to_string())),
         }
         self.retry = Delay::new(limits::NAMED_RETRY_FIRST);
+    }
+
+    /// `why`: the port cannot be bound.
+    fn set_fault(&self, why: Option<String>) {
+        let option = format!("--forward {}", self.rule.listen);
+        faults!(Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
     }
 
     fn report(&mut self, why: &dyn std::fmt::Display) {

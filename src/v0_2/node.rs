@@ -33,6 +33,7 @@ impl Node {
         key: Keypair,
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartError> {
+        crate::faults::FaultList::default().make_current();
         Ok(Self::from_config(&config.to_current(), key, executor)?)
     }
 }

@@ -21,7 +21,7 @@ const LAYERS: [(&str, &str); 9] = [
     ("transport", "protocols relay resolved transport unread"),
     (
         "services",
-        "files identity logs metrics named_hosts on_thread shares signals standard_streams store text_input",
+        "faults files identity logs metrics named_hosts on_thread shares signals standard_streams store text_input",
     ),
     (
         "floor",

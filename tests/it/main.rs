@@ -29,6 +29,10 @@ mod dead_link;
 mod discovery;
 mod docs;
 mod embedded;
+#[cfg(feature = "default")]
+mod exit_codes;
+#[cfg(feature = "default")]
+mod faults;
 mod history;
 mod hostile;
 mod id;

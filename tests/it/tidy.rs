@@ -48,7 +48,7 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
 /// `src/face/json.rs` is the one module that knows the schema, so it knows all the names.
 #[test]
 fn the_readme_names_all_of_the_json_schema() {
-    let readme = read("docs/json.md");
+    let readme = read("docs/json.md") + &read("docs/monitoring.md");
     let source = read("src/face/json/mail.rs") + &read("src/face/json.rs");
     let source = source.split("#[cfg(test)]").next().expect("what comes before the tests");
     let mut names = Vec::new();

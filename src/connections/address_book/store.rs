@@ -21,7 +21,7 @@ pub struct Store {
 impl Store {
     /// Fills the book from the file of an earlier run. Returns its peers, the best first.
     pub(crate) fn load(path: Option<&Path>, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
-        let (file, bytes) = StateFile::open(path, limits::SAVED_FILE_BYTES);
+        let (file, bytes) = StateFile::open_cache(path, limits::SAVED_FILE_BYTES);
         // Bytes that are not UTF-8 affect only their line.
         let contents = file::from_text(&crate::text_input::decode(&bytes.unwrap_or_default()));
         if contents.skipped > 0 {

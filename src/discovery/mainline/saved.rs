@@ -43,7 +43,7 @@ impl Saved {
     pub(super) fn load(&mut self, contacts: &mut Contacts, now: Instant) {
         let Some(path) = self.path.take() else { return };
         files::remove_leftovers(&path);
-        let (file, bytes) = StateFile::open(Some(&path), limits::MAINLINE_FILE_BYTES);
+        let (file, bytes) = StateFile::open_cache(Some(&path), limits::MAINLINE_FILE_BYTES);
         self.file = file;
         let Some(bytes) = bytes else { return };
         let text = crate::text_input::decode(&bytes);

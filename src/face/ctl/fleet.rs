@@ -8,7 +8,7 @@ use std::{
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
-    connect, contacts, is_nobody_there, print,
+    connect, contacts, is_nobody_there, print_progress,
     requests::seconds,
 };
 use crate::{
@@ -146,7 +146,7 @@ impl Addressee {
                 |answer| *answer,
             );
             let name = display::peer(node).trim_end().to_owned();
-            print(&match (&answer, json) {
+            print_progress(&match (&answer, json) {
                 (Ok(answer), false) => {
                     format!(
                         "{name}\n    {}",

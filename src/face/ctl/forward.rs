@@ -21,7 +21,7 @@ use socket2::Socket;
 use super::{
     CtlError, address,
     client::ControlClient,
-    connect, contacts, is_nobody_there, print,
+    connect, contacts, is_nobody_there, print_progress,
     pubsub::{OwnNode, Start, open},
 };
 use crate::{
@@ -66,7 +66,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     }?
     .value;
     let (id, listen) = (answer.text("peerId"), answer.text("listen"));
-    print(&format!("forwarding {listen} to {port} at {id}"))?;
+    print_progress(&format!("forwarding {listen} to {port} at {id}"))?;
     // A nickname may mean another peer after a restart.
     let upgrade =
         Upgrade::Forward(id.parse()?, Service::Port(port), listen.parse().map_err(CtlError::Usage)?);

@@ -1,9 +1,9 @@
 //! `warren msg`.
 
-use std::{io, os::fd::AsFd, time::Instant};
+use std::{fs::File, os::fd::AsFd, time::Instant};
 
 use super::{
-    CtlError, RefusedCommand, client::ReceivedLine, fleet::Need, orders::Job, print, print_json,
+    CtlError, RefusedCommand, client::ReceivedLine, fleet::Need, orders::Job, print_json, print_progress,
     pubsub::seconds,
 };
 use crate::{
@@ -19,8 +19,9 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let wait = seconds("wait", job.words("wait").pop())?;
     peer.parse::<PeerName>()?;
     let command = Object::command("direct").text("nick", &peer).text("text", &job.words("text").join(" "));
-    let show =
-        |received: &ReceivedLine| print(if json { &received.line } else { received.value.text("state") });
+    let show = |received: &ReceivedLine| {
+        print_progress(if json { &received.line } else { received.value.text("state") })
+    };
     let (mut client, is_own) = job.node.connect_for(Need::Contact(&peer))?;
     // The node of this process ends with it.
     let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK));
@@ -32,7 +33,9 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let Some(wait) = wait else { return Ok(()) };
     let (deadline, wait) = (Instant::now().checked_add(wait), wait.as_secs());
     let _waiting = waiting(&format_args!("{peer} to receive it, for up to {wait} s"));
-    while let Some(next) = client.next_event(io::stdout().as_fd(), deadline)? {
+    // A closed output must not end the wait.
+    let never_closed = File::open("/dev/null").map_err(CtlError::Stdio)?;
+    while let Some(next) = client.next_event(never_closed.as_fd(), deadline)? {
         let is_it = next.value.text("messageId") == sent.value.text("messageId");
         if is_it && matches!(next.value.text("state"), "held" | "delivered") {
             return show(&next);

@@ -5,11 +5,11 @@ use std::{io, os::fd::AsFd};
 
 use super::{
     CtlError, RefusedCommand,
-    client::ReceivedLine,
+    client::{ControlClient, ReceivedLine},
     contacts,
     fleet::{Addressee, Need, StartUsers},
     input::InputLines,
-    is_terminal, mail, mainline, print, print_json, transfers,
+    is_terminal, mail, mainline, print, print_json, transfers, unless_closed,
 };
 use crate::{
     api::current::Command,
@@ -17,10 +17,11 @@ use crate::{
     face::{
         commands::{self, Asked, Order, Row},
         display,
-        json::{BadLine, Object, Reading},
+        json::{self, BadLine, Object, Reading},
         mainline::TO_JOIN,
         text::one_line,
     },
+    faults::Kind,
     features,
     model::Room,
     standard_streams::{print_error, waiting},
@@ -93,10 +94,10 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
             "no node runs here now; the right is stored for the next one, as 'warren run --no-stdin &'",
         );
     }
-    if let Command::Join(_) = command {
-        // A warning about the room comes behind the answer, and before the next one. Without it the room is joined, too.
-        let _ = client.ask(&Object::command("whoami"));
-    }
+    let answer = match command {
+        Command::Join(_) | Command::Accept(_) => answer.and_then(|joined| check_open(&mut client, joined)),
+        _ => answer,
+    };
     if let (Command::Join(_) | Command::Accept(_), Ok(joined), true) =
         (&command, &answer, job.node.is_local())
     {
@@ -142,6 +143,19 @@ impl Job<'_> {
     }
 }
 
+/// Refuses a join after which the node knows that the room does not admit it. A warning about the room also comes behind the
+/// answer to the join, and before this one.
+fn check_open(client: &mut ControlClient, joined: ReceivedLine) -> Result<ReceivedLine, CtlError> {
+    let id = client.asked.to_string();
+    let status = client.ask(&Object::command("status"))?.value;
+    let closed = status.list("faults").iter().find(|fault| {
+        fault.text("kind") == Kind::RoomClosed.word() && fault.text("subject") == joined.value.text("room")
+    });
+    let Some(why) = closed.map(|fault| fault.text("message")) else { return Ok(joined) };
+    let line = Some(json::error(Some("join"), Some(&id), "closed", why));
+    Err(CtlError::Refused(RefusedCommand { why: why.into(), line }))
+}
+
 fn usage(bad: BadLine) -> CtlError {
     CtlError::Usage(bad.message)
 }
@@ -165,7 +179,7 @@ fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let mut client = job.node.connect()?;
     let mut send = |text: &str| {
         let answer = client.ask(&Object::command("send").maybe("room", room.as_ref()).text("text", text));
-        if job.is_json { print_json(answer) } else { answer.map(drop) }
+        if job.is_json { unless_closed(print_json(answer)) } else { answer.map(drop) }
     };
     if job.has("text") {
         return send(&job.words("text").join(" "));

@@ -73,6 +73,9 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     if !outcome.has("peerId") {
         return Err(CtlError::Failed(message.into()));
     }
+    if outcome.has("incomplete") {
+        return Err(CtlError::Failed(message.replace('\n', "; ")));
+    }
     if outcome.has("room") {
         client.warn_of_restart(outcome.text("room"));
     }

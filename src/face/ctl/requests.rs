@@ -28,7 +28,7 @@ use rustix::{
 use super::{
     CtlError, connect,
     forward::{find_again, node},
-    print,
+    print_progress,
     pubsub::{Start, number},
 };
 use crate::{
@@ -93,7 +93,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     let mut next = Some(offer()?);
     let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));
     let signals = Signals::stop(io::stdin().is_terminal()).map_err(system)?;
-    print(&format!("serving {}", args.name))?;
+    print_progress(&format!("serving {}", args.name))?;
     while let Some(client) = next {
         let node = client.into_stream()?.into_inner();
         let server = Arc::new(Server { node, command: args.command.clone(), time, spawn });

@@ -13,6 +13,7 @@ use super::process::Usage;
 use crate::{
     accounts,
     api::{HostState, NamedHost, RoomSnapshot, Snapshot, current::MainlineStatus},
+    faults::{Kind, StandingFault},
     features,
     model::Room,
 };
@@ -22,11 +23,13 @@ pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
     mainline: Option<Box<MainlineStatus>>,
+    faults: Vec<StandingFault>,
     usage: Usage,
 ) -> std::result::Result<String, Error> {
     let mut text = String::with_capacity(16 * 1024);
     let mut warren = Registry::with_prefix("warren");
     warren.register_collector(Box::new(MetricSource((*snapshot, lost, mainline))));
+    warren.register_collector(Box::new(MetricSource(faults)));
     text::encode_registry(&mut text, &warren)?;
     let mut process = Registry::with_prefix("process");
     process.register_collector(Box::new(MetricSource(usage)));
@@ -103,6 +106,15 @@ impl Encoder<'_> {
 
 fn count(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
+}
+
+/// Without their subjects, since anybody who reaches the port would see the paths.
+impl Collector for MetricSource<Vec<StandingFault>> {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
+        let count = |kind| self.0.iter().filter(|fault| fault.kind == kind).count() as u64;
+        let samples = Kind::ALL.map(|kind| ([kind.word()], count(kind)));
+        Encoder(encoder).gauges("faults", "Standing faults that need the user", ["kind"], samples)
+    }
 }
 
 impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<MainlineStatus>>)> {

@@ -108,7 +108,7 @@ fn snapshot(rooms: &[&str]) -> Box<Snapshot> {
             ],
         },
     };
-    let now = std::time::Instant::now();
+    let now = Instant::now();
     let mut relay = Health::new(now);
     relay.on_failure(HostError::new(DialOutcome::Refused, "refused"), now);
     let due = now + std::time::Duration::from_secs(7);
@@ -144,8 +144,10 @@ fn value(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> f64 {
 fn the_mainline_dht_has_metrics_while_it_is_on() {
     use crate::api::current::MainlineStatus;
 
-    let page =
-        |status| encode::encode(snapshot(&[]), Vec::new(), status, process::Usage::default()).expect("text");
+    let page = |status| {
+        encode::encode(snapshot(&[]), Vec::new(), status, Vec::new(), process::Usage::default())
+            .expect("text")
+    };
     assert!(!page(None).contains("warren_mainline"));
     let status = MainlineStatus { nodes: 2, queries: 4, answers: 3, bytes: 5, ..MainlineStatus::default() };
     let samples = parse(&page(Some(Box::new(status))));
@@ -159,8 +161,10 @@ fn the_mainline_dht_has_metrics_while_it_is_on() {
 #[test]
 fn counters_are_encoded() {
     let lost = vec![("den".parse().expect("a name"), 9)];
-    let samples =
-        parse(&encode::encode(snapshot(&["den", "attic"]), lost, None, process::Usage::now()).expect("text"));
+    let samples = parse(
+        &encode::encode(snapshot(&["den", "attic"]), lost, None, Vec::new(), process::Usage::now())
+            .expect("text"),
+    );
     let value = |name, labels: &[(&str, &str)]| value(&samples, name, labels);
     assert_eq!(value("warren_gossip_received_messages_total", &[("room", "attic")]), (1u64 << 40) as f64);
     assert_eq!(value("warren_gossip_messages_total", &[("room", "den"), ("fate", "invalid")]), 1.0);
@@ -188,8 +192,10 @@ fn counters_are_encoded() {
 fn a_room_can_have_any_name() {
     let names = ["a\"} 1\\n", "\\", "{le=\"+Inf\"}", "# EOF", "π"].map(|name| name.replace(' ', "_"));
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let samples =
-        parse(&encode::encode(snapshot(&names), Vec::new(), None, process::Usage::default()).expect("text"));
+    let samples = parse(
+        &encode::encode(snapshot(&names), Vec::new(), None, Vec::new(), process::Usage::default())
+            .expect("text"),
+    );
     for name in names {
         assert_eq!(value(&samples, "warren_room_members", &[("room", name)]), 3.0);
     }
@@ -197,7 +203,8 @@ fn a_room_can_have_any_name() {
 
 #[test]
 fn a_node_without_rooms_has_the_other_metrics() {
-    let page = encode::encode(snapshot(&[]), Vec::new(), None, process::Usage::default()).expect("text");
+    let page =
+        encode::encode(snapshot(&[]), Vec::new(), None, Vec::new(), process::Usage::default()).expect("text");
     let samples = parse(&page);
     assert!(samples.keys().all(|(name, _)| name.starts_with("warren_")), "{page}");
     assert!(samples.len() > 20, "{page}");
@@ -208,7 +215,8 @@ fn the_largest_page_is_limited() {
     let long = |n: usize| format!("{n:02}{}", "\"".repeat(limits::ROOM_NAME_BYTES - 2));
     let names: Vec<String> = (0..limits::ROOMS).map(long).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let page = encode::encode(snapshot(&names), Vec::new(), None, process::Usage::now()).expect("text");
+    let page =
+        encode::encode(snapshot(&names), Vec::new(), None, Vec::new(), process::Usage::now()).expect("text");
     assert_eq!(parse(&page).keys().filter(|(name, _)| name == "warren_mesh_peers").count(), limits::ROOMS);
     // Eleven series per room.
     assert!(

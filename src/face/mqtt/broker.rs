@@ -307,7 +307,7 @@ impl Broker {
     }
 
     /// Whether the next report is a warning.
-    pub(super) fn may_warn(&self) -> bool {
+    fn may_warn(&self) -> bool {
         self.quiet <= self.now
     }
 

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     api::current::{Answer, Event, EventReader, Handle, Item, Refusal, Start},
     embed::{Reply, RoomClient},
+    faults::{Kind, faults},
     limits,
     model::{
         Content, Room, Timestamp,
@@ -31,7 +32,7 @@ pub(super) struct RoomLink {
     request: Option<Reply>,
     /// When to repeat what the node has refused, if an envelope waits.
     retry: Uptime,
-    /// The log says that clients are refused.
+    /// A standing fault says that clients are refused.
     has_warned: bool,
 }
 
@@ -177,8 +178,9 @@ impl RoomLink {
                     }
                     _ => "",
                 };
-                self.has_warned |= broker.may_warn();
-                broker.report(format_args!("clients are refused for now: {refusal}{advice}"));
+                self.has_warned = true;
+                let message = format!("MQTT: clients are refused for now: {refusal}{advice}");
+                faults!(Kind::Unavailable).begin(&"--mqtt", message);
                 (self.retry, broker.room) = (broker.now.after(limits::MQTT_RETRY), RoomState::Closed);
             }
         }
@@ -187,8 +189,8 @@ impl RoomLink {
     fn on_open(&mut self, broker: &mut Broker) {
         (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
         if std::mem::take(&mut self.has_warned) {
-            // At the level of the refusal.
-            log::warn!("MQTT: '{}' is open, and clients are accepted now", self.client.room);
+            faults!(Kind::Unavailable).end(&"--mqtt");
+            log::info!("MQTT: '{}' is open, and clients are accepted now", self.client.room);
         }
     }
 }

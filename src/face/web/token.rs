@@ -7,15 +7,18 @@ use subtle::ConstantTimeEq;
 
 use crate::{face::json::hex, limits, store::StateFile, text_input};
 
-/// Random bytes in hexadecimal.
-#[derive(PartialEq)]
-pub(super) struct Token(String);
+pub(super) struct Token {
+    /// Random bytes in hexadecimal.
+    word: String,
+    /// A write that has failed is tried again for as long as this lives.
+    _file: StateFile,
+}
 
 impl Token {
     /// The token in a file, which is created if it is missing. Without a file each start has a new token.
     pub(super) fn load(path: Option<&Path>) -> io::Result<Self> {
         // A longer file is no token.
-        let (file, bytes) = StateFile::open(path, limits::WEB_TOKEN_FILE_BYTES);
+        let (file, bytes) = StateFile::open_cache(path, limits::WEB_TOKEN_FILE_BYTES);
         if let (Some(path), Some(bytes)) = (path, bytes) {
             let text = text_input::decode(&bytes);
             let word =
@@ -23,7 +26,7 @@ impl Token {
             let is_token =
                 word.len() == 2 * limits::WEB_TOKEN_BYTES && word.bytes().all(|b| b.is_ascii_hexdigit());
             if is_token && fs::metadata(path).is_ok_and(|file| file.mode() & 0o077 == 0) {
-                return Ok(Self(word.into()));
+                return Ok(Self { word: word.into(), _file: file });
             }
             let name = path.display();
             log::warn!("a new token replaces the one in '{name}', which is invalid or open to other users");
@@ -33,7 +36,7 @@ impl Token {
         }
         let token = Self::new()?;
         file.write_now(format!("{token}\n").into_bytes());
-        Ok(token)
+        Ok(Self { _file: file, ..token })
     }
 
     /// Generates a token.
@@ -41,20 +44,20 @@ impl Token {
         let mut bytes = [0; limits::WEB_TOKEN_BYTES];
         // getrandom(2) returns so few bytes in one call.
         match getrandom(&mut bytes, GetRandomFlags::empty())? == bytes.len() {
-            true => Ok(Self(hex(&bytes))),
+            true => Ok(Self { word: hex(&bytes), _file: StateFile::default() }),
             false => Err(io::Error::other("the system has no random numbers")),
         }
     }
 
     /// Compares in constant time, so that the duration reveals only the length.
     pub(super) fn is(&self, word: &str) -> bool {
-        self.0.as_bytes().ct_eq(word.as_bytes()).into()
+        self.word.as_bytes().ct_eq(word.as_bytes()).into()
     }
 }
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.word)
     }
 }
 
@@ -91,7 +94,7 @@ mod tests {
         let (one, other) = (Token::new().expect("random"), Token::new().expect("random"));
         let word = one.to_string();
         assert_eq!(word.len(), 2 * limits::WEB_TOKEN_BYTES);
-        assert!(one.is(&word) && !other.is(&word) && one != other);
+        assert!(one.is(&word) && !other.is(&word) && one.word != other.word);
         for wrong in
             ["", &word[1..], &word.to_ascii_uppercase().replace(char::is_numeric, "A"), &format!("{word}0")]
         {

@@ -49,7 +49,8 @@ impl Mail {
             let request = Request { letter: Vec::new(), owner: self.store.local.to_bytes(), token };
             self.request(peer, request, |_, result| match result {
                 Ok(Verdict::Refused) => Outcome::Disowned,
-                _ => Outcome::Nothing,
+                Ok(_) => Outcome::Owned,
+                Err(_) => Outcome::Nothing,
             });
         }
     }

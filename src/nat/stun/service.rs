@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     api::{NatSummary, StunCounts},
+    faults::{Kind, faults},
     limits,
     named_hosts::{Health, HostKind, HostState, NamedHost},
     nat::{Action, Settings},
@@ -156,8 +157,9 @@ fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Op
         ..driver::Config::default()
     };
     let made = driver::new(datagrams, with);
-    let (driver, handle) =
-        made.inspect_err(|e| log::warn!("cannot find out this node's external address: {e}")).ok()?;
+    let why = made.as_ref().err().map(|e| format!("cannot find out this node's external address: {e}"));
+    faults!(Kind::Unavailable).set(&"STUN", why);
+    let (driver, handle) = made.ok()?;
     streams.spawn(driver);
     Some(handle)
 }

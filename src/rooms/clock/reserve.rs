@@ -149,7 +149,7 @@ impl UpperBound {
 
 /// Opens the file. Returns its bound, if it has a plausible one, and whether the machine has been up since that was written.
 pub(super) fn load(path: Option<&Path>) -> (StateFile, Option<(Bound, bool)>) {
-    let (file, bytes) = StateFile::open(path, limits::CLOCK_FILE_BYTES);
+    let (file, bytes) = StateFile::open_cache(path, limits::CLOCK_FILE_BYTES);
     let bytes = bytes.unwrap_or_default();
     let persisted = from_text(&String::from_utf8_lossy(&bytes), &boot_id());
     if persisted.is_none() && !bytes.is_empty() {

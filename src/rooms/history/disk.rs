@@ -25,7 +25,13 @@ use async_channel::Receiver;
 use sha2::{Digest, Sha256};
 
 use super::log::History;
-use crate::{files, limits, model::Room, on_thread, store};
+use crate::{
+    faults::{Kind, faults},
+    files, limits,
+    model::Room,
+    on_thread,
+    store::{self, Retry},
+};
 
 const MAGIC: &[u8] = b"warren history 1\n";
 
@@ -60,7 +66,8 @@ pub struct Disk {
     saving: Option<Receiver<Box<Saved>>>,
     /// It replaces the other files.
     is_replacing: bool,
-    is_failing: bool,
+    /// The latest write has failed.
+    retry: Option<Retry>,
 }
 
 /// A write that has ended.
@@ -102,8 +109,11 @@ impl Disk {
             let path = path(&dir, number);
             let name = path.display();
             // A user's file may be large.
-            if !store::read(&path, MAGIC.len() as u64).is_ok_and(|head| head == MAGIC) {
-                if !std::mem::replace(&mut has_foreign, true) {
+            let head = store::read(&path, MAGIC.len() as u64);
+            if !head.as_ref().is_ok_and(|head| head == MAGIC) {
+                if let Some(e) = head.err().filter(|_| path.is_file()) {
+                    report_unreadable(&path, &e);
+                } else if !std::mem::replace(&mut has_foreign, true) {
                     log::warn!(
                         "'{name}' is another program's, or a later warren's, or begins with damaged bytes; such files are left alone"
                     );
@@ -118,21 +128,37 @@ impl Disk {
                         is_spared |= found(room, data);
                     });
                     if damaged > 0 {
-                        log::warn!("left out {damaged} damaged bytes of '{name}'");
+                        let message = format!(
+                            "left out {damaged} damaged bytes of '{name}'; the node keeps the file as '{name}.damaged' \
+                             until you remove that"
+                        );
+                        store::report_damage(&faults!(Kind::Damaged), &path, message);
                     }
                     if !is_spared {
                         files.push((number, damaged > 0));
                         stored_bytes += size;
                     }
                 }
-                Err(e) => log::warn!("cannot read '{name}': {e}"),
+                Err(e) => report_unreadable(&path, &e),
             }
         }
-        Ok(Disk {
+        Ok(Self::new(dir, files, stored_bytes))
+    }
+
+    /// For a directory that [`Self::load`] could not use. The history is written there as soon as that works.
+    pub(crate) fn failing(dir: PathBuf, error: io::Error, now: Instant) -> Self {
+        let mut disk = Self::new(dir, Vec::new(), 0);
+        disk.on_saved(Saved { result: Err(error), numbers: Vec::new() }, now);
+        disk
+    }
+
+    fn new(dir: PathBuf, files: Vec<(u32, bool)>, stored_bytes: usize) -> Self {
+        Disk {
             dir,
             pending: Vec::new(),
             pending_bytes: 0,
-            is_whole: false,
+            // The first write sets damaged files aside.
+            is_whole: files.iter().any(|(_, is_damaged)| *is_damaged),
             due: None,
             written: None,
             latest: files.last().map(|(number, _)| *number),
@@ -142,15 +168,15 @@ impl Disk {
             slack: 0,
             saving: None,
             is_replacing: false,
-            is_failing: false,
-        })
+            retry: None,
+        }
     }
 
     /// The message that was just added is a retained value.
     pub(crate) fn hurry(&mut self, now: Instant) {
         let soon = now + limits::RETAINED_SAVE;
         let soon = self.written.map_or(soon, |written| soon.max(written + limits::RETAINED_SAVE_EVERY));
-        if !self.is_failing {
+        if self.retry.is_none() {
             self.due = self.due.min(Some(soon));
         }
     }
@@ -165,7 +191,7 @@ impl Disk {
         }
         self.pending_bytes += data.len();
         self.pending.push((room.clone(), data.into()));
-        if self.pending_bytes > limits::HISTORY_SAVE_BYTES && !self.is_failing {
+        if self.pending_bytes > limits::HISTORY_SAVE_BYTES && self.retry.is_none() {
             self.due = Some(now);
         }
     }
@@ -186,6 +212,12 @@ impl Disk {
         }
         self.tidy.get_or_insert(now + limits::HISTORY_TIDY);
         if self.due.is_some_and(|due| due <= now) {
+            if let Some(retry) = &mut self.retry
+                && !retry.is_due(&self.dir, history.stored().map(|(_, data)| data.len()).sum(), now)
+            {
+                self.due = Some(retry.next);
+                return;
+            }
             self.written = Some(now);
             self.save(history);
         }
@@ -210,16 +242,14 @@ impl Disk {
             self.files.push((number, false));
             self.latest = Some(number);
         }
-        match result {
-            Ok(()) => self.is_failing = false,
-            Err(e) => {
-                if !std::mem::replace(&mut self.is_failing, true) {
-                    log::warn!("cannot write the history in '{}', the node goes on: {e}", self.dir.display());
-                }
-                self.is_whole = true;
-                self.due = Some(now + limits::HISTORY_SAVE);
-            }
+        let dir = self.dir.display();
+        let failure = result.err().map(|e| format!("cannot write the history in '{dir}': {e}"));
+        let earlier = self.retry.take();
+        if failure.is_some() {
+            let retry = Retry::after(earlier, now);
+            (self.is_whole, self.due, self.retry) = (true, Some(retry.next), Some(retry));
         }
+        faults!(Kind::NotStored).set(&dir, failure);
     }
 
     /// Writes what is new, and waits until it is written.
@@ -273,6 +303,12 @@ impl Disk {
             ),
         }
     }
+}
+
+fn report_unreadable(path: &Path, error: &io::Error) {
+    let (name, file) = (path.display(), path.to_owned());
+    let message = format!("cannot read '{name}': {error}; the next start reads it again");
+    faults!(Kind::Unreadable).begin_while(&name, message, move || store::exists(&file));
 }
 
 /// Writes files under the first free numbers behind the latest one, and then removes those that they replace.

@@ -77,6 +77,22 @@ impl Access {
         match self.0 {}
     }
 
+    pub(crate) fn awaits_listing(&self) -> bool {
+        match self.0 {}
+    }
+
+    pub(crate) fn has_invitation_expired(&self, _: Timestamp) -> bool {
+        match self.0 {}
+    }
+
+    pub(crate) fn entries(&self) -> (usize, usize) {
+        match self.0 {}
+    }
+
+    pub(crate) fn invites_in_vain(&self) -> bool {
+        match self.0 {}
+    }
+
     pub fn listed(&self) -> Vec<PeerId> {
         match self.0 {}
     }

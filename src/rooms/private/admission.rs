@@ -16,7 +16,7 @@ use crate::model::{Role, invitation::secret::RoomId};
 pub struct Admission {
     /// The beginning of the invitation's public key.
     #[prost(fixed32, tag = "1")]
-    invitation: u32,
+    pub(super) invitation: u32,
     /// The key to which others seal for this peer.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) seal: Vec<u8>,

@@ -342,7 +342,7 @@ impl State {
         };
         loop {
             let (removed, closed) = (removed(self), closed(self));
-            let has_many_members = removed.len() > limits::PRIVATE_MEMBERS / 2;
+            let has_many_members = removed.len() > limits::PRIVATE_REMOVED;
             let has_many_invitations = self.invitations.len() > limits::PRIVATE_INVITATIONS;
             let oldest = match (has_many_members, has_many_invitations) {
                 (true, _) => removed.iter().min(),

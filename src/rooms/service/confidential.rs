@@ -1,9 +1,12 @@
 //! Private rooms among the others: their topics change with their keys, their messages are encrypted, and a neighbour counts as
 //! a member when it has proven that it is one.
 
-use std::time::{Duration, Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
-use async_channel::Sender;
+use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 
 use super::{Context, Rooms, validation::reject};
@@ -215,14 +218,18 @@ impl Rooms {
     pub(super) fn poll_private(&mut self, now: Instant, cx: &mut Context<'_>) {
         self.privacy.keys.poll(self.clock.time(), now);
         while let Some((room, event)) = self.privacy.keys.next_event() {
-            self.privacy.has_changed = true;
+            (self.privacy.has_changed, self.privacy.is_unreviewed) = (true, true);
             match event {
                 PrivateEvent::Opened => {
                     self.outlet.faces().emit(Event::RoomOpened(room.clone()));
                     self.on_key(&room, now, cx);
                 }
                 PrivateEvent::NewKey => self.on_key(&room, now, cx),
-                PrivateEvent::Changed => {}
+                // Messages may have waited until an owner lists this node.
+                PrivateEvent::Changed => {
+                    self.publish_first(&room, cx);
+                    self.retry(cx);
+                }
                 PrivateEvent::Confirmed => {
                     if let Some(state) = self.joined.get_mut(&room) {
                         state.announcer.answer(now, Duration::ZERO);
@@ -298,6 +305,11 @@ impl Rooms {
                 log::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
             }
         }));
+    }
+
+    /// Tells when the keys of private rooms are on the disk, or why they are not.
+    pub(crate) fn keys_written(&mut self) -> Option<Receiver<io::Result<()>>> {
+        self.privacy.keys.store().map(StateFile::written)
     }
 
     /// Answers a command when what it has changed is on the disk: success means stored.

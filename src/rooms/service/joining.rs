@@ -19,7 +19,7 @@ impl Rooms {
         let is_private = self.privacy.check_join(&room)?;
         self.enter(room.clone(), self.privacy.topic(&room), is_private, cx)?;
         if self.is_keyless(&room) {
-            self.outlet.report(self.privacy.why_closed(&room).to_string());
+            self.outlet.tell(self.privacy.why_closed(&room).to_string());
         }
         if let Some(warning) = self.privacy.twin_warning(&room, self.joined.order()) {
             self.outlet.report(warning);
@@ -111,7 +111,10 @@ impl Rooms {
     /// Keeps the place of a room that the configuration names and that cannot be joined, so that what is typed for it does not
     /// go to the next one.
     pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        self.outlet.report(why.to_string());
+        match why {
+            Refusal::NotAdmitted(why) => self.outlet.tell(why),
+            why => self.outlet.report(why.to_string()),
+        }
         match self.joined.contains_key(room) || self.privacy.keys.has(room) {
             true => self.join_room(room.clone(), cx),
             false => self.enter(room.clone(), None, true, cx),

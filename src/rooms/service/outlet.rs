@@ -32,15 +32,23 @@ impl Outlet {
         self.events.pop_front()
     }
 
-    /// Tells the faces. They may not have subscribed yet, so the event waits for the next poll.
+    pub(super) fn is_read_by_person(&self) -> bool {
+        !self.logs_problems
+    }
+
+    /// Tells the faces, and the log if no person reads them.
     pub(super) fn report(&mut self, problem: String) {
-        if self.problems.contains(&problem) {
-            return;
-        }
-        if self.logs_problems {
+        if self.logs_problems && !self.problems.contains(&problem) {
             log::warn!("{problem}");
         }
-        self.problems.push(problem);
+        self.tell(problem);
+    }
+
+    /// Tells only the faces, as for a standing fault. They may not have subscribed yet, so the event waits for the next poll.
+    pub(super) fn tell(&mut self, problem: String) {
+        if !self.problems.contains(&problem) {
+            self.problems.push(problem);
+        }
     }
 
     pub(super) fn poll(&mut self) {

@@ -27,6 +27,8 @@ pub(super) struct Privacy {
     pub(super) keys: PrivateRooms,
     /// A private room has reported an event that the node has not heard of.
     pub(super) has_changed: bool,
+    /// The standing faults of the rooms may have changed.
+    pub(super) is_unreviewed: bool,
     names: KnownNames,
     /// Joined rooms that were private when this node joined them.
     joined: Vec<Room>,
@@ -40,7 +42,7 @@ impl Privacy {
         let mut names = KnownNames::open(settings.private_file, settings.owns_files);
         keys.names().for_each(|name| names.note(name, true));
         let never_public = settings.never_public.cloned();
-        Privacy { keys, has_changed: false, names, joined: Vec::new(), never_public }
+        Privacy { keys, has_changed: false, is_unreviewed: false, names, joined: Vec::new(), never_public }
     }
 
     /// Returns whether a room is private, if it may be joined.
@@ -59,11 +61,13 @@ impl Privacy {
             self.joined.push(room.clone());
         }
         self.keys.on_joined(room, now);
+        self.is_unreviewed = true;
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {
         self.joined.retain(|other| other != room);
         self.keys.on_left(room);
+        self.is_unreviewed = true;
     }
 
     /// Whether this node is in a room that was private when it joined.

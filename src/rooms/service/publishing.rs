@@ -6,6 +6,7 @@ use async_channel::Sender;
 
 use super::{
     Context, Rooms,
+    exclusion::Exclusion,
     publisher::{Outgoing, Publisher, SealedMessage, SendError, Sending, Target},
 };
 use crate::{
@@ -105,6 +106,7 @@ impl Rooms {
         if lines.is_empty() {
             return Ok(());
         }
+        let exclusion = self.exclusion(room);
         let (publisher, mut target) = self.target(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
         let outgoing = match kept.take() {
             Some(outgoing) => outgoing,
@@ -116,6 +118,14 @@ impl Rooms {
                 }
             }
         };
+        match exclusion {
+            Some(Exclusion::AwaitsOwner) if target.now < outgoing.give_up => {
+                *kept = Some(outgoing);
+                return Ok(());
+            }
+            Some(exclusion) => return Err(Refusal::NotAdmitted(exclusion.why(room))),
+            None => {}
+        }
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
@@ -207,7 +217,7 @@ impl Rooms {
         let has_neighbour = self.members(room).is_some_and(Members::has_neighbour);
         // The first announcement ends the wait for the time.
         let is_ready = has_neighbour && self.privacy.keys.is_confirmed(room) && !self.clock.is_unsure();
-        if self.order().first() == Some(room) && is_ready {
+        if self.order().first() == Some(room) && is_ready && self.exclusion(room).is_none() {
             for text in self.publisher.take_first_texts() {
                 let checked = self
                     .target(room)

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     api::feed::Bookmark,
+    faults::{Kind, faults},
     features, limits,
     mesh::message_id,
     model::{
@@ -89,11 +90,9 @@ impl Memory {
             false
         };
         let dir = settings.history_dir.filter(|_| is_on && features::HISTORY.is_built);
-        match dir.map(|dir| Disk::load(dir.into(), &mut found)) {
-            Some(Ok(disk)) => memory.disk = Some(disk),
-            Some(Err(e)) => log::warn!("--history does not work, so history is in memory only: {e}"),
-            None => {}
-        }
+        memory.disk = dir.map(|dir| {
+            Disk::load(dir.into(), &mut found).unwrap_or_else(|e| Disk::failing(dir.into(), e, started))
+        });
         memory
     }
 
@@ -225,9 +224,10 @@ impl Rooms {
             && let count @ 1.. = std::mem::take(&mut self.memory.history.evicted)
         {
             self.memory.quiet = now + limits::RETAINED_REPORT;
-            log::warn!(
+            let message = format!(
                 "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
             );
+            faults!(Kind::OverBudget).occur(&"retained values", message);
         }
         if now >= self.memory.due {
             self.memory.due = now + limits::HISTORY_INTERVAL;

@@ -165,6 +165,15 @@ fn a_session_outlasts_a_restart_with_default_options() {
 }
 
 #[test]
+fn a_stop_that_cannot_save_the_sessions_fails() {
+    let mut ada = Home::start("ada", false, &["--mqtt-public"]);
+    ada.connect("recorder", LASTING, &[]);
+    fs::create_dir(ada.dir.path(FILE)).expect("in the way");
+    ada.node.program.signal(Signal::TERM);
+    assert_eq!(ada.node.program.ends_within(crate::net::PATIENCE), Some(1));
+}
+
+#[test]
 fn a_damaged_file_of_sessions_is_set_aside_and_a_later_one_is_left_alone() {
     let mut ada = Home::start("ada", false, &["--mqtt-public"]);
     let (file, later) = (ada.dir.path(FILE), b"warren mqtt sessions 2\n");

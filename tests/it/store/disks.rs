@@ -4,8 +4,8 @@ use std::{fs, process::Command};
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
-use super::{Home, stop};
-use crate::net::{LOOPBACK, Node, finish};
+use super::Home;
+use crate::net::{LOOPBACK, Node, PATIENCE, finish};
 
 /// A small file system, which is gone when the test is over.
 struct Disk(String);
@@ -64,7 +64,8 @@ fn on_a_full_or_read_only_disk_commands_fail_and_no_stored_byte_changes() {
         assert!(sent.list("files")[0].text("cause").contains(why), "{sent:?}");
         ada.done("direct", &[("peerId", &home.stranger.peer), ("text", "you are here")]);
         home.keeps_its_secret(&mut ada);
-        stop(ada);
+        assert_eq!(ada.ask("quit", &[]).text("error"), "not_stored");
+        assert_eq!(ada.program.ends_within(PATIENCE), Some(1));
         assert!(home.files() == before, "a file has changed with {options}");
     }
 }
@@ -90,6 +91,20 @@ fn invite_succeeds_only_when_the_room_is_stored() {
     let mut ada = home.start(&["--room", "family"]);
     assert!(ada.done("invite", &[]).text("invitation").contains('#'));
     home.keeps_its_secret(&mut ada);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_full_disk_is_a_fault_until_it_has_room() {
+    let home = Home::new();
+    let disk = Disk::new(home.path(""));
+    let mut ada = home.start(&["--room", "den"]);
+    let filler = disk.fill();
+    ada.program.write(concat!(r#"{"cmd":"send","subject":"alarm","text":"armed","retain":true}"#, "\n"));
+    assert!(crate::faults::fault(&mut ada, "not_stored", &home.path("rooms")).contains("No space"));
+    fs::remove_file(filler).expect("removed");
+    crate::faults::until_sound(&mut ada);
+    assert!(home.files().values().any(|bytes| String::from_utf8_lossy(bytes).contains("armed")));
 }
 
 #[test]

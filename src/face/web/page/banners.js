@@ -1,6 +1,6 @@
-// What the back end has to say: the state of its connection, questions, troubles and notices.
-import { $, button, el, press, reveal, time, toast, write } from "./dom.js";
-import { look, on } from "./state.js";
+// What the back end has to say: the state of its connection, questions, standing faults, troubles and notices.
+import { $, button, el, fill, press, reveal, time, toast, write } from "./dom.js";
+import { app, look, on } from "./state.js";
 
 const NOTICES = 50;
 /** The latest troubles stay in sight until they are closed. */
@@ -24,6 +24,15 @@ function alarm(text) {
 }
 
 press("dismiss", () => reveal({ trouble: false }));
+// A standing fault stays in sight until it ends, unless a trouble says the same.
+on("looked", () => {
+  const told = $("trouble").hidden ? [] : [...$("troubles").children].map((line) => line.textContent);
+  /** @type {{message: string}[]} */
+  const faults = app.me.faults || [];
+  const lines = faults.filter(({ message }) => !told.includes(message)).map(({ message }) => el("p", message));
+  fill("faults", lines);
+  reveal({ faulty: lines.length });
+});
 on("link", ({ state, text, retry }) => {
   write("state", text);
   $("link").dataset.state = state;

@@ -90,7 +90,7 @@ fn a_full_disk_is_no_reason_to_stop() {
     fs::remove_dir_all(dir.0.join("history")).expect("removed");
     fs::write(dir.0.join("history"), "a file in its place").expect("written");
     write(&mut disk, 0..1);
-    assert!(disk.is_failing && disk.is_whole && disk.next_timeout().is_some());
+    assert!(disk.retry.is_some() && disk.is_whole && disk.next_timeout().is_some());
 }
 
 #[test]
@@ -114,6 +114,8 @@ fn only_warrens_own_whole_files_are_removed() {
     others.iter().for_each(|(name, bytes)| fs::write(history.join(name), bytes).expect("written"));
     fs::write(history.join("00000000.log"), &own[..own.len() - 3]).expect("written");
     assert_eq!(open(&dir).1, [message(0)]);
+    write(&mut open(&dir).0, 0..1);
+    assert!(!history.join("00000000.log").exists(), "the first write sets a damaged file aside");
     (0..limits::HISTORY_FILES).for_each(|n| write(&mut open(&dir).0, n..n + 1));
     for (name, bytes) in others.into_iter().chain([("00000000.log.damaged", &own[..own.len() - 3])]) {
         assert_eq!(fs::read(history.join(name)).expect(name), bytes, "{name}");

@@ -2,7 +2,7 @@
 
 use libp2p::PeerId;
 
-use super::{Access, Admission, Invited, Keys, Member, seconds};
+use super::{Access, Admission, Invited, Keys, Member, MemberKeys, seconds};
 use crate::{
     limits,
     model::{Role, Timestamp},
@@ -17,7 +17,7 @@ impl Access {
         let Some(admission) = admission.filter(|_| !is_owner && !keys.newcomers.contains_key(peer)) else {
             return listed.is_some() || keys.newcomers.contains_key(peer);
         };
-        let is_full = keys.state.members.len() + keys.newcomers.len() >= limits::PRIVATE_MEMBERS;
+        let is_full = listed.is_none() && keys.is_full();
         let is_open = |invited: &&Invited| !invited.is_closed && !invited.has_expired(seconds(now));
         let invited = admission.invitation(&self.id, peer, &keys.state).filter(is_open);
         if let Some(invited) = invited.filter(|_| !is_full) {
@@ -29,6 +29,32 @@ impl Access {
             return true;
         }
         listed.is_some()
+    }
+
+    /// Whether this node speaks by its invitation, and needs an owner to list it.
+    pub(crate) fn awaits_listing(&self) -> bool {
+        self.member().is_some_and(|keys| keys.admission.is_some() && keys.owner.is_none())
+    }
+
+    /// Whether the invitation by which this node speaks has expired.
+    pub(crate) fn has_invitation_expired(&self, now: Timestamp) -> bool {
+        let Some(MemberKeys { admission: Some(admission), state, .. }) = self.member() else { return false };
+        let mut own = state.invitations.iter().filter(|invited| invited.number() == admission.invitation);
+        own.any(|invited| invited.has_expired(seconds(now)))
+    }
+
+    /// How many members the state lists as present, and how many as removed.
+    pub(crate) fn entries(&self) -> (usize, usize) {
+        let Some(MemberKeys { state, .. }) = self.member() else { return (0, 0) };
+        let present = state.all_present().count();
+        (present, state.members.len() - present)
+    }
+
+    /// Whether this node owns a room that has open invitations, and no place for their holders.
+    pub(crate) fn invites_in_vain(&self) -> bool {
+        self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
+            keys.is_full() && keys.state.open_invitations().any(|invited| !invited.is(Role::Keeper))
+        })
     }
 
     /// Whether a peer could speak at a time.
@@ -78,5 +104,13 @@ impl Access {
         let via = all.iter().find(|member| member.peer == bytes)?.via;
         let came = all.iter().filter(|member| member.via == via && via != 0 && member.peer != bytes);
         Some(came.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect())
+    }
+}
+
+impl MemberKeys {
+    /// A removed member takes no place. Its entry stays all the same, so that no merge brings it back.
+    fn is_full(&self) -> bool {
+        let unlisted = self.newcomers.keys().filter(|peer| self.state.present(peer).is_none());
+        self.state.all_present().count() + unlisted.count() >= limits::PRIVATE_MEMBERS
     }
 }

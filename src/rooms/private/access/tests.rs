@@ -262,6 +262,43 @@ fn a_removal_by_an_owner_that_left_counts_although_another_one_was_away() {
 }
 
 #[test]
+fn a_newcomer_knows_when_its_invitation_no_longer_admits_it() {
+    let (owner, mut access) = found();
+    let (guest, mut opened) = invite(&owner, &mut access, Role::Member);
+    let late = TIME.ahead(2 * limits::INVITATION_AGE);
+    assert!(
+        opened.awaits_listing()
+            && !opened.has_invitation_expired(TIME)
+            && opened.has_invitation_expired(late)
+    );
+    say(&opened, &guest, &mut access).expect("reads");
+    opened.update(&change(&owner, &mut access, &Change::Tidy), &guest).expect("valid");
+    assert!(!opened.awaits_listing() && !opened.has_invitation_expired(late));
+}
+
+#[test]
+fn a_place_that_is_taken_again_undoes_no_removal_and_the_notice_stays_readable() {
+    let (owner, mut access) = found();
+    let (gone, of_gone) = invite(&owner, &mut access, Role::Member);
+    say(&of_gone, &gone, &mut access).expect("reads");
+    let Keys::Member(keys) = &mut access.keys else { panic!("an owner") };
+    let model = keys.state.members[0].clone();
+    for number in 0..limits::PRIVATE_MEMBERS - 2 + limits::PRIVATE_REMOVED - 1 {
+        let (peer, is_removed) = (identity().peer.to_bytes(), number >= limits::PRIVATE_MEMBERS - 2);
+        keys.state.set_member(Member { peer, is_removed, ..model.clone() });
+    }
+    let (guest, mut opened) = invite(&owner, &mut access, Role::Member);
+    assert_eq!(say(&opened, &guest, &mut access), Ok(false));
+    let stale = access.notice().clone();
+    opened.update(&change(&owner, &mut access, &Change::Remove(gone.peer)), &guest).expect("valid");
+    assert_eq!(say(&opened, &guest, &mut access), Ok(true));
+    access.merge_lost(&stale, &owner);
+    change(&owner, &mut access, &Change::Tidy);
+    assert_eq!(access.entries(), (limits::PRIVATE_MEMBERS, limits::PRIVATE_REMOVED));
+    assert!(access.lists(&guest.peer) && !access.lists(&gone.peer));
+}
+
+#[test]
 fn many_ended_invitations_leave_no_trace_that_returns() {
     let (owner, mut access) = found();
     let (second, mut opened) = invite(&owner, &mut access, Role::Owner);

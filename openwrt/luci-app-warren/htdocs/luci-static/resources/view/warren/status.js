@@ -111,8 +111,10 @@ const PARTS = [
 function show(answers) {
 	if (answers.trouble)
 		return [ E('div', { 'class': 'alert-message warning' }, [ answers.trouble ]) ];
-	return PARTS.map(([ name, title, part ]) =>
-		E('div', { 'class': 'cbi-section' }, [ E('h3', {}, [ title ]), part(answers[name]) ]));
+	const faults = (answers.status.faults || []).map((fault) =>
+		E('div', { 'class': 'alert-message warning' }, [ fault.message ]));
+	return faults.concat(PARTS.map(([ name, title, part ]) =>
+		E('div', { 'class': 'cbi-section' }, [ E('h3', {}, [ title ]), part(answers[name]) ])));
 }
 
 return view.extend({
