@@ -6,6 +6,7 @@ import { findInvitation, loneInvitation, lookAlikeWarning, refusal } from "../sr
 import { base64url, bigEndian, concat } from "./src/bytes.js";
 import { Client } from "./src/client.js";
 import { hash } from "./src/keys.js";
+import { readInvitation } from "./src/rooms/invitation.js";
 import { Store } from "./src/storage.js";
 
 const ADDRESS = "BMCoTQIGuAWlAycAJQgCEiED610aDgfSHFIUjTCXb8o6i9swuFKyubl1fpsJuI9VTVo";
@@ -44,6 +45,22 @@ test("an invitation is found in Markdown, quotes and escapes", () => {
       line.replaceAll("&", "&#38;"), line.replaceAll("&", "\\u0026"), line.replace(/[_&-]/g, "\\$&"),
       line.replace(/[&=]/g, encodeURIComponent), line.replaceAll("A", "\u200bA"),
     ]) assert.equal(loneInvitation(text), line, text);
+  }
+});
+
+test("an invitation that is written as a URL is the clean one", () => {
+  for (const line of [invitationOf(3), `warren:gr%C3%B6%2F%3Fe?a=${ADDRESS}`, "warren:den"]) {
+    const url = line.replace(":", "://"), encoded = encodeURIComponent(line);
+    for (const text of [
+      url, url.replace(/\?|$/, "/$&"), `<${url}>`, `http://pi:8080/peer#${url}`, url.replace("?p&", "?p=&"),
+      encoded, encodeURIComponent(encoded), encodeURIComponent(url), encoded.replace("%3A", ":"),
+    ]) assert.equal(loneInvitation(text), line, text);
+  }
+});
+
+test("an invitation that is cut short leads to no public room", () => {
+  for (const text of ["warren:family?", "warren:family?p.", "warren://family/?p=", "warren:family%3Fp"]) {
+    assert.throws(() => readInvitation(findInvitation(text)), /damaged/, text);
   }
 });
 

@@ -65,7 +65,7 @@ function setAside(isYes) {
 
 /** Takes an invitation from behind the page's address. */
 function offerLink() {
-  const line = findInvitation(location.hash) ?? location.hash.slice(1);
+  const line = findInvitation(location.hash.slice(1)) ?? location.hash.slice(1);
   // A site that frames the page could steer the click.
   if (!isInvitation(line) || top !== self) return;
   history.replaceState(null, "", location.pathname);

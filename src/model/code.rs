@@ -46,7 +46,9 @@ impl Code {
     /// Whether a typed line has a code, or is a mistyped one: that shows nearly all of it.
     pub(crate) fn is_in(line: &str) -> bool {
         let line = line.trim();
-        has_shape(line) && line.contains(|c: char| c.is_ascii_digit()) || Code::hide(line) != line
+        let bare = line.trim_matches(|c: char| !c.is_alphanumeric());
+        let is_alone = has_shape(line) || has_shape(bare) && Code::from_letters(bare).is_ok();
+        is_alone && line.contains(|c: char| c.is_ascii_digit()) || Code::hide(line) != line
     }
 }
 
@@ -79,9 +81,17 @@ fn sum(values: &[u8]) -> u8 {
 impl FromStr for Code {
     type Err = String;
 
+    /// Takes a code with any punctuation, or within a sentence such as `warren pair CODE`.
     fn from_str(text: &str) -> Result<Self, String> {
+        let words = text.split(|c: char| !c.is_alphanumeric() && c != '-').filter(|word| has_shape(word));
+        Code::from_letters(text).or_else(|why| words.flat_map(Code::from_letters).next().ok_or(why))
+    }
+}
+
+impl Code {
+    fn from_letters(text: &str) -> Result<Self, String> {
         let mut values = Vec::new();
-        for c in text.chars().filter(|c| !c.is_whitespace() && !matches!(c, '-' | '\u{2010}'..='\u{2015}')) {
+        for c in text.chars().filter(|c| c.is_alphanumeric()) {
             let meant = match c.to_ascii_uppercase() {
                 'O' => '0',
                 'I' | 'L' => '1',
@@ -184,7 +194,13 @@ mod tests {
     #[test]
     fn a_code_is_told_from_other_text() {
         assert_eq!(Code::hide(&format!("é '{EXAMPLE}', k7qdm2xw9htf4bnr.")), "é '…', ….");
-        for line in [EXAMPLE, "it is k7qd-m2xw-9htf-4bnr!", "K7QD M2XW 9HTF 4BNR", " K7QD-M2XW-9HTF-4BNS "] {
+        for line in [
+            EXAMPLE,
+            "it is k7qd-m2xw-9htf-4bnr!",
+            "K7QD M2XW 9HTF 4BNR",
+            "“K7QD M2XW 9HTF 4BNR”.",
+            " K7QD-M2XW-9HTF-4BNS ",
+        ] {
             assert!(Code::is_in(line), "{line}");
         }
         for line in ["this will work well", "1234-5678-9012-3456", "0123456789abcdef", "éééé-éééé-é", ""]

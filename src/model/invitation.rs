@@ -10,6 +10,7 @@ pub(crate) mod secret;
 #[cfg(not(feature = "private"))]
 #[path = "invitation/inert.rs"]
 pub(crate) mod secret;
+mod url;
 mod wrapped;
 
 use std::{fmt, str::FromStr};
@@ -18,7 +19,7 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use self::secret::Secret;
 pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
-use super::{NameError, Room};
+use super::{NameError, Room, spelling};
 use crate::{
     base64::{decode_url, encode_url},
     features, limits,
@@ -59,12 +60,20 @@ impl Invitation {
     /// Whether a text is meant to be an invitation, which may be wrapped or quoted. A member called warren can still be
     /// addressed: `warren: come here`.
     pub fn is_meant(line: &str) -> bool {
-        Self::begins(line) || wrapped::find(line).is_some()
+        Self::begins(&unframed(line)) || wrapped::find(line).is_some()
     }
 
     /// Whether a line begins as an invitation does.
     pub(crate) fn begins(line: &str) -> bool {
         after_scheme(line).is_some_and(|rest| rest.starts_with(|c: char| !c.is_whitespace()))
+            || url::has_encoded_scheme(line.trim_start())
+    }
+
+    /// The room of an invitation to a private room in a text, even if its end is damaged.
+    pub(crate) fn private_room(text: &str) -> Option<Room> {
+        let (line, _) =
+            wrapped::find(text.trim_end_matches(spelling::is_quote)).filter(|(_, is_public)| !is_public)?;
+        decode_percent(url::without_slashes(after_scheme(&line)?.split_once('?')?.0, true))?.parse().ok()
     }
 
     /// A text without the keys of private rooms, and without pairing codes: for errors, which quote what was typed, and for files.
@@ -126,6 +135,19 @@ fn split_secret(line: &str) -> (&str, Option<&str>) {
     }
 }
 
+/// A word without the quotes, brackets or page's address around it. Without parameters, nothing else shows where an
+/// invitation begins and ends.
+fn unframed(text: &str) -> String {
+    if Invitation::begins(text) {
+        return text.into();
+    }
+    let bare = spelling::bare(text);
+    match bare.split_once('#') {
+        Some((page, fragment)) if page.contains("://") => fragment.into(),
+        _ => bare,
+    }
+}
+
 /// What follows `warren:`. As in any URI, its case does not matter: a phone may begin a line with a capital letter.
 fn after_scheme(line: &str) -> Option<&str> {
     let (scheme, rest) = line.trim().split_at_checked(SCHEME.len())?;
@@ -163,7 +185,9 @@ impl FromStr for Invitation {
 
     /// Takes an invitation that is wrapped, quoted or among other text, too.
     fn from_str(text: &str) -> Result<Self, InvitationError> {
-        let Some((mut line, is_public)) = wrapped::find(text) else { return Self::from_line(text) };
+        let Some((mut line, is_public)) = wrapped::find(text) else {
+            return Self::from_line(&url::decoded(unframed(text)));
+        };
         let whole = Self::from_line(&line);
         // The last address of a public one may run into the text that follows it.
         while is_public && whole.is_err() && line.pop().is_some() && !line.ends_with('=') {
@@ -183,9 +207,14 @@ impl Invitation {
         let (room, parameters) = public.split_once('?').unwrap_or((public, ""));
         let parameters = decode_percent(parameters).unwrap_or_else(|| parameters.into());
         // Its end is lost: it must not become an invitation to a public room of that name.
-        if secret.is_none() && parameters.split('&').any(|parameter| parameter == "p") {
+        let is_private =
+            |parameter: &str| parameter.split(|c: char| !c.is_alphanumeric()).next() == Some("p");
+        if secret.is_none()
+            && (public.ends_with('?') && parameters.is_empty() || parameters.split('&').any(is_private))
+        {
             return Err(InvitationError::Damaged);
         }
+        let room = url::without_slashes(room, !parameters.is_empty());
         let room = decode_percent(room).ok_or(InvitationError::Encoding)?.parse()?;
         let addrs = parameters.split('&').filter_map(|parameter| match parameter.as_bytes() {
             [b'a', b'=', ..] => parameter.get(2..),

@@ -15,7 +15,7 @@ export const hasSecret = (text) => [...text.matchAll(/(?:#|%23)([\w-]{72})/g)].s
 export function readInvitation(line) {
   const [, room, query = "", word] = /^warren:([^?#]*)(?:\?(.*?))?(?:(?:#|%23)(.*))?$/is.exec(line);
   const parameters = new URLSearchParams(query), name = attempt(() => decodeURIComponent(room));
-  ensure(name && (word || !parameters.has("p")), DAMAGED);
+  ensure(name && (word || !/[?&]p\b|^[^?]*\?$/.test(line)), DAMAGED);
   const encoded = parameters.getAll("a").slice(0, limits.INVITATION_ADDRESSES);
   const addrs = encoded.flatMap((addr) => attempt(() => address.decode(fromBase64url(addr))) ?? []);
   return { name, addrs, secret: word === undefined ? undefined : readSecret(word) };
@@ -31,5 +31,5 @@ export function readSecret(word) {
 
 export function writeInvitation(name, addrs) {
   const parameters = addrs.slice(0, limits.INVITATION_ADDRESSES).map((addr) => "a=" + base64url(address.encode(addr)));
-  return `warren:${encodeURIComponent(name)}?${parameters.join("&")}`;
+  return `warren:${encodeURIComponent(name)}${parameters.length ? "?" : ""}${parameters.join("&")}`;
 }

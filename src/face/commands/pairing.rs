@@ -67,7 +67,7 @@ pub(in crate::face) fn call(args: &Pair) -> Result<(Object, Command), BadLine> {
     let seconds = |word| spelling::time(word, 1000).and_then(|time| u32::try_from(time.as_secs()).ok());
     let wait = args.wait.as_deref().map(|word| seconds(word).ok_or_else(|| bad_wait(word))).transpose()?;
     let call = Object::command("pair")
-        .maybe("code", Some(args.code.concat()).filter(|_| !args.code.is_empty()).as_ref())
+        .maybe("code", Some(args.code.join(" ")).filter(|_| !args.code.is_empty()).as_ref())
         .maybe("name", args.name.as_ref())
         .text("allow", &args.allow.join(","))
         .maybe("room", args.room.as_ref())

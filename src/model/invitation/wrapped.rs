@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use sha2::{Digest, Sha256};
 
-use super::{Invitation, SCHEME, decode_percent, letters};
+use super::{Invitation, SCHEME, letters, url};
 use crate::{base64::decode_url, limits, model::unprintable, scan};
 
 /// Letters of a secret.
@@ -91,12 +91,7 @@ impl Collector {
 pub(super) fn find(text: &str) -> Option<(String, bool)> {
     let mut found = String::new();
     squeeze(text, &mut found);
-    // A link within a link is percent-encoded as a whole. It ends where the next parameter of the outer one begins.
-    if let Some(at) = found.to_ascii_lowercase().find("warren%3a")
-        && let Some(inner) = found[at..].split('&').next().and_then(decode_percent)
-    {
-        found.replace_range(at.., &inner);
-    }
+    let mut found = url::decoded(found);
     let (start, is_public) = match secret_end(&found, 0) {
         Some(end) => {
             found.truncate(end);
@@ -197,12 +192,12 @@ fn beginning(squeezed: &str, from: usize) -> Option<(usize, bool)> {
     let bytes = squeezed.as_bytes();
     for at in (from..bytes.len()).rev() {
         let is_public = match &bytes[at..] {
-            [b'?', b'p'] | [b'?', b'p', b'&' | b'#' | b'%', ..] => false,
+            [b'?', b'p'] | [b'?', b'p', b'&' | b'#' | b'%' | b'=', ..] => false,
             [b'?', b'a' | b'm', b'=', ..] => true,
             _ => continue,
         };
         // Each byte of the name may be percent-encoded.
-        let mut name = (at.saturating_sub(3 * limits::ROOM_NAME_BYTES + 1)..at).rev();
+        let mut name = (at.saturating_sub(3 * limits::ROOM_NAME_BYTES + ":///".len())..at).rev();
         if let Some(colon) = name.find(|at| bytes[*at] == b':')
             && let Some(start) = (colon + 1).checked_sub(SCHEME.len())
             && bytes[start..=colon].eq_ignore_ascii_case(SCHEME.as_bytes())

@@ -8,19 +8,36 @@ const BEFORE = /(?:\[[^\]]*\])?[\p{P}<`]*(?:https?:[^#]*#)?/u;
 const ALONE = RegExp(`^${BEFORE.source}(${PRIVATE.source}|${PUBLIC.source})[\\p{P}\`]*$`, "iu");
 const PEER_ID = /\b(12D3KooW|Qm|16Uiu2\w{3})\w{44}\b/g;
 
+/** An invitation whose colon or question mark is percent-encoded, up to the next parameter of a link around it. */
+const ENCODED = /warren(?:%(?:25)*3a|:(?=[^?:]*%3f(?:p(?:[%&#=]|$)|[am](?:%3d|=)))(?![^?:]*\?))[^&?]*/i;
+/** How often a link may have been encoded. */
+const ENCODINGS = 3;
+
+/**
+ * A text whose invitation has lost the percent-encoding and the slashes of a URL: src/model/invitation/url.rs.
+ * @param {string} text
+ */
+function withoutUrl(text) {
+  for (let round = 0; round < ENCODINGS; round++) {
+    text = text.replace(ENCODED, (link) => link.replace(/%[2-7][\da-f]/gi, decodeURIComponent));
+  }
+  return text.replace(/(?:web\+)?(warren:)\/{0,3}([^?#:]*?)\/?(?=\?)/gi, "$1$2")
+    .replace(/(warren:)\/{2,3}([^?#:]*?)\/?$/i, "$1$2").replace(/\?p=(?=[&#])/, "?p");
+}
+
 /**
  * A text without what mail adds to an invitation. A field of one line has turned line breaks into spaces, so those go too.
  * @param {string} text
  */
-const squeezed = (text) => text.replace(/[\s>|\p{Cf}]|\\(?=[_&#-])/gu, "")
-  .replace(/warren%3a[^&]*/i, (link) => link.replace(/%[2-7][\da-f]/gi, decodeURIComponent))
+const squeezed = (text) => withoutUrl(text.replace(/[\s>|\p{Cf}]|\\(?=[_&#-])/gu, ""))
   .replace(/(%26|[?&])[am](%3d|=)(?=[\w-]{40})/gi, decodeURIComponent).replace(/&(amp;)+|&#(38|x26);|\\u0026/g, "&");
 
 /**
  * The invitation, on one line, if the text is nothing else.
  * @param {string} text
  */
-export const loneInvitation = (text) => ALONE.exec(squeezed(text))?.[1] ?? /^warren:\S+$/i.exec(text.trim())?.[0];
+export const loneInvitation = (text) => ALONE.exec(squeezed(text))?.[1]
+  ?? /^(?:https?:[^#\s]*#)?(warren:\S+)$/i.exec(withoutUrl(text.trim().replace(/^<(.*)>$/, "$1")))?.[1];
 
 /**
  * The same, or a private invitation within other text. Only its secret, of a fixed length, shows where it ends.

@@ -1,0 +1,61 @@
+//! Invitations that a program has taken for URLs: with slashes around the room's name, or percent-encoded. Pure.
+
+use super::{SCHEME, decode_percent};
+
+/// How often a link may have been encoded: by a page, by a mail program, and by the scanner of links behind that.
+const ENCODINGS: usize = 3;
+
+/// How the parameters begin once they are encoded. A room's name may have a question mark, too.
+const ENCODED_PARAMETERS: [&str; 8] =
+    ["%3fp%", "%3fp&", "%3fp#", "%3fp=", "%3fa%3d", "%3fa=", "%3fm%3d", "%3fm="];
+
+/// Whether a text begins with `warren:` whose colon is encoded.
+pub(super) fn has_encoded_scheme(text: &str) -> bool {
+    let rest =
+        text.split_at_checked("warren%".len()).filter(|(start, _)| start.eq_ignore_ascii_case("warren%"));
+    rest.is_some_and(|(_, rest)| matches!(rest.trim_start_matches("25").as_bytes(), [b'3', b'a' | b'A', ..]))
+}
+
+/// A text in which the first invitation that is percent-encoded, wholly or in part, is decoded.
+pub(super) fn decoded(mut text: String) -> String {
+    for _ in 0..ENCODINGS {
+        let lower = text.to_ascii_lowercase();
+        let Some(at) = lower.match_indices("warren").map(|(at, _)| at).find(|at| is_encoded(&lower[*at..]))
+        else {
+            break;
+        };
+        let Some(link) = decode_once(&text[at..]) else { break };
+        text.replace_range(at.., &link);
+    }
+    text
+}
+
+/// The name of a room without the slashes of a URL. warren encodes those that belong to a name.
+pub(super) fn without_slashes(name: &str, has_parameters: bool) -> &str {
+    if has_parameters || name.starts_with("//") { name.trim_matches('/') } else { name }
+}
+
+/// `link` is in small letters.
+fn is_encoded(link: &str) -> bool {
+    let Some(rest) = link.strip_prefix(SCHEME) else { return has_encoded_scheme(link) };
+    let (word, behind) = split_word(rest);
+    !behind.starts_with('?')
+        && (word.ends_with("%3fp") || ENCODED_PARAMETERS.iter().any(|start| word.contains(start)))
+}
+
+fn decode_once(link: &str) -> Option<String> {
+    let (word, behind) = split_word(link);
+    if behind.starts_with('?') {
+        return Some(decode_percent(word)? + behind);
+    }
+    // A link within a link ends where the next parameter of the outer one begins.
+    let is_outer = |at: &usize| {
+        link[..*at].contains("%26") || !["&a=", "&m=", "&amp;"].iter().any(|own| link[*at..].starts_with(own))
+    };
+    decode_percent(&link[..link.find('&').filter(is_outer).unwrap_or(link.len())])
+}
+
+/// Divides a text at its first question mark or colon.
+fn split_word(text: &str) -> (&str, &str) {
+    text.split_at(text.find(['?', ':']).unwrap_or(text.len()))
+}
