@@ -19,12 +19,12 @@ x-warren: &warren
 services:
   relay:
     <<: *warren
-    command: [relay, --no-stdin, "--room=${WARREN_ROOM:-home}"]
+    command: [relay, --no-stdin, "--room=${WARREN_ROOM-home}"]
     volumes: ["relay:/var/lib/warren"]
 
   node:
     <<: *warren
-    command: [run, --no-stdin, "--room=${WARREN_ROOM:-home}", "--bootstrap=${WARREN_MEET:-/ip4/127.0.0.1/tcp/4001}"]
+    command: [run, --no-stdin, "--room=${WARREN_ROOM-home}", "--bootstrap=${WARREN_MEET:-/ip4/127.0.0.1/tcp/4001}"]
     volumes: ["node:/var/lib/warren"]
 
 volumes:

@@ -14,6 +14,7 @@ mod keep;
 mod mail;
 mod mainline;
 mod mqtt;
+pub(crate) mod name_notes;
 #[cfg(feature = "pairing")]
 mod names;
 mod relay;
@@ -46,7 +47,11 @@ pub use self::{
     tunnels::{Port, Service, TunnelConfig},
 };
 pub(crate) use self::{
-    keep::time, mainline::MainlineConfig, mqtt::MqttFiles, state::user_file, tunnels::ForwardRule,
+    keep::time,
+    mainline::MainlineConfig,
+    mqtt::MqttFiles,
+    state::{home_state_dir, user_file, usual_state_dir},
+    tunnels::ForwardRule,
 };
 
 use std::path::PathBuf;
@@ -57,7 +62,6 @@ use self::{
     addresses::{addresses, external, is_loopback, listenable, relays, without_peer},
     relay::check_relay,
     service::{control, log_format},
-    state::usual_state_dir,
     transports::{everywhere, transports},
 };
 pub use crate::relay::settings::RelayLimits;
@@ -237,6 +241,7 @@ fn check_node(
         relay_limits: RelayLimits::default(),
         needs_key_file: relay_port.is_some() || state_dir.is_some(),
         private_rooms: Kept::private_rooms(&identity, state_dir.clone()),
+        name_notes: Default::default(),
         kept: Kept::new(&identity, state_dir),
         rooms,
         secrets,

@@ -25,6 +25,7 @@ use crate::{
     config::{
         self,
         current::{Config, ConfigError, IdConfig, IdentitySource, NatConfig},
+        name_notes::NameNotes,
     },
     delay::Delay,
     embed::Host,
@@ -123,7 +124,17 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     if let Some(nick) = config.nick.as_ref().filter(|nick| nick.as_str().starts_with(spelling::is_quote)) {
         spelling::doubt("nickname", nick.as_str()).inspect(|doubt| print_error(doubt));
     }
-    if is_check { Ok(()) } else { node(config, trim, None) }
+    if is_check {
+        return Ok(());
+    }
+    // A node that has nothing to say still starts: it may be the only way into its machine.
+    let has_input = config.stdin && (config.rooms.is_empty() || !config.json && !io::stdin().is_terminal());
+    if let Some(file) = config.source.empty_file.as_ref().filter(|_| has_input || !config.publish.is_empty())
+    {
+        let why = "it names no room; put a room or an invitation into it, or give --room".into();
+        return Err(ConfigError::RoomFile { file: file.into(), why }.into());
+    }
+    node(config, trim, None)
 }
 
 /// The configuration of a node that a user starts.
@@ -132,7 +143,7 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     if found.is_some() {
         args.config.clone_from(&found);
     }
-    let mut config = Config::new(args)?;
+    let mut config = Config::read(args, found.is_some())?;
     let is_chat = features::EDITOR.is_built && config.stdin && !config.json;
     config.is_interactive = is_chat && io::stdin().is_terminal() && io::stdout().is_terminal();
     if let Some(file) = found {
@@ -213,6 +224,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         ports::raise_file_limit();
     }
     let host = Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT)?;
+    config.name_notes = NameNotes::of(&config);
     if features::HISTORY.is_built {
         config.settle_memory();
     }

@@ -11,6 +11,7 @@ pub mod history;
 mod known_names;
 pub mod members;
 mod muted;
+pub(crate) mod noted_names;
 pub(crate) mod order;
 pub mod plain;
 #[cfg(feature = "private")]

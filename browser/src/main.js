@@ -85,8 +85,8 @@ function tick() {
     lookedAt = now;
     client.swarm.check(now);
   }
-  // A first visit begins in the first room of the node.
-  isNew &&= !rooms.length && !store.problem;
+  // A first visit begins in the first room of the node, unless it was meant for the room of an invitation.
+  isNew &&= !rooms.length && !config.invitation && !store.problem;
   if (isNew && client.nearby().length) backend.enter(client.nearby()[0]);
   client.poll(now);
   if (rooms.some((room) => !room.topic)) backend.reportSoon();

@@ -8,6 +8,7 @@ import pathlib
 import re
 import subprocess
 import sys
+import tempfile
 import unittest
 
 FEED = pathlib.Path(__file__).resolve().parent.parent
@@ -59,10 +60,26 @@ class Tables(unittest.TestCase):
     def test_a_running_node_takes_over_what_the_script_thinks(self):
         live = {name.replace("_", "-") for name in re.findall(r"^    (\w+): .*\.reloads\(\)", OPTIONS, re.M)}
         self.assertGreater(len(live), 10)
-        # The script never writes this one.
-        self.assertEqual(live - {"room-file"},
+        self.assertEqual(live,
                          {name for line in re.findall(r"""^LIVE=['"](?:\$LIVE\|)?(.*)['"]""", INIT, re.M)
                           for name in line.split("|")})
+
+
+class Rooms(unittest.TestCase):
+    def test_rooms_that_are_empty_or_damaged_do_not_become_the_lobby(self) -> None:
+        script = INIT + """
+            config_get() { value=; }; logger() { :; }
+            PROG=$1 OURS=$PWD CONF=$PWD/conf mode=run
+            settle; avoid_lobby uci
+        """
+        for uci, lines, wanted in [("#list room 'home'", "", []), ("list room 'den'", "room den\n", ["room"]),
+                                   ("option room ''", "", ["room-file"]), ("list room ''", "room\n", ["room-file"]),
+                                   ("list room 'warren:den?p'", "room warren:den?p\n", ["room-file"])]:
+            with self.subTest(uci), tempfile.TemporaryDirectory() as folder:
+                pathlib.Path(folder, "uci").write_text(f"\t{uci}\n")
+                (new := pathlib.Path(folder, "conf.new")).write_text(lines)
+                subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", WARREN], cwd=folder, check=True)
+                self.assertEqual([line.split()[0] for line in new.read_text().splitlines()], wanted)
 
 
 if __name__ == "__main__":

@@ -280,7 +280,8 @@ class Refused(Case):
                 self.start({**dict.fromkeys(names, value), **dict.fromkeys(lists, [value])})
                 self.assertFalse((ROUTER.root / "tmp/owned").exists())
                 for line in self.lines():
-                    self.assertIn(line, [f"room {value}", f"nick {value}"], "whole, or not at all")
+                    no_room = "room-file /var/run/warren-service/no-rooms"
+                    self.assertIn(line, [f"room {value}", f"nick {value}", no_room], "whole, or not at all")
                 self.assertNotIn("\x1b", "".join(self.log()))
                 self.assertNotIn("interface", {about.split(" ")[0] for _, about, _ in self.triggers()})
 

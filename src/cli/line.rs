@@ -20,7 +20,7 @@ pub(crate) type Check<'a> = &'a dyn Fn(NodeOptions) -> Result<(), String>;
 pub(crate) struct Line<'a> {
     /// As on the command line, without the dashes.
     pub(crate) name: String,
-    value: Option<&'a str>,
+    pub(crate) value: Option<&'a str>,
     is_quoted: bool,
 }
 

@@ -81,6 +81,8 @@ pub(crate) struct Config {
     pub(crate) kept: Option<Kept>,
     /// Where the private rooms are that this user has, also if another node uses the files.
     pub(crate) private_rooms: Option<PathBuf>,
+    /// Where the names of those rooms are noted for commands.
+    pub(crate) name_notes: name_notes::NameNotes,
     /// Where the key comes from.
     pub(crate) identity: IdentitySource,
     /// The node does not start without a file for its key: others have its address, or its directory was named.
@@ -124,13 +126,43 @@ pub(crate) struct Config {
 impl Config {
     /// Checks the options of a command line, and those of the configuration file that it names.
     pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
+        Self::read(given, false)
+    }
+
+    /// The same. `is_users_file`: the command line did not name the file, so its own rooms come first.
+    pub(crate) fn read(given: NodeOptions, is_users_file: bool) -> Result<Self, ConfigError> {
         let (file, mut all) = file::ConfigFile::read(&given)?;
+        let rooms_of_file = all.room.len();
         all.merge(&given);
-        let options = all.clone();
+        let mut options = all.clone();
+        let listed =
+            options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
+        let given_rooms = given.room.len() + if given.room_file.is_some() { listed.len() } else { 0 };
+        options.room.extend(listed);
+        if is_users_file && (given_rooms > 0 || given.room_file.is_some()) {
+            match given_rooms {
+                0 => options.room.clear(),
+                _ => options.room[..rooms_of_file + given_rooms].rotate_left(rooms_of_file),
+            }
+            // The file's texts are meant for the file's first room.
+            if options.room.len() > given_rooms {
+                options.publish.clone_from(&given.publish);
+            }
+        }
+        let has_no_room = all.room_file.is_some() && options.room.is_empty();
         #[cfg(feature = "pairing")]
         let options = names::with_stored(options).map_err(|e| file.blame(e, &given))?;
-        let config = check(options).map_err(|e| file.blame(e, &given))?;
-        Ok(Config { source: ConfigSource::new(given, all), ..config })
+        let mut config = check(options).map_err(|e| file.blame(e, &given))?;
+        let is_in_default =
+            !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
+        let empty_file = all.room_file.clone().or(given.config.clone().filter(|_| file.is_blank()));
+        if has_no_room {
+            config.rooms.clear();
+        }
+        config.source = ConfigSource::new(given, all);
+        config.source.is_users_file = is_users_file;
+        config.source.empty_file = empty_file.filter(|_| is_in_default);
+        Ok(config)
     }
 
     /// For the node of a command, which leaves these ports to `warren run`.

@@ -69,6 +69,11 @@ impl ConfigFile {
         }
     }
 
+    /// Whether the file has not even a comment, as after a failed write. `/dev/null` is empty on purpose.
+    pub(super) fn is_blank(&self) -> bool {
+        self.text.trim().is_empty() && self.path.is_file()
+    }
+
     fn at(&self, line: usize, why: String) -> ConfigError {
         ConfigError::Line { file: self.path.clone(), line, why }
     }

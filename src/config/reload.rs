@@ -15,6 +15,10 @@ pub struct ConfigSource {
     given: Box<NodeOptions>,
     /// Those of the command line and of the file.
     pub(super) all: Box<NodeOptions>,
+    /// The configuration file is the user's usual one, which the command line does not name.
+    pub(super) is_users_file: bool,
+    /// The file that should name the node's rooms, if it is empty and no option names a room.
+    pub(crate) empty_file: Option<String>,
 }
 
 /// The names of changed options.
@@ -38,7 +42,7 @@ impl OptionChanges {
 
 impl ConfigSource {
     pub(super) fn new(given: NodeOptions, all: NodeOptions) -> Self {
-        ConfigSource { given: Box::new(given), all: Box::new(all) }
+        ConfigSource { given: Box::new(given), all: Box::new(all), is_users_file: false, empty_file: None }
     }
 
     /// Whether there is a file to read again.
@@ -68,7 +72,7 @@ impl ConfigSource {
         {
             return Err(ConfigError::Unrepeatable(file));
         }
-        Config::new(NodeOptions::clone(&self.given))
+        Config::read(NodeOptions::clone(&self.given), self.is_users_file)
     }
 
     /// Whether the rooms are the user's, and not the default one.
@@ -88,6 +92,11 @@ impl ConfigSource {
     /// The options that say where the key is: `--identity` and `--state-dir`.
     pub(crate) fn key_options(&self) -> (Option<String>, Option<String>) {
         (self.all.identity.clone(), self.all.state_dir.clone())
+    }
+
+    /// Whether the user's usual file decides where the state is, since the command line does not.
+    pub(super) fn leaves_state_to_user(&self) -> bool {
+        self.is_users_file && self.given.identity.is_none() && self.given.state_dir.is_none()
     }
 
     fn file(&self) -> Option<&str> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::IdentitySource;
-use crate::features;
+use crate::{features, store};
 
 /// The files of a node beside its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,8 @@ impl Kept {
     /// The file with the names of this user's private rooms, also for a node without files of its own.
     pub(super) fn private_rooms(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<PathBuf> {
         let own = Kept::new(identity, state_dir);
-        own.or_else(|| usual_state_dir().as_deref().map(Kept::in_dir)).map(|kept| kept.private_rooms)
+        own.or_else(|| usual_state_dir().or_else(home_state_dir).as_deref().map(Kept::in_dir))
+            .map(|kept| kept.private_rooms)
     }
 
     /// The file of contacts and rights.
@@ -104,15 +105,21 @@ impl Kept {
 }
 
 /// The state directory by the XDG base directory specification.
-pub(super) fn usual_state_dir() -> Option<PathBuf> {
+pub(crate) fn usual_state_dir() -> Option<PathBuf> {
     usual_dir("XDG_STATE_HOME", ".local/state")
+}
+
+/// The state directory in the user's home, even if the environment names no home.
+pub(crate) fn home_state_dir() -> Option<PathBuf> {
+    env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(".local/state/warren"))
 }
 
 /// The configuration file of this user, if there is one. Those in `/etc/warren` are for the services that name them.
 pub(crate) fn user_file() -> Option<String> {
     let path =
         features::HISTORY.is_built.then(|| usual_dir("XDG_CONFIG_HOME", ".config"))??.join("warren.conf");
-    let is_there = !path.starts_with("/etc/warren") && path.exists();
+    // A broken link is a file that cannot be read, and may have named a private room.
+    let is_there = !path.starts_with("/etc/warren") && store::exists(&path);
     is_there.then(|| crate::files::os_text::encode(path))
 }
 

@@ -19,6 +19,7 @@ mod page;
 mod pairing;
 mod pubsub;
 mod requests;
+mod room_guard;
 mod subscriber;
 mod transfers;
 

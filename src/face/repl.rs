@@ -165,7 +165,7 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
             Some(order) => ParsedLine::Order(order),
             None => {
                 let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
-                let parsed = question.close(parsed, &line);
+                let parsed = unless_astray(question.close(parsed, &line), &input, handle, current.as_ref());
                 if is_kept(&parsed, handle.room(current.as_ref())) && style.terminal {
                     // The terminal may have ended.
                     let _ = replies.send(Shown::Keep(line)).await;
@@ -188,6 +188,10 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
             ParsedLine::Order(mut order) => match handle.request(take_command(&mut order)).await {
                 Ok(answer) => {
+                    input.is_astray &= !matches!(
+                        order.command,
+                        Command::Join(_) | Command::Accept(_) | Command::Invite { role: Some(_), .. }
+                    );
                     let text = answered(&order.command, &order.asked, answer, style, &mut current);
                     done = features::MAINLINE.is_built.then_some(Some(order));
                     text
@@ -202,6 +206,18 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
     // End of input. Nothing waits for the answer.
     let _ = handle.enqueue(Command::Quit).await;
     future::pending().await
+}
+
+/// Refuses a line that would go to a public room because the room that it is meant for could not be joined.
+fn unless_astray(parsed: ParsedLine, input: &Input, handle: &Handle, current: Option<&Room>) -> ParsedLine {
+    match parsed {
+        ParsedLine::Order(Order { command: Command::Send { .. }, .. })
+            if input.is_astray && matches!(handle.room(current), Some((_, false))) =>
+        {
+            ParsedLine::Bad("not sent: the room for this line was not joined; /join ROOM chooses one".into())
+        }
+        parsed => parsed,
+    }
 }
 
 /// Leaves a copy of a command that may lead to another room or to the question, and a `Status` in place of any other. To

@@ -29,7 +29,12 @@ impl Node {
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
         let is_default = !config.rooms.is_empty() && !config.source.names_rooms();
         let remembered = if is_default { self.remembered.rooms() } else { Vec::new() };
-        let rooms = if remembered.is_empty() { &config.rooms } else { &remembered };
+        let is_forgotten = is_default && self.remembered.is_lost_unseen() && self.rooms.has_private();
+        let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
+        let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
+        if let Some(lack) = lack.filter(|_| rooms.is_empty()) {
+            self.rooms.report(format!("{lack}, so this node is in no room; join one, or give --room"));
+        }
         for room in rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
@@ -44,6 +49,12 @@ impl Node {
         }
         config.inviters.iter().for_each(|(room, inviter)| self.on_mark(room, *inviter));
         Ok(())
+    }
+
+    /// Names the empty file because of which the default room, a public one, would take the place of the user's.
+    pub(super) fn lack_of_rooms(&self, config: &Config) -> Option<String> {
+        let file = config.source.empty_file.as_ref()?;
+        (config.source.names_rooms() || self.rooms.has_private()).then(|| format!("'{file}' names no room"))
     }
 
     /// Joins a room that a reload has added.

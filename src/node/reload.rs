@@ -100,10 +100,20 @@ impl Node {
     }
 
     fn apply(&mut self, mut new: Config) -> Result<OptionChanges, Refusal> {
+        if let Some(lack) = self.lack_of_rooms(&new) {
+            self.rooms.report(format!("{lack}; put a room or an invitation into it, and reload"));
+            new.rooms.clear();
+        }
         let old = &self.reloads.now;
         let mut changes = new.source.changes(&old.source, &self.reloads.start);
-        let leave: Vec<Room> = old.rooms.iter().filter(|room| !new.rooms.contains(room)).cloned().collect();
-        let join: Vec<Room> = new.rooms.iter().filter(|room| !old.rooms.contains(room)).cloned().collect();
+        // A new invitation counts even if its name is not new, and replaces a public room of that name.
+        let is_invited =
+            |room: &Room| new.secrets.iter().any(|secret| secret.0 == *room && !old.secrets.contains(secret));
+        let is_replaced = |room: &Room| is_invited(room) && !self.rooms.is_private(room);
+        let leave: Vec<Room> =
+            old.rooms.iter().filter(|room| !new.rooms.contains(room) || is_replaced(room)).cloned().collect();
+        let join: Vec<Room> =
+            new.rooms.iter().filter(|room| !old.rooms.contains(room) || is_invited(room)).cloned().collect();
         let stay =
             self.rooms.order().iter().filter(|room| !leave.contains(room) && !join.contains(room)).count();
         if stay + join.len() > limits::ROOMS {

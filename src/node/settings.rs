@@ -41,6 +41,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         clock_file: kept.map(|kept| kept.clock.as_path()),
         muted_file: kept.map(|kept| kept.muted.as_path()),
         private_file: config.private_rooms.as_deref(),
+        name_notes: config.name_notes.clone(),
         owns_files: kept.is_some(),
         state_key: match &config.identity {
             IdentitySource::State(key) => Some(key),

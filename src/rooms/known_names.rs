@@ -16,7 +16,7 @@ use crate::{
     store::{self, StateFile},
 };
 
-const HEADER: &str = "# warren room names 1\n";
+pub(super) const HEADER: &str = "# warren room names 1\n";
 
 /// The names, and their file.
 #[derive(Default)]
@@ -49,7 +49,7 @@ impl KnownNames {
         self.names.iter().find(|(name, _)| name == room).map(|(_, is_private)| *is_private)
     }
 
-    pub(super) fn private(&self) -> impl Iterator<Item = &Room> {
+    pub(super) fn private(&self) -> impl Iterator<Item = &Room> + Clone {
         self.names.iter().filter(|(_, is_private)| *is_private).map(|(name, _)| name)
     }
 
@@ -77,6 +77,11 @@ impl KnownNames {
         })
     }
 
+    /// Has the file written, even if it has no private name.
+    pub(super) fn set_changed(&mut self) {
+        self.is_changed = true;
+    }
+
     /// Begins to write the file, if it has changed.
     pub(super) fn save(&mut self) {
         if std::mem::take(&mut self.is_changed) {
@@ -90,7 +95,7 @@ impl KnownNames {
 }
 
 /// The names in a text, and whether all of it was understood. A line that is cut short would be another name.
-fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
+pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
     let (mut names, mut is_whole) = (Vec::new(), text.starts_with(HEADER));
     for line in text.split_inclusive('\n').skip(1) {
         let words = line.strip_suffix('\n').and_then(|line| line.split_once(' '));

@@ -4,7 +4,10 @@ use std::path::Path;
 
 use libp2p::PeerId;
 
-use crate::model::{Keep, Room};
+use crate::{
+    config::name_notes::NameNotes,
+    model::{Keep, Room},
+};
 
 pub(crate) struct Settings<'a> {
     /// Send bare text instead of envelopes.
@@ -17,6 +20,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) muted_file: Option<&'a Path>,
     /// The private rooms of this user. A node reads it even if another node owns it.
     pub(crate) private_file: Option<&'a Path>,
+    /// Where the names of those rooms are noted for commands.
+    pub(crate) name_notes: NameNotes,
     /// This node has the identity that the files belong to, and may write them.
     pub(crate) owns_files: bool,
     /// The file of the key, if that is meant to be in the state directory.
@@ -50,6 +55,7 @@ impl Settings<'_> {
             clock_file: None,
             muted_file: None,
             private_file: None,
+            name_notes: NameNotes::default(),
             owns_files: false,
             state_key: None,
             deny: &[],

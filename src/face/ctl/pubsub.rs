@@ -13,6 +13,7 @@ use tinyjson::JsonValue;
 
 use super::{
     CtlError, InputLines, address, client::ControlClient, existing_sockets, input, large, print_json,
+    room_guard,
 };
 use crate::{
     cli::current::Publish,
@@ -44,6 +45,7 @@ pub(super) type Start<'a> = &'a dyn Fn(OwnNode) -> Result<UnixStream, String>;
 /// The first line that could not be sent; with `--keep-going`, that there were some. Or that sent lines did not arrive.
 pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
+    let is_public = !addrs.is_empty();
     let visit = visit(&room, &mut addrs);
     let subject = path.map(|path| path.parse()).transpose()?;
     if args.retain && subject.is_none() {
@@ -55,7 +57,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let file = args.file.map(|path| read(path, words.first(), subject.is_some())).transpose()?;
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(limits::PUBLISH_WAIT);
-    let (mut client, is_own) = open(args.control, own, start)?;
+    let (mut client, is_own) = room_guard::open(&room, is_public, args.control, own, start)?;
     client.warn_of(&room);
     client.ask(&visit)?;
     let is_retained = args.retain;

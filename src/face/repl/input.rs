@@ -8,7 +8,7 @@ use super::parse::{ParsedLine, invitation, parse};
 use crate::{
     face::stdio::{Line, Lines},
     limits,
-    model::{Collector, Room},
+    model::{Collector, Invitation, Room},
     text_input::NOT_TEXT,
     timeout::timeout,
 };
@@ -23,6 +23,8 @@ pub(super) struct Input {
     source: Source,
     /// The input is a terminal. Otherwise it is the data of a program.
     is_typed: bool,
+    /// A program has asked for another room, and has not got there. Its next lines are not meant for the present one.
+    pub(super) is_astray: bool,
     invitations: Collector,
     /// Lines that arrived together and have no invitation, the next one last.
     waiting: Vec<String>,
@@ -36,7 +38,14 @@ impl Input {
             Source::Editor(_) => true,
             Source::Stdin(lines) => lines.is_terminal(),
         };
-        Input { source, is_typed, invitations: Collector::default(), waiting: Vec::new(), ahead: None }
+        Input {
+            source,
+            is_typed,
+            is_astray: false,
+            invitations: Collector::default(),
+            waiting: Vec::new(),
+            ahead: None,
+        }
     }
 
     /// Whether a program has written the next line already.
@@ -59,7 +68,12 @@ impl Input {
                 None => return Ok(None),
                 Some(Line::Text(line)) => {
                     let text = self.gather(line).await?;
-                    invitation(&text, current, self.is_typed, &mut self.invitations)
+                    let parsed = invitation(&text, current, self.is_typed, &mut self.invitations);
+                    let is_join =
+                        matches!(text.split(char::is_whitespace).next(), Some("/join" | "/private"));
+                    self.is_astray |=
+                        !self.is_typed && (is_join || parsed.is_some() && Invitation::begins(&text));
+                    parsed
                 }
                 Some(Line::TooLong) => Some(ParsedLine::Bad(format!(
                     "a line cannot have more than {} bytes",

@@ -37,6 +37,11 @@ impl Rooms {
         self.privacy.is_private(room)
     }
 
+    /// Whether this node has a private room, or may have had one.
+    pub(crate) fn has_private(&self) -> bool {
+        self.privacy.has_any()
+    }
+
     /// Whether a room counts as private although this node has nothing that could open it.
     pub(crate) fn is_keyless(&self, room: &Room) -> bool {
         self.privacy.is_keyless(room)
@@ -319,6 +324,7 @@ impl Rooms {
         result: Result<Answer, Refusal>,
         asker: Sender<Result<Answer, Refusal>>,
     ) {
+        self.privacy.save_names();
         let none = StateFile::default();
         let file = match stored {
             Stored::PrivateRooms => self.privacy.keys.store().unwrap_or(&none),

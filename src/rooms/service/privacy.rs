@@ -19,6 +19,7 @@ use crate::{
         envelope::{self, Envelope, OpenError, Unverified},
         history::Entry,
         known_names::KnownNames,
+        noted_names::NotedNames,
         private::{Access, Admission, PrivateRooms, Source},
     },
 };
@@ -30,6 +31,7 @@ pub(super) struct Privacy {
     /// The standing faults of the rooms may have changed.
     pub(super) is_unreviewed: bool,
     names: KnownNames,
+    noted: NotedNames,
     /// Joined rooms that were private when this node joined them.
     joined: Vec<Room>,
     /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
@@ -42,7 +44,18 @@ impl Privacy {
         let mut names = KnownNames::open(settings.private_file, settings.owns_files);
         keys.names().for_each(|name| names.note(name, true));
         let never_public = settings.never_public.cloned();
-        Privacy { keys, has_changed: false, is_unreviewed: false, names, joined: Vec::new(), never_public }
+        let noted = NotedNames::open(&settings.name_notes, settings.owns_files, |name| {
+            names.is_private(name).is_some()
+        });
+        Privacy {
+            keys,
+            has_changed: false,
+            is_unreviewed: false,
+            names,
+            noted,
+            joined: Vec::new(),
+            never_public,
+        }
     }
 
     /// Returns whether a room is private, if it may be joined.
@@ -82,21 +95,40 @@ impl Privacy {
 
     /// Whether a room may be private, and its key may come back from a backup.
     pub(super) fn may_be_lost(&self, room: &Room) -> bool {
-        self.keys.get(room).is_none() && self.names.is_private(room).unwrap_or(self.keys.doubt().is_some())
+        self.keys.get(room).is_none()
+            && self
+                .names
+                .is_private(room)
+                .unwrap_or(self.keys.doubt().is_some() || self.noted.lost.contains(room))
+    }
+
+    /// Whether this node has a private room, or may have had one.
+    pub(super) fn has_any(&self) -> bool {
+        self.names.private().chain(&self.noted.lost).next().is_some() || self.keys.doubt().is_some()
     }
 
     pub(super) fn note_private(&mut self, room: &Room) {
+        self.noted.forget(room);
         self.names.note(room, true);
     }
 
     /// The user leaves a room. Returns whether a private one is forgotten with that.
     pub(super) fn forget(&mut self, room: &Room, was_joined: bool) -> bool {
+        if self.noted.forget(room) {
+            // Otherwise the next start would inherit the name again.
+            self.names.note(room, false);
+            self.names.set_changed();
+            return true;
+        }
         (self.keys.forget(room, was_joined) || self.is_keyless(room)) && self.names.forget(room)
     }
 
     /// Whether only invited peers read a room.
     pub(super) fn is_private(&self, room: &Room) -> bool {
-        self.keys.has(room) || self.names.is_private(room) == Some(true) || self.was_private(room)
+        self.keys.has(room)
+            || self.names.is_private(room) == Some(true)
+            || self.was_private(room)
+            || self.noted.lost.contains(room)
     }
 
     /// Whether a room counts as private although this node has nothing that could open it.
@@ -192,10 +224,11 @@ impl Privacy {
     /// Begins to write the names, if they have changed.
     pub(super) fn save_names(&mut self) {
         self.names.save();
+        self.noted.save(self.names.private(), self.keys.doubt().is_none());
     }
 
     pub(super) async fn flush_names(&mut self) {
-        self.names.save();
+        self.save_names();
         self.names.file.flush().await;
     }
 }
