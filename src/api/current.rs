@@ -271,8 +271,9 @@ pub(crate) enum Answer {
     ),
     /// To [`Command::Nat`].
     Nat(NatInfo),
-    /// To [`Command::Invite`], with whether it works in the local network only.
-    Invitation(Invitation, bool),
+    /// To [`Command::Invite`], with whether it works in the local network only, and whether a room that it would have
+    /// founded was there already.
+    Invitation(Invitation, bool, bool),
     /// To [`Command::Mainline`] and [`Command::MainlineChoice`]. `choice`: whether the DHT is on; `None` if it is off
     /// and the user was never asked. `is_wanted`: since the last choice, a room was joined by an invitation that may
     /// need it. `is_local`: invitations of this node work in the local network only.
@@ -374,7 +375,9 @@ pub(crate) enum Refusal {
     TooManyInvitations,
     #[error("{0} is no member of the room, or this node itself")]
     NotAMember(PeerId),
-    #[error("{0} is an owner, whom nobody can remove; found a new room without it")]
+    #[error(
+        "{0} is an owner, whom nobody can remove; found a room under another name, and invite the others"
+    )]
     IsOwner(PeerId),
     #[error("this warren was built without {0}")]
     NotBuilt(&'static str),

@@ -32,6 +32,7 @@ pub struct Room {
     node: Warren,
     client: RoomClient,
     is_private: bool,
+    pub(super) is_new: bool,
     patience: Duration,
     /// Messages that this handle and its clones have sent since the last flush.
     unconfirmed: Arc<AtomicU32>,
@@ -46,6 +47,11 @@ impl Room {
     /// Whether it is encrypted, and only for invited peers.
     pub fn is_private(&self) -> bool {
         self.is_private
+    }
+
+    /// Whether [`Warren::create_private`] has made the room for this handle. If not, it may have members already.
+    pub fn is_new(&self) -> bool {
+        self.is_new
     }
 
     /// Sets how long this handle waits for another member before a message fails. The default is 30 seconds.
@@ -218,7 +224,14 @@ impl Room {
     }
 
     pub(super) fn new(node: Warren, client: RoomClient, is_private: bool) -> Self {
-        Room { node, client, is_private, patience: limits::PUBLISH_WAIT, unconfirmed: Arc::default() }
+        Room {
+            node,
+            client,
+            is_private,
+            is_new: false,
+            patience: limits::PUBLISH_WAIT,
+            unconfirmed: Arc::default(),
+        }
     }
 
     pub(super) fn id(&self) -> model::Room {
@@ -291,7 +304,7 @@ impl Room {
             return Err(Refusal::NotPrivate(self.id()).into());
         }
         match self.ask(Command::Invite { room: Some(self.id()), role }).await? {
-            Answer::Invitation(invitation, _) => Ok(Invitation::new(invitation)),
+            Answer::Invitation(invitation, ..) => Ok(Invitation::new(invitation)),
             _ => Err(Error::unexpected()),
         }
     }

@@ -83,10 +83,11 @@ impl Warren {
     /// Creates an encrypted room of which this node is the owner. Others need an [invitation](Room::invite) to join it.
     ///
     /// If the node has a private room of this name already, it joins that one. So a program with a
-    /// [state directory](Builder::state_dir) can call this at each start.
+    /// [state directory](Builder::state_dir) can call this at each start. [`Room::is_new`] tells which it was.
     ///
     /// # Errors
-    /// [`InUse`](crate::ErrorKind::InUse) if the node is in a public room of this name, and
+    /// [`InUse`](crate::ErrorKind::InUse) if the node is in a public room of this name,
+    /// [`Denied`](crate::ErrorKind::Denied) if it has left a room of this name to another owner, and
     /// [`Storage`](crate::ErrorKind::Storage) if the key cannot be written to the state directory.
     pub async fn create_private(&self, name: impl AsRef<str>) -> Result<Room> {
         let name = name.as_ref();
@@ -97,7 +98,10 @@ impl Warren {
             return Err(Error::invalid("an invitation is not the name of a new room; give it to join"));
         }
         let name = model::Room::read(name).map_err(Error::invalid)?;
-        self.joined(self.errands().found(name).await?)
+        let is_new = !self.errands().is_founded(name.clone()).await?;
+        let mut room = self.joined(self.errands().found(name).await?)?;
+        room.is_new = is_new;
+        Ok(room)
     }
 
     /// The addresses at which peers may dial this node now, each with its ID at the end. They are for another node's

@@ -54,6 +54,7 @@ use crate::{
     cli::current::Invite,
     config::{self, AddressError},
     face::{
+        display,
         json::{self, Object, Reading},
         mainline::{LOCAL_ONLY, TO_INVITE},
         qr,
@@ -237,7 +238,11 @@ fn invitation(
 ) -> Result<ReceivedLine, CtlError> {
     let call =
         Object::command("invite").maybe("room", room.as_ref()).maybe("role", role.map(Role::word).as_ref());
-    client.ask(&call)
+    let answer = client.ask(&call)?;
+    if answer.value.has("existing") && role != Some(Role::Keeper) {
+        print_error(&display::not_new(answer.value.text("room")));
+    }
+    Ok(answer)
 }
 
 /// The advice of a node that runs on this machine, if there is one that this user may ask.

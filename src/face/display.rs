@@ -255,7 +255,17 @@ pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
     if features::MAINLINE.is_built && view.answer.has("localOnly") {
         text = text + "\n! " + mainline::LOCAL_ONLY;
     }
+    if view.answer.has("existing") {
+        text = text + "\n* " + &not_new(view.answer.text("room"));
+    }
     vec![text]
+}
+
+/// For a user who may have meant to found a room.
+pub(super) fn not_new(room: &str) -> String {
+    format!(
+        "'{room}' is not a new room: it exists already, and keeps its members; a new room needs another name"
+    )
 }
 
 /// A nickname with the end of the peer ID.

@@ -199,7 +199,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         #[cfg(feature = "pairing")]
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
-        Answer::Invitation(invitation, is_local) => self::invitation(ok, invitation, *is_local),
+        Answer::Invitation(invitation, is_local, is_old) => {
+            self::invitation(ok.flag_if("existing", *is_old), invitation, *is_local)
+        }
         Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
         Answer::Mainline { choice, is_wanted, is_local } => ok
             .text("state", if *choice == Some(true) { "on" } else { "off" })

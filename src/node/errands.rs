@@ -79,6 +79,12 @@ impl Errands {
         .await
     }
 
+    /// Whether the node has a private room of this name.
+    pub(crate) async fn is_founded(&self, room: Room) -> Result<bool, Refusal> {
+        // The caller may have given up.
+        self.ask(move |node, reply| drop(reply.try_send(Ok(node.rooms.is_founded(&room))))).await
+    }
+
     /// Has a client follow a room.
     pub(crate) async fn follow(
         &self,

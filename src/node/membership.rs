@@ -105,7 +105,10 @@ impl Node {
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
             Command::Invite { room, role } => {
-                self.invite(room, role, client).map(|line| Answer::Invitation(line, self.is_local_only()))
+                let name = room.as_ref().or(self.rooms.order().first());
+                let is_old = role.is_some() && name.is_some_and(|name| self.rooms.is_founded(name));
+                self.invite(room, role, client)
+                    .map(|line| Answer::Invitation(line, self.is_local_only(), is_old))
             }
             Command::Revoke { room, keepers } => {
                 let room = self.room(room);
@@ -125,7 +128,7 @@ impl Node {
         };
         let stored = match &result {
             Ok(Answer::Joined { .. }) if !is_accepted => return reply(&answer, result),
-            Err(_) | Ok(Answer::Invitation(Invitation { secret: None, .. }, _)) => {
+            Err(_) | Ok(Answer::Invitation(Invitation { secret: None, .. }, ..)) => {
                 return reply(&answer, result);
             }
             Ok(Answer::Peer(..)) => Stored::Muted,
@@ -197,9 +200,9 @@ impl Node {
             Some(room) if role.is_some() => room,
             room => self.room(room)?,
         };
-        let was_private = self.rooms.is_private(&room);
+        let was_founded = self.rooms.is_founded(&room);
         let secret = self.in_rooms(|rooms, cx| rooms.invite_to(&room, role, cx))?;
-        if secret.is_some() && !was_private {
+        if secret.is_some() && !was_founded {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
         if role.is_some() {

@@ -248,7 +248,8 @@ twins! {
     enum Answer, current::Answer {
         Done, Sent { room, id }, Peers(a; Vec::new()), Rooms(a; Vec::new()), History(a, b), WhoAmI(a), Transfers(a),
         Stats(a; [0; 2], Vec::new(), None),
-        Status(a, b, c; [0; 2], None, Vec::new(), None, Vec::new()), Nat(a), Invitation(a; false), Joined { room, is_private },
+        Status(a, b, c; [0; 2], None, Vec::new(), None, Vec::new()), Nat(a), Invitation(a; false, false),
+        Joined { room, is_private },
         Removed(a, b), Peer(a, b), Direct(a), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
     _ => Answer: Answer::Done

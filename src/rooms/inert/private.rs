@@ -191,6 +191,10 @@ impl PrivateRooms {
         false
     }
 
+    pub(crate) fn is_given_up(&self, _: &Room) -> bool {
+        false
+    }
+
     pub fn on_alone(&mut self, _: &Room, _: Instant) {}
 
     pub fn on_wake(&mut self, _: Instant) {}

@@ -12,6 +12,9 @@ pub(super) struct Known {
     pub(super) entrance: Entrance,
     /// This node is in it now.
     pub(super) is_joined: bool,
+    /// This node, an owner, has tried to get rid of it: it has left it twice, or to another owner. The key stays, since
+    /// nothing could bring it back.
+    pub(super) is_given_up: bool,
     /// A peer has proven that the key is the present one, since this node is there.
     pub(super) is_confirmed: bool,
     /// The same, but others that were asked may know a later one: until then.
@@ -71,7 +74,7 @@ impl Lock {
 
 impl Known {
     pub(super) fn new(entrance: Entrance) -> Self {
-        Known { entrance, is_joined: false, is_confirmed: false, settled: None }
+        Known { entrance, is_joined: false, is_given_up: false, is_confirmed: false, settled: None }
     }
 
     pub(super) fn into_access(self) -> Option<Access> {

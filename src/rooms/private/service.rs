@@ -13,6 +13,7 @@
 mod exchange;
 #[cfg(test)]
 mod in_memory;
+mod leaving;
 mod questions;
 #[cfg(feature = "mainline")]
 mod relations;
@@ -292,32 +293,12 @@ impl PrivateRooms {
     pub fn on_joined(&mut self, name: &Room, now: Instant) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
+        self.is_unsaved |= std::mem::take(&mut known.is_given_up);
         if let Some(why) = self.why_refused(name) {
             self.events.push_back((name.clone(), PrivateEvent::Closed(why)));
         }
         self.ask_all(name, None);
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
-    }
-
-    /// This node has left a room. It can come back without an invitation.
-    pub fn on_left(&mut self, name: &Room) {
-        let Some(known) = self.rooms.get_mut(name) else { return };
-        (known.is_joined, known.is_confirmed, known.settled) = (false, false, None);
-    }
-
-    /// The user leaves a room for good: one that refuses this node, or that was left before. Returns whether it is forgotten.
-    pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
-        let may_go = |known: &Known| match &known.entrance {
-            Entrance::Open(access) => !was_joined && !access.is_owner(),
-            // Another identity may own it.
-            Entrance::Closed(lock) => !was_joined || lock.unread.is_none(),
-        };
-        let is_forgotten = self.rooms.get(name).is_some_and(may_go);
-        if is_forgotten {
-            self.rooms.remove(name);
-            self.is_unsaved = true;
-        }
-        is_forgotten
     }
 
     /// No member is a neighbour any more: the next one may have a later key.

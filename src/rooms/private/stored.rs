@@ -47,6 +47,8 @@ pub(super) struct StoredRoom {
     time: u64,
     #[prost(bytes = "vec", tag = "8")]
     sender: Vec<u8>,
+    #[prost(bool, tag = "9")]
+    is_given_up: bool,
 }
 
 /// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left, and
@@ -60,11 +62,12 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, boo
             is_whole = false;
             continue;
         };
+        let is_given_up = room.is_given_up;
         let entrance = entrance(&room, own).unwrap_or_else(|| {
             log::info!("the file of private rooms has no key of this node for the room '{name}'");
             Entrance::Closed(Lock::lost(room))
         });
-        rooms.insert(name, Known::new(entrance));
+        rooms.insert(name, Known { is_given_up, ..Known::new(entrance) });
     }
     (rooms, is_whole, cut)
 }
@@ -102,6 +105,7 @@ pub(super) fn encode(rooms: &FlatMap<Room, Known>) -> Vec<u8> {
             }
             Entrance::Open(access) => StoredRoom {
                 name,
+                is_given_up: known.is_given_up,
                 notice: access.notice().to_vec(),
                 role: access.ticket().map_or(0, |ticket| ticket.role as u32),
                 seed: access.ticket().map_or_else(Vec::new, |ticket| ticket.seed.to_vec()),

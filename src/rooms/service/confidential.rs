@@ -42,6 +42,11 @@ impl Rooms {
         self.privacy.has_any()
     }
 
+    /// Whether founding a room of this name would lead to one that exists.
+    pub(crate) fn is_founded(&self, room: &Room) -> bool {
+        self.privacy.keys.has(room)
+    }
+
     /// Whether a room counts as private although this node has nothing that could open it.
     pub(crate) fn is_keyless(&self, room: &Room) -> bool {
         self.privacy.is_keyless(room)
@@ -171,6 +176,12 @@ impl Rooms {
         // A new room of that name would not be the one that its members are in.
         if was_keyless && self.privacy.is_known(name) {
             return Err(self.privacy.why_closed(name));
+        }
+        if self.privacy.keys.is_given_up(name) {
+            return Err(Refusal::NotAdmitted(format!(
+                "'{name}' would not be a new room: this node still owns the one that it left, and all its members could read \
+                 on; choose another name, or join '{name}' to return to the old room"
+            )));
         }
         if !self.privacy.keys.has(name) {
             self.check_private(name)?;

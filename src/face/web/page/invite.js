@@ -45,8 +45,9 @@ export const invite = (room, role) => want("invite", { room, role }, async (answ
   shown = answer;
   write("h-invitation", `Invite to the ${isPrivate ? "private" : "public"} room ${room}`);
   const end = expiresMs && new Date(expiresMs).toLocaleString([], { dateStyle: "long", timeStyle: "short" });
+  const old = answer.existing ? "This is not a new room: it keeps its members. A new room needs another name. " : "";
   write("terms", isPrivate
-    ? `Whoever has this invitation can join${end ? " until " + end : ""}. Give it only to people you trust.`
+    ? `${old}Whoever has this invitation can join${end ? " until " + end : ""}. Give it only to people you trust.`
     : "Anybody can join and read this room. The invitation does not end.");
   write("local", localOnly ? "It works in this network only: the node has no open port and no relay." : "");
   write("no-link", noLink && `There is no link and no QR code: ${noLink}.`);
