@@ -207,6 +207,8 @@ pub struct Handle {
     is_operator: bool,
     /// Its client is a page that may pair and grant rights.
     may_grant: bool,
+    /// Its client may have got its rights under 0.2, which let it neither grant rights nor download files.
+    is_limited: bool,
     /// Bytes of the largest body that the node holds.
     largest_body: usize,
 }
@@ -235,10 +237,16 @@ impl Handle {
                 faults: FaultList::current(),
                 is_operator: false,
                 may_grant: false,
+                is_limited: false,
                 largest_body: 0,
             },
             inbox,
         )
+    }
+
+    /// The handle of a page or an operator that has only the rights of 0.2, if `is_limited`.
+    pub(crate) fn limited(self, is_limited: bool) -> Self {
+        Handle { is_limited, ..self }
     }
 
     /// Stops the node now. [`Command::Quit`] waits until earlier commands are done.

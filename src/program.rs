@@ -50,7 +50,7 @@ use crate::{
     on_thread, ports,
     signals::Signals,
     standard_streams::{print, print_error, waiting},
-    state_dir::NoKey,
+    state_dir::{NoKey, token_rights},
     task,
     timeout::timeout,
 };
@@ -273,8 +273,7 @@ fn run_node(
     let control = control
         .filter(|_| features::CONTROL.is_built)
         .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
-    let page = || handle.clone().granting(config.source.has_web_grants());
-    let web = web.map(|web| when_open(executor, &page(), web, WebServer::run));
+    let web = web.map(|web| when_open(executor, &page_handle(&config, &handle), web, WebServer::run));
     if let Some(hangups) = hangups {
         task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
     }
@@ -308,6 +307,20 @@ fn run_node(
         }
     }));
     result.map(drop)
+}
+
+/// The handle of the node's page, with the rights of its token.
+fn page_handle(config: &Config, handle: &Handle) -> Handle {
+    let has_grants = config.source.has_web_grants();
+    let limited = config.kept.as_ref().filter(|kept| !has_grants && token_rights::is_limited(kept));
+    if let Some(kept) = limited {
+        log::warn!(
+            "the page's token may be from warren 0.2, so the page cannot pair, grant rights or download files; for that, \
+             delete '{}' and restart",
+            kept.web_token.display()
+        );
+    }
+    handle.clone().granting(has_grants).limited(limited.is_some())
 }
 
 /// Starts the MQTT server, if there is one.

@@ -1,5 +1,7 @@
 //! The state directory belongs to the node that holds the lock of the key in it.
 
+pub(crate) mod token_rights;
+
 use std::{fs, time::Duration};
 
 use libp2p::identity::Keypair;
@@ -32,6 +34,7 @@ pub(crate) fn open_directory(
             log::warn!(
                 "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
             );
+            config.kept.iter().for_each(|kept| token_rights::settle(kept, config.web.is_some()));
             return Ok((identity::from_seed(*seed), None));
         }
         IdentitySource::Temporary => {
@@ -48,6 +51,7 @@ pub(crate) fn open_directory(
             files::remove_leftovers(path);
             if let Some(kept) = &config.kept {
                 remove_leftovers(kept);
+                token_rights::settle(kept, config.web.is_some());
             }
             return Ok((key, lock));
         }

@@ -44,6 +44,15 @@ impl Handle {
         Box::pin(async move {
             let answer = match chore {
                 Chore::Download { .. } if !features::TRANSFERS.is_built => return Err(Refusal::LocalOnly),
+                Chore::Download { .. } if self.is_limited => {
+                    let remedy = match self.is_operator {
+                        true => "run 'warren allow PEER operator'",
+                        false => "delete the file web-token, and restart the node",
+                    };
+                    return Err(Refusal::File(format!(
+                        "no right to download files; on the node's machine, {remedy}"
+                    )));
+                }
                 Chore::Download { transfer, offset } => {
                     let list = Command::File(FileCommand::List, UploadDetails::default());
                     part_of(self.ask_node(list).await?, transfer, offset)?

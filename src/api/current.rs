@@ -477,7 +477,7 @@ impl Handle {
 
     /// The handle of a page that may pair and grant rights, if `may_grant` or if it could before.
     pub(crate) fn granting(self, may_grant: bool) -> Self {
-        Handle { may_grant: self.may_grant || may_grant, ..self }
+        Handle { may_grant: self.may_grant || may_grant && !self.is_limited, ..self }
     }
 
     /// Readers that subscribe from now on do without [`Event::History`], or not, until their client says otherwise.

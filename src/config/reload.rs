@@ -2,7 +2,11 @@
 
 use std::fs;
 
-use super::current::{Config, ConfigError};
+use super::{
+    Grantee, Service,
+    current::{Config, ConfigError},
+    grantee::rule_parts,
+};
 use crate::{
     cli::current::{Needs, NodeOptions},
     features,
@@ -83,6 +87,15 @@ impl ConfigSource {
     /// Whether the page may pair and grant rights from anywhere.
     pub(crate) fn has_web_grants(&self) -> bool {
         self.all.web_grants
+    }
+
+    /// The grants of ports that are written with the address 127.0.0.1, and so do not include ::1.
+    pub(crate) fn ipv4_grants(&self) -> Vec<(Service, Grantee)> {
+        let rules = self.all.allow_forward.iter().map(|rule| rule_parts(rule));
+        rules
+            .filter(|(port, ..)| port.contains("127.0.0.1"))
+            .filter_map(|(port, peer, _)| Some((Service::Port(port.parse().ok()?), peer.parse().ok()?)))
+            .collect()
     }
 
     pub(crate) fn forbids_memory(&self) -> bool {

@@ -30,10 +30,33 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
             }
             Service::Control => {
                 log::info!("the operator {peer} controls this node");
-                Box::pin(control::serve_operator(socket.into(), handle.clone()))
+                let handle = handle.clone().limited(true);
+                Box::pin(async move {
+                    #[cfg(feature = "pairing")]
+                    let handle = handle.clone().limited(!may_download(&handle, peer).await);
+                    control::serve_operator(socket.into(), handle).await;
+                })
             }
             _ => Box::pin(metrics::serve_operator(socket, handle.clone())),
         };
         clients.push(executor.spawn(client));
     }
+}
+
+/// In 0.2, `--operator` gave no access to files. Contacts and `warren allow` came later, together with that access.
+#[cfg(feature = "pairing")]
+async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
+    use crate::{
+        api::current::{Answer, ContactCommand},
+        config::{Grantee, contacts::Right},
+    };
+
+    let Ok(Answer::Holders(all)) = handle.request(Command::Contact(ContactCommand::Rights(None))).await
+    else {
+        return false;
+    };
+    let operator = Right::Operator.to_string();
+    let own = all.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
+    own.is_some_and(|own| own.name.is_some() || own.rights.contains(&operator))
+        || !all.iter().any(|holder| holder.configured.contains(&operator))
 }

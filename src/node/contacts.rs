@@ -56,7 +56,7 @@ impl Node {
                 }
             }
         }
-        self.tunnels.set_config(&tunnels, &self.rooms);
+        self.tunnels.set_config(&tunnels, config.source.ipv4_grants(), &self.rooms);
         self.tunnels.set_forwards(&config.forwards);
         self.transfers.configure(&rules, &self.rooms);
         if has_names {

@@ -27,8 +27,8 @@ use crate::{
     transport::{Carrier, Carriers},
 };
 
-/// A service that the peer may use, and the face that serves it unless it is a port.
-pub(super) type Right = (Service, Option<Arc<dyn Calls>>);
+/// A service that the peer may use, the face that serves it unless it is a port, and whether 127.0.0.1 includes ::1.
+pub(super) type Right = (Service, Option<Arc<dyn Calls>>, bool);
 
 /// From the node to a tunnel. The tunnel ends when the node closes the queue.
 pub(super) enum TunnelInput {
@@ -239,7 +239,9 @@ impl Tunnel {
                     Some(_) if free == 0 || channel.standing == Standing::Extra && is_scarce() => {
                         Err(Reason::Busy)
                     }
-                    Some((service, calls)) => TunnelEnd::of_service(*peer, service, calls.as_deref(), now),
+                    Some((service, calls, has_twin)) => {
+                        TunnelEnd::of_service(*peer, service, calls.as_deref(), *has_twin, now)
+                    }
                     None => Err(Reason::Denied),
                 };
                 log::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
@@ -325,7 +327,7 @@ impl Future for Tunnel {
 
 fn find<'a>(rights: &'a [Right], name: &str) -> Option<&'a Right> {
     let service: Service = name.parse().ok()?;
-    let granted = |service: &Service| rights.iter().find(|(granted, _)| granted == service);
+    let granted = |service: &Service| rights.iter().find(|(granted, ..)| granted == service);
     granted(&service).or_else(|| match &service {
         // A port without an address means loopback. The channel leads to the address that is granted.
         Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => granted(&Service::Port(twin(port))),

@@ -121,17 +121,20 @@ impl TunnelEnd {
         })
     }
 
-    /// At the other end: connects to a port, or hands a call to the face that serves it.
+    /// At the other end: connects to a port, or hands a call to the face that serves it. `has_twin`: ::1 may answer for
+    /// 127.0.0.1.
     pub(super) fn of_service(
         peer: PeerId,
         service: &Service,
         calls: Option<&dyn Calls>,
+        has_twin: bool,
         now: Instant,
     ) -> Result<Self, Reason> {
         let mut other_loopback = None;
         let (socket, failure) = match (service, calls) {
             (Service::Port(port), _) => {
-                other_loopback = Some(twin(port)).filter(|_| port.addr.ip() == Ipv4Addr::LOCALHOST);
+                other_loopback =
+                    Some(twin(port)).filter(|_| has_twin && port.addr.ip() == Ipv4Addr::LOCALHOST);
                 let connected = connect(port).or_else(|e| connect(&other_loopback.take().ok_or(e)?));
                 (connected.map_err(|_| Reason::Refused)?, None)
             }

@@ -7,7 +7,7 @@ use libp2p::{PeerId, Stream};
 
 use crate::{
     api::current::{Answer, Refusal, TunnelCommand},
-    config::{ForwardRule, Grantee, TunnelConfig},
+    config::{ForwardRule, Grantee, Service, TunnelConfig},
     directory::Directory,
     protocols::{Caller, Streams},
     rooms::Rooms,
@@ -21,7 +21,7 @@ impl Tunnels {
         Tunnels
     }
 
-    pub(crate) fn set_config(&mut self, _: &TunnelConfig, _: &Rooms) {}
+    pub(crate) fn set_config(&mut self, _: &TunnelConfig, _: Vec<(Service, Grantee)>, _: &Rooms) {}
 
     pub(crate) fn set_forwards(&mut self, _: &[ForwardRule]) {}
 

@@ -35,6 +35,8 @@ use crate::{
 pub(crate) struct Tunnels {
     initiator: Initiator,
     config: TunnelConfig,
+    /// Those of its grants that are for 127.0.0.1 alone.
+    ipv4_grants: Vec<(Service, Grantee)>,
     streams: Streams,
     protocol: Protocol<()>,
     express: Protocol<()>,
@@ -67,6 +69,7 @@ impl Tunnels {
         Tunnels {
             initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
             config: config.clone(),
+            ipv4_grants: Vec::new(),
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
             express: Protocol::new(streams, EXPRESS, 1, true),
@@ -80,8 +83,13 @@ impl Tunnels {
     }
 
     /// A right that the operator has withdrawn ends at once, also for open channels.
-    pub(crate) fn set_config(&mut self, config: &TunnelConfig, rooms: &Rooms) {
-        self.config = config.clone();
+    pub(crate) fn set_config(
+        &mut self,
+        config: &TunnelConfig,
+        ipv4_grants: Vec<(Service, Grantee)>,
+        rooms: &Rooms,
+    ) {
+        (self.config, self.ipv4_grants) = (config.clone(), ipv4_grants);
         self.review(rooms);
     }
 
@@ -278,7 +286,17 @@ impl Tunnels {
         let mut rights = Vec::new();
         let mut grant = |service: &Service, grantee: &Grantee, face: Option<&Arc<dyn Calls>>| {
             if rooms.includes(grantee, peer) {
-                rights.push((service.clone(), face.cloned()));
+                let count = |grants: &[(Service, Grantee)]| {
+                    grants
+                        .iter()
+                        .filter(|(granted, to)| granted == service && rooms.includes(to, peer))
+                        .count()
+                };
+                rights.push((
+                    service.clone(),
+                    face.cloned(),
+                    count(&self.config.grants) > count(&self.ipv4_grants),
+                ));
             }
         };
         self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee, self.face(service)));
