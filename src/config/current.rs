@@ -9,8 +9,9 @@ pub(crate) use super::*;
 use crate::{
     cli::current::NodeOptions,
     logs::LogConfig,
-    model::{Keep, Nick, Room, Secret},
+    model::{Invitation, Keep, Nick, Room, Secret},
     net::scope::Prefix,
+    standard_streams::print_error,
     transport::TransportSet,
 };
 
@@ -148,6 +149,14 @@ impl Config {
             if options.room.len() > given_rooms {
                 options.publish.clone_from(&given.publish);
             }
+        }
+        // Releases print this form for a node without an address, so it cannot be refused.
+        for room in
+            options.room.iter().filter(|room| Invitation::begins(room) && !room.contains(['?', '#', '%']))
+        {
+            print_error(&format!(
+                "'{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
+            ));
         }
         let has_no_room = all.room_file.is_some() && options.room.is_empty();
         #[cfg(feature = "pairing")]

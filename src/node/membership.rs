@@ -29,7 +29,7 @@ impl Node {
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
         let is_default = !config.rooms.is_empty() && !config.source.names_rooms();
         let remembered = if is_default { self.remembered.rooms() } else { Vec::new() };
-        let is_forgotten = is_default && self.remembered.is_lost_unseen() && self.rooms.has_private();
+        let is_forgotten = is_default && self.remembered.is_unattended() && self.rooms.has_private();
         let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
         if let Some(lack) = lack.filter(|_| rooms.is_empty()) {

@@ -39,8 +39,6 @@ pub(super) struct Remembered {
     inviters: Vec<(Room, PeerId)>,
     /// Otherwise nickname and rooms are not used, and stay as they are.
     is_on: bool,
-    /// The file was missing, damaged or unreadable at the start.
-    was_lost: bool,
     /// A person types into this node's terminal.
     pub(super) is_interactive: bool,
     /// Since the last answer, a room was joined by an invitation that may need the DHT.
@@ -57,9 +55,7 @@ impl Remembered {
         path.iter().for_each(|path| files::remove_leftovers(path));
         let (file, bytes) = StateFile::open(path.as_deref(), limits::REMEMBERED_FILE_BYTES);
         this.text = bytes.as_ref().map_or(HEADER.into(), |bytes| crate::text_input::decode(bytes));
-        this.was_lost = bytes.is_none();
         if !this.read() {
-            this.was_lost = true;
             file.set_damaged();
         }
         Remembered { file, is_on: config.remembers, is_interactive: config.is_interactive, ..this }
@@ -105,9 +101,9 @@ impl Remembered {
         if self.is_on() { self.rooms.clone() } else { Vec::new() }
     }
 
-    /// Whether rooms may be forgotten, and no prompt shows in which room the node is instead.
-    pub(super) fn is_lost_unseen(&self) -> bool {
-        self.is_on() && self.was_lost && !self.is_interactive
+    /// Whether the node relies on this file for its rooms, and no prompt shows in which room it is.
+    pub(super) fn is_unattended(&self) -> bool {
+        self.is_on() && !self.is_interactive
     }
 
     pub(super) fn inviters(&self) -> Vec<(Room, PeerId)> {

@@ -302,6 +302,10 @@ pub(super) struct Target {
 
 pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
     if let Some(room) = named {
+        // An invitation that a shell has cut at its `&` is short enough for the name of a public room.
+        if let Some(private) = Invitation::private_room(&room) {
+            return Err(CtlError::Private(private));
+        }
         return Ok(Target { room: Room::read(&room)?, path: None, words, addrs: Vec::new() });
     }
     let mut words = words.into_iter();

@@ -69,15 +69,17 @@ pub(super) fn open(
         Err(CtlError::Start(_)) => return Err(refusal),
         opened => opened?.0,
     };
+    let asked = client.asked;
     // The node that answers may be another one than that of the private room.
     if findings.private.is_some() && is_private_at(&mut client, room)?.is_none() {
+        client.warn_of(room);
         client.ask(&Object::command("visit").show("room", room))?;
         if is_private_at(&mut client, room)? != Some(true) {
             return Err(refusal);
         }
     }
     // With --json, the IDs of the command's own requests are printed.
-    client.asked = 0;
+    client.asked = asked;
     Ok((client, false))
 }
 
@@ -106,11 +108,12 @@ impl Findings<'_> {
             self.read_configuration(file.as_ref());
         }
         let has_note = |socket: &Path| store::exists(&NameNotes::beside(socket));
-        match SERVICE_SOCKETS.map(Path::new).into_iter().find(|socket| has_note(socket)) {
-            Some(socket) => _ = self.read_names(&NameNotes::beside(socket)),
-            None => SERVICE_STATE_DIRS
-                .iter()
-                .for_each(|dir| self.read_state(&Path::new(dir).join("private-rooms"))),
+        let doubt = self.doubt.clone();
+        SERVICE_STATE_DIRS.iter().for_each(|dir| self.read_state(&Path::new(dir).join("private-rooms")));
+        if let Some(socket) = SERVICE_SOCKETS.map(Path::new).into_iter().find(|socket| has_note(socket)) {
+            // The note answers for a state that this user cannot read.
+            self.doubt = doubt;
+            self.read_names(&NameNotes::beside(socket));
         }
         for socket in existing_sockets(None)?.into_iter().filter(|socket| !has_note(socket)) {
             if let Err(e) = rustix::fs::access(&socket, rustix::fs::Access::WRITE_OK) {
