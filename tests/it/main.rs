@@ -32,7 +32,11 @@ mod embedded;
 #[cfg(feature = "default")]
 mod exit_codes;
 #[cfg(feature = "default")]
+mod fallbacks;
+#[cfg(feature = "default")]
 mod faults;
+#[cfg(feature = "default")]
+mod founding;
 mod history;
 mod hostile;
 mod id;
@@ -89,6 +93,8 @@ mod transfers;
 mod tunnels;
 #[cfg(feature = "autonat")]
 mod unread;
+#[cfg(feature = "default")]
+mod urls;
 mod usage;
 #[cfg(all(feature = "control", feature = "history"))]
 mod values;

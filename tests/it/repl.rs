@@ -126,7 +126,8 @@ fn an_invalid_line_is_quoted_and_the_chat_goes_on() {
         (b"/nick \x07\n", "leave it out"),
         (b"/leave attic\n", "attic"),
         (b"\xff\xfe\n", "UTF-8"),
-        (b"is anybody here?\n", "nobody else"),
+        (b"for the other room\n", "was not joined"),
+        (b"/join lobby\nis anybody here?\n", "nobody else"),
         (&[vec![b'x'; 300_000], b"\n".to_vec()].concat(), "bytes"),
     ] {
         ada.write(line);

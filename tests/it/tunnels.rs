@@ -2,6 +2,7 @@
 
 mod commands;
 mod ports;
+mod rights;
 
 use std::{
     fs,

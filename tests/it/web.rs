@@ -1,5 +1,8 @@
 //! The web page and its WebSocket: who gets it, who does not, and what a bad client comes to.
 
+#[cfg(feature = "default")]
+mod rights;
+
 use std::{
     io::{BufReader, Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},

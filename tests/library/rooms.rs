@@ -215,3 +215,26 @@ fn lines_that_are_ready_together_share_envelopes_and_keep_their_order() {
         Ok(())
     });
 }
+
+#[test]
+fn a_created_room_says_whether_it_is_new() {
+    run(async {
+        let ada = builder("ada").spawn().await?;
+        let home = ada.create_private("home").await?;
+        assert!(home.is_new());
+        home.leave().await?;
+        assert!(!ada.create_private("home").await?.is_new());
+        Ok(())
+    });
+}
+
+#[test]
+fn an_empty_name_or_a_cut_invitation_joins_no_room() {
+    run(async {
+        let ada = builder("ada").spawn().await?;
+        for text in ["", "\n", "warren:den?", "warren://den/?p=", "warren:den%3Fp"] {
+            assert_eq!(kind(ada.join(text).await), Some(ErrorKind::Invalid), "{text}");
+        }
+        Ok(())
+    });
+}

@@ -60,6 +60,7 @@ fn without_the_list_of_names_every_room_stays_closed() {
     let mut home = Home::new();
     home.furnish();
     fs::remove_file(home.path("private-rooms.names")).expect("removed");
+    fs::remove_dir_all(home.dir.path(".local/state/warren/other-nodes")).expect("removed");
     for bytes in ["warren private rooms 2\n", ""] {
         fs::write(home.path("private-rooms"), bytes).expect("written");
         let mut ada = home.start(&["--room", "family", "--room", "den"]);
@@ -75,6 +76,7 @@ fn the_room_within_which_a_file_of_0_2_is_cut_stays_private() {
     let mut home = Home::new();
     home.furnish();
     fs::remove_file(home.path("private-rooms.names")).expect("removed");
+    fs::remove_dir_all(home.dir.path(".local/state/warren/other-nodes")).expect("removed");
     let bytes = fs::read(home.path("private-rooms")).expect("a file");
     // Rooms are sorted, so `family` is the last one.
     fs::write(home.path("private-rooms"), &bytes[..bytes.len() - 3]).expect("written");

@@ -1,0 +1,27 @@
+//! What the page's token allows after an upgrade.
+
+use super::{Client, served};
+use crate::net::Dir;
+
+#[test]
+fn a_token_of_0_2_gains_no_rights_and_a_later_one_loses_none() {
+    let rights = |dir: &Dir, options: &[&str]| {
+        let (mut node, page) = served("ada", &[&["--state-dir", &dir.path("")], options].concat());
+        node.done("mainline", &[("state", "off")]);
+        let mut client = Client::of_page(&page);
+        client.say(r#"{"cmd":"pair","allow":"22"}"#);
+        let may_pair = client.until(|event| event.text("cmd") == "pair").has("code");
+        client.say(r#"{"cmd":"download","transfer":1}"#);
+        [
+            may_pair,
+            !client.until(|event| event.text("cmd") == "download").text("message").contains("no right"),
+        ]
+    };
+    let (old, later) = (Dir::new(), Dir::new());
+    let [token, _] = [&old, &later].map(|dir| dir.file("web-token", "a".repeat(40), 0o600));
+    later.file("remembered", "warren remembered 1\n", 0o600);
+    assert_eq!([rights(&old, &[]), rights(&old, &[])], [[false; 2]; 2]);
+    assert_eq!([rights(&later, &[]), rights(&old, &["--web-grants"])], [[true; 2]; 2]);
+    std::fs::remove_file(token).expect("removed");
+    assert_eq!([rights(&old, &[]), rights(&old, &[])], [[true; 2]; 2]);
+}
