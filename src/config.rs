@@ -194,8 +194,7 @@ fn check_node(
     relay_port: Option<u16>,
 ) -> Result<current::Config, ConfigError> {
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
-    let mail = MailConfig::new(&options)?;
-    let mainline = MainlineConfig::new(&options)?;
+    let (mail, mainline) = (MailConfig::new(&options)?, MainlineConfig::new(&options)?);
     let udp_port = udp_port(&options, transports)?;
     let tunnels = TunnelConfig::new(&options)?;
     let (mqtt, mqtt_files) = mqtt::check(&options)?;
