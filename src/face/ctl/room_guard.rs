@@ -22,6 +22,7 @@ use crate::{
         name_notes::{NameNotes, SERVICE_SOCKETS, SERVICE_STATE_DIRS},
     },
     face::json::{Object, Reading},
+    files::os_text,
     limits,
     model::{Invitation, Room},
     rooms::noted_names,
@@ -53,8 +54,9 @@ pub(super) fn open(
     }
     let mut findings = Findings { room, private: None, doubt: None };
     // A socket that the user has named means that node, and no other.
-    let control = control.or(env::var("WARREN_CONTROL").ok().filter(|path| !path.is_empty()));
-    match own.identity.as_deref().map(Path::new) {
+    let control =
+        control.or(env::var_os("WARREN_CONTROL").filter(|path| !path.is_empty()).map(os_text::encode));
+    match own.identity.as_deref().map(os_text::decode).as_deref() {
         Some(key)
             if key.ends_with("identity.key")
                 && !store::exists(&store::with_suffix(key, ".private-rooms")) =>
@@ -105,7 +107,7 @@ impl Findings<'_> {
             }
         }
         for file in config::user_file().as_deref().into_iter().chain(SERVICE_FILES) {
-            self.read_configuration(file.as_ref());
+            self.read_configuration(&os_text::decode(file));
         }
         let has_note = |socket: &Path| store::exists(&NameNotes::beside(socket));
         let doubt = self.doubt.clone();
@@ -146,7 +148,7 @@ impl Findings<'_> {
     fn read_configuration(&mut self, path: &Path) {
         let text = self.read_invitations(path);
         for line in text_input::entries(&text).map(|(_, line)| Line::new(line)) {
-            let Some(value) = line.value.map(|value| PathBuf::from(expanded(value))) else { continue };
+            let Some(value) = line.value.map(|value| os_text::decode(expanded(value))) else { continue };
             match line.name.as_str() {
                 "room-file" => _ = self.read_invitations(&value),
                 "state-dir" => self.read_state(&value.join("private-rooms")),
