@@ -14,6 +14,7 @@ pub(crate) mod feed;
 mod mail;
 mod mainline;
 mod nat;
+mod paging;
 #[cfg(feature = "pairing")]
 mod pairing;
 #[cfg(feature = "history")]

@@ -68,7 +68,7 @@ impl Handle {
                         before: None,
                         limit: usize::MAX,
                         wanted,
-                        has_attachments: true,
+                        page: super::current::Paging { has_attachments: true, is_exact: true },
                     };
                     let Answer::History(room, all) = self.ask_node(list).await? else {
                         return Err(Refusal::Ended);

@@ -18,6 +18,7 @@ pub(crate) use super::{
     broker::WholeEnvelope,
     event_bus::Item,
     mainline::MainlineStatus,
+    paging::Paging,
     requests::{Line, Request},
     transfers::UploadDetails,
     values::line_id,
@@ -107,7 +108,7 @@ pub(crate) enum Command {
     /// List the joined rooms and their members.
     Rooms,
     /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
-    History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, has_attachments: bool },
+    History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
     /// Receive the messages and gaps of a room, or of the first one joined, as [`Event::At`], at the client's own pace.
     /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
     /// `is_joined`: in JSON, the lines of an envelope may be one event.

@@ -35,7 +35,7 @@ impl RoomClient {
     /// The retained values, as [`Answer::History`].
     pub(crate) fn retained(&self, pattern: Pattern) -> Reply {
         let (room, wanted) = (Some(self.room.clone()), Earlier::Last(pattern));
-        self.ask(Command::History { room, before: None, limit: usize::MAX, wanted, has_attachments: false })
+        self.ask(Command::History { room, before: None, limit: usize::MAX, wanted, page: Default::default() })
     }
 
     /// The reader of [`Self::envelopes`] gets the room's messages from here on.

@@ -97,6 +97,13 @@ pub const HISTORY_SHOWN: usize = 50;
 /// ... and at most.
 pub const HISTORY_SHOWN_MOST: usize = 1000;
 
+/// Lines by which a page may exceed its limit, to end a millisecond. An author chooses its times, and could have a whole history
+/// unpacked at once; these take some 8 MB, beside their texts ...
+pub(crate) const HISTORY_PAGE_SURPLUS: usize = 16 * 1024;
+
+/// ... or one line for so many of `--keep-bytes`, if that is more.
+pub(crate) const HISTORY_PAGE_LINE_BYTES: usize = 256;
+
 /// Messages from before that a terminal shows after joining a room.
 pub const HISTORY_JOINED: usize = 20;
 

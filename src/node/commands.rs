@@ -102,8 +102,8 @@ impl Node {
                 Ok(Answer::Done)
             }
             Command::Peers => Ok(self.peers()),
-            Command::History { room, before, limit, wanted, has_attachments } => {
-                self.rooms.list_history(room, before, limit, (&wanted, has_attachments))
+            Command::History { room, before, limit, wanted, page } => {
+                self.rooms.list_history(room, before, limit, (&wanted, page))
             }
             Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
             #[cfg(feature = "mqtt")]

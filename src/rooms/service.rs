@@ -14,6 +14,7 @@ mod marks;
 mod moderation;
 mod muting;
 mod outlet;
+mod pages;
 mod peers;
 mod presence;
 mod privacy;

@@ -239,7 +239,7 @@ twins! {
         Send { room, content }, Join(a), Accept(a), Invite { room, role }, Revoke { room, keepers },
         Remove { room, peer }, Leave(a), Visit(a; None), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
-        History { room, before, limit, wanted; has_attachments: false }, WhoAmI, Stats, Status, Nat, Reload, Quit,
+        History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
     _ => Option<Command>: None
 }

@@ -275,7 +275,7 @@ impl Rooms {
         limit: usize,
         wanted: &Earlier,
     ) -> Result<Answer, Refusal> {
-        convert(self.list_history(room, before, limit, (wanted, false)))
+        convert(self.list_history(room, before, limit, (wanted, Default::default())))
     }
 
     /// Sends a message of a client, and answers when it has left.

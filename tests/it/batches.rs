@@ -38,6 +38,23 @@ impl Home {
         finish(&self.dir, &[&["sub", "--since", "1h", "-n", &count.to_string()], words].concat())
     }
 
+    /// The messages in the answer to a `history` with these fields.
+    fn page(&mut self, fields: &str) -> Vec<Json> {
+        self.node.program.write(format!("{{\"cmd\":\"history\",{fields}}}\n"));
+        self.node.wait("a page", |event| event.text("cmd") == "history").list("messages")
+    }
+
+    /// The lines that a program of 0.2 gets, which asks for each page by the oldest time of the one before.
+    fn all_pages(&mut self, fields: &str) -> String {
+        let (mut read, mut before) = (String::new(), String::new());
+        loop {
+            let page = self.page(&format!("{fields}{before}"));
+            let Some(oldest) = page.first() else { return read };
+            before = format!(r#","before":{}"#, oldest.number("timeMs"));
+            read = page.iter().map(|line| format!("{}\n", line.text("text"))).collect::<String>() + &read;
+        }
+    }
+
     fn envelopes(&mut self) -> usize {
         self.node.done("status", &[]).list("histories")[0].number("messages") as usize
     }
@@ -74,8 +91,8 @@ fn each_line_of_a_pipe_has_its_own_id_and_place() {
         for part in [0..5, 5..6, 6..590, 590..600] {
             assert_eq!(bob.read(&[target, "--cursor", &cursor], part.len()).stdout, lines(part));
         }
-        let subject = [("subject", "x")];
-        let latest = bob.node.done("history", &subject[..usize::from(options.is_empty())]).list("messages");
+        let subject = if options.is_empty() { r#","subject":"x""# } else { "" };
+        let latest = bob.page(&format!(r#""exact":true{subject}"#));
         assert_eq!(
             latest.iter().map(|line| format!("{}\n", line.text("text"))).collect::<String>(),
             lines(550..600)
@@ -163,13 +180,21 @@ fn pages_of_the_history_end_behind_a_batch() {
     for part in [0..30, 30..31, 31..70] {
         assert_eq!(ada.publish(&["lobby"], &lines(part)).0, Some(0));
     }
-    let (mut read, mut before) = (String::new(), 9e12);
-    loop {
-        ada.node.program.write(format!("{{\"cmd\":\"history\",\"limit\":7,\"before\":{before}}}\n"));
-        let page = ada.node.wait("a page", |event| event.text("cmd") == "history").list("messages");
-        let Some(oldest) = page.first() else { break };
-        before = oldest.number("timeMs");
-        read = page.iter().map(|line| format!("{}\n", line.text("text"))).collect::<String>() + &read;
+    for limit in [1, 7, 39, 50, 1000] {
+        assert_eq!(ada.all_pages(&format!(r#""limit":{limit}"#)), lines(0..70), "{limit}");
     }
-    assert_eq!(read, lines(0..70));
+    assert!(ada.page(r#""limit":0"#).is_empty());
+    assert_eq!(finish(&ada.dir, &["ctl", "history", "--count", "3"]).stdout.lines().count(), 3);
+}
+
+#[cfg(feature = "history")]
+#[test]
+fn large_values_do_not_end_the_pages_of_a_program_that_does_not_know_them() {
+    let (mut ada, _bob) = Home::pair(&[], &[]);
+    let large = ada.dir.file("large", [7; 20_000], 0o600);
+    for part in [0..3, 3..4] {
+        assert_eq!(ada.publish(&["lobby/x"], &lines(part)).0, Some(0));
+        assert_eq!(ada.publish(&["lobby/x", "--file", &large], "").0, Some(0));
+    }
+    assert_eq!(ada.all_pages(r#""subject":"x","limit":1"#), lines(0..4));
 }

@@ -54,13 +54,7 @@ pub(super) const HISTORY: Row = command("history", |f| {
     let (before, wanted) = (f.number("before")?, f.earlier()?);
     // Only their bytes limit the retained values.
     let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
-    Ok(Command::History {
-        room,
-        limit: limit.min(most as u64) as usize,
-        before,
-        wanted,
-        has_attachments: f.has_attachments(),
-    })
+    Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted, page: f.paging() })
 })
 .takes(&[option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit"), ANY_ROOM])
 .lists(display::history)

@@ -71,6 +71,9 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         },
     };
     let (Order { command, asked }, mut call) = job.order(other)?;
+    if let Command::History { .. } = command {
+        call = call.flag("exact", true);
+    }
     // To list an inbox marks its messages as read.
     if job.node.is_all() && name != "inbox" {
         return job.node.ask_all(&command, &call, &asked, job.is_json);

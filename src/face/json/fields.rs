@@ -8,7 +8,7 @@ use super::{
     value::{brief, field, number_text, parse_command, string},
 };
 use crate::{
-    api::current::{Command, Earlier, Start},
+    api::current::{Command, Earlier, Paging, Start},
     base64,
     cli::path,
     config::{AddressError, Grantee, Port, Service},
@@ -194,9 +194,10 @@ impl Fields {
         })
     }
 
-    /// Whether a history is to have attachments, as it has for people. To a program of 0.2, a field of that name is its own.
-    pub(in crate::face) fn has_attachments(&self) -> bool {
-        self.is_typed || self.flag_if_any("attachments") == Some(true)
+    /// People get attachments, and exactly as many messages as they ask for. To a program of 0.2, both fields are its own.
+    pub(in crate::face) fn paging(&self) -> Paging {
+        let is_set = |name| self.is_typed || self.flag_if_any(name) == Some(true);
+        Paging { has_attachments: is_set("attachments"), is_exact: is_set("exact") }
     }
 
     pub(in crate::face) fn text(&self, name: &str) -> Result<&str, BadLine> {

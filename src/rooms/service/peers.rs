@@ -4,7 +4,7 @@ use libp2p::PeerId;
 
 use super::Rooms;
 use crate::{
-    api::Earlier,
+    api::current::{Earlier, Paging},
     config::Grantee,
     features, limits,
     model::{Nick, Room, Timestamp, names::look_of},
@@ -39,8 +39,9 @@ impl Rooms {
 
     /// Visits the authors of the latest messages, with the nicknames that they had then.
     pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
+        let paging = Paging { has_attachments: false, is_exact: true };
         for room in self.joined.order() {
-            for message in self.latest(room, None, limits::HISTORY_SHOWN, (&Earlier::Conversation, false)) {
+            for message in self.latest(room, None, limits::HISTORY_SHOWN, (&Earlier::Conversation, paging)) {
                 message.author.iter().for_each(|author| visit(author, message.nick.as_ref()));
             }
         }

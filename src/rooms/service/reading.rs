@@ -1,11 +1,11 @@
-//! Readers of the history: clients that ask for a page of it, that follow a room, or that have fallen behind.
+//! Readers of the history: clients that follow a room, or that have fallen behind.
 
 use std::time::Instant;
 
 use super::{Rooms, privacy::recall_post};
 use crate::{
     api::{
-        current::{Answer, Earlier, Message, Refusal, Start},
+        current::{Answer, Refusal, Start},
         event_bus::Queue,
         feed::{Delivery, Feed, Walk},
     },
@@ -184,65 +184,5 @@ impl Rooms {
             true
         });
         Ok(Answer::Retained(messages, Box::new(walk)))
-    }
-
-    /// The latest messages of a room from before a time, at most `limit` of them.
-    pub(crate) fn list_history(
-        &mut self,
-        room: Option<Room>,
-        before: Option<u64>,
-        limit: usize,
-        wanted: (&Earlier, bool),
-    ) -> Result<Answer, Refusal> {
-        let room = self.joined.named(room)?;
-        self.want_history(&room);
-        let messages = self.latest(&room, before, limit, wanted);
-        Ok(Answer::History(room, messages))
-    }
-
-    /// `has_attachments`: they count as wanted, too.
-    pub(super) fn latest(
-        &self,
-        room: &Room,
-        before: Option<u64>,
-        limit: usize,
-        (wanted, has_attachments): (&Earlier, bool),
-    ) -> Vec<Message> {
-        let history = &self.memory.history;
-        let entries = match wanted {
-            Earlier::Last(_) => history.retained(room),
-            _ => history.entries(room, history.since(self.clock.time())),
-        };
-        let is_earlier = |entry: &&Entry| before.is_none_or(|before| entry.time.ms() < before);
-        // The next page begins before a millisecond, so this one has all of a millisecond in which there is a batch.
-        let (mut messages, mut whole) = (Vec::new(), None);
-        let most = |whole, ms| {
-            if whole == Some(ms) { limit.saturating_add(limits::HISTORY_SHOWN_MOST) } else { limit }
-        };
-        for entry in entries.rev().filter(is_earlier) {
-            let (count, ms) = (messages.len(), entry.time.ms());
-            if count >= most(whole, ms) {
-                break;
-            }
-            let Some(mut post) = recall_post(&self.privacy.keys, room, entry, Origin::Earlier) else {
-                continue;
-            };
-            self.present(room, &mut post);
-            let Some(message) = post.message else { continue };
-            if has_attachments && message.content.attachment().is_some() {
-                messages.push(*message);
-            } else if message.content.is_chat() == matches!(wanted, Earlier::Conversation) {
-                message.unpack(&mut |line| {
-                    messages.extend(wanted.includes(&line.content).then(|| line.clone()))
-                });
-                messages[count..].reverse();
-                if before.is_some() && message.content.batch().is_some() {
-                    whole = Some(ms);
-                }
-                messages.truncate(most(whole, ms));
-            }
-        }
-        messages.reverse();
-        messages
     }
 }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::{
-    clients::{Read, Reader},
-    network::{Link, Machine, Network},
+    clients::{Read, Reader, lines_in},
+    network::{Link, Machine, Network, room},
 };
 use crate::{
-    api::current::{Answer, Refusal},
+    api::current::{Answer, Earlier, Paging, Refusal},
     limits,
 };
 
@@ -163,5 +163,26 @@ fn a_cursor_in_the_middle_of_a_batch_goes_on_with_its_next_line() {
         network.run(15 * SECOND);
         let follower = &network.machines[1].follower;
         assert_eq!((follower.lines_of(0), follower.log.len()), (Vec::from_iter(0..9), 9));
+    }
+}
+
+#[test]
+fn pages_have_all_lines_of_authors_that_share_milliseconds() {
+    let mut network = pair(LARGE);
+    network.machines.iter_mut().for_each(|machine| machine.skew = SECOND);
+    for _ in 0..3 {
+        network.machines.iter_mut().for_each(|machine| machine.speaker.backlog.extend([1; 3]));
+        network.run(SECOND);
+    }
+    let (rooms, wanted) = (&network.machines[0].node.rooms, (&Earlier::Conversation, Paging::default()));
+    assert_eq!(rooms.latest(&room(), None, 1, wanted).len(), 6, "a millisecond has lines of both");
+    for limit in 1..20 {
+        let (mut read, mut before) = (Vec::new(), None);
+        while let page @ [oldest, ..] = &rooms.latest(&room(), before, limit, wanted)[..] {
+            before = Some(oldest.time_ms);
+            read.extend(page.iter().flat_map(lines_in));
+        }
+        read.sort_unstable();
+        assert_eq!(read, Vec::from_iter((0..18).map(|line| (line / 9, line % 9))), "{limit}");
     }
 }
