@@ -12,6 +12,7 @@ pub(crate) mod names;
 pub(crate) mod post;
 pub(crate) mod relation;
 mod role;
+pub(crate) mod spans;
 pub(crate) mod spelling;
 pub(crate) mod timestamp;
 

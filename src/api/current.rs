@@ -69,8 +69,9 @@ pub(crate) enum Command {
     Remove { room: Option<Room>, peer: PeerName },
     /// Leave a room.
     Leave(Room),
-    /// Be in a room until the client that asks for it disconnects. With the peer of an invitation's mark.
-    Visit(Room, Option<PeerId>),
+    /// Be in a room until the client that asks for it disconnects. With the peer of an invitation's mark, and whether
+    /// the client only sends there.
+    Visit(Room, Option<PeerId>, bool),
     /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
     /// it sends itself, as [`Event::Said`], in the order of all messages. `live`: whether it does without
     /// [`Event::History`]; `None` leaves that as it is.

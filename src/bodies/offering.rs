@@ -106,7 +106,10 @@ impl Bodies {
             let confirmation = &mut self.confirmations[at];
             if confirmation.due <= now {
                 confirmation.due = now + limits::BODY_LOOK;
-                let mut peers = view.neighbours(&confirmation.room);
+                // Another publisher may hold the same body, and leaves with it.
+                let topic = view.rooms.subscription(&confirmation.room);
+                let mut peers: Vec<PeerId> =
+                    topic.into_iter().flat_map(|topic| view.mesh.receivers(topic).copied()).collect();
                 fastrand::shuffle(&mut peers);
                 for peer in peers.into_iter().take(limits::BODY_ASKED) {
                     let confirmation = &self.confirmations[at];

@@ -192,7 +192,7 @@ impl ConnectionView for View<'_> {
     }
 
     fn neighbours(&self, room: &Room) -> usize {
-        self.rooms.members(room).map_or(0, |members| members.neighbours())
+        self.rooms.receiving_neighbours(room)
     }
 
     fn is_pending_neighbour(&self, room: &Room, peer: &PeerId) -> bool {

@@ -71,6 +71,19 @@ pub(crate) const EARLIER_BYTES: usize = CONTROL_EVENT_BYTES / 4;
 /// How long a publisher that wants a confirmation waits for a member that makes no progress.
 pub(crate) const CONFIRM_PATIENCE: Duration = Duration::from_secs(10);
 
+/// The longest that it waits while lines are being acknowledged: 1 MB in the buffers of a link of 32 kbit/s takes 4 minutes.
+pub(crate) const CONFIRM_PATIENCE_MOST: Duration = Duration::from_secs(5 * 60);
+
+/// How often it compares histories with the members that have not acknowledged its lines.
+pub(crate) const CONFIRM_AGAIN: Duration = HISTORY_PACE;
+
+/// How long a neighbour of an older version has to stay if it may be a `warren pub`, which leaves within half a second.
+pub(crate) const CONFIRM_STAY: Duration = Duration::from_secs(1);
+
+/// Separate ranges of one author's lines that are noted for acknowledgements, at 8 bytes each. Each lost connection can add one,
+/// until the history fills the hole.
+pub(crate) const SPANS: usize = 16;
+
 /// Members of a room that were left behind, and are remembered for that.
 pub(crate) const LAGGING: usize = 16;
 

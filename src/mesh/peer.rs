@@ -12,7 +12,7 @@ use super::{
     score::Score,
     seen::Latest,
     store::StoredMessage,
-    topics::{TopicId, TopicSet},
+    topics::{Topic, TopicId, TopicSet},
     wire,
 };
 use crate::{limits, net::scope::Prefix};
@@ -36,6 +36,10 @@ pub(super) struct Peer {
     pub(super) before: TopicSet,
     /// Hashes of the names of its other topics, in case this node joins one.
     pub(super) elsewhere: Latest,
+    /// Hashes of the names of the topics in which it only sends, whether this node is in them or not.
+    pub(super) sends_only: Vec<u64>,
+    /// It acknowledges the lines of a neighbour that only sends.
+    pub(super) acknowledges: bool,
     /// Topics whose messages go to the peer at once.
     pub(super) mesh: TopicSet,
     /// Until when not to graft it.
@@ -111,6 +115,8 @@ pub(super) struct HeartbeatBudget {
     pub(super) wanted: usize,
     /// Topics of this node that it left.
     pub(super) left: usize,
+    /// How often it began or ceased to only send in one.
+    pub(super) roles: usize,
     /// Bytes that served no topic of this node.
     pub(super) useless: usize,
     /// Bytes that served one.
@@ -119,7 +125,7 @@ pub(super) struct HeartbeatBudget {
 
 impl HeartbeatBudget {
     fn new(since: Instant) -> Self {
-        HeartbeatBudget { since, ids: 0, wanted: 0, left: 0, useless: 0, read: 0 }
+        HeartbeatBudget { since, ids: 0, wanted: 0, left: 0, roles: 0, useless: 0, read: 0 }
     }
 }
 
@@ -146,6 +152,8 @@ impl Peer {
             before: TopicSet::default(),
             confirmed: TopicSet::default(),
             elsewhere: Latest::default(),
+            sends_only: Vec::new(),
+            acknowledges: false,
             mesh: TopicSet::default(),
             backoff: Vec::new(),
             score: Score::new(now),
@@ -321,6 +329,16 @@ impl Outbox {
             wire::write_knows_notes(&mut self.subscriptions);
         }
         wire::write_subscription(&mut self.subscriptions, is_subscribed, topic);
+        self.split();
+    }
+
+    /// Repeats the subscription to a topic, with what this node is there now.
+    pub(super) fn resubscribe(&mut self, topic: &Topic) {
+        if !topic.sends_only {
+            return self.subscribe(true, &topic.name);
+        }
+        wire::write_knows_notes(&mut self.subscriptions);
+        wire::write_sender_subscription(&mut self.subscriptions, &topic.name);
         self.split();
     }
 

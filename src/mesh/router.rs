@@ -8,6 +8,7 @@ mod connections;
 mod control;
 mod heartbeat;
 mod pace;
+mod senders;
 mod tree;
 
 use std::{collections::VecDeque, sync::Arc, time::Instant};
@@ -99,7 +100,7 @@ pub enum Action {
 pub enum Event {
     /// There are messages to validate: see [`Router::next_received`].
     Received,
-    /// A connected peer subscribed to a topic of this node.
+    /// A connected peer subscribed to a topic of this node, or has begun or ceased to only send there.
     Subscribed {
         peer: PeerId,
         topic: TopicId,
@@ -184,21 +185,7 @@ impl Router {
         }
         let targets = self.targets(topic, now);
         if targets.is_empty() {
-            let may_resume = |peer: &Peer| peer.subscribed.contains(topic) && peer.is_stalled;
-            let is_busy = self.peers.values().any(may_resume);
-            // A publisher in another topic may be waiting.
-            self.is_awaited |= is_busy;
-            let is_away = |(_, left, peer): &(PeerId, Instant, Peer)| {
-                now < *left + limits::PUBLISH_PATIENCE && peer.subscribed.contains(topic)
-            };
-            let is_starting =
-                |peer: &Peer| peer.before.contains(topic) && now < peer.latest + limits::PUBLISH_PATIENCE;
-            let is_expected = self.former.iter().any(is_away) || self.peers.values().any(is_starting);
-            return Err(match is_busy {
-                true => PublishError::Busy,
-                false if is_expected => PublishError::Away,
-                false => PublishError::NoPeers,
-            });
+            return Err(self.why_no_receiver(topic, now));
         }
         if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.is_full()) {
             self.is_awaited = true;
@@ -217,9 +204,32 @@ impl Router {
         Ok(id)
     }
 
-    /// The peers that a message of this node goes to.
+    /// Why a message cannot be published, if no receiver takes it now.
+    fn why_no_receiver(&mut self, topic: TopicId, now: Instant) -> PublishError {
+        let topics = &self.topics;
+        let is_busy = self.peers.values().any(|peer| peer.receives(topic, topics) && peer.is_stalled);
+        // A publisher in another topic may be waiting.
+        self.is_awaited |= is_busy;
+        let is_away = |(_, left, peer): &(PeerId, Instant, Peer)| {
+            now < *left + limits::PUBLISH_PATIENCE && peer.receives(topic, topics)
+        };
+        let is_starting = |peer: &Peer| {
+            peer.before.contains(topic)
+                && !peer.is_sender(topic, topics)
+                && now < peer.latest + limits::PUBLISH_PATIENCE
+        };
+        let is_expected = self.former.iter().any(is_away) || self.peers.values().any(is_starting);
+        match is_busy {
+            true => PublishError::Busy,
+            false if is_expected => PublishError::Away,
+            false => PublishError::NoPeers,
+        }
+    }
+
+    /// The peers that a message of this node goes to. Those that only send take the place of no receiver.
     fn targets(&mut self, topic: TopicId, now: Instant) -> Vec<PeerId> {
         let (mut targets, mut others, mut is_narrow) = (Vec::new(), Vec::new(), true);
+        let mut senders = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
             if !peer.subscribed.contains(topic)
                 || !peer.takes_messages()
@@ -227,7 +237,9 @@ impl Router {
             {
                 continue;
             }
-            if peer.is_in_mesh(topic) {
+            if peer.is_sender(topic, &self.topics) {
+                senders.push(*id);
+            } else if peer.is_in_mesh(topic) {
                 is_narrow &= peer.is_slow();
                 targets.push(*id);
             } else {
@@ -246,6 +258,7 @@ impl Router {
                 targets.push(id);
             }
         }
+        targets.extend(senders.into_iter().take(limits::served(wanted)));
         targets
     }
 
@@ -355,10 +368,12 @@ impl Router {
     /// Returns how many bytes of the RPC served a topic of this node.
     fn on_rpc(&mut self, from: &PeerId, rpc: Fields<'_>, now: Instant) -> usize {
         let (mut useful, knows_notes) = (0, wire::knows_notes(rpc));
-        for (is_subscribed, topic) in wire::subscriptions(rpc) {
+        let acknowledges = wire::acknowledges(rpc);
+        for ((is_subscribed, topic), sends_only) in wire::subscriptions(rpc).zip(wire::sends_only(rpc)) {
             // It may be another program by now.
             if is_subscribed && let Some(peer) = self.peers.get_mut(from) {
-                peer.branch.is_known = knows_notes;
+                (peer.branch.is_known, peer.acknowledges) = (knows_notes, acknowledges);
+                self.on_role(from, topic, sends_only, now);
             }
             useful += self.on_subscription(from, is_subscribed, topic, now);
         }

@@ -1,6 +1,6 @@
 //! The joined topics. Each has a number below [`limits::ROOMS`], so that a set of them is one word.
 
-use crate::limits;
+use crate::{limits, model::spans::Spans};
 
 /// The number of a joined topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +18,10 @@ pub(super) struct Topic {
     /// Copies of messages that peers sent, with duplicates, and the bytes of their data.
     pub(super) copies: u64,
     pub(super) bytes: u64,
+    /// This node is there only to send: see `router/senders.rs`.
+    pub(super) sends_only: bool,
+    /// The lines of this node that a receiver has.
+    pub(super) acknowledged: Spans,
 }
 
 /// All joined topics.
@@ -91,7 +95,13 @@ impl Topics {
         if free == self.0.len() {
             self.0.push(None);
         }
-        self.0[free] = Some(Topic { name: name.into(), copies: 0, bytes: 0 });
+        self.0[free] = Some(Topic {
+            name: name.into(),
+            copies: 0,
+            bytes: 0,
+            sends_only: false,
+            acknowledged: Spans::default(),
+        });
         Some(TopicId(free as u8))
     }
 

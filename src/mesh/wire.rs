@@ -3,12 +3,13 @@
 //!
 //! ```text
 //!   message RPC {                                  each behind its length as a varint
-//!     message SubOpts { bool subscribe = 1; string topic_id = 2; }
+//!     message SubOpts { bool subscribe = 1; string topic_id = 2; bool sends_only = 0x777278; }
 //!     repeated SubOpts subscriptions   = 1;
 //!     repeated Message publish         = 2;
 //!     ControlMessage   control         = 3;
 //!     uint32           receipt         = 0x777272;   warren's own, see `router/pace.rs`; others skip it
-//!     bool             knows_notes     = 0x777273;   likewise, beside each subscription; see `router/tree.rs`
+//!     uint32           knows_notes     = 0x777273;   likewise, beside each subscription; see `router/tree.rs`.
+//!                                                    From 2 on the peer also acknowledges; see `router/senders.rs`
 //!   }
 //!   message Message { bytes from = 1; bytes data = 2; bytes seqno = 3; string topic = 4; bytes signature = 5; bytes key = 6; }
 //!   message ControlMessage {
@@ -19,6 +20,7 @@
 //!     repeated IDontWant idontwant = 5;  { repeated bytes message_ids = 1; }
 //!     repeated Notes have = 0x777274, want = 0x777275, choke = 0x777276, unchoke = 0x777277;
 //!                                        { string topic_id = 1; bytes ids = 2; }   8 bytes each; only after `knows_notes`
+//!     repeated Acknowledgement acknowledgement = 0x777279;   { string topic_id = 1; bytes span = 2; }   see `model/spans.rs`
 //!   }
 //! ```
 //! Source: libp2p/specs, pubsub/README.md and pubsub/gossipsub (1.0, 1.1, 1.2).
@@ -36,6 +38,11 @@ const RECEIPT: u64 = 0x77_7272;
 const KNOWS_NOTES: u64 = RECEIPT + 1;
 /// The tag of the first kind of [`Note`].
 const NOTES: u64 = RECEIPT + 2;
+const SENDS_ONLY: u64 = RECEIPT + 6;
+const ACKNOWLEDGEMENT: u64 = RECEIPT + 7;
+
+/// The least value of `knows_notes` of a peer that acknowledges lines.
+const ACKNOWLEDGES: u8 = 2;
 
 /// What warren's nodes tell each other about the trees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +78,8 @@ pub(super) enum ControlMessage<'a> {
     IDontWant(Ids<'a>),
     /// With topic and IDs.
     Notes(Note, &'a [u8], &'a [u8]),
+    /// With topic and span.
+    Acknowledgement(&'a [u8], &'a [u8]),
 }
 
 /// The message IDs of a control entry.
@@ -97,6 +106,11 @@ pub(super) fn subscriptions<'a>(rpc: Fields<'a>) -> impl Iterator<Item = (bool, 
     rpc.messages(1).map(|fields| (fields.number(1).is_some_and(|number| number != 0), fields.bytes(2)))
 }
 
+/// For each of the [`subscriptions`], whether the peer only sends there.
+pub(super) fn sends_only(rpc: Fields<'_>) -> impl Iterator<Item = bool> {
+    rpc.messages(1).map(|fields| fields.number(SENDS_ONLY).is_some_and(|number| number != 0))
+}
+
 /// The messages that an RPC publishes.
 pub(super) fn messages<'a>(rpc: Fields<'a>) -> impl Iterator<Item = RawMessage<'a>> {
     rpc.messages(2).map(RawMessage::from_fields)
@@ -112,6 +126,11 @@ pub(super) fn knows_notes(rpc: Fields<'_>) -> bool {
     rpc.number(KNOWS_NOTES).is_some()
 }
 
+/// Whether the sender of an RPC says that it acknowledges lines.
+pub(super) fn acknowledges(rpc: Fields<'_>) -> bool {
+    rpc.number(KNOWS_NOTES) >= Some(ACKNOWLEDGES.into())
+}
+
 /// The entries of an RPC's control message.
 pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessage<'a>> {
     let entries = rpc.messages(3).flatten();
@@ -124,6 +143,7 @@ pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessa
             3 => Some(ControlMessage::Graft(fields.bytes(1))),
             4 => Some(ControlMessage::Prune(fields.bytes(1), fields.number(3).map(Duration::from_secs))),
             5 => Some(ControlMessage::IDontWant(Ids { fields, tag: 1 })),
+            ACKNOWLEDGEMENT => Some(ControlMessage::Acknowledgement(fields.bytes(1), fields.bytes(2))),
             _ => {
                 let kind = usize::try_from(tag.checked_sub(NOTES)?).ok()?;
                 let note = *[Note::Have, Note::Want, Note::Choke, Note::Unchoke].get(kind)?;
@@ -214,6 +234,15 @@ pub(super) fn write_subscription(rpc: &mut Vec<u8>, is_subscribed: bool, topic: 
     write_bytes(rpc, 1, &entry);
 }
 
+/// The same for the subscription of a node that only sends.
+pub(super) fn write_sender_subscription(rpc: &mut Vec<u8>, topic: &str) {
+    let mut entry = vec![1 << 3, 1];
+    write_bytes(&mut entry, 2, topic.as_bytes());
+    write_varint(&mut entry, SENDS_ONLY << 3);
+    entry.push(1);
+    write_bytes(rpc, 1, &entry);
+}
+
 /// Encodes a receipt as a field of an RPC.
 pub(super) fn write_receipt(rpc: &mut Vec<u8>, count: u8) {
     write_varint(rpc, RECEIPT << 3);
@@ -223,7 +252,7 @@ pub(super) fn write_receipt(rpc: &mut Vec<u8>, count: u8) {
 /// The same for the word that this node knows notes.
 pub(super) fn write_knows_notes(rpc: &mut Vec<u8>) {
     write_varint(rpc, KNOWS_NOTES << 3);
-    rpc.push(1);
+    rpc.push(ACKNOWLEDGES);
 }
 
 /// Encodes an entry as a field of a control message.
@@ -259,6 +288,11 @@ pub(super) fn write_notes(control: &mut Vec<u8>, note: Note, topic: &str, ids: i
     let mut bytes = Vec::new();
     ids.for_each(|id| bytes.extend_from_slice(&id.to_be_bytes()));
     write_topic_entry(control, NOTES + note as u64, topic, |entry| write_bytes(entry, 2, &bytes));
+}
+
+/// The same, for lines of the peer that this node has.
+pub(super) fn write_acknowledgement(control: &mut Vec<u8>, topic: &str, span: &[u8]) {
+    write_topic_entry(control, ACKNOWLEDGEMENT, topic, |entry| write_bytes(entry, 2, span));
 }
 
 /// Encodes an RPC behind its length, from its subscriptions and the entries of its control message.

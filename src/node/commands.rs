@@ -60,10 +60,11 @@ impl Node {
             | Command::Mute(_)
             | Command::Unmute(_) => return self.change_stored(command, client, answer),
             Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
-            Command::Visit(room, inviter) => {
+            Command::Visit(room, inviter, sends_only) => {
                 inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
                 self.api.event_bus.visit(client, &room);
-                self.in_rooms(|rooms, cx| rooms.visit_room(room, client, cx)).map(|()| Answer::Done)
+                self.in_rooms(|rooms, cx| rooms.visit_room(room, client, sends_only, cx))
+                    .map(|()| Answer::Done)
             }
             Command::Listen { own, live, keep } => Ok(self.add_listener(client, own, live, keep)),
             #[cfg(feature = "pairing")]

@@ -169,8 +169,8 @@ impl Node {
             }
             rendezvous.routes(*routes, now);
         }
-        for (room, members) in self.rooms.iter() {
-            rendezvous.satisfied(room, members.neighbours() >= limits::ROOM_NEIGHBOURS, now);
+        for room in self.rooms.order() {
+            rendezvous.satisfied(room, self.rooms.receiving_neighbours(room) >= limits::ROOM_NEIGHBOURS, now);
         }
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);

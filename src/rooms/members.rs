@@ -132,6 +132,11 @@ impl Members {
         self.all.values().any(|member| member.is_older || is_new(member))
     }
 
+    /// Whether a member has sent a line since it became one.
+    pub(super) fn has_spoken(&self, peer: &PeerId) -> bool {
+        self.all.get(peer).is_some_and(|member| member.last_chat.is_some())
+    }
+
     /// Whether a typing mark counts: the last one is old enough. `None`: the peer is no member.
     pub(crate) fn on_typing(&mut self, peer: &PeerId, now: Instant) -> Option<bool> {
         let typed = &mut self.all.get_mut(peer)?.typed;

@@ -32,6 +32,7 @@ use crate::{
         Timestamp,
         cursor::{Author, Cursor, Place, author_of},
         post::{Origin, Post, Turn},
+        spans::Spans,
     },
 };
 
@@ -238,6 +239,11 @@ impl Order {
 
     pub(crate) fn progress(&self, author: &PeerId) -> Progress {
         self.sequences.get(&author_of(author)).map_or_else(Progress::default, |sequence| sequence.progress())
+    }
+
+    /// The lines of an author's latest run that this node has.
+    pub(crate) fn arrived(&self, author: &PeerId) -> Option<&Spans> {
+        self.sequences.get(&author_of(author)).map(|sequence| &sequence.arrived)
     }
 
     /// What the clock of a post's author shows now, if gossip has brought anything of it.

@@ -3,6 +3,7 @@
 //! The state is in parts, each with its own fields: `joined`, `privacy`, `moderation`, `publisher`, `outlet`, and the `Memory`
 //! of `remembering`. Each of the other files is a job that takes several parts.
 
+mod acknowledging;
 mod confidential;
 mod delivering;
 mod exclusion;
@@ -38,8 +39,8 @@ use smol::future;
 
 pub(crate) use self::confidential::Stored;
 use self::{
-    joined::JoinedRooms, lagging::Confirmation, moderation::Moderation, outlet::Outlet, privacy::Privacy,
-    publisher::Publisher, remembering::Memory,
+    acknowledging::Handover, joined::JoinedRooms, lagging::Confirmation, moderation::Moderation,
+    outlet::Outlet, privacy::Privacy, publisher::Publisher, remembering::Memory,
 };
 use super::{
     Settings,
@@ -71,6 +72,8 @@ pub struct Rooms {
     replay: Replay,
     /// Messages of plain rooms that were shown.
     plain_seen: Seen,
+    /// Confirmations that wait for a first receiver, before they join the others.
+    handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
     /// Large values that have had their turns, for the bodies.
     references: Vec<large::Reference>,
@@ -136,6 +139,7 @@ impl Rooms {
             memory,
             replay: Replay::default(),
             plain_seen: Seen::default(),
+            handovers: Vec::new(),
             confirmations: Vec::new(),
             references: Vec::new(),
             outlet: Outlet::new(event_bus, settings.logs_problems),
@@ -254,6 +258,7 @@ impl Rooms {
         self.privacy.save_names();
         self.outlet.poll();
         self.poll_private(now, cx);
+        self.poll_acknowledgements(cx);
         self.poll_lagging(cx);
         self.remember(cx);
         self.poll_order(cx);

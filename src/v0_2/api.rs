@@ -237,7 +237,7 @@ pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too ol
 twins! {
     enum Command, current::Command {
         Send { room, content }, Join(a), Accept(a), Invite { room, role }, Revoke { room, keepers },
-        Remove { room, peer }, Leave(a), Visit(a; None), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
+        Remove { room, peer }, Leave(a), Visit(a; None, false), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }

@@ -216,7 +216,7 @@ impl Rooms {
 
     /// Joins a room until the client disconnects.
     pub fn visit(&mut self, room: Room, client: u32, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        convert(self.visit_room(room, client, cx))
+        convert(self.visit_room(room, client, false, cx))
     }
 
     /// Leaves a room.

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "moderation")]
 mod access;
+#[cfg(feature = "control")]
+mod acknowledged;
 #[cfg(feature = "default")]
 mod attachments;
 #[cfg(feature = "autonat")]

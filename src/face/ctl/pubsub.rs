@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     fs::File,
-    io::Read as _,
+    io::{ErrorKind, Read as _},
     os::unix::net::UnixStream,
     time::{Duration, Instant},
 };
@@ -59,7 +59,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(limits::PUBLISH_WAIT);
     let (mut client, is_own) = room_guard::open(&room, is_public, args.control, own, start)?;
     client.warn_of(&room);
-    client.ask(&visit)?;
+    client.ask(&visit.flag("sendOnly", true))?;
     let is_retained = args.retain;
     let mut publisher = Publisher {
         client,
@@ -88,7 +88,14 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     if is_own {
         end(publisher.client);
     }
-    result
+    match result {
+        // Other commands are done when nobody reads their output.
+        Err(CtlError::Stdio(e)) if e.kind() == ErrorKind::BrokenPipe => Err(CtlError::Failed(
+            "the output was closed before all was sent and confirmed; read all of it, or leave out --json"
+                .into(),
+        )),
+        result => result,
+    }
 }
 
 /// Ends the node of this process, which says goodbye. It may have ended already.
@@ -234,7 +241,7 @@ impl Publisher {
         }
         let _waiting = waiting(&"the members to confirm that they have all");
         // The node takes the command only when the last line has left its queue.
-        self.client.patience += limits::PUBLISH_PATIENCE;
+        self.client.patience += limits::PUBLISH_PATIENCE + limits::CONFIRM_PATIENCE_MOST;
         if self.has_large {
             self.client.patience += limits::BODY_PATIENCE_MOST;
         }

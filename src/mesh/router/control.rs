@@ -93,9 +93,9 @@ impl Router {
         self.peers.iter().filter(move |(_, peer)| peer.subscribed.contains(topic)).map(|(id, _)| id)
     }
 
-    /// Whether no subscriber of a topic takes messages.
+    /// Whether no receiver of a topic takes messages.
     pub fn is_stalled(&self, topic: TopicId) -> bool {
-        !self.peers.values().any(|peer| peer.subscribed.contains(topic) && peer.takes_messages())
+        !self.peers.values().any(|peer| peer.receives(topic, &self.topics) && peer.takes_messages())
     }
 
     /// The peers to which the messages of a topic go at once.
@@ -209,6 +209,7 @@ impl Router {
                 self.on_notes(from, note, topic, ids, now);
                 name.len() + ids.len()
             }
+            ControlMessage::Acknowledgement(name, span) => self.on_acknowledgement(name, span),
             ControlMessage::IWant(ids) => self.on_request(from, ids, now),
             ControlMessage::IDontWant(ids) => {
                 let Some(peer) = self.peers.get_mut(from) else { return 0 };
@@ -340,7 +341,7 @@ impl Router {
         let Some(peer) = self.peers.get_mut(id) else { return };
         peer.is_greeted = true;
         for (topic, state) in self.topics.iter() {
-            peer.outbox.subscribe(true, &state.name);
+            peer.outbox.resubscribe(state);
             if peer.mesh.contains(topic) {
                 peer.outbox.control(|control| wire::write_graft(control, &state.name));
             }
@@ -376,7 +377,7 @@ impl Router {
 /// Bytes of an encoded ID.
 const ID_BYTES: usize = 34;
 
-fn hash(bytes: &[u8]) -> u64 {
+pub(super) fn hash(bytes: &[u8]) -> u64 {
     short(&message_id(bytes))
 }
 

@@ -44,6 +44,7 @@ fn control_messages_are_read_as_they_were_written() {
             ControlMessage::Prune(topic, backoff) => format!("prune {topic:?} {backoff:?}"),
             ControlMessage::IDontWant(ids) => format!("idontwant {}", ids.filter(|id| *id == ID).count()),
             ControlMessage::Notes(note, topic, ids) => format!("{note:?} {} {}", topic.len(), ids.len()),
+            ControlMessage::Acknowledgement(topic, span) => format!("acknowledgement {topic:?} {span:?}"),
         })
         .collect();
     let den = format!("{:?}", b"den");

@@ -48,6 +48,8 @@ pub struct Ended {
     pub(super) is_whole: bool,
     /// This node has begun it, and has sent as much as the peer takes unasked.
     pub(crate) has_pushed: bool,
+    /// This node has begun it, and the peer wants retained values, which a node that only visits the room does not.
+    pub(crate) wants_last: bool,
 }
 
 impl Ended {
@@ -63,6 +65,7 @@ impl Ended {
             until: Timestamp::default(),
             is_whole: false,
             has_pushed: false,
+            wants_last: false,
         }
     }
 
@@ -92,7 +95,7 @@ pub(crate) async fn ask(
         return Err(io::ErrorKind::PermissionDenied.into());
     }
     let sweep = ended.sweep.unwrap_or(Sweep::ALL);
-    ended.window = answer.window();
+    (ended.window, ended.wants_last) = (answer.window(), answer.last);
     let would_differ = ended.window.terms.map_or(!own.is_whole, |terms| terms.budget < own.cost);
     if sweep.terms.is_none() && would_differ {
         // The next exchange has the same window on the peer's terms.

@@ -48,7 +48,7 @@ pub struct Hello {
     #[prost(bytes = "vec", tag = "4")]
     digest: Vec<u8>,
     #[prost(bool, tag = "5")]
-    last: bool,
+    pub(super) last: bool,
     /// Of a private room: see [`Pass`].
     #[prost(bytes = "vec", tag = "6")]
     pub(crate) proof: Vec<u8>,

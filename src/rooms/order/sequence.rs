@@ -11,6 +11,7 @@ use crate::{
         Nick, Timestamp,
         cursor::{Author, Place, author_of},
         post::{Origin, Post, Turn},
+        spans::{Span, Spans},
     },
 };
 
@@ -18,6 +19,8 @@ pub(super) struct Sequence {
     pub(super) author: PeerId,
     nick: Option<Nick>,
     pub(super) clock: AuthorClock,
+    /// The lines of its latest run that have arrived, whether they have had their turns or not.
+    pub(super) arrived: Spans,
     /// It counts the envelopes of an MQTT server of 0.2, and not lines.
     is_series: bool,
     /// The place whose turn it is. `None`: no post has had its turn.
@@ -88,6 +91,7 @@ impl Sequence {
             author,
             nick: None,
             clock: AuthorClock::default(),
+            arrived: Spans::default(),
             is_series: false,
             next: None,
             latest: Timestamp::default(),
@@ -107,6 +111,12 @@ impl Sequence {
 
     /// Holds a post until [`Self::release`]. Returns it if it has lines, and their turn is over.
     pub(super) fn hold(&mut self, mut post: Post, arrived: Instant, now: Instant) -> Option<Turn> {
+        if post.message.is_some() && post.place.run != 0 {
+            if is_live(&post) || post.place.run > self.arrived.run() {
+                self.arrived.set_run(post.place.run);
+            }
+            self.arrived.insert(Span { first: post.place, lines: post.lines });
+        }
         let series = series_of(&post);
         self.is_series = series.is_some();
         let (place, count) = series.map_or((post.place, post.lines), |place| (place, 1));

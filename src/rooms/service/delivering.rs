@@ -35,7 +35,9 @@ impl Rooms {
         // Only its number could tell whether it has had its turn, or give a post without lines any meaning.
         let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
         let Some(state) = self.joined.get_mut(room).filter(|_| !is_void) else { return };
+        let author = post.author;
         state.order.push(post, is_new, self.now);
+        state.acknowledge(&author, cx.mesh);
         let is_holding = state.order.bytes() > 0;
         self.take_turns(room, cx);
         let most = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);

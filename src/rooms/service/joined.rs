@@ -24,9 +24,18 @@ pub(super) struct JoinedRooms {
     /// In the order of joining. A message without a room goes to the first.
     order: Vec<Room>,
     /// Rooms that this node leaves when the last of these clients disconnects.
-    visits: Vec<(Room, u32)>,
+    visits: Vec<Visit>,
     /// When to look for members that have been silent for long.
     expire_due: Instant,
+}
+
+/// A client for whose sake this node is in a room.
+#[derive(PartialEq, Eq)]
+struct Visit {
+    room: Room,
+    client: u32,
+    /// The client reads nothing there.
+    sends_only: bool,
 }
 
 /// One room.
@@ -51,6 +60,8 @@ pub(super) struct JoinedRoom {
     /// Until when some followers wait for the first comparison with a neighbour.
     pub(super) pause: Option<Instant>,
     pub(super) lagging: Vec<Lagging>,
+    /// The neighbours that only send, and some that have left since the latest one came.
+    pub(super) senders: Vec<PeerId>,
 }
 
 impl JoinedRooms {
@@ -156,11 +167,16 @@ impl JoinedRooms {
 
     /// Whether this node is in a room only for as long as its clients are there.
     pub(super) fn is_visited(&self, room: &Room) -> bool {
-        self.visits.iter().any(|(visited, _)| visited == room)
+        self.visits.iter().any(|visit| visit.room == *room)
     }
 
-    pub(super) fn add_visit(&mut self, room: Room, client: u32) {
-        let visit = (room, client);
+    /// Whether this node neither stays in a room, nor has a visitor that reads there.
+    pub(super) fn sends_only(&self, room: &Room) -> bool {
+        self.is_visited(room) && self.visits.iter().all(|visit| visit.room != *room || visit.sends_only)
+    }
+
+    pub(super) fn add_visit(&mut self, room: Room, client: u32, sends_only: bool) {
+        let visit = Visit { room, client, sends_only };
         if !self.visits.contains(&visit) {
             self.visits.push(visit);
         }
@@ -168,13 +184,13 @@ impl JoinedRooms {
 
     /// Being in a room no longer depends on its visitors.
     pub(super) fn stay(&mut self, room: &Room) {
-        self.visits.retain(|(visited, _)| visited != room);
+        self.visits.retain(|visit| visit.room != *room);
     }
 
     /// Ends one visit of a client, and returns its room.
     pub(super) fn end_visit(&mut self, client: u32) -> Option<Room> {
-        let at = self.visits.iter().position(|(_, other)| *other == client)?;
-        Some(self.visits.remove(at).0)
+        let at = self.visits.iter().position(|visit| visit.client == client)?;
+        Some(self.visits.remove(at).room)
     }
 
     /// Announces this node again in all rooms, as soon as the interval between announcements allows it.
@@ -220,6 +236,7 @@ impl JoinedRoom {
             backlog: Backlog::default(),
             pause: None,
             lagging: Vec::new(),
+            senders: Vec::new(),
         }
     }
 

@@ -54,7 +54,9 @@ impl Rooms {
         for peer in &neighbours {
             members.subscribed(*peer, now);
         }
-        self.joined.insert(room.clone(), JoinedRoom::new(topic, members, self.clock.time(), now));
+        let mut state = JoinedRoom::new(topic, members, self.clock.time(), now);
+        neighbours.iter().for_each(|peer| state.note_role(*peer, cx.mesh));
+        self.joined.insert(room.clone(), state);
         self.privacy.on_joined(&room, is_private, now);
         self.show_rooms();
         cx.metrics.joined(&room);
@@ -131,11 +133,12 @@ impl Rooms {
         self.privacy.note_public(room);
     }
 
-    /// Joins a room for as long as a client is connected.
+    /// Joins a room for as long as a client is connected. `sends_only`: the client reads nothing there.
     pub(crate) fn visit_room(
         &mut self,
         room: Room,
         client: u32,
+        sends_only: bool,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
         let is_joined = self.joined.contains_key(&room);
@@ -146,7 +149,7 @@ impl Rooms {
             }
         }
         if !is_joined || self.joined.is_visited(&room) {
-            self.joined.add_visit(room, client);
+            self.joined.add_visit(room, client, sends_only);
         }
         Ok(())
     }

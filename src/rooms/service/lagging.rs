@@ -6,11 +6,11 @@ use std::time::Instant;
 use async_channel::Sender;
 use libp2p::PeerId;
 
-use super::{Context, Rooms};
+use super::{Context, Rooms, acknowledging::Handover, joined::JoinedRoom};
 use crate::{
     api::current::{Answer, Refusal},
     limits,
-    model::{Room, Timestamp, cursor::Place},
+    model::{Room, Timestamp, cursor::Place, spans::Span},
     rooms::history::{exchange::Ended, schedule::Sweep},
 };
 
@@ -39,10 +39,10 @@ enum State {
 
 /// A client that waits until the neighbours have its lines.
 pub(super) struct Confirmation {
-    room: Room,
+    pub(super) room: Room,
     /// The number of the first of them.
     first: u32,
-    answer: Sender<Result<Answer, Refusal>>,
+    pub(super) answer: Sender<Result<Answer, Refusal>>,
     give_up: Instant,
 }
 
@@ -50,7 +50,9 @@ impl Rooms {
     /// gossipsub has dropped the queue of a peer.
     pub(super) fn on_stalled(&mut self, peer: PeerId) {
         let from = self.clock.time().back(limits::HISTORY_YOUNG);
-        for state in self.joined.values_mut().filter(|state| state.members.is_neighbour(&peer)) {
+        let receives =
+            |state: &&mut JoinedRoom| state.members.is_neighbour(&peer) && !state.senders.contains(&peer);
+        for state in self.joined.values_mut().filter(receives) {
             let before = state.lagging.iter().position(|other| other.peer == peer);
             let evicted = before.or((state.lagging.len() >= limits::LAGGING).then_some(0));
             let before = evicted.map(|at| state.lagging.remove(at)).filter(|other| other.peer == peer);
@@ -87,7 +89,13 @@ impl Rooms {
             Ok(room) => {
                 let place = self.joined.get(&room).map_or_else(Place::default, |state| state.place);
                 let (first, give_up) = (place.number.saturating_sub(lines), self.now + limits::DELIVERY);
-                self.confirmations.push(Confirmation { room, first, answer, give_up });
+                let confirmation = Confirmation { room, first, answer, give_up };
+                if self.joined.sends_only(&confirmation.room) && !self.publisher.is_plain() {
+                    let span = Span { first: place.before(lines), lines: place.number - first };
+                    self.handovers.push(Handover::new(confirmation, span, self.now));
+                } else {
+                    self.confirmations.push(confirmation);
+                }
             }
             // Nothing may wait for the answer any more.
             Err(refusal) => drop(answer.try_send(Err(refusal))),
@@ -125,7 +133,8 @@ impl Rooms {
 
     /// When [`Self::poll_lagging`] has something to do. No event tells that a stream has taken bytes.
     pub(super) fn next_confirmation(&self) -> Option<Instant> {
-        (!self.confirmations.is_empty()).then_some(self.now + limits::DELIVERY_LOOK)
+        (!self.confirmations.is_empty() || !self.handovers.is_empty())
+            .then_some(self.now + limits::DELIVERY_LOOK)
     }
 
     /// `None`: it is too early to tell.

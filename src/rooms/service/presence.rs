@@ -156,6 +156,7 @@ impl Rooms {
         if let Some(state) = self.joined.get_mut(&room) {
             let is_full = state.members.is_full();
             let is_new = state.members.subscribed(peer, now) == MemberChange::Joined;
+            state.note_role(peer, cx.mesh);
             if is_new {
                 let evicted = state.members.take_evicted();
                 self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });

@@ -282,6 +282,9 @@ impl Publisher {
     ) -> Result<MessageId, SendError> {
         let (topic, name) = target.may_publish(body, cx.mesh)?;
         let (room, data, now) = (target.room, &sealed.data, target.now);
+        if body.is_said() {
+            cx.mesh.check_receiver(topic, now).map_err(|error| target.publish_error(error))?;
+        }
         // `warren-bench private` looks for the topic.
         log::trace!("publishes to {name}");
         let id = match &mut self.plain {
@@ -322,17 +325,17 @@ impl Target<'_> {
         let is_confirmed = privacy.keys.is_confirmed(room);
         // A subscriber need not be a member. A keeper proves nothing.
         let has_keeper = || privacy.keys.get(room).is_some_and(Access::has_keeper);
-        match is_confirmed && (!body.is_said() || state.members.has_neighbour() || has_keeper()) {
+        match is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
             true => Ok(topic),
             // They may prove in a moment that they are members.
-            false if mesh.subscribers(topic.0).next().is_some() => Err(SendError::Away),
+            false if mesh.receivers(topic.0).next().is_some() => Err(SendError::Away),
             false => Err(SendError::NoPeers),
         }
     }
 
     /// Why a message is not published. After a new key, members need a moment to subscribe to the new topic.
     fn publish_error(&self, error: PublishError) -> SendError {
-        let is_expected = || self.privacy.is_confidential(self.room) && self.state.members.has_neighbour();
+        let is_expected = || self.privacy.is_confidential(self.room) && self.state.receiving_neighbours() > 0;
         match error {
             PublishError::NoPeers if is_expected() => SendError::Away,
             error => error.into(),

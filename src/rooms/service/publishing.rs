@@ -17,10 +17,7 @@ use crate::{
         Content, Room,
         post::{Origin, Post},
     },
-    rooms::{
-        envelope::{Body, Envelope},
-        members::Members,
-    },
+    rooms::envelope::{Body, Envelope},
 };
 
 impl Rooms {
@@ -209,12 +206,13 @@ impl Rooms {
         if let Some(state) = self.joined.get_mut(room) {
             state.place = sealed.place.after(post.lines);
         }
+        self.expect_acknowledgement(room, &post, cx);
         self.post(room, post, true, cx);
     }
 
     /// Publishes what the operator wants said in the first room, when a member is there.
     pub(super) fn publish_first(&mut self, room: &Room, cx: &mut Context<'_>) {
-        let has_neighbour = self.members(room).is_some_and(Members::has_neighbour);
+        let has_neighbour = self.receiving_neighbours(room) > 0;
         // The first announcement ends the wait for the time.
         let is_ready = has_neighbour && self.privacy.keys.is_confirmed(room) && !self.clock.is_unsure();
         if self.order().first() == Some(room) && is_ready && self.exclusion(room).is_none() {

@@ -158,6 +158,7 @@ impl Rooms {
             self.meet(room, peer, cx);
         }
         self.on_progress(&ended);
+        self.acknowledge_by_exchange(&ended, cx);
         let time_of = |data: &[u8]| match self.privacy.keys.has(room) {
             true => self.privacy.keys.time_of(room, data).unwrap_or_default(),
             false => envelope::time_of(data),

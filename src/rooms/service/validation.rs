@@ -188,6 +188,7 @@ impl Rooms {
                 self.meet(room, *author, cx);
             }
             Body::Gone => {
+                self.on_older_goodbye(room, author, cx);
                 if let Some(state) = self.joined.get_mut(room) {
                     state.lagging.retain(|lagging| lagging.peer != *author);
                     state.topic.into_iter().for_each(|topic| cx.mesh.on_goodbye(author, topic));
