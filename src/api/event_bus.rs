@@ -19,7 +19,7 @@ use crate::{
     limits,
     model::{
         Room,
-        cursor::Position,
+        cursor::{Cursor, Position},
         post::{Origin, Post},
     },
 };
@@ -132,8 +132,8 @@ impl EventBus {
         });
     }
 
-    /// A post of a room has its turn.
-    pub(crate) fn deliver(&self, delivery: &mut Delivery<'_>) {
+    /// A post of a room has its turn. `is_ending`: the node is leaving, and followers get the post when they resume.
+    pub(crate) fn deliver(&self, delivery: &mut Delivery<'_>, is_ending: bool) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             let post = &delivery.turn.post;
             if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(delivery.room) {
@@ -141,7 +141,9 @@ impl EventBus {
                 queue.wake();
             }
             if let Some(feed) = feeds.iter_mut().find(|feed| feed.room == *delivery.room) {
-                feed.offer(delivery, queue);
+                if !(is_ending && feed.is_follower()) {
+                    feed.offer(delivery, queue);
+                }
             } else if queue.has_room(post) || !queue.wants(post) {
                 queue.push_post(delivery);
             } else {
@@ -163,6 +165,16 @@ impl EventBus {
                 feeds.push(feed);
                 queue.limit = queue.limit.max(limits::CONTROL_EVENT_BYTES);
             }
+        });
+    }
+
+    /// Visits the cursors of a room's followers.
+    pub(crate) fn each_cursor(&self, room: &Room, visit: &mut dyn FnMut(&Cursor)) {
+        self.each(&mut |Reader { feeds, .. }| {
+            feeds
+                .iter()
+                .filter(|feed| feed.is_follower() && feed.room == *room)
+                .for_each(|feed| visit(feed.cursor()));
         });
     }
 

@@ -39,8 +39,10 @@ pub(crate) struct Feed {
     follower: Option<Follower>,
     /// `Some`: it is behind.
     pub(crate) bookmark: Option<Bookmark>,
-    /// It does not begin to read until the room has been compared with a neighbour.
+    /// It does not read on until the room has been compared with a neighbour.
     pub(crate) is_paused: bool,
+    /// It goes on from a cursor that its client has kept.
+    pub(crate) is_resumed: bool,
     /// The first turn that it has not got because it is behind.
     first_turn: u32,
     /// Lines since then that it has yet to get. A follower counts only those without numbers, which leave no gap.
@@ -104,6 +106,7 @@ impl Feed {
             follower: None,
             bookmark: None,
             is_paused: false,
+            is_resumed: false,
             first_turn,
             owed: 0,
         }
@@ -150,7 +153,11 @@ impl Feed {
         }
     }
 
-    pub(super) fn is_follower(&self) -> bool {
+    pub(crate) fn cursor(&self) -> &Cursor {
+        &self.cursor
+    }
+
+    pub(crate) fn is_follower(&self) -> bool {
         self.follower.is_some()
     }
 

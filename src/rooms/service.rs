@@ -262,7 +262,7 @@ impl Rooms {
         self.poll_lagging(cx);
         self.remember(cx);
         self.poll_order(cx);
-        self.poll_readers();
+        self.poll_readers(cx);
         self.poll_doubts(cx);
         if self.publisher.next_timeout(now).is_some_and(|due| due <= now) {
             self.retry(cx);

@@ -200,6 +200,7 @@ impl JoinedRoom {
     /// Tells an author that only sends which of its lines this node has.
     pub(super) fn acknowledge(&self, author: &PeerId, mesh: &mut Router) {
         if self.senders.contains(author)
+            && !self.is_ending
             && let Some((topic, spans)) = self.topic.zip(self.order.arrived(author))
         {
             mesh.acknowledge(author, topic, spans);

@@ -103,9 +103,11 @@ impl Rooms {
         self.joined.values().filter_map(|state| state.order.next_timeout()).min()
     }
 
-    /// This node leaves a room: what waits is delivered, and what it waits for is told as missing.
+    /// This node leaves a room: readers without a cursor get what waits, and are told what it waits for. Followers get
+    /// neither, so their cursors stay before the holes.
     pub(super) fn end_order(&mut self, room: &Room, cx: &mut Context<'_>) {
         if let Some(state) = self.joined.get_mut(room) {
+            state.is_ending = true;
             state.order.end(self.now);
             self.take_turns(room, cx);
         }
@@ -119,7 +121,7 @@ impl Rooms {
     }
 
     pub(super) fn deliver(&mut self, room: &Room, mut turn: Turn, cx: &mut Context<'_>) {
-        let post = &mut turn.post;
+        let (post, is_ending) = (&mut turn.post, self.joined.get(room).is_some_and(|state| state.is_ending));
         let number = self.memory.on_turn(room, post);
         self.note_large(room, post);
         self.present(room, post);
@@ -128,7 +130,8 @@ impl Rooms {
         }
         if turn.gap > 0 && post.nick.is_some() {
             let (peer, count) = (post.author, turn.gap);
-            log::info!("{count} messages of {peer} in '{room}' did not arrive: no neighbour has them");
+            let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
+            log::info!("{count} messages of {peer} in '{room}' did not arrive: {why}");
             cx.metrics.lost(room, count);
             self.outlet.faces().emit(Event::Gap {
                 room: room.clone(),
@@ -149,14 +152,8 @@ impl Rooms {
             _ => {}
         }
         let author_now = self.author_time(room, post);
-        self.outlet.faces().deliver(&mut Delivery {
-            room,
-            turn: &turn,
-            number,
-            now,
-            author_now,
-            event: None,
-        });
+        let mut delivery = Delivery { room, turn: &turn, number, now, author_now, event: None };
+        self.outlet.faces().deliver(&mut delivery, is_ending);
     }
 
     /// What the clock of a post's author shows now, or else that of this node. Only the MQTT server asks.

@@ -59,6 +59,10 @@ pub(super) struct JoinedRoom {
     pub(super) backlog: Backlog,
     /// Until when some followers wait for the first comparison with a neighbour.
     pub(super) pause: Option<Instant>,
+    /// Since it joined, this node has fetched all that its neighbours have, or has given up waiting for one.
+    pub(super) has_caught_up: bool,
+    /// This node is leaving, and gives up holes that it could fill when it is back.
+    pub(super) is_ending: bool,
     pub(super) lagging: Vec<Lagging>,
     /// The neighbours that only send, and some that have left since the latest one came.
     pub(super) senders: Vec<PeerId>,
@@ -235,6 +239,8 @@ impl JoinedRoom {
             order: Order::new(time, now),
             backlog: Backlog::default(),
             pause: None,
+            has_caught_up: false,
+            is_ending: false,
             lagging: Vec::new(),
             senders: Vec::new(),
         }

@@ -56,6 +56,8 @@ impl Rooms {
         }
         let mut state = JoinedRoom::new(topic, members, self.clock.time(), now);
         neighbours.iter().for_each(|peer| state.note_role(*peer, cx.mesh));
+        // Clients may have followed the room since before this node left it.
+        self.outlet.faces().each_cursor(&room, &mut |cursor| state.order.on_resumed(cursor.clone()));
         self.joined.insert(room.clone(), state);
         self.privacy.on_joined(&room, is_private, now);
         self.show_rooms();

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{Rooms, privacy::recall_post};
+use super::{Context, Rooms, privacy::recall_post};
 use crate::{
     api::{
         current::{Answer, Refusal, Start},
@@ -41,7 +41,7 @@ impl Rooms {
         client: u32,
     ) -> Result<Answer, Refusal> {
         let (room, now) = (self.joined.named(room)?, self.clock.time());
-        let is_behind = !matches!(start, Start::Now);
+        let (is_behind, is_resumed) = (!matches!(start, Start::Now), matches!(start, Start::Cursor(_)));
         let was_visited = (is_behind || has_last) && self.want_history(&room);
         let state = self.joined.get_mut(&room).ok_or(Refusal::NoRoom)?;
         let cursor = match start {
@@ -70,6 +70,7 @@ impl Rooms {
             walk.begin(self.memory.history.serial);
         }
         let mut feed = Feed::follow(room.clone(), cursor.clone(), walk, is_behind, self.memory.turns());
+        feed.is_resumed = is_resumed;
         if is_behind && is_overtaken && !state.order.is_settled() && self.memory.history.is_on() {
             feed.is_paused = true;
             state.pause.get_or_insert(self.now + limits::HISTORY_FIRST);
@@ -79,10 +80,14 @@ impl Rooms {
     }
 
     /// Gives the readers that are behind some more of the history.
-    pub(super) fn poll_readers(&mut self) {
+    pub(super) fn poll_readers(&mut self, cx: &Context<'_>) {
         for (room, state) in self.joined.iter_mut() {
-            let Some(until) = &mut state.pause else { continue };
             let schedule = &self.memory.exchanges.schedule;
+            let has_receiver = || state.topic.is_some_and(|topic| cx.mesh.receivers(topic).next().is_some());
+            state.has_caught_up = state.has_caught_up
+                || state.order.is_settled() && !schedule.has_work(room) && has_receiver()
+                || self.now >= state.joined + limits::ORDER_PATIENCE_MOST && !schedule.is_fetching(room);
+            let Some(until) = &mut state.pause else { continue };
             if schedule.is_fetching(room) {
                 *until = self.now + limits::ORDER_SETTLE;
             }
@@ -96,13 +101,36 @@ impl Rooms {
 
     /// When [`Self::poll_readers`] has something to do, unless a reader wakes the node.
     pub(super) fn next_reading(&self) -> Option<Instant> {
-        self.joined.values().filter_map(|state| state.pause).min()
+        let behind = self.joined.values().filter(|state| !state.has_caught_up);
+        let ends = behind.flat_map(|state| {
+            [limits::HISTORY_FIRST, limits::ORDER_PATIENCE_MOST].map(|time| state.joined + time)
+        });
+        self.joined.values().filter_map(|state| state.pause).chain(ends.filter(|end| *end > self.now)).min()
+    }
+
+    /// Whether a cursor has to wait before a post. A node that was stopped while it caught up has stored what came behind the
+    /// hole, and that may have had its turn before the reader was back.
+    fn awaits_earlier(&self, feed: &Feed, post: &Post) -> bool {
+        let Some(state) = self.joined.get(&feed.room).filter(|state| !state.has_caught_up) else {
+            return false;
+        };
+        if !feed.is_resumed || !post.is_earlier() || post.author == self.local {
+            return false;
+        }
+        let (author, schedule) = (author_of(&post.author), &self.memory.exchanges.schedule);
+        // No number tells whether the end of a run is missing, so a node without neighbours does not wait long for that.
+        let leaves_run = feed.cursor().position(author).is_some_and(|read| read.next.run != post.place.run);
+        let is_asking = self.now < state.joined + limits::HISTORY_FIRST && !state.order.is_settled()
+            || schedule.is_running(&feed.room)
+            || schedule.is_fetching(&feed.room);
+        feed.cursor().missing(author, post.place) > 0 || leaves_run && is_asking
     }
 
     fn read_on(&self, feed: &mut Feed, queue: &mut Queue) {
         let (room, now) = (&feed.room.clone(), self.clock.time());
         let state = self.joined.get(room);
         feed.is_paused &= state.is_some_and(|state| state.pause.is_some());
+        feed.is_paused |= feed.is_follower() && state.is_some_and(|state| state.is_ending);
         if let Some(before) = feed.walk() {
             let history = &self.memory.history;
             let walk = self.walk(room, before, &mut |post, entry| {
@@ -132,6 +160,10 @@ impl Rooms {
                 && let Some((number, origin)) = entry.turn
                 && let Some(mut post) = recall_post(&self.privacy.keys, room, entry, origin)
             {
+                if self.awaits_earlier(feed, &post) {
+                    feed.is_paused = true;
+                    return;
+                }
                 work += limits::FEED_DECODED;
                 self.present(room, &mut post);
                 let (author_now, turn) = (self.author_time(room, &post), &post.into());

@@ -10,6 +10,7 @@
 mod ages;
 mod clients;
 mod examples;
+mod holes;
 mod network;
 mod node;
 mod pipe;

@@ -12,7 +12,12 @@ use super::{
     node::{Node, Socket},
     pipe::{Shared, Stream},
 };
-use crate::{limits, model::Room};
+use crate::{
+    limits,
+    mesh::message_id,
+    model::{Room, Timestamp},
+    rooms::envelope,
+};
 
 /// 2090: a node's clock does not go back behind the real time at which it was made.
 pub(super) const EPOCH_MS: u64 = 3_786_912_000_000;
@@ -191,6 +196,11 @@ impl Network {
 
     /// The node starts again with its key and its private rooms, but without its history.
     pub(super) fn start(&mut self, at: usize) {
+        self.boot(at);
+        self.machines[at].join();
+    }
+
+    fn boot(&mut self, at: usize) {
         let (elapsed, machine) = (self.elapsed(), &mut self.machines[at]);
         let node = Node::new(&machine.key, machine.keep_bytes, wall(elapsed + machine.skew), self.now);
         let mut former = std::mem::replace(&mut machine.node, node);
@@ -200,10 +210,22 @@ impl Network {
         former.rooms.privacy.keys.on_left(&room());
         std::mem::swap(&mut rooms.privacy.keys, &mut former.rooms.privacy.keys);
         (machine.state, machine.run) = (State::Running, machine.run + 1);
-        machine.join();
         for link in self.links.iter_mut().filter(|link| link.ends.contains(&at)) {
             link.dial = Some(self.now + link.delay * 3);
         }
+    }
+
+    /// The node starts again with its history, as `--history` keeps it. Its follower is not back yet.
+    pub(super) fn start_with_history(&mut self, at: usize) {
+        let entries = self.machines[at].node.rooms.memory.history.entries(&room(), Timestamp::default());
+        let stored: Vec<_> = entries.filter_map(|entry| entry.data.clone()).collect();
+        self.boot(at);
+        let machine = &mut self.machines[at];
+        for data in stored {
+            let envelope = envelope::open(&data).expect("a message of a public room");
+            machine.node.rooms.store(&room(), envelope.key(message_id(&data)), &data);
+        }
+        machine.node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
     }
 
     fn invitation(&mut self) -> crate::model::Secret {
