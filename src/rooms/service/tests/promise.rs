@@ -57,9 +57,9 @@ fn check_seeds(usual: Range<u64>, setting: Setting) {
     assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures.join("\n"));
 }
 
-fn check(Story { network, is_interrupted, .. }: &Story, setting: Setting) -> Result<(), String> {
-    let is_whole = !setting.is_tight && !setting.has_late_tails && !is_interrupted;
-    let survived = if is_whole { remembered(network) } else { Lines::new() };
+fn check(Story { network, spread, .. }: &Story, setting: Setting) -> Result<(), String> {
+    let is_whole = !setting.is_tight && !setting.has_late_tails;
+    let survived = if is_whole { spread | &remembered(network) } else { Lines::new() };
     for (at, machine) in network.machines.iter().enumerate() {
         for author in 0..network.machines.len() {
             let (follower, listener) = (&machine.follower, &machine.listener);
@@ -67,15 +67,14 @@ fn check(Story { network, is_interrupted, .. }: &Story, setting: Setting) -> Res
                 |reader: &'static str| move |why| format!("the {reader} at {at}, lines of {author}: {why}");
             check_once(follower, author).map_err(of("follower"))?;
             check_follower(network, follower, author, is_whole).map_err(of("follower"))?;
-            check_whole(follower, author, &survived).map_err(of("follower"))?;
+            check_whole(follower, author, &survived, 0).map_err(of("follower"))?;
             // A node's new lines do not wait for its own from before its start, and a full queue then misses those.
             let is_in_order = is_whole && (author != at || machine.run == 0);
             check_once(listener, author).map_err(of("listener"))?;
             check_listener(&network.machines[author].speaker.runs, listener, author, is_in_order)
                 .map_err(of("listener"))?;
-            if is_in_order || !listener.log.iter().any(|read| matches!(read, Read::Missed(_))) {
-                check_whole(listener, author, &survived).map_err(of("listener"))?;
-            }
+            let told = if is_in_order { 0 } else { told_missed(listener) };
+            check_whole(listener, author, &survived, told).map_err(of("listener"))?;
         }
     }
     Ok(())
@@ -87,7 +86,7 @@ fn check_once(reader: &Reader, author: usize) -> Result<(), String> {
     doubled.map_or(Ok(()), |index| Err(format!("{index} is doubled")))
 }
 
-/// What has reached a member that is still there.
+/// What has reached a member that is still there. It only adds to what the story demands: the last lines before a kill.
 fn remembered(network: &Network) -> Lines {
     let mut lines = Lines::new();
     for rooms in network.machines.iter().map(|machine| &machine.node.rooms) {
@@ -100,11 +99,16 @@ fn remembered(network: &Network) -> Lines {
     lines
 }
 
-fn check_whole(reader: &Reader, author: usize, survived: &Lines) -> Result<(), String> {
+fn told_missed(reader: &Reader) -> usize {
+    reader.log.iter().map(|read| if let Read::Missed(count) = read { *count } else { 0 }).sum()
+}
+
+/// `told`: so many lines may be lost, since the reader was told of them.
+fn check_whole(reader: &Reader, author: usize, survived: &Lines, told: usize) -> Result<(), String> {
     let read: BTreeSet<_> = reader.lines_of(author).into_iter().collect();
     let wanted = survived.range((author, 0)..(author + 1, 0)).map(|(_, index)| index);
     let lost: Vec<_> = wanted.filter(|index| !read.contains(index)).collect();
-    if lost.is_empty() { Ok(()) } else { Err(format!("lost {lost:?}")) }
+    if lost.len() <= told { Ok(()) } else { Err(format!("lost {lost:?}")) }
 }
 
 /// Lines are in order, and the gaps between two of them are what is missing there. Only the tail of a run that has ended may go

@@ -1,9 +1,9 @@
 //! What happens to a room, drawn from a seed: who is linked, who says how much, and what goes wrong.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use super::network::{FAST, Machine, Network, State, TICK, between, room};
-use crate::{features, rooms::order::Order};
+use super::network::{FAST, Network, State, TICK, between};
+use crate::features;
 
 /// Enough for a sweep that fails a few times, and far less than the time between two routine comparisons.
 const QUIET: Duration = Duration::from_secs(90);
@@ -24,9 +24,8 @@ pub(super) struct Story {
     pub(super) network: Network,
     /// For the report of a failure.
     pub(super) notes: Vec<String>,
-    /// A node was stopped while it waited for lines, which it then tells as a gap; or a fault has met its first comparison,
-    /// so that the rest of the history comes late.
-    pub(super) is_interrupted: bool,
+    /// Lines, by author and index, that had time to reach all members while nothing was wrong.
+    pub(super) spread: BTreeSet<(usize, usize)>,
     /// Envelopes a second of each member, beside bursts.
     rate: f64,
 }
@@ -56,7 +55,7 @@ impl Story {
         network.window >>= fastrand::u32(..4);
         network.machines.iter_mut().for_each(|machine| machine.speaker.padding = padding);
         let notes = vec![format!("links {links:?}, budgets {budgets:?}, padding {padding}")];
-        let mut story = Story { network, notes, is_interrupted: false, rate: 0.05 + 0.4 * fastrand::f64() };
+        let mut story = Story { network, notes, spread: BTreeSet::new(), rate: 0.05 + 0.4 * fastrand::f64() };
         story.talk(seconds(1, 5));
         for round in 0..fastrand::usize(1..=2) {
             if round == 0 && fastrand::bool() {
@@ -64,6 +63,7 @@ impl Story {
             }
             story.disturb(has_late_tails);
             if fastrand::bool() {
+                story.let_spread();
                 story.talk(MENDED);
                 (0..fastrand::usize(1..=2)).for_each(|_| story.restart());
             }
@@ -71,7 +71,16 @@ impl Story {
         story.note("quiet".into());
         story.network.machines.iter_mut().for_each(|machine| machine.paces = [usize::MAX; 2]);
         story.network.run(QUIET);
+        story.let_spread();
         story
+    }
+
+    /// What the running nodes have accepted from their speakers has all the time that it needs.
+    fn let_spread(&mut self) {
+        for (author, machine) in self.network.machines.iter().enumerate() {
+            let lines = machine.speaker.runs.iter().enumerate().filter(|(_, run)| **run == machine.run);
+            self.spread.extend(lines.map(|(index, _)| (author, index)));
+        }
     }
 
     /// Up to three faults that overlap.
@@ -81,8 +90,6 @@ impl Story {
             let (time, fault) = self.draw();
             self.note(format!("{fault:?} for {time:?}"));
             self.burst();
-            self.is_interrupted |=
-                self.network.machines.iter().any(|machine| !order_of(machine).is_settled());
             self.apply(&fault, Some(time));
             faults.push((self.network.elapsed() + time, fault));
             self.talk(seconds(0, 4));
@@ -140,7 +147,6 @@ impl Story {
         self.talk(between(Duration::ZERO, TICK * 20));
         self.note(format!("{at} ends: clean {is_clean}, silent {is_silent}"));
         if is_clean {
-            self.is_interrupted |= order_of(&self.network.machines[at]).bytes() > 0;
             self.network.say_goodbye(at);
             self.network.run(TICK * 10);
         }
@@ -182,10 +188,6 @@ impl Story {
         log::debug!("{text}");
         self.notes.push(format!("{:7.2} s  {text}", self.network.elapsed().as_secs_f64()));
     }
-}
-
-fn order_of(machine: &Machine) -> &Order {
-    &machine.node.rooms.joined.get(&room()).expect("a member").order
 }
 
 /// Of the next envelope.
