@@ -70,6 +70,21 @@ impl EventLog {
         heard
     }
 
+    /// Each time that it showed a text of a peer: after which of its starts and how long after it, and whether as history.
+    pub fn showings(&self, peer: &str, text: &str) -> Vec<String> {
+        let (mut showings, mut starts) = (Vec::new(), Vec::new());
+        for (at, event) in self.events().iter() {
+            if event["event"] == "started" {
+                starts.push(*at);
+            } else if event["event"] == "message" && event["peerId"] == peer && event["text"] == text {
+                let age = starts.last().map(|start| *at - *start).unwrap_or_default();
+                let kind = if event["history"] == true { "history" } else { "new" };
+                showings.push(format!("as {kind} {age:.2?} after start {}", starts.len()));
+            }
+        }
+        showings
+    }
+
     /// The ids of the commands `send` that it took.
     pub fn taken(&self) -> Vec<u64> {
         let events = self.events();

@@ -37,6 +37,11 @@ impl<'a> Hearing<'a> {
         self.heard.values().map(|times| times.len() - 1).sum()
     }
 
+    /// The number of the first line that was heard more often than once.
+    pub(super) fn first_repeated(&self) -> Option<usize> {
+        self.heard.iter().filter(|(_, times)| times.len() > 1).map(|(number, _)| *number).min()
+    }
+
     /// Whether something was said in this time, and all of it was heard in time.
     pub(super) fn is_well(&self, from: Instant, to: Instant) -> bool {
         self.between(from, to).next().is_some()

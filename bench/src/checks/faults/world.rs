@@ -415,6 +415,11 @@ impl Stage<'_> {
             record.said += hearing.said.iter().filter(|said| (from..=end).contains(said)).count();
             record.lost += lost;
             record.repeated += hearing.repeated();
+            if let Some(line) = hearing.first_repeated() {
+                let showings = hearer.events.showings(&speaker.peer, &line.to_string()).join(", and ");
+                let (speaker, hearer) = (&speaker.place.name, &hearer.place.name);
+                record.trouble.get_or_insert(format!("{hearer} showed line {line} of {speaker} {showings}"));
+            }
             let resumed = hearing.recovered(struck, end).map(|time| time.as_secs_f64());
             record.resumed = record.resumed.zip(resumed).map(|(one, other)| one.max(other));
             let is_touched = match self.fault.touches() {
