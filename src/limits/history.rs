@@ -165,6 +165,9 @@ pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// ([`DEAD_LINK`]), and time to find another path.
 pub const HISTORY_YOUNG: Duration = Duration::from_secs(120);
 
+/// How far behind a time may be that is taken from a neighbour's message: so long can that wait for this node after it was dated.
+pub(crate) const BORROWED_TIME_LAG: Duration = PUBLISH_PATIENCE;
+
 /// Received messages that are validated before other events: each costs a check of a signature.
 pub const HISTORY_PER_TURN: usize = 8;
 

@@ -92,6 +92,12 @@ impl PersistentClock {
         self.clock.time(wall, now)
     }
 
+    /// Whether the time is taken from the neighbours' messages. It is then behind by as long as those were under way.
+    pub(crate) fn is_borrowed(&self) -> bool {
+        let (wall, now) = self.clocks();
+        self.clock.time(wall, now) != Timestamp::from_wall(wall)
+    }
+
     /// A neighbour at `ip` issued this timestamp and sent it just now.
     pub fn on_neighbour(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp) {
         let (wall, now) = self.clocks();

@@ -341,8 +341,11 @@ impl Rooms {
         let mut post = Post::new(envelope, place, id, Origin::Earlier);
         // What was said a moment ago, and since this node is here, was not missed: it was only late. A series is delivered in
         // full, however long the outage was.
-        let young = if post.is_of_series() { here } else { limits::HISTORY_YOUNG.min(here) };
-        if (now.back(young).ms()..=now.ahead(limits::HISTORY_YOUNG).ms()).contains(&time.ms()) {
+        let since = match post.is_of_series() {
+            true => now.back(here),
+            false => now.back(limits::HISTORY_YOUNG).max(self.latest_arrival(here)),
+        };
+        if (since.ms()..=now.ahead(limits::HISTORY_YOUNG).ms()).contains(&time.ms()) {
             post.origin = Origin::Recovered;
         }
         if time < self.memory.history.since(now) {
@@ -354,5 +357,12 @@ impl Rooms {
             self.post(room, post, is_stored && !was_shown, cx);
         }
         Ok(is_stored)
+    }
+
+    /// The latest time at which this node may have joined a room that it has been in for so long. An earlier run may have shown
+    /// what was said before then.
+    fn latest_arrival(&self, here: Duration) -> Timestamp {
+        let lag = if self.clock.is_borrowed() { limits::BORROWED_TIME_LAG } else { Duration::ZERO };
+        self.clock.time().back(here).ahead(lag)
     }
 }

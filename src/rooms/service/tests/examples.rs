@@ -186,3 +186,21 @@ fn pages_have_all_lines_of_authors_that_share_milliseconds() {
         assert_eq!(read, Vec::from_iter((0..18).map(|line| (line / 9, line % 9))), "{limit}");
     }
 }
+
+#[test]
+fn a_node_that_starts_without_the_time_shows_no_line_as_new_again() {
+    let mut network = pair(LARGE);
+    say(&mut network, 1);
+    while network.machines[1].listener.log.is_empty() {
+        network.tick();
+    }
+    network.kill(1, false);
+    // The message that tells it the time takes longer than the last one before the kill.
+    (network.machines[1].has_lost_time, network.links[0].delay) = (true, SECOND / 2);
+    network.start(1);
+    say(&mut network, 1);
+    network.run(30 * SECOND);
+    let listener = &network.machines[1].listener;
+    assert_eq!(listener.lines_of(0), [0, 1]);
+    assert_eq!(listener.log[0], Read::Line { author: 0, index: 0, is_earlier: true });
+}

@@ -48,6 +48,8 @@ pub(super) struct Machine {
     keep_bytes: usize,
     /// How far its clock is ahead.
     pub(super) skew: Duration,
+    /// Its system clock shows 1970.
+    pub(super) has_lost_time: bool,
     /// After its end it stays here, for what a state directory would keep.
     pub(super) node: Node,
     pub(super) state: State,
@@ -138,7 +140,7 @@ impl Network {
         self.now += TICK;
         let (elapsed, now) = (self.elapsed(), self.now);
         for machine in &mut self.machines {
-            machine.node.set_clocks(wall(elapsed + machine.skew), now);
+            machine.node.set_clocks(machine.wall(elapsed), now);
         }
         let mut connections = std::mem::take(&mut self.connections);
         for connection in &mut connections {
@@ -202,7 +204,7 @@ impl Network {
 
     fn boot(&mut self, at: usize) {
         let (elapsed, machine) = (self.elapsed(), &mut self.machines[at]);
-        let node = Node::new(&machine.key, machine.keep_bytes, wall(elapsed + machine.skew), self.now);
+        let node = Node::new(&machine.key, machine.keep_bytes, machine.wall(elapsed), self.now);
         let mut former = std::mem::replace(&mut machine.node, node);
         let rooms = &mut machine.node.rooms;
         rooms.clock.follow(former.rooms.clock.time().ahead(limits::CLOCK_LEADS[0]));
@@ -353,6 +355,7 @@ impl Machine {
             key,
             keep_bytes,
             skew,
+            has_lost_time: false,
             state: State::Running,
             run: 0,
             speaker: Speaker::default(),
@@ -360,6 +363,10 @@ impl Machine {
             listener: Reader::default(),
             paces: [usize::MAX; 2],
         }
+    }
+
+    fn wall(&self, elapsed: Duration) -> SystemTime {
+        if self.has_lost_time { SystemTime::UNIX_EPOCH + elapsed } else { wall(elapsed + self.skew) }
     }
 
     fn join(&mut self) {
