@@ -17,7 +17,6 @@ mod dht;
 #[path = "node/inert/dht.rs"]
 mod dht;
 mod diagnosis;
-mod errands;
 mod events;
 mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
@@ -44,13 +43,13 @@ use std::{
     time::{Instant, SystemTime},
 };
 
+use futures::{FutureExt, StreamExt};
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 
-pub(crate) use self::errands::Errands;
 use self::{
-    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, errands::ErrandQueue,
-    listening::Listening, reload::Reloads, remembered::Remembered, waiting::Task,
+    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, listening::Listening,
+    reload::Reloads, remembered::Remembered, waiting::Task,
 };
 #[cfg(not(test))]
 pub use crate::v0_2::node::StartError;
@@ -127,7 +126,6 @@ impl Exposure {
 /// Commands in; events and counters out.
 struct Api {
     inbox: Inbox,
-    errands: ErrandQueue,
     event_bus: EventBus,
     stats: Stats,
     metrics: Metrics,
@@ -141,9 +139,9 @@ struct Api {
 
 impl Api {
     fn new(inbox: Inbox, event_bus: EventBus, started: Instant) -> Self {
-        let (errands, stats, metrics) = (ErrandQueue::default(), Stats::default(), Metrics::default());
+        let (stats, metrics) = (Stats::default(), Metrics::default());
         let (faults, saved) = (FaultList::current(), Arc::default());
-        Api { inbox, errands, event_bus, stats, metrics, started, faults, reviewed: started, saved }
+        Api { inbox, event_bus, stats, metrics, started, faults, reviewed: started, saved }
     }
 }
 
@@ -277,6 +275,20 @@ impl Node {
         Ok(())
     }
 
+    /// Learns the addresses of the listeners before the node runs, so that its first invitation has them.
+    ///
+    /// # Errors
+    /// With `needs_all`, an address at which the node would have to try again.
+    pub(crate) fn settle(&mut self, needs_all: bool) -> Result<(), StartFault> {
+        if let Some((addr, why)) = self.listening.failure().filter(|_| needs_all) {
+            return Err(StartFault::Listen { addr: addr.clone(), why: why.into() });
+        }
+        while let Some(event) = self.swarm.select_next_some().now_or_never() {
+            self.on_swarm(event);
+        }
+        Ok(())
+    }
+
     /// Runs until [`Command::Quit`](crate::api::Command::Quit), [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
         self.api.faults.make_current();
@@ -307,7 +319,6 @@ impl Node {
                     self.on_quit(request)
                 }
                 Some(Task::Request(request)) => self.on_request(request),
-                Some(Task::Errand(errand)) => errand(&mut self),
                 Some(Task::Connection(event)) => {
                     self.connections.on_event(event, &mut self.swarm, Instant::now());
                 }

@@ -22,8 +22,3 @@ mod session;
 pub(crate) use self::service::Tunnels;
 #[cfg(all(feature = "forward", any(test, feature = "fuzzing")))]
 pub(crate) use self::{endpoint::fuzzing as datagram_fuzzing, session::fuzzing};
-#[cfg(feature = "requests")]
-pub(crate) use self::{
-    endpoint::{Calls, Failure},
-    session::Reason,
-};

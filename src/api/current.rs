@@ -1,6 +1,9 @@
 //! The interface as the program uses it. The types that are defined here may grow, because no other crate sees them.
 //! They hide their namesakes of 0.2 among the other items of [`api`](super), which this module has, too.
 
+#[cfg(feature = "requests")]
+use std::sync::Arc;
+
 use async_channel::{Receiver, Sender};
 use libp2p::{Multiaddr, PeerId};
 
@@ -21,9 +24,12 @@ pub(crate) use super::{
     paging::Paging,
     requests::{Line, Request},
     transfers::UploadDetails,
+    tunnels::{Calls, Failure, Reason},
     values::line_id,
     *,
 };
+#[cfg(feature = "requests")]
+use crate::config::{Grantee, Service};
 use crate::{
     config::OptionChanges,
     faults::StandingFault,
@@ -67,6 +73,10 @@ pub(crate) enum Command {
     Revoke { room: Option<Room>, keepers: bool },
     /// Remove a member of a private room.
     Remove { room: Option<Room>, peer: PeerName },
+    /// Join a private room, and found it first if there is none of that name. The answer comes when its key is stored.
+    Found(Room),
+    /// Return whether the node has a private room of this name.
+    IsFounded(Room),
     /// Leave a room.
     Leave(Room),
     /// Be in a room until the client that asks for it disconnects. With the peer of an invitation's mark, and whether
@@ -90,6 +100,8 @@ pub(crate) enum Command {
     Muted,
     /// Write to one peer, or list such messages.
     Mail(MailCommand),
+    /// Return the oldest unread direct message, if there is one, as [`Answer::Inbox`]. It is read then.
+    TakeUnread,
     /// Send, accept or list files.
     File(FileCommand, UploadDetails),
     /// List or change contacts and rights.
@@ -97,6 +109,15 @@ pub(crate) enum Command {
     Contact(ContactCommand),
     /// Use a service of a peer, or offer one.
     Tunnel(TunnelCommand),
+    /// [`TunnelCommand::Open`] for a face in this process, which learns why its channel fails.
+    #[cfg(feature = "requests")]
+    OpenStream(OpenChannel, Arc<Failure>),
+    /// [`TunnelCommand::Serve`] for such a face.
+    #[cfg(feature = "requests")]
+    ServeStreams { service: Service, from: Vec<Grantee>, calls: Arc<dyn Calls> },
+    /// Return whether the node is in a private room whose owners have yet to list it, so that it has no rights there.
+    #[cfg(feature = "requests")]
+    IsNewcomer,
     /// Return the peer that a name means, as it does for a direct message.
     WhoIs(PeerName),
     /// Open a pairing, or with `None` only end the one that this client has. [`Event::Pairing`] follows.
@@ -290,6 +311,11 @@ pub(crate) enum Answer {
     Direct(Box<Direct>),
     /// To [`MailCommand::Inbox`], the oldest first.
     Inbox(Vec<Direct>),
+    /// To [`Command::IsFounded`].
+    IsFounded(bool),
+    /// To [`Command::IsNewcomer`].
+    #[cfg(feature = "requests")]
+    IsNewcomer(bool),
     /// To [`TunnelCommand::Fleet`].
     Fleet(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Contact`].
@@ -487,11 +513,13 @@ impl Handle {
         self.event_bus.set_live_default(is_live);
     }
 
-    /// Subscribes another client, whose number is returned, to the events that `wants` selects. It gets messages only by
+    /// Subscribes another client, whose handle is returned, to the events that `wants` selects. It gets messages only by
     /// following their room.
-    pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (u32, EventReader) {
-        let client = self.requests.clone().client();
-        (client, self.event_bus.subscribe_to(limits::CONTROL_EVENT_BYTES, client, Some(wants)))
+    pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (Handle, EventReader) {
+        let client = self.clone();
+        let events =
+            self.event_bus.subscribe_to(limits::CONTROL_EVENT_BYTES, client.requests.client(), Some(wants));
+        (client, events)
     }
 
     /// Ends the events of those of them that follow a room.
@@ -552,42 +580,4 @@ pub(crate) fn reply(to: &Sender<Result<Answer, Refusal>>, result: Result<Answer,
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    #[cfg(feature = "pairing")]
-    fn only_a_page_that_may_grant_pairs_as_the_user_does() {
-        let (handle, mut inbox) = Handle::new(EventBus::default());
-        let reading = || {
-            Command::File(
-                FileCommand::Send { peer: PeerName::Id(PeerId::random()), path: "/".into() },
-                UploadDetails::default(),
-            )
-        };
-        assert!(!Command::Pair(None).is_open());
-        for (may_grant, command, is_remote) in
-            [(false, Command::Pair(None), true), (true, Command::Pair(None), false), (true, reading(), true)]
-        {
-            smol::block_on(handle.clone().granting(may_grant).enqueue_as(command, true)).expect("it runs");
-            assert_eq!(smol::block_on(inbox.requests.recv(false)).expect("a request").is_remote, is_remote);
-        }
-    }
-
-    #[test]
-    fn what_the_list_does_not_name_is_closed() {
-        let peer = || PeerName::Id(PeerId::random());
-        assert!(
-            !Command::File(
-                FileCommand::Send { peer: peer(), path: "/etc/shadow".into() },
-                UploadDetails::default()
-            )
-            .is_open()
-        );
-        assert!(!Command::Tunnel(TunnelCommand::Resolve(peer())).is_open());
-        assert!(
-            Command::Mute(peer()).is_open()
-                && Command::File(FileCommand::List, UploadDetails::default()).is_open()
-        );
-    }
-}
+mod tests;

@@ -127,6 +127,13 @@ impl Requests {
     }
 }
 
+impl Drop for Requests {
+    /// The queue outlives a node that has panicked, and would keep the clients in it waiting.
+    fn drop(&mut self) {
+        self.drain().for_each(drop);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use smol::future::{block_on, poll_once};
@@ -189,5 +196,13 @@ mod tests {
         }
         drop((ada, bob));
         assert!(block_on(requests.recv(false)).is_none());
+    }
+
+    #[test]
+    fn no_client_waits_for_a_node_that_is_gone() {
+        let ((client, requests), (answer, answered)) = (queue(1), async_channel::bounded(1));
+        block_on(client.send(Command::Peers, answer, false)).expect("a place in the queue");
+        drop(requests);
+        assert!(answered.is_closed());
     }
 }

@@ -207,8 +207,8 @@ impl Builder {
             node.settle(config.is_listen_named).map(|()| (node, handle))
         });
         match started {
-            Ok((mut node, handle)) => {
-                let warren = Warren::new(host.key.public().to_peer_id(), handle, node.errands(), ending);
+            Ok((node, handle)) => {
+                let warren = Warren::new(host.key.public().to_peer_id(), handle, ending);
                 Ok((host, node, warren))
             }
             Err(fault) => {

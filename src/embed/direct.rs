@@ -74,8 +74,13 @@ impl Warren {
     }
 
     fn take_unread(&self) -> Boxed<Result<Option<Direct>, Refusal>> {
-        let node = self.clone();
-        Box::pin(async move { node.errands().take_unread().await })
+        let client = self.handle().clone();
+        Box::pin(async move {
+            match client.request(Command::TakeUnread).await? {
+                Answer::Inbox(mut unread) => Ok(unread.pop()),
+                _ => Ok(None),
+            }
+        })
     }
 }
 

@@ -17,11 +17,10 @@ use libp2p::PeerId;
 
 use super::{Error, ErrorKind, Result, Room, Warren};
 use crate::{
-    api::current::{Call, OpenChannel, Refusal},
+    api::current::{Answer, Call, Calls, Command, Failure, OpenChannel, Reason, Refusal},
     config::{Grantee, Service},
     delay::Delay,
     limits,
-    tunnels::{Calls, Failure, Reason},
 };
 
 /// A reliable byte stream with one peer, from [`Warren::connect`] or [`Listener::accept`]. It is encrypted from end to end.
@@ -66,6 +65,7 @@ pub struct Listener {
 pub struct Allow(Vec<Grantee>);
 
 /// The node's side of a [`Listener`].
+#[derive(Debug)]
 struct Backlog {
     calls: Sender<(Call, Arc<Failure>)>,
     /// One for each channel, which lives as long as that does.
@@ -89,7 +89,7 @@ impl Warren {
         let began = Instant::now();
         let mut give_up = began + limits::STREAM_REFUSED;
         loop {
-            let was_newcomer = self.errands().is_newcomer().await?;
+            let was_newcomer = matches!(self.ask(Command::IsNewcomer).await?, Answer::IsNewcomer(true));
             let result = self.open(peer, &service).await;
             if was_newcomer {
                 give_up = (Instant::now() + limits::STREAM_REFUSED).min(began + limits::TUNNEL_OPEN);
@@ -118,7 +118,7 @@ impl Warren {
         let (sender, calls) = async_channel::bounded(limits::TUNNEL_CHANNELS);
         let listener = Listener { node: self.clone(), calls };
         let backlog = Arc::new(Backlog { calls: sender, channels: Mutex::default() });
-        match self.errands().serve(service, from, backlog).await {
+        match self.handle().clone().request(Command::ServeStreams { service, from, calls: backlog }).await {
             Ok(_) => Ok(listener),
             Err(Refusal::Tunnel(why)) => Err(Error::new(ErrorKind::InUse, why)),
             Err(refusal) => Err(refusal.into()),
@@ -130,14 +130,14 @@ impl Warren {
         let stream = Stream::new(self.clone(), peer, ours, Arc::default())?;
         let socket = Arc::new(OwnedFd::from(theirs).into());
         let open = OpenChannel { peer, service: service.clone(), socket, greeting: String::new() };
-        let (kind, why) =
-            match (self.errands().open(open, stream.failure.clone()).await, stream.failure.get()) {
-                (Ok(_), _) => return Ok(stream),
-                (Err(Refusal::Ended), _) => return Err(Refusal::Ended.into()),
-                (_, Some(reason)) => explain(reason),
-                // This node has refused it.
-                (_, None) => explain(Reason::Busy),
-            };
+        let opened = self.handle().clone().request(Command::OpenStream(open, stream.failure.clone())).await;
+        let (kind, why) = match (opened, stream.failure.get()) {
+            (Ok(_), _) => return Ok(stream),
+            (Err(Refusal::Ended), _) => return Err(Refusal::Ended.into()),
+            (_, Some(reason)) => explain(reason),
+            // This node has refused it.
+            (_, None) => explain(Reason::Busy),
+        };
         Err(Error::new(kind, format!("cannot open '{service}' at {peer}: {why}")))
     }
 }

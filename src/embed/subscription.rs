@@ -15,7 +15,7 @@ use smol::future::Boxed;
 
 use super::{Error, Result, Warren, large};
 use crate::{
-    api::current::{self as api, Event, EventReader, Item},
+    api::current::{self as api, Answer, Command, Event, EventReader, Item},
     model::{self, Content, Data, Nick, Pattern, Timestamp, cursor},
 };
 
@@ -131,7 +131,10 @@ impl Subscription {
             Start::Cursor(cursor) => api::Start::Cursor(cursor.0),
         };
         let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
-        let cursor = node.errands().follow(room, start, has_last, client).await?;
+        let follow = Command::Follow { room: Some(room), start, has_last, is_joined: false };
+        let Answer::Following(_, cursor) = client.request(follow).await? else {
+            return Err(Error::unexpected());
+        };
         Ok(Subscription { node, fetch: None, events, pattern, cursor })
     }
 

@@ -15,7 +15,6 @@ use crate::{
     features,
     model::{self, Nick},
     net::scope,
-    node::Errands,
 };
 
 /// A running node. Clones are cheap, and control the same node.
@@ -28,7 +27,6 @@ pub struct Warren(Arc<Shared>);
 struct Shared {
     id: PeerId,
     handle: Handle,
-    errands: Errands,
     ending: Ending,
 }
 
@@ -98,8 +96,8 @@ impl Warren {
             return Err(Error::invalid("an invitation is not the name of a new room; give it to join"));
         }
         let name = model::Room::read(name).map_err(Error::invalid)?;
-        let is_new = !self.errands().is_founded(name.clone()).await?;
-        let mut room = self.joined(self.errands().found(name).await?)?;
+        let is_new = matches!(self.ask(Command::IsFounded(name.clone())).await?, Answer::IsFounded(false));
+        let mut room = self.joined(self.ask(Command::Found(name)).await?)?;
         room.is_new = is_new;
         Ok(room)
     }
@@ -158,8 +156,8 @@ impl Warren {
         unsaved.map_or(Ok(()), Err)
     }
 
-    pub(super) fn new(id: PeerId, handle: Handle, errands: Errands, ending: Ending) -> Self {
-        Warren(Arc::new(Shared { id, handle, errands, ending }))
+    pub(super) fn new(id: PeerId, handle: Handle, ending: Ending) -> Self {
+        Warren(Arc::new(Shared { id, handle, ending }))
     }
 
     /// Each call is another client, so that it does not wait behind a message for a slow peer.
@@ -169,10 +167,6 @@ impl Warren {
 
     pub(super) fn handle(&self) -> &Handle {
         &self.0.handle
-    }
-
-    pub(super) fn errands(&self) -> &Errands {
-        &self.0.errands
     }
 
     fn client(&self, room: model::Room) -> RoomClient {

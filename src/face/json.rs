@@ -149,7 +149,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
     };
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
-        Answer::Done | Answer::Body(_) => ok,
+        Answer::Done | Answer::Body(_) | Answer::IsFounded(_) => ok,
         #[cfg(feature = "mqtt")]
         Answer::Retained(..) | Answer::Subjects(_) => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
@@ -195,6 +195,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Direct(_) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
         Answer::Direct(message) => mail::direct(ok, message),
         Answer::Inbox(messages) => mail::inbox(ok, messages),
+        #[cfg(feature = "requests")]
+        Answer::IsNewcomer(_) => ok,
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
         #[cfg(feature = "pairing")]
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),

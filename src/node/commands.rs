@@ -20,6 +20,10 @@ impl Node {
             return reply(&answer, Err(refusal));
         }
         let result = match command {
+            // The caller has given up, and would never learn of the effect.
+            Command::Found(_) | Command::TakeUnread if answer.is_closed() => return,
+            #[cfg(feature = "requests")]
+            Command::OpenStream(..) if answer.is_closed() => return,
             Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
                 Err(Refusal::NotBuilt(features::MODERATION.noun))
             }
@@ -59,6 +63,8 @@ impl Node {
             | Command::Remove { .. }
             | Command::Mute(_)
             | Command::Unmute(_) => return self.change_stored(command, client, answer),
+            Command::Found(room) => return self.found(room, answer),
+            Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.is_founded(&room))),
             Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
             Command::Visit(room, inviter, sends_only) => {
                 inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
@@ -91,6 +97,18 @@ impl Node {
                 Account::Tunnels.switch();
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
                 return self.tunnels.on_command(command, &answer, directory);
+            }
+            #[cfg(feature = "requests")]
+            Command::OpenStream(open, failure) => return self.tunnels.open(open, Some(failure), &answer),
+            #[cfg(feature = "requests")]
+            Command::ServeStreams { service, from, calls } => {
+                self.tunnels.serve(service, from, calls, &self.rooms)
+            }
+            #[cfg(feature = "requests")]
+            Command::IsNewcomer => Ok(Answer::IsNewcomer(self.rooms.is_newcomer())),
+            Command::TakeUnread => {
+                let unread = self.mail.take_unread(&Directory::new(&self.rooms, &mut self.seen));
+                Ok(Answer::Inbox(unread.into_iter().collect()))
             }
             Command::WhoIs(name) => {
                 let directory = Directory::new(&self.rooms, &mut self.seen);

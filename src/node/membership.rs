@@ -94,6 +94,17 @@ impl Node {
         Ok(())
     }
 
+    /// See [`Command::Found`].
+    pub(super) fn found(&mut self, room: Room, answer: Sender<Result<Answer, Refusal>>) {
+        match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
+            Ok(()) => {
+                let joined = self.joined(room);
+                self.rooms.answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
+            }
+            Err(refusal) => reply(&answer, Err(refusal)),
+        }
+    }
+
     /// Carries out a command that may change a file of the store, and answers when that is written.
     pub(super) fn change_stored(
         &mut self,

@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt};
 use libp2p::{Stream, swarm::SwarmEvent};
 use smol::future;
 
-use super::{Node, behaviour::BehaviourEvent, errands::Errand, reload};
+use super::{Node, behaviour::BehaviourEvent, reload};
 use crate::{
     accounts::Account,
     api::{
@@ -27,7 +27,6 @@ use crate::{
 pub(super) enum Task {
     Swarm(Box<SwarmEvent<BehaviourEvent>>),
     Request(Request),
-    Errand(Errand),
     Connection(manager::Event),
     Reread(reload::Reread),
     Traversal(nat::Event),
@@ -106,7 +105,6 @@ impl Node {
             #[cfg(feature = "mainline")]
             (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
             (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
-            (Account::Node, pin!(api.errands.next().map(Task::Errand))),
             // Last, since strangers can keep it busy.
             #[cfg(feature = "kad")]
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),

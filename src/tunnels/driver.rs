@@ -15,11 +15,12 @@ use futures::{StreamExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 
 use super::{
-    endpoint::{Calls, TunnelEnd, Way, twin},
+    endpoint::{TunnelEnd, Way, twin},
     link::{Link, LinkError, Opener},
     session::{Reason, Session, Standing},
 };
 use crate::{
+    api::current::Calls,
     config::Service,
     delay::Delay,
     features, limits, ports,

@@ -7,7 +7,7 @@ pub(crate) mod fuzzing;
 use std::{
     io::{self, Read},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown},
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
@@ -20,7 +20,7 @@ use socket2::{Domain, Socket, Type};
 use self::datagrams::Flow;
 use super::session::{Channel, Log, Reason};
 use crate::{
-    api::current::{Answer, Call, OpenChannel, Refusal},
+    api::current::{Answer, Call, Calls, Failure, OpenChannel, Refusal},
     config::{Port, Service},
     features, limits,
     transport::{Route, readiness::PolledSocket},
@@ -28,40 +28,6 @@ use crate::{
 
 /// Where the answer to a command goes.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
-
-/// The face that serves a service.
-pub(crate) trait Calls: Send + Sync {
-    /// Whether it takes new calls.
-    fn is_open(&self) -> bool;
-
-    /// Whether its channels go on.
-    fn is_used(&self) -> bool {
-        self.is_open()
-    }
-
-    /// Hands it a call. It may want to know if that fails.
-    fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason>;
-}
-
-impl Calls for Sender<Call> {
-    fn is_open(&self) -> bool {
-        !self.is_closed()
-    }
-
-    fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason> {
-        self.try_send(call).map(|()| None).map_err(|_| Reason::Busy)
-    }
-}
-
-/// Why a channel has ended before the peer finished, for a face in this process: a Unix socket shows no reset.
-#[derive(Default)]
-pub(crate) struct Failure(Mutex<Option<Reason>>);
-
-impl Failure {
-    pub(crate) fn get(&self) -> Option<Reason> {
-        *self.0.lock().ok()?
-    }
-}
 
 /// This node as the one that opens a channel.
 #[derive(Clone, Copy)]
@@ -231,8 +197,8 @@ impl TunnelEnd {
 
     /// The channel has ended. A face that still waits learns why.
     pub(super) fn close(&self, peer: PeerId, reason: Reason) {
-        if let Some(Ok(mut failure)) = self.failure.as_ref().map(|failure| failure.0.lock()) {
-            *failure = Some(reason).filter(|_| !self.is_shut_down);
+        if let Some(failure) = &self.failure {
+            failure.set(Some(reason).filter(|_| !self.is_shut_down));
         }
         if let (Some(reply), Some(Initiator { local, .. })) = (&self.reply, &self.initiator)
             && (self.greeting.is_some() || self.tells_cut)

@@ -16,13 +16,13 @@ use smol::future::or;
 
 use super::{
     driver::{Right, Tunnel, TunnelInput},
-    endpoint::{Calls, Failure, Initiator, Reply, TunnelEnd, refusal},
+    endpoint::{Initiator, Reply, TunnelEnd, refusal},
     forwards::Forward,
     link::{EXPRESS, PROTOCOL},
     session::{REFUSAL, Reason},
 };
 use crate::{
-    api::current::{Answer, OpenChannel, Refusal, TunnelCommand},
+    api::current::{Answer, Calls, Failure, OpenChannel, Refusal, TunnelCommand},
     config::{ForwardRule, Grantee, Service, TunnelConfig},
     directory::Directory,
     features, limits,

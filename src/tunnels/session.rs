@@ -36,6 +36,7 @@ use std::collections::VecDeque;
 use self::express::Progress;
 use self::places::Places;
 pub(super) use self::places::Standing;
+pub(super) use crate::api::current::Reason;
 use crate::limits;
 
 const DATA: u8 = 0;
@@ -59,22 +60,6 @@ pub(super) type TunnelHello = [u8; 20];
 pub(super) const REFUSAL: TunnelHello = [0; 20];
 
 type SessionId = [u8; 8];
-
-/// Why a channel or a tunnel ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reason {
-    /// A socket has failed, or the other node has ended.
-    Lost = 0,
-    /// The peer has no right to the service, or there is no such service.
-    Denied = 1,
-    /// Nothing listens at the port.
-    Refused = 2,
-    /// A limit is reached.
-    Busy = 3,
-    TimedOut = 4,
-    /// The peer does not speak the protocol, or violates it.
-    Unsupported = 5,
-}
 
 /// One end of a tunnel. `E` is what the driver keeps with a channel.
 pub(super) struct Session<E> {

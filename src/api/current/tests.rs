@@ -1,0 +1,37 @@
+use super::*;
+
+#[test]
+#[cfg(feature = "pairing")]
+fn only_a_page_that_may_grant_pairs_as_the_user_does() {
+    let (handle, mut inbox) = Handle::new(EventBus::default());
+    let reading = || {
+        Command::File(
+            FileCommand::Send { peer: PeerName::Id(PeerId::random()), path: "/".into() },
+            UploadDetails::default(),
+        )
+    };
+    assert!(!Command::Pair(None).is_open());
+    for (may_grant, command, is_remote) in
+        [(false, Command::Pair(None), true), (true, Command::Pair(None), false), (true, reading(), true)]
+    {
+        smol::block_on(handle.clone().granting(may_grant).enqueue_as(command, true)).expect("it runs");
+        assert_eq!(smol::block_on(inbox.requests.recv(false)).expect("a request").is_remote, is_remote);
+    }
+}
+
+#[test]
+fn what_the_list_does_not_name_is_closed() {
+    let peer = || PeerName::Id(PeerId::random());
+    assert!(
+        !Command::File(
+            FileCommand::Send { peer: peer(), path: "/etc/shadow".into() },
+            UploadDetails::default()
+        )
+        .is_open()
+    );
+    assert!(!Command::Tunnel(TunnelCommand::Resolve(peer())).is_open());
+    assert!(
+        Command::Mute(peer()).is_open()
+            && Command::File(FileCommand::List, UploadDetails::default()).is_open()
+    );
+}
