@@ -1,6 +1,7 @@
 //! A deadline on a timer of async-io.
 
 use std::{
+    mem,
     pin::Pin,
     task::{Context, Poll, ready},
     time::{Duration, Instant},
@@ -10,6 +11,10 @@ use async_io::Timer;
 
 /// The longest time for which a timer is set. On 32-bit MIPS the reactor cannot wait for more than 68 years.
 const LONGEST_WAIT: Duration = Duration::from_secs(86_400);
+
+/// A needless timer that would fire within this time is cancelled, at most once in this time. On an idle connection that
+/// saves two wake-ups for each packet that is acknowledged, and on a busy one it costs few.
+const SOON: Duration = Duration::from_secs(1);
 
 /// A future that is ready at a deadline, and at each poll after it.
 ///
@@ -21,25 +26,35 @@ pub(crate) struct Delay {
     due: Option<Instant>,
     /// With the time at which it fires.
     timer: Option<(Instant, Timer)>,
+    /// When a needless timer was last cancelled.
+    cancelled: Option<Instant>,
 }
 
 impl Delay {
     /// Ready `duration` from now. A time that the clock cannot hold is never.
     pub(crate) fn new(duration: Duration) -> Self {
-        Delay { due: Instant::now().checked_add(duration), timer: None }
+        Delay { due: Instant::now().checked_add(duration), ..Self::never() }
     }
 
     pub(crate) fn at(due: Instant) -> Self {
-        Delay { due: Some(due), timer: None }
+        Delay { due: Some(due), ..Self::never() }
     }
 
     pub(crate) fn never() -> Self {
-        Delay { due: None, timer: None }
+        Delay { due: None, timer: None, cancelled: None }
     }
 
     /// Moves the deadline; `None` is never. The task is woken for the new deadline only after another poll.
     pub(crate) fn set(&mut self, due: Option<Instant>) {
-        self.due = due;
+        if mem::replace(&mut self.due, due) != due
+            && let Some((fires, _)) = self.timer
+            && due.is_none_or(|due| fires + SOON < due)
+        {
+            let now = Instant::now();
+            if (now..now + SOON).contains(&fires) && self.cancelled.is_none_or(|at| at + SOON <= now) {
+                (self.timer, self.cancelled) = (None, Some(now));
+            }
+        }
     }
 }
 

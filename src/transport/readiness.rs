@@ -70,7 +70,9 @@ impl<T: AsFd> Polled<T> {
             match call(self.get_ref()) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    if let Err(error) = ready!(poll_ready(&self.io, &mut Context::from_waker(&bell.waker))) {
+                    let register = || poll_ready(&self.io, &mut Context::from_waker(&bell.waker));
+                    // The first poll may only report the event that led to this call.
+                    if let Err(error) = ready!(register()).and(ready!(register())) {
                         break Err(error);
                     }
                 }
@@ -109,7 +111,6 @@ mod tests {
             theirs.write_all(b"x").expect("written");
             assert_eq!(block_on(poll_fn(&mut read)).expect("read"), 1);
         }
-        // After an event, async-io may report the socket as readable once more.
-        assert!((6..=8).contains(&calls), "{calls} calls");
+        assert_eq!(calls, 6);
     }
 }
