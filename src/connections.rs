@@ -1,6 +1,6 @@
 //! Connections: the table of them, which peers to dial at which addresses, and which connections to refuse or close.
-//! Pure, except [`admission`], [`ping`] and `upkeep`, which are behaviours of the swarm, and [`checks`] and [`same_key`],
-//! which open streams.
+//! Pure, except [`admission`] and `upkeep`, which are behaviours of the swarm, and [`checks`] and [`same_key`], which
+//! open streams.
 
 pub mod access;
 pub mod address_book;
@@ -11,7 +11,6 @@ pub mod candidates;
 pub mod checks;
 pub mod dial_error;
 pub mod manager;
-pub mod ping;
 pub mod pruning;
 pub mod same_key;
 pub mod table;
@@ -25,7 +24,7 @@ pub use self::manager::Connections;
 pub use crate::net::peer_of;
 use crate::net::scope::Prefix;
 #[cfg(not(test))]
-pub use crate::v0_2::identify;
+pub use crate::v0_2::{identify, ping};
 
 /// What the operator sets for the connections of a node.
 pub(crate) struct Settings<'a> {

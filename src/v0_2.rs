@@ -74,5 +74,6 @@ pub(crate) mod json;
 pub(crate) mod kad;
 pub(crate) mod limits;
 pub(crate) mod node;
+pub mod ping;
 pub(crate) mod program;
 pub(crate) mod subsystems;

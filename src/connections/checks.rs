@@ -4,18 +4,21 @@
 //! different times, one of them only when the transport gives up ([`limits::DEAD_LINK`]). Until then it looks better
 //! than the new one that the peer made instead. So an older connection is checked when the peer has made another one;
 //! all are when the addresses or routes of this machine change; and those that carry this node's messages, while it
-//! sends any. The [regular pings](super::ping) have a fixed interval, which is long.
+//! sends any. The pings of `upkeep` have a fixed interval, which is long.
 
-use std::{collections::VecDeque, future::poll_fn, io, net::IpAddr, time::Duration};
+use std::{collections::VecDeque, future::poll_fn, net::IpAddr, time::Duration};
 
-use futures::{AsyncReadExt, AsyncWriteExt};
-use libp2p::{PeerId, Stream, ping::PROTOCOL_NAME, swarm::ConnectionId};
+use futures::AsyncWriteExt;
+use libp2p::{PeerId, swarm::ConnectionId};
 use smol::future;
 
-use super::table::ConnectedPeer;
+use super::{
+    table::ConnectedPeer,
+    upkeep::{PING, ping},
+};
 use crate::{
     limits,
-    protocols::{Protocol, StreamEvent, Streams, frame},
+    protocols::{Protocol, StreamEvent, Streams},
     timeout::timeout,
     transport::{
         local_networks,
@@ -84,7 +87,7 @@ pub struct Checked {
 
 impl Checks {
     pub fn new(streams: &Streams) -> Self {
-        let protocol = Protocol::new(streams, PROTOCOL_NAME, limits::CHECKS_AT_ONCE, false);
+        let protocol = Protocol::new(streams, PING, limits::CHECKS_AT_ONCE, false);
         Checks { protocol, queue: VecDeque::new() }
     }
 
@@ -144,14 +147,4 @@ impl Checks {
             }
         }
     }
-}
-
-/// Sends a ping, and waits until it is back. libp2p's behaviour cannot be asked for one.
-pub(super) async fn ping(stream: &mut Stream) -> io::Result<()> {
-    let (mut sent, mut returned) = ([0; limits::PING_BYTES], [0; limits::PING_BYTES]);
-    sent.fill_with(|| fastrand::u8(..));
-    stream.write_all(&sent).await?;
-    stream.flush().await?;
-    stream.read_exact(&mut returned).await?;
-    if returned == sent { Ok(()) } else { Err(frame::malformed()) }
 }

@@ -1,10 +1,10 @@
-//! What each connection does by itself: libp2p's [identify], and the answers to [ping].
+//! What each connection does by itself: libp2p's [identify] and [ping].
 //!
 //! - A peer is asked who it is at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is told of a change in this
 //!   node's protocols or in the addresses at which it listens.
 //! - Peers learn only the best addresses of this node: rust-libp2p does not read a message that is longer than
 //!   [`limits::IDENTIFY_BYTES`], and then knows neither its protocols nor its addresses.
-//! - Pings are answered on two streams, since a peer has one for its regular pings and one for its [checks](super::checks).
+//! - A browser is pinged only at first, since a hidden page does not answer.
 //!
 //! [identify]: https://github.com/libp2p/specs/blob/master/identify/README.md
 //! [ping]: https://github.com/libp2p/specs/blob/master/ping/ping.md
@@ -20,6 +20,7 @@ use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll},
+    time::Duration,
 };
 
 use libp2p::{
@@ -27,15 +28,18 @@ use libp2p::{
     core::{Endpoint, transport::PortUse},
     identity::PublicKey,
     multiaddr::Protocol,
+    ping::Failure,
     swarm::{ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, NotifyHandler, ToSwarm},
 };
 
 use self::handler::{Handler, Push};
+pub(super) use self::handler::{PING, ping};
 use super::browsers::BrowserAddresses;
 use crate::{
     features, limits,
     net::{Introduction, is_for_browsers, own_addresses::OwnAddresses, scope::Networks},
     protocols::preferred::Preferred,
+    transport::handshakes::Handshakes,
 };
 
 pub(crate) struct Behaviour {
@@ -45,6 +49,7 @@ pub(crate) struct Behaviour {
     name: Vec<u8>,
     shared: Shared,
     connections: Preferred,
+    handshakes: Handshakes,
     events: VecDeque<Event>,
     /// Addresses that peers may reach this node at, to tell the swarm.
     candidates: Vec<Multiaddr>,
@@ -52,18 +57,19 @@ pub(crate) struct Behaviour {
     uninformed: Vec<PeerId>,
 }
 
-/// A peer has identified itself.
+/// What happened on a connection.
 #[derive(Debug)]
 pub(crate) struct Event {
     pub(crate) peer: PeerId,
     pub(crate) connection: ConnectionId,
-    pub(crate) introduction: Introduction,
+    pub(crate) news: News,
 }
 
-/// What a connection tells the behaviour.
 #[derive(Debug)]
 pub(crate) enum News {
     Identified(Introduction),
+    /// With the round-trip time. The first of several failures in a row is left out.
+    Pinged(Result<Duration, Failure>),
     /// The peer sees this node at another address. The swarm learns that as candidates for an external address.
     Observed(Multiaddr),
 }
@@ -87,13 +93,14 @@ impl Shared {
 }
 
 impl Behaviour {
-    pub(crate) fn new(key: &PublicKey, agent: &str) -> Self {
+    pub(crate) fn new(key: &PublicKey, agent: &str, handshakes: Handshakes) -> Self {
         let mut behaviour = Behaviour {
             own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
             browsers: BrowserAddresses::default(),
             name: info::name(key, agent),
             shared: Shared::default(),
             connections: Preferred::default(),
+            handshakes,
             events: VecDeque::new(),
             candidates: Vec::new(),
             uninformed: Vec::new(),
@@ -183,7 +190,9 @@ impl NetworkBehaviour for Behaviour {
         _: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<Handler, ConnectionDenied> {
-        Ok(Handler::new(self.shared.clone(), peer, remote.clone()))
+        let is_browser = features::HAS_BROWSERS && self.handshakes.is_browser(remote);
+        let interval = if is_browser { limits::BROWSER_PING_INTERVAL } else { limits::PING_INTERVAL };
+        Ok(Handler::new(self.shared.clone(), peer, remote.clone(), interval))
     }
 
     fn handle_established_outbound_connection(
@@ -198,7 +207,7 @@ impl NetworkBehaviour for Behaviour {
         if matches!(remote.iter().last(), Some(Protocol::P2p(_))) {
             remote.pop();
         }
-        Ok(Handler::new(self.shared.clone(), peer, remote))
+        Ok(Handler::new(self.shared.clone(), peer, remote, limits::PING_INTERVAL))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
@@ -230,12 +239,11 @@ impl NetworkBehaviour for Behaviour {
 
     fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, news: News) {
         match news {
-            News::Observed(addr) => self.on_observed(addr),
-            News::Identified(introduction) => {
-                self.connections.on_identified(&peer, connection);
-                self.events.push_back(Event { peer, connection, introduction });
-            }
+            News::Observed(addr) => return self.on_observed(addr),
+            News::Identified(_) => self.connections.on_identified(&peer, connection),
+            News::Pinged(_) => {}
         }
+        self.events.push_back(Event { peer, connection, news });
     }
 
     fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<Event, Push>> {

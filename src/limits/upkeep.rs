@@ -20,6 +20,3 @@ pub(crate) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Streams of one connection that this node answers pings on, and also reads pushes from, and identifies itself on.
 /// libp2p's specification of ping has this number.
 pub(crate) const UPKEEP_STREAMS: usize = 2;
-
-/// A ping, as libp2p's specification has it. Unit: bytes.
-pub(crate) const PING_BYTES: usize = 32;

@@ -14,7 +14,7 @@ use libp2p::{
 use crate::discovery::mdns;
 use crate::{
     config::current::Config,
-    connections::{admission::Admission, ping, table::AGENT, upkeep},
+    connections::{admission::Admission, table::AGENT, upkeep},
     features, limits, mesh,
     net::scope::Networks,
     protocols::streams,
@@ -30,8 +30,6 @@ pub(super) struct Behaviour {
     pub(super) admission: Admission,
     pub(super) mesh: mesh::Behaviour,
     pub(super) upkeep: upkeep::Behaviour,
-    /// Behind `upkeep`, which therefore gets the pings of peers.
-    ping: ping::Behaviour,
     pub(super) relay_client: relay::client::Behaviour,
     /// For the protocols that exchange one stream: see [`crate::protocols`].
     pub(super) streams: streams::Behaviour,
@@ -64,14 +62,10 @@ impl Behaviour {
         }
         let mut admission = Admission::new(handshakes.clone(), most_connections(config));
         admission.set_access(super::settings::access(config));
-        let pings = libp2p::ping::Config::new()
-            .with_interval(limits::PING_INTERVAL)
-            .with_timeout(limits::PING_TIMEOUT);
         Self {
             admission,
             mesh: mesh::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes),
-            upkeep: upkeep::Behaviour::new(&key.public(), &agent),
-            ping: ping::Behaviour::new(pings, handshakes),
+            upkeep: upkeep::Behaviour::new(&key.public(), &agent, handshakes),
             relay_client,
             streams,
             #[cfg(feature = "relay-server")]

@@ -5,6 +5,7 @@ use std::{io, net::IpAddr, time::Instant};
 use libp2p::{
     Multiaddr, PeerId, Stream, Swarm,
     core::ConnectedPoint,
+    ping,
     swarm::{ConnectionId, DialError, SwarmEvent, dial_opts::DialOpts},
 };
 
@@ -19,7 +20,7 @@ use crate::{
         dial_error,
         manager::{Change, Established, Network},
         table::AGENT,
-        upkeep,
+        upkeep::{self, News},
     },
     directory::Directory,
     features, limits,
@@ -117,14 +118,16 @@ impl Node {
                 self.bodies_on_mesh(&event);
                 self.in_rooms(|rooms, cx| rooms.on_mesh(event, cx));
             }
-            BehaviourEvent::Upkeep(upkeep::Event { peer, connection, introduction }) => {
-                self.on_identified(peer, connection, &introduction, now);
-            }
-            BehaviourEvent::Ping(event) => {
-                if let Some(rtt) = self.connections.on_ping(event, &mut self.swarm) {
-                    self.api.metrics.pinged(rtt);
+            BehaviourEvent::Upkeep(upkeep::Event { peer, connection, news }) => match news {
+                News::Identified(info) => self.on_identified(peer, connection, &info, now),
+                News::Pinged(result) => {
+                    let event = ping::Event { peer, connection, result };
+                    if let Some(rtt) = self.connections.on_ping(event, &mut self.swarm) {
+                        self.api.metrics.pinged(rtt);
+                    }
                 }
-            }
+                News::Observed(_) => {}
+            },
             // The relay answers STUN, too.
             BehaviourEvent::RelayClient(relay::client::Event::Reserved { .. }) => self.ask_peers_for_stun(),
             #[cfg(feature = "mdns")]

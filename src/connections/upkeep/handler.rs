@@ -6,12 +6,14 @@ use std::{
     future::{Ready, ready},
     io,
     task::{Context, Poll, ready},
+    time::{Duration, Instant},
 };
 
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::BoxFuture};
 use libp2p::{
     InboundUpgrade, Multiaddr, PeerId, Stream, StreamProtocol,
     core::{UpgradeInfo, upgrade::ReadyUpgrade},
+    ping::Failure,
     swarm::{
         ConnectionHandler, ConnectionHandlerEvent, StreamUpgradeError, SubstreamProtocol,
         handler::{
@@ -26,6 +28,11 @@ use super::{
     info::{self, Info},
 };
 use crate::{bell::Bell, delay::Delay, limits, protocols::frame, timeout::io_timeout};
+
+/// Each peer answers it, whatever program it runs.
+pub(crate) const PING: StreamProtocol = StreamProtocol::new(Kind::Ping.name());
+
+const PING_BYTES: usize = 32;
 
 /// The protocol of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +69,9 @@ pub(crate) struct Handler {
     has_answered: bool,
     /// What the peer has said, since a push may leave out what is unchanged. `None` before its first answer.
     known: Option<Info>,
+    ping_interval: Duration,
+    /// The last ping has failed.
+    has_failed: bool,
     /// The streams to request, and whether one for a push is wanted or requested.
     wanted: Vec<Kind>,
     is_pushing: bool,
@@ -75,8 +85,9 @@ pub(crate) struct Handler {
 /// How a task ends.
 enum Outcome {
     Done,
-    /// It is time to ask the peer again.
-    Due,
+    /// It is time to open a stream.
+    Due(Kind),
+    Pinged(Stream, io::Result<Duration>),
     Read(Box<Reading>, io::Result<Vec<u8>>),
 }
 
@@ -89,7 +100,7 @@ struct Reading {
 }
 
 impl Handler {
-    pub(super) fn new(shared: Shared, peer: PeerId, remote: Multiaddr) -> Self {
+    pub(super) fn new(shared: Shared, peer: PeerId, remote: Multiaddr, ping_interval: Duration) -> Self {
         Handler {
             shared,
             peer,
@@ -97,7 +108,9 @@ impl Handler {
             protocols: Vec::new(),
             has_answered: false,
             known: None,
-            wanted: vec![Kind::Identify],
+            ping_interval,
+            has_failed: false,
+            wanted: vec![Kind::Ping, Kind::Identify],
             is_pushing: false,
             news: Vec::new(),
             tasks: Vec::new(),
@@ -116,6 +129,10 @@ impl Handler {
         }
         self.tasks.push((kind, task));
         self.bell.waker.wake_by_ref();
+    }
+
+    fn open_later(&mut self, kind: Kind, wait: Duration) {
+        self.start(None, Delay::new(wait).map(move |()| Outcome::Due(kind)).boxed());
     }
 
     fn push(&mut self) {
@@ -146,7 +163,10 @@ impl Handler {
             }
             (Kind::Ping, _) => {
                 stream.ignore_for_keep_alive();
-                self.start(Some(kind), echo(stream).map(|_| Outcome::Done).boxed());
+                match is_inbound {
+                    true => self.start(Some(kind), echo(stream).map(|_| Outcome::Done).boxed()),
+                    false => self.ping_after(Duration::ZERO, stream),
+                }
             }
         }
     }
@@ -192,20 +212,45 @@ impl Handler {
         Ok(())
     }
 
+    fn ping_after(&mut self, wait: Duration, mut stream: Stream) {
+        let task = async move {
+            if !wait.is_zero() {
+                Delay::new(wait).await;
+            }
+            let result = io_timeout(limits::PING_TIMEOUT, ping(&mut stream)).await;
+            Outcome::Pinged(stream, result)
+        };
+        self.start(None, task.boxed());
+    }
+
+    /// One failure is forgiven: some peers answer only one ping on a stream.
+    fn on_ping_failure(&mut self, error: io::Error, pause: Duration) {
+        if std::mem::replace(&mut self.has_failed, true) {
+            self.news.push(News::Pinged(Err(match error.kind() {
+                io::ErrorKind::TimedOut => Failure::Timeout,
+                _ => Failure::Other { error: Box::new(error) },
+            })));
+        }
+        self.open_later(Kind::Ping, pause);
+    }
+
     /// A stream could not be opened.
     fn on_refusal(&mut self, kind: Kind, error: StreamUpgradeError<Infallible>) {
         let error = match error {
+            StreamUpgradeError::NegotiationFailed if kind == Kind::Ping => {
+                return self.news.push(News::Pinged(Err(Failure::Unsupported)));
+            }
             StreamUpgradeError::NegotiationFailed => {
                 io::Error::other("the peer does not support this protocol")
             }
             StreamUpgradeError::Timeout => io::ErrorKind::TimedOut.into(),
             StreamUpgradeError::Io(error) => error,
         };
-        if kind == Kind::Push {
+        match kind {
+            Kind::Identify => self.on_unidentified(&error),
             // The peer learns it when it asks again.
-            self.is_pushing = false;
-        } else {
-            self.on_unidentified(&error);
+            Kind::Push => self.is_pushing = false,
+            Kind::Ping => self.on_ping_failure(error, Duration::ZERO),
         }
     }
 
@@ -216,7 +261,13 @@ impl Handler {
     fn on_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Done => {}
-            Outcome::Due => self.wanted.push(Kind::Identify),
+            Outcome::Due(kind) => self.wanted.push(kind),
+            Outcome::Pinged(stream, Ok(rtt)) => {
+                self.has_failed = false;
+                self.news.push(News::Pinged(Ok(rtt)));
+                self.ping_after(self.ping_interval, stream);
+            }
+            Outcome::Pinged(_, Err(error)) => self.on_ping_failure(error, self.ping_interval),
             Outcome::Read(reading, message) => {
                 if let Err(error) = self.on_message(reading, message) {
                     self.on_unidentified(&error);
@@ -261,7 +312,7 @@ impl ConnectionHandler for Handler {
             }
             if let Some(kind) = self.wanted.pop() {
                 if kind == Kind::Identify {
-                    self.start(None, Delay::new(limits::IDENTIFY_INTERVAL).map(|()| Outcome::Due).boxed());
+                    self.open_later(kind, limits::IDENTIFY_INTERVAL);
                 }
                 let protocol =
                     SubstreamProtocol::new(ReadyUpgrade::new(StreamProtocol::new(kind.name())), kind);
@@ -307,9 +358,20 @@ impl ConnectionHandler for Handler {
     }
 }
 
+/// Sends a ping, and returns the time until it is back.
+pub(crate) async fn ping(stream: &mut Stream) -> io::Result<Duration> {
+    let (mut sent, mut returned) = ([0; PING_BYTES], [0; PING_BYTES]);
+    sent.fill_with(|| fastrand::u8(..));
+    stream.write_all(&sent).await?;
+    stream.flush().await?;
+    let start = Instant::now();
+    stream.read_exact(&mut returned).await?;
+    if returned == sent { Ok(start.elapsed()) } else { Err(frame::malformed()) }
+}
+
 /// Returns pings until the stream ends. The flow control of the stream bounds how many that are in one go.
 async fn echo(mut stream: Stream) -> io::Result<Infallible> {
-    let mut bytes = [0; limits::PING_BYTES];
+    let mut bytes = [0; PING_BYTES];
     loop {
         stream.read_exact(&mut bytes).await?;
         stream.write_all(&bytes).await?;

@@ -1,7 +1,5 @@
 //! Swarms in memory: this behaviour at one end, and at the other upstream's, or streams that a test writes by hand.
 
-use std::time::Duration;
-
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt};
 use libp2p::{
     StreamProtocol, Swarm, Transport as _,
@@ -19,7 +17,6 @@ use smol::{Task, block_on, future};
 
 use super::{info::Info, *};
 use crate::{
-    connections::checks,
     protobuf::{write_bytes, write_varint},
     protocols::{Streams, streams},
     timeout::timeout,
@@ -28,7 +25,6 @@ use crate::{
 #[derive(NetworkBehaviour)]
 struct Ours {
     upkeep: Behaviour,
-    ping: ping::Behaviour,
     streams: streams::Behaviour,
 }
 
@@ -54,15 +50,11 @@ fn swarm<B: NetworkBehaviour>(behaviour: impl FnOnce(PublicKey) -> B) -> Swarm<B
 }
 
 fn upkeep(key: &PublicKey) -> Behaviour {
-    Behaviour::new(key, "ours")
+    Behaviour::new(key, "ours", Handshakes::default())
 }
 
 fn ours() -> Swarm<Ours> {
-    swarm(|key| Ours {
-        upkeep: upkeep(&key),
-        ping: ping::Behaviour::default(),
-        streams: streams::Behaviour::default(),
-    })
+    swarm(|key| Ours { upkeep: upkeep(&key), streams: streams::Behaviour::default() })
 }
 
 /// Our swarm, which dials the other one.
@@ -98,14 +90,14 @@ fn until<A: NetworkBehaviour, B: NetworkBehaviour, T>(
 
 fn introduction(event: OursEvent) -> Option<Introduction> {
     match event {
-        OursEvent::Upkeep(Event { introduction, .. }) => Some(introduction),
+        OursEvent::Upkeep(Event { news: News::Identified(introduction), .. }) => Some(introduction),
         _ => None,
     }
 }
 
-fn pinged(event: OursEvent) -> Option<Result<Duration, ping::Failure>> {
+fn pinged(event: OursEvent) -> Option<Result<Duration, Failure>> {
     match event {
-        OursEvent::Ping(ping::Event { result, .. }) => Some(result),
+        OursEvent::Upkeep(Event { news: News::Pinged(result), .. }) => Some(result),
         _ => None,
     }
 }
@@ -165,7 +157,7 @@ fn this_node_learns_who_upstream_is_and_what_changes() {
     let mut theirs = upstream();
     let mut ours = dial(&mut theirs);
     let first = until(&mut ours, &mut theirs, introduction);
-    assert!(first.agent_version == "theirs" && first.protocols.contains(&ping::PROTOCOL_NAME));
+    assert!(first.agent_version == "theirs" && first.protocols.contains(&PING));
     let new = addr("/ip4/8.8.8.8/tcp/1");
     listen(theirs.behaviour_mut(), &new);
     until(&mut ours, &mut theirs, |event| {
@@ -200,7 +192,7 @@ fn framed(messages: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-/// A peer that identifies itself with these bytes and leaves the stream open.
+/// A peer that identifies itself with these bytes and leaves the stream open, and that does not know pings.
 fn by_hand(answer: impl FnOnce(&PublicKey) -> Vec<u8>) -> (Swarm<libp2p_stream::Behaviour>, Task<()>) {
     let mut bytes = Vec::new();
     let theirs = swarm(|key| {
@@ -239,6 +231,13 @@ fn ten_messages_of_eight_kilobytes_are_one_answer_and_a_push_keeps_what_it_leave
     assert_eq!((pushed.agent_version, pushed.listen_addrs), (whole.agent_version, whole.listen_addrs));
 }
 
+#[test]
+fn a_peer_without_pings_is_reported_as_such() {
+    let (mut theirs, _task) = by_hand(|_| Vec::new());
+    let mut ours = dial(&mut theirs);
+    assert!(matches!(until(&mut ours, &mut theirs, pinged), Err(Failure::Unsupported)));
+}
+
 /// When upstream reads the larger message, too, it can replace this module's identify.
 #[test]
 fn a_peer_with_many_addresses_is_identified_here_and_not_by_upstream() {
@@ -266,15 +265,17 @@ fn a_peer_with_many_addresses_is_identified_here_and_not_by_upstream() {
 fn answers_after_a_check<B: NetworkBehaviour>(answerer: Swarm<B>) -> bool {
     let mut asker = swarm(|_| libp2p_stream::Behaviour::new());
     let (mut control, peer) = (asker.behaviour().new_control(), *answerer.local_peer_id());
+    // Upstream answers no peer that refuses its own pings.
+    let _accepted = control.accept(PING).expect("a new protocol");
     let answerer = dial_from(answerer, &mut asker);
     let pings = async {
         let mut streams = Vec::new();
         for _ in 0..2 {
-            let mut stream = control.open_stream(peer, ping::PROTOCOL_NAME).await.expect("a stream");
-            checks::ping(&mut stream).await.expect("a pong");
+            let mut stream = control.open_stream(peer, PING).await.expect("a stream");
+            ping(&mut stream).await.expect("a pong");
             streams.push(stream);
         }
-        checks::ping(&mut streams[0]).await.is_ok()
+        ping(&mut streams[0]).await.is_ok()
     };
     let ask = async {
         while !matches!(asker.select_next_some().await, SwarmEvent::ConnectionEstablished { .. }) {}
@@ -284,7 +285,7 @@ fn answers_after_a_check<B: NetworkBehaviour>(answerer: Swarm<B>) -> bool {
     block_on(timeout(Duration::from_secs(60), future::or(ask, answer))).expect("a result")
 }
 
-/// When upstream keeps both streams, too, it can answer the pings.
+/// When upstream keeps both streams, too, it can replace this module's ping.
 #[test]
 fn a_check_breaks_the_regular_pings_at_upstream_and_not_here() {
     assert!(answers_after_a_check(ours()));
