@@ -1,4 +1,4 @@
-//! The command line. Each subcommand is a grammar, which is data: one interpreter parses it, and makes its help and its
+//! The command line. Each subcommand is a table of rows, from which come the struct that argh parses, its help and its
 //! completions. The options of a node are in `cli/table.rs`, and [`crate::config`] checks their values.
 
 mod completions;
@@ -7,6 +7,7 @@ mod grammar;
 mod help;
 mod line;
 mod options;
+mod parser;
 pub(crate) mod path;
 mod spec;
 mod subcommands;

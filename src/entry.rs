@@ -43,6 +43,7 @@ const WARREN: Grammar = Grammar {
     ..cli::subcommand("").with_help_word().described(
         "Rooms between machines behind home routers, without a server.",
         &[cli::switch().short('V').described("", "version", "print the version and exit")],
+        cli::PROGRAM_OPTIONS,
     )
 };
 

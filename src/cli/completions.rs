@@ -1,7 +1,7 @@
 //! `warren completions`. The scripts know no command or option: they ask the program, which reads its tables.
 
 use super::{
-    grammar::{Grammar, Walk},
+    grammar::{CommandLine, Grammar, Stop},
     help::brief,
     spec::{Mode, Spec},
     subcommands::Completions,
@@ -36,19 +36,25 @@ impl Completions {
 /// What may follow `words` on a command line, one a line, with a tab before its description. A line `:files` or
 /// `:directories` leaves the proposals to the shell.
 pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
-    let mut walk = Walk::new(root);
-    for word in super::split(words) {
-        // A wrong word is for the command to report.
-        let _ = walk.step(&word);
+    let (words, mut kept, mut accepted) = (super::split(words), Vec::new(), 0);
+    for word in &words {
+        kept.push(word.as_str());
+        match CommandLine::new(root).read(&kept) {
+            Ok(()) => accepted = kept.len(),
+            Err(Stop::NoValue(..)) => {}
+            // A wrong word is for the command to report.
+            Err(_) => kept.truncate(accepted),
+        }
     }
-    if let Some(option) = walk.awaited() {
-        return values(option, &walk.grammar);
+    let mut line = CommandLine::new(root);
+    if let Err(Stop::NoValue(option, _)) = line.read(&kept) {
+        return values(option, &line.grammar);
     }
-    let mut lines = walk.operand().map(|operand| values(operand, &walk.grammar)).unwrap_or_default();
-    for command in (walk.grammar.commands)() {
+    let mut lines = line.operand().map(|operand| values(operand, &line.grammar)).unwrap_or_default();
+    for command in (line.grammar.commands)() {
         lines += &format!("{}\t{}\n", command.name, brief(command.about));
     }
-    for option in walk.grammar.options().filter(|option| option.missing.is_none()) {
+    for option in line.grammar.options().filter(|option| option.missing.is_none()) {
         lines += &format!("--{}\t{}\n", option.name(), brief(option.help));
     }
     lines + "--help\tshow the options\n"

@@ -8,6 +8,7 @@ pub(crate) use super::{
     grammar::{Given, Grammar, Values, subcommand},
     line::Line,
     options::node_grammar,
+    parser::{COMMAND_OPTIONS, PROGRAM_OPTIONS},
     spec::{Spec, Times, operand, switch, value},
     subcommands::{Ask, Completions, Ctl, Forward, Id, Invite, Nat, Page, Publish, Serve, Ssh, Subscribe},
     table::NodeOptions,

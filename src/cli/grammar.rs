@@ -1,7 +1,10 @@
-//! What a subcommand takes, and the one parser of all of them.
+//! What a subcommand takes, and the check of what argh has parsed against that.
+
+use argh::EarlyExit;
 
 use super::{
     Exit, help,
+    parser::{NO_OPTIONS, Parser},
     spec::{Field, Mode, Spec, Times},
 };
 use crate::{
@@ -9,6 +12,9 @@ use crate::{
     limits,
     model::spelling::shortened,
 };
+
+/// What argh gets in place of `-` for standard input, which it would take for an option. No command line has a NUL.
+const DASH: &str = "\0-";
 
 /// A subcommand, or the program itself.
 #[derive(Clone, Copy)]
@@ -20,6 +26,8 @@ pub(crate) struct Grammar {
     pub(crate) specs: &'static [Spec],
     /// Options that it has in common with others. They may also stand before its name, if the command there has them.
     pub(crate) shared: &'static [Spec],
+    /// It knows at least these options, and may know those of related subcommands, too.
+    pub(crate) parser: Parser,
     /// Its subcommands, one of which has to follow.
     pub(crate) commands: fn() -> Vec<Grammar>,
     /// Which rows of a table that two subcommands share are its own.
@@ -30,7 +38,7 @@ pub(crate) struct Grammar {
     pub(crate) missing: Option<&'static str>,
 }
 
-/// The arguments that were given, in their order, each with its place among the rows. The value of a switch is empty.
+/// The arguments that were given, each with its place among the rows. The value of a switch is empty.
 pub(crate) type Values = Vec<(usize, String)>;
 
 /// A command line that is right by its grammar.
@@ -51,6 +59,7 @@ pub(crate) const fn subcommand(name: &'static str) -> Grammar {
         about: "",
         specs: &[],
         shared: &[],
+        parser: NO_OPTIONS,
         commands: Vec::new,
         mode: Mode::Run,
         has_help_word: false,
@@ -68,9 +77,9 @@ impl Grammar {
         if feature.is_built { self } else { Grammar { missing: Some(feature.noun), ..self } }
     }
 
-    pub(crate) const fn described(self, about: &'static str, specs: &'static [Spec]) -> Self {
+    pub(crate) const fn described(self, about: &'static str, specs: &'static [Spec], parser: Parser) -> Self {
         match self.missing {
-            None => Grammar { about: about.trim_ascii_start(), specs, ..self },
+            None => Grammar { about: about.trim_ascii_start(), specs, parser, ..self },
             Some(_) => Grammar { about: "Not in this build.", ..self },
         }
     }
@@ -84,53 +93,44 @@ impl Grammar {
         &self.specs[self.specs.iter().position(|spec| spec.is_operand).unwrap_or(self.specs.len())..]
     }
 
+    fn command(&self, name: &str) -> Option<Grammar> {
+        (self.commands)().into_iter().find(|command| command.name == name)
+    }
+
     /// Parses the words that follow the name. The program's own grammar has an empty one.
     pub(crate) fn parse(self, words: &[&str]) -> Result<Given, Exit> {
-        let mut walk = Walk::new(self);
-        match words.iter().try_for_each(|word| walk.step(word)).and_then(|()| walk.end()) {
-            _ if walk.wants_help && walk.grammar.missing.is_none() => {
-                Err(Exit::Help(help::text(&walk.name(), &walk.grammar)))
-            }
-            Ok(()) => {
-                let (Given { own, shared, .. }, grammar) = (&mut walk.given, walk.grammar);
-                for (values, specs) in [(own, grammar.specs), (shared, grammar.shared)] {
-                    for (at, value) in values {
-                        if let Some(spec) = specs.get(*at) {
-                            *value = spec.read(value);
-                        }
-                    }
-                }
-                Ok(walk.given)
-            }
-            Err(why) => Err(Exit::Usage(format!("{why}; see '{} --help'", walk.name()))),
-        }
+        let mut line = CommandLine::new(self);
+        let why = match line.read(words).and_then(|()| line.check_complete().map_err(Stop::Wrong)) {
+            Ok(()) => return Ok(line.into_given()),
+            Err(Stop::Help) => return Err(Exit::Help(help::text(&line.name(), &line.grammar))),
+            Err(Stop::NoValue(_, why) | Stop::Wrong(why)) => why,
+        };
+        Err(Exit::Usage(format!("{why}; see '{} --help'", line.name())))
     }
 }
 
-/// How far a command line is read.
-pub(super) struct Walk {
+/// Why a command line is not accepted.
+pub(super) enum Stop {
+    Help,
+    /// It ends with this option, which needs a value.
+    NoValue(&'static Spec, String),
+    Wrong(String),
+}
+
+/// A command line, which may be incomplete.
+pub(super) struct CommandLine {
     /// The last subcommand so far.
     pub(super) grammar: Grammar,
     given: Given,
-    /// The option whose value comes next: its place among own and shared rows together, and how it was written.
-    option: Option<(usize, String)>,
     /// The number of operands that are complete.
     operands: usize,
-    /// Words that begin with a dash are operands from here on.
-    have_options_ended: bool,
-    wants_help: bool,
 }
 
-impl Walk {
+impl CommandLine {
     pub(super) fn new(grammar: Grammar) -> Self {
         let mut given = Given::default();
         given.path.extend(Some(grammar.name).filter(|name| !name.is_empty()));
-        Walk { grammar, given, option: None, operands: 0, have_options_ended: false, wants_help: false }
-    }
-
-    /// The option whose value comes next.
-    pub(super) fn awaited(&self) -> Option<&'static Spec> {
-        self.rows().nth(self.option.as_ref()?.0)
+        CommandLine { grammar, given, operands: 0 }
     }
 
     /// The operand that comes next.
@@ -138,76 +138,91 @@ impl Walk {
         self.grammar.operands().get(self.operands)
     }
 
-    pub(super) fn step(&mut self, word: &str) -> Result<(), String> {
-        let is_oversized = word.len() > limits::OPTION_BYTES
-            && self.awaited().is_some_and(|spec| spec.value != Some("text"));
-        if let Some((at, option)) = self.option.take() {
-            if is_oversized {
-                let (start, most) = (shortened(word), limits::OPTION_BYTES);
-                return Err(format!(
-                    "{option} '{start}' has {} bytes; at most {most} fit in an option",
-                    word.len()
-                ));
-            }
-            return match self.add(at, word) {
-                true => Ok(()),
-                false => Err(format!(
-                    "Error parsing option '{option}' with value '{word}': duplicate values provided"
-                )),
-            };
+    /// Has argh parse the words, once for each level of subcommands.
+    pub(super) fn read(&mut self, words: &[&str]) -> Result<(), Stop> {
+        let masked: Vec<&str> = words.iter().map(|word| if *word == "-" { DASH } else { word }).collect();
+        let parsed = (self.grammar.parser)(&masked).map_err(|exit| self.explain(exit, words))?;
+        for (field, values) in &parsed.options {
+            values
+                .iter()
+                .try_for_each(|value| self.add_option(field, unmasked(value)))
+                .map_err(Stop::Wrong)?;
         }
-        let is_input = word == "-" && self.operand().is_some_and(|operand| operand.field == "file");
-        let (grammar, is_option) =
-            (self.grammar, !self.have_options_ended && word.starts_with('-') && !is_input);
-        match word {
-            "-h" | "--help" if is_option => self.wants_help = true,
-            "help" if grammar.has_help_word && !self.have_options_ended => self.wants_help = true,
-            "--" if is_option => self.have_options_ended = true,
-            _ if is_option => {
-                let found =
-                    self.rows().enumerate().find(|(_, spec)| spec.is_in(grammar.mode) && spec.matches(word));
-                match found.ok_or_else(|| self.unknown(word))? {
-                    (at, Spec { value: Some(_), .. }) => self.option = Some((at, word.into())),
-                    (at, _) => _ = self.add(at, ""),
-                }
+        let operands: Vec<&str> = parsed.operands.iter().map(|word| unmasked(word)).collect();
+        for (at, &word) in operands.iter().enumerate() {
+            if word == "help" && self.grammar.has_help_word {
+                return Err(self.help(&operands));
             }
-            _ => return self.on_word(word),
+            if let Some(command) = self.grammar.command(word) {
+                return self.enter(command).and_then(|()| self.read(&operands[at + 1..]));
+            }
+            let fits = |operand: &&Spec| word != "-" || operand.field == "file" || words.contains(&"--");
+            let operand = self.operand().filter(fits).ok_or_else(|| Stop::Wrong(self.unknown(word)))?;
+            let row = self.grammar.specs.len() - self.grammar.operands().len() + self.operands;
+            self.given.own.push((row, word.into()));
+            self.operands += usize::from(operand.times != Times::Many);
         }
         Ok(())
     }
 
-    /// Takes an operand, or the name of a subcommand.
-    fn on_word(&mut self, word: &str) -> Result<(), String> {
-        if let Some(operand) = self.operand() {
-            self.add(self.grammar.specs.len() - self.grammar.operands().len() + self.operands, word);
-            self.operands += usize::from(operand.times != Times::Many);
-            self.have_options_ended |= operand.is_greedy;
-            return Ok(());
-        }
-        let command = (self.grammar.commands)().into_iter().find(|command| command.name == word);
-        self.grammar = command.ok_or_else(|| self.unknown(word))?;
-        self.given.path.push(self.grammar.name);
+    fn enter(&mut self, command: Grammar) -> Result<(), Stop> {
+        self.grammar = command;
+        self.given.path.push(command.name);
         self.given.own.clear();
-        self.have_options_ended = false;
-        self.grammar.missing.map_or(Ok(()), |noun| Err(format!("this warren was built without {noun}")))
+        command
+            .missing
+            .map_or(Ok(()), |noun| Err(Stop::Wrong(format!("this warren was built without {noun}"))))
     }
 
-    /// Returns whether the argument may occur that often.
-    fn add(&mut self, at: usize, value: &str) -> bool {
-        let repeats = self.rows().nth(at).is_some_and(|spec| spec.times == Times::Many);
-        let (values, at) = match at.checked_sub(self.grammar.specs.len()) {
-            Some(at) => (&mut self.given.shared, at),
-            None => (&mut self.given.own, at),
-        };
-        let is_allowed = repeats || values.iter().all(|(other, _)| *other != at);
-        values.push((at, value.into()));
-        is_allowed
+    /// The help is that of the subcommand that the words name, as in `warren help ctl send`.
+    fn help(&mut self, words: &[&str]) -> Stop {
+        let mut names = words.iter().skip_while(|word| !matches!(**word, "-h" | "--help" | "help"));
+        let entered =
+            names.try_for_each(|name| self.grammar.command(name).map_or(Ok(()), |next| self.enter(next)));
+        entered.err().unwrap_or(Stop::Help)
     }
 
-    fn end(&self) -> Result<(), String> {
-        if let Some((_, option)) = &self.option {
-            return Err(format!("No value provided for option '{option}'"));
+    /// Adds hints to an error of argh, which tells its errors apart only by their text.
+    fn explain(&mut self, exit: EarlyExit, words: &[&str]) -> Stop {
+        let why = exit.output.strip_suffix('\n').unwrap_or(&exit.output);
+        if exit.status.is_ok() || why.starts_with("Trailing arguments") {
+            return self.help(words);
         }
+        let word = why.strip_prefix("Unrecognized argument: ").or(why.split('\'').nth(1)).unwrap_or(why);
+        let Some(option) = self.grammar.options().find(|option| option.matches(word)) else {
+            return Stop::Wrong(self.unknown(word));
+        };
+        if why.starts_with("No value") {
+            return Stop::NoValue(option, why.trim_end_matches('.').into());
+        }
+        let oversized = words.iter().filter(|word| word.len() > limits::OPTION_BYTES);
+        Stop::Wrong(oversized.fold(why.replace(DASH, "-"), |why, word| why.replace(word, &shortened(word))))
+    }
+
+    fn add_option(&mut self, field: &str, value: &str) -> Result<(), String> {
+        let (Grammar { specs, shared, mode, .. }, option) =
+            (self.grammar, format!("--{}", field.replace('_', "-")));
+        let row = |specs: &[Spec]| specs.iter().position(|spec| spec.is_in(mode) && spec.matches(&option));
+        let (spec, at, values) = match (row(specs), row(shared)) {
+            (Some(at), _) => (&specs[at], at, &mut self.given.own),
+            (_, Some(at)) => (&shared[at], at, &mut self.given.shared),
+            _ => return Err(self.unknown(&option)),
+        };
+        if value.len() > limits::OPTION_BYTES && spec.value != Some("text") {
+            let (start, bytes, most) = (shortened(value), value.len(), limits::OPTION_BYTES);
+            return Err(format!("{option} '{start}' has {bytes} bytes; at most {most} fit in an option"));
+        }
+        // argh sees one level at a time, and lets an option repeat if any command of its parser does.
+        if spec.times != Times::Many && values.iter().any(|(other, _)| *other == at) {
+            return Err(format!(
+                "Error parsing option '{option}' with value '{value}': duplicate values provided"
+            ));
+        }
+        values.push((at, value.into()));
+        Ok(())
+    }
+
+    fn check_complete(&self) -> Result<(), String> {
         if let Some(operand) = self.operand().filter(|operand| operand.times == Times::Once) {
             return Err(format!("<{}> is missing: {}", operand.field, operand.help));
         }
@@ -215,8 +230,16 @@ impl Walk {
         if names.is_empty() { Ok(()) } else { Err(format!("a subcommand is missing: {}", names.join(", "))) }
     }
 
-    fn rows(&self) -> impl Iterator<Item = &'static Spec> + use<> {
-        self.grammar.specs.iter().chain(self.grammar.shared)
+    fn into_given(self) -> Given {
+        let CommandLine { grammar, mut given, .. } = self;
+        for (values, specs) in [(&mut given.own, grammar.specs), (&mut given.shared, grammar.shared)] {
+            for (at, value) in values {
+                if let Some(spec) = specs.get(*at) {
+                    *value = spec.read(value);
+                }
+            }
+        }
+        given
     }
 
     /// As `warren ctl send`.
@@ -255,6 +278,10 @@ impl Walk {
     }
 }
 
+fn unmasked(word: &str) -> &str {
+    if word == DASH { "-" } else { word }
+}
+
 /// Puts the values into the fields of a struct, which are in the order of its rows.
 pub(super) fn fill(fields: &mut [&mut dyn Field], values: &Values) {
     for (at, value) in values {
@@ -266,18 +293,21 @@ pub(super) fn fill(fields: &mut [&mut dyn Field], values: &Values) {
 macro_rules! arguments {
     (
         $(#[doc = $about:literal])+ struct $name:ident = $grammar:expr;
-        $($(#[doc = $help:literal])+ $field:ident: $type:ty = $spec:expr;)*
+        $($(#[doc = $help:literal])+ $field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;)*
     ) => {
         $(#[doc = $about])+
         #[derive(Default)]
         pub(crate) struct $name {
-            $($(#[doc = $help])+ pub(crate) $field: $type,)*
+            $($(#[doc = $help])+ pub(crate) $field: $type $(<$inner>)?,)*
         }
 
         impl $name {
             pub(crate) const GRAMMAR: super::grammar::Grammar = $grammar.described(
                 concat!($($about),+),
-                &[$($spec.of::<$type>().described("", stringify!($field), concat!($($help),+))),*],
+                &[$(
+                    $($call $with).+.of::<$type $(<$inner>)?>().described("", stringify!($field), concat!($($help),+))
+                ),*],
+                parser!($($field: $type $(<$inner>)? = $($call $with).+;)*),
             );
 
             pub(crate) fn new(values: &super::grammar::Values) -> Self {

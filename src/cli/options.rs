@@ -5,7 +5,7 @@ use super::{
     Exit,
     grammar::{Grammar, Values, fill, subcommand},
     spec::{Mode, Needs},
-    table::{NodeOptions, TABLE},
+    table::{NodeOptions, PARSER, TABLE},
 };
 
 /// A given option that this build cannot serve.
@@ -29,7 +29,7 @@ pub(crate) const fn node_grammar(mode: Mode) -> Grammar {
             (circuit relay v2) for peers that have no direct connection yet. Others must be able to dial its port.",
         ),
     };
-    Grammar { mode, ..subcommand(name).with_help_word().described(about, &TABLE) }
+    Grammar { mode, ..subcommand(name).with_help_word().described(about, &TABLE, PARSER) }
 }
 
 impl NodeOptions {

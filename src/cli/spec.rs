@@ -52,8 +52,6 @@ pub(crate) struct Spec {
     pub(crate) times: Times,
     /// It is known by its place, and has no name on the command line.
     pub(crate) is_operand: bool,
-    /// All words behind it are operands, too.
-    pub(super) is_greedy: bool,
     /// Its field in JSON is a number.
     pub(crate) is_number: bool,
 }
@@ -74,7 +72,6 @@ pub(crate) const fn switch() -> Spec {
         key: "",
         times: Times::Many,
         is_operand: false,
-        is_greedy: false,
         is_number: false,
     }
 }
@@ -99,8 +96,9 @@ impl Spec {
         self.times(T::TIMES)
     }
 
+    /// All words behind it are operands, too. It is `parser!` that acts on this mark in a row.
     pub(super) const fn greedy(self) -> Self {
-        Spec { is_greedy: true, ..self }
+        self
     }
 
     pub(super) const fn one_of(self, choices: &'static str) -> Self {
@@ -272,20 +270,29 @@ impl Field for u8 {
     }
 }
 
-/// Declares `NodeOptions` and `TABLE`. A row is the help, a field and its [`Spec`]; `["Heading"]` begins a section.
+/// Declares `NodeOptions`, `TABLE` and `PARSER`. A row is the help, a field and its [`Spec`]; `["Heading"]` begins a section.
 macro_rules! options {
-    ($($([$heading:literal])? $(#[doc = $help:literal])+ $field:ident: $type:ty = $spec:expr;)*) => {
+    ($(
+        $([$heading:literal])? $(#[doc = $help:literal])+
+        $field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;
+    )*) => {
         /// The options of a node, as they were given.
         #[derive(Debug, Default)]
         pub(crate) struct NodeOptions {
             pub(crate) mode: Mode,
-            $($(#[doc = $help])+ pub(crate) $field: $type,)*
+            $($(#[doc = $help])+ pub(crate) $field: $type $(<$inner>)?,)*
         }
 
         const ROWS: usize = [$(stringify!($field)),*].len();
 
-        pub(super) static TABLE: [Spec; ROWS] =
-            [$($spec.of::<$type>().described(concat!($($heading)?), stringify!($field), concat!($($help),+))),*];
+        pub(super) static TABLE: [Spec; ROWS] = [$(
+            $($call $with).+
+                .of::<$type $(<$inner>)?>()
+                .described(concat!($($heading)?), stringify!($field), concat!($($help),+))
+        ),*];
+
+        pub(super) const PARSER: super::parser::Parser =
+            parser!($($field: $type $(<$inner>)? = $($call $with).+;)*);
 
         impl NodeOptions {
             /// In the order of the table.

@@ -3,6 +3,7 @@
 
 use super::{
     grammar::{arguments, subcommand},
+    parser::parser,
     spec::{operand, switch, value},
 };
 use crate::features;

@@ -1,6 +1,9 @@
 //! The table of options of `warren run` and `warren relay`, in the order of their help. `options.rs` interprets it.
 
-use super::spec::{Field, Mode, Spec, options, switch, value};
+use super::{
+    parser::parser,
+    spec::{Field, Mode, Spec, options, switch, value},
+};
 use crate::features;
 
 options! {

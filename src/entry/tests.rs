@@ -42,11 +42,47 @@ fn an_error_names_the_word_the_nearest_right_one_and_the_help() {
         ("leave den attic", "attic"),
         ("ctl --control a status --control b", "duplicate"),
         ("sub den -n", "'-n'"),
+        ("run --nick a --nick -", "'--nick' with value '-': duplicate"),
+        ("ctl send --room a --room b", "duplicate"),
+        ("run --port 1", "Unrecognized argument: --port"),
+        ("relay --publish", "Unrecognized argument: --publish"),
+        ("status --undo", "Unrecognized argument: --undo"),
+        ("send-file - bob", "Unrecognized argument: -;"),
+        ("pub den -5", "put -- before"),
         ("ctl", "a subcommand is missing: overview, status"),
     ] {
         assert!(usage(line).contains(part), "{}", usage(line));
     }
     assert!(!usage("run --zzzzzz").contains("did you mean"));
+}
+
+#[test]
+fn argh_takes_each_option_that_a_table_has() {
+    for (path, grammar) in all("", WARREN).into_iter().filter(|(_, grammar)| (grammar.commands)().is_empty())
+    {
+        let info = grammar.info();
+        let operands = " x".repeat(info.positionals.len());
+        for flag in info.flags.iter().filter(|flag| flag.long != "--help") {
+            let value = if flag.kind == argh::FlagInfoKind::Switch { "" } else { "-" };
+            let times = if flag.optionality == argh::Optionality::Repeating { 2 } else { 1 };
+            for name in flag.short.map(|letter| format!("-{letter}")).into_iter().chain([flag.long.into()]) {
+                let Given { own, shared, .. } =
+                    given(&(path.clone() + &format!(" {name} {value}").repeat(times) + &operands));
+                let own = own.iter().map(|(at, word)| (grammar.specs[*at].field, word));
+                let found = own.chain(shared.iter().map(|(at, word)| (grammar.shared[*at].field, word)));
+                let found =
+                    found.filter(|(field, word)| field.replace('_', "-") == flag.long[2..] && *word == value);
+                assert_eq!(found.count(), times, "warren{path} {name}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_dash_is_a_file_among_options() {
+    let words: Vec<String> =
+        given("send-file bob - --name n").own.into_iter().map(|(_, word)| word).collect();
+    assert_eq!(words, ["n", "bob", "-"]);
 }
 
 #[test]
@@ -84,7 +120,7 @@ fn words_for_a_room_or_another_program_are_not_interpreted() {
     assert_eq!(ssh.peer, words("-vv -l --x -tp 22 pi rsync --control d"));
     let serve = Serve::new(&given("serve up --from a --from b -- uptime -p").own);
     assert_eq!((serve.name.as_str(), serve.from, serve.command), ("up", words("a b"), words("uptime -p")));
-    for line in ["help pub", "pub den -h", "--help pub"] {
+    for line in ["help pub", "pub den -h", "--help pub", "pub -h --json", "-h -V pub"] {
         assert!(help(line).starts_with("Usage: warren pub "), "{line}");
     }
 }

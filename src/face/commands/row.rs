@@ -84,7 +84,7 @@ const fn described(spec: Spec, name: &'static str, help: &'static str) -> Spec {
 }
 
 impl Row {
-    /// Its options, then its operands.
+    /// Its options, then its operands. Each option has a line in [`cli::COMMAND_OPTIONS`], too.
     pub(super) const fn takes(self, arguments: &'static [Spec]) -> Self {
         Row { arguments, ..self }
     }
@@ -135,7 +135,11 @@ impl Row {
 
     /// Its grammar behind `warren ctl`, or else at the top, if it is there.
     pub(super) fn grammar(&self, is_top: bool) -> Option<Grammar> {
-        let grammar = cli::subcommand(self.shell).needs(CONTROL).described(self.about, self.arguments);
+        let grammar = cli::subcommand(self.shell).needs(CONTROL).described(
+            self.about,
+            self.arguments,
+            cli::COMMAND_OPTIONS,
+        );
         let is_there = if is_top { self.is_everyday } else { !self.shell.is_empty() };
         is_there.then_some(Grammar { shared: cli::Ctl::GRAMMAR.specs, ..grammar })
     }
