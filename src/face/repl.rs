@@ -186,7 +186,7 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
         shown.push(Shown::Text(match parsed {
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
-            ParsedLine::Order(mut order) => match handle.request(take_command(&mut order)).await {
+            ParsedLine::Order(order) => match handle.request(order.command.clone()).await {
                 Ok(answer) => {
                     input.is_astray &= !matches!(
                         order.command,
@@ -218,21 +218,6 @@ fn unless_astray(parsed: ParsedLine, input: &Input, handle: &Handle, current: Op
         }
         parsed => parsed,
     }
-}
-
-/// Leaves a copy of a command that may lead to another room or to the question, and a `Status` in place of any other. To
-/// copy every kind of command would take 6 kB of code.
-fn take_command(order: &mut Order) -> Command {
-    let copy = match &order.command {
-        Command::Join(room) => Command::Join(room.clone()),
-        Command::Leave(room) => Command::Leave(room.clone()),
-        Command::Accept(invitation) => Command::Accept(invitation.clone()),
-        Command::Invite { room, role } => Command::Invite { room: room.clone(), role: *role },
-        #[cfg(feature = "pairing")]
-        Command::Pair(wish) => Command::Pair(wish.clone()),
-        _ => Command::Status,
-    };
-    std::mem::replace(&mut order.command, copy)
 }
 
 /// Waits for the answers to lines that were sent one behind the other, and shows the refusals.
