@@ -7,28 +7,24 @@
 use std::net::IpAddr;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+use simple_dns::{
+    CLASS, Name, Packet, PacketFlag, QTYPE, Question, ResourceRecord, TYPE,
+    rdata::{PTR, RData, SRV, TXT},
+};
 
 use crate::{
     limits,
-    net::{
-        dns::{self, Entry, Section, Writer, kind},
-        scope,
-    },
+    net::{dns, scope},
 };
 
 /// The service name of libp2p.
-const SERVICE: &[u8] = b"\x04_p2p\x04_udp\x05local";
+const SERVICE: &str = "_p2p._udp.local";
 
 /// The name for queries that enumerate services (RFC 6763, section 9).
-const SERVICES: &[u8] = b"\x09_services\x07_dns-sd\x04_udp\x05local";
+const SERVICES: &str = "_services._dns-sd._udp.local";
 
-const LOCAL: &[u8] = b"\x05local";
-
-/// The prefix of an address in a TXT record.
-const KEY: &str = "dnsaddr=";
-
-/// Longest string in a TXT record (RFC 1035, section 3.3).
-const STRING_BYTES: usize = 255;
+/// The key of an address in a TXT record.
+const KEY: &str = "dnsaddr";
 
 /// A parsed datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,13 +55,6 @@ pub(super) struct PeerAnswer {
     pub(super) ttl: u32,
 }
 
-/// Flags of the header (RFC 1035, section 4.1.1).
-const RESPONSE: u16 = 0x8000;
-const AUTHORITATIVE: u16 = 0x0400;
-
-/// In the class of a record: it replaces those that others have cached (RFC 6762, section 10.2).
-const CACHE_FLUSH: u16 = 0x8000;
-
 /// Parses a datagram. `None`: it is malformed, or for other services such as printers.
 pub(super) fn read(bytes: &[u8]) -> Option<Message> {
     // Rejects most datagrams before the parser allocates.
@@ -73,38 +62,39 @@ pub(super) fn read(bytes: &[u8]) -> Option<Message> {
     if !has(b"\x04_p2p\x04_udp") && !has(b"\x07_dns-sd\x04_udp") {
         return None;
     }
-    let (entries, head) = (dns::read(bytes, Section::Additional)?, u32::from_be_bytes(*bytes.first_chunk()?));
-    match head as u16 & RESPONSE {
-        0 => query((head >> 16) as u16, &entries).map(Message::Query),
-        _ => answer(&entries).map(Message::Answer),
+    let bytes = dns::bounded(bytes)?;
+    let packet = Packet::parse(&bytes).ok()?;
+    match packet.has_flags(PacketFlag::RESPONSE) {
+        true => answer(&packet).map(Message::Answer),
+        false => query(&packet).map(Message::Query),
     }
 }
 
-fn query(id: u16, entries: &[Entry<'_>]) -> Option<Query> {
-    let mut query = Query { id, ..Query::default() };
-    for entry in entries {
-        if entry.section == Section::Question && matches!(entry.kind, kind::PTR | kind::ANY) {
-            query.peers |= entry.name == SERVICE;
-            query.services |= entry.name == SERVICES;
-        }
-        let label =
-            pointed_peer(entry).and_then(|name| String::from_utf8(dns::strings(&name).next()?.to_vec()).ok());
-        query.known.extend(label.map(|label| (label, entry.ttl)));
-    }
-    (query.peers || query.services).then_some(query)
+fn query(packet: &Packet<'_>) -> Option<Query> {
+    let [peers, services] = [SERVICE, SERVICES].map(Name::new_unchecked).map(|name| {
+        let is_pointer = |kind| matches!(kind, QTYPE::TYPE(TYPE::PTR) | QTYPE::ANY);
+        packet.questions.iter().any(|question| question.qname == name && is_pointer(question.qtype))
+    });
+    let label = |name: &Name<'_>| String::from_utf8(name.as_bytes().next()?.to_ascii_lowercase()).ok();
+    let known = pointed_peers(packet).filter_map(|(name, ttl)| Some((label(name)?, ttl))).collect();
+    (peers || services).then_some(Query { id: packet.id(), peers, services, known })
 }
 
 /// An answer contains one peer, since each peer answers for itself.
-fn answer(entries: &[Entry<'_>]) -> Option<PeerAnswer> {
-    let (target, ttl) = entries.iter().find_map(|entry| Some((pointed_peer(entry)?, entry.ttl)))?;
+fn answer(packet: &Packet<'_>) -> Option<PeerAnswer> {
+    let (target, ttl) = pointed_peers(packet).next()?;
     // Addresses belong into the additional section; js-libp2p puts them into the answer section.
-    let texts = entries.iter().filter(|entry| entry.kind == kind::TXT && entry.name == target);
+    let texts =
+        packet.answers.iter().chain(&packet.additional_records).filter_map(|record| match &record.rdata {
+            RData::TXT(text) if record.name == *target => Some(text),
+            _ => None,
+        });
     let mut found = None;
     let mut addrs = Vec::new();
-    for string in texts.flat_map(Entry::strings) {
-        let pair =
-            string.split_at_checked(KEY.len()).filter(|(key, _)| key.eq_ignore_ascii_case(KEY.as_bytes()));
-        let Some((peer, addr)) = pair.and_then(|(_, value)| dnsaddr(value)) else { continue };
+    for (_, value) in
+        texts.flat_map(TXT::iter_raw).filter(|(key, _)| key.eq_ignore_ascii_case(KEY.as_bytes()))
+    {
+        let Some((peer, addr)) = value.and_then(dnsaddr) else { continue };
         if *found.get_or_insert(peer) == peer {
             addrs.push(addr);
         }
@@ -112,10 +102,13 @@ fn answer(entries: &[Entry<'_>]) -> Option<PeerAnswer> {
     Some(PeerAnswer { peer: found?, addrs, ttl })
 }
 
-/// The name of a peer, if this is an answer that points to one.
-fn pointed_peer(entry: &Entry<'_>) -> Option<dns::Name> {
-    (entry.section == Section::Answer && entry.kind == kind::PTR && entry.name == SERVICE)
-        .then(|| entry.target())?
+/// The names of the peers to which the answers point, with their lifetimes.
+fn pointed_peers<'a>(packet: &'a Packet<'a>) -> impl Iterator<Item = (&'a Name<'a>, u32)> {
+    let service = Name::new_unchecked(SERVICE);
+    packet.answers.iter().filter_map(move |record| match &record.rdata {
+        RData::PTR(PTR(target)) if record.name == service => Some((target, record.ttl)),
+        _ => None,
+    })
 }
 
 /// `/ip4/192.0.2.1/tcp/4001/p2p/PEER`, split into peer and address.
@@ -129,9 +122,13 @@ fn dnsaddr(value: &[u8]) -> Option<(PeerId, Multiaddr)> {
 
 /// The query for peers. Its ID is zero (RFC 6762, section 18.1).
 pub(super) fn peer_query() -> Vec<u8> {
-    let mut message = Writer::new(0, 0);
-    message.question(SERVICE, kind::PTR);
-    message.0
+    let mut packet = Packet::new_query(0);
+    packet.questions.push(question(SERVICE));
+    packet.build_bytes_vec().unwrap_or_default()
+}
+
+fn question(name: &str) -> Question<'_> {
+    Question::new(Name::new_unchecked(name), TYPE::PTR.into(), CLASS::IN.into(), false)
 }
 
 /// This node's announcement, which can be written in several forms.
@@ -159,46 +156,42 @@ impl Announcement<'_> {
 
     /// As many addresses as fit [`limits::MDNS_DATAGRAM_BYTES`]. Empty without any address.
     fn write(&self, query: &Query, ttl: u32, flush: bool) -> Vec<u8> {
-        let own = [&dns::name(self.name), SERVICE].concat();
-        let mut message = Writer::new(query.id, RESPONSE | AUTHORITATIVE);
-        for (name, is_asked) in [(SERVICE, query.peers), (SERVICES, query.services)] {
-            if is_asked && !flush {
-                message.question(name, kind::PTR);
+        let strings = self.addrs.iter().map(|addr| format!("{KEY}={addr}/p2p/{}", self.peer));
+        let (mut text, mut message) = (TXT::new(), Vec::new());
+        for string in strings.filter_map(|string| string.try_into().ok()).take(limits::MDNS_OWN_ADDRESSES) {
+            let longer = text.clone().with_char_string(string);
+            if let Some(bytes) = self.datagram(query, ttl, flush, longer.clone()) {
+                (text, message) = (longer, bytes);
             }
         }
-        let mut point = |name, target: &[u8]| {
-            message.record(Section::Answer, name, kind::PTR, dns::IN, ttl, &[target, &[0]].concat());
-        };
+        message
+    }
+
+    /// The message with this TXT record, if it fits. `flush`: its records replace cached ones (RFC 6762, section 10.2).
+    fn datagram(&self, query: &Query, ttl: u32, flush: bool, text: TXT<'_>) -> Option<Vec<u8>> {
+        let (own, host) = (format!("{}.{SERVICE}", self.name), format!("{}.local", self.name));
+        let record = |name, data| ResourceRecord::new(Name::new_unchecked(name), CLASS::IN, ttl, data);
+        let mut packet = Packet::new_reply(query.id);
+        packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
+        for (name, is_asked) in [(SERVICE, query.peers), (SERVICES, query.services)] {
+            packet.questions.extend((is_asked && !flush).then(|| question(name)));
+        }
         if query.services {
             // First: js-libp2p reads only the last pointer.
-            point(SERVICES, SERVICE);
+            packet.answers.push(record(SERVICES, RData::PTR(PTR(Name::new_unchecked(SERVICE)))));
         }
-        point(SERVICE, &own);
-        let own = message.pointer(&own);
-        let class = if flush { dns::IN | CACHE_FLUSH } else { dns::IN };
+        packet.answers.push(record(SERVICE, RData::PTR(PTR(Name::new_unchecked(&own)))));
+        let mut add = |name, data| packet.additional_records.push(record(name, data).with_cache_flush(flush));
         if let Some((ip, port)) = self.addrs.iter().find_map(ip_and_port) {
-            let host = [&dns::name(self.name), LOCAL].concat();
             // Priority and weight are zero (RFC 6763, section 5).
-            let service = [&[0; 4][..], &port.to_be_bytes(), &host, &[0]].concat();
-            message.record(Section::Additional, &own, kind::SRV, class, ttl, &service);
-            let (kind, octets) = match ip {
-                IpAddr::V4(ip) => (kind::A, &ip.octets()[..]),
-                IpAddr::V6(ip) => (kind::AAAA, &ip.octets()[..]),
-            };
-            message.record(Section::Additional, &message.pointer(&host), kind, class, ttl, octets);
-        }
-        // Type, class, lifetime and length.
-        let room = limits::MDNS_DATAGRAM_BYTES - message.0.len() - own.len() - 10;
-        let strings = self.addrs.iter().map(|addr| format!("{KEY}{addr}/p2p/{}", self.peer));
-        let mut text = Vec::new();
-        for string in strings.filter(|string| string.len() <= STRING_BYTES).take(limits::MDNS_OWN_ADDRESSES) {
-            if text.len() + string.len() < room {
-                text.push(string.len() as u8);
-                text.extend_from_slice(string.as_bytes());
+            add(&own, RData::SRV(SRV { priority: 0, weight: 0, port, target: Name::new_unchecked(&host) }));
+            match ip {
+                IpAddr::V4(ip) => add(&host, RData::A(ip.into())),
+                IpAddr::V6(ip) => add(&host, RData::AAAA(ip.into())),
             }
         }
-        message.record(Section::Additional, &own, kind::TXT, class, ttl, &text);
-        if text.is_empty() { Vec::new() } else { message.0 }
+        add(&own, RData::TXT(text));
+        packet.build_bytes_vec_compressed().ok().filter(|bytes| bytes.len() <= limits::MDNS_DATAGRAM_BYTES)
     }
 }
 
@@ -217,19 +210,8 @@ pub(super) fn peer_name(random: &mut fastrand::Rng) -> String {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use simple_dns::{
-        CLASS, Name, Packet, Question, ResourceRecord, TYPE,
-        rdata::{PTR, RData, TXT},
-    };
 
-    use super::*;
-
-    /// The offset of the counts in a message's header.
-    const COUNTS: usize = 4;
-
-    fn question(name: &str) -> Question<'_> {
-        Question::new(Name::new_unchecked(name), TYPE::PTR.into(), CLASS::IN.into(), false)
-    }
+    use super::{dns::COUNTS, *};
 
     fn pointer(own: &str, ttl: u32) -> ResourceRecord<'_> {
         let target = RData::PTR(PTR(Name::new_unchecked(own)));

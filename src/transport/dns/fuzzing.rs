@@ -1,7 +1,11 @@
 //! What `bench/fuzz` answers the resolver.
 
+use simple_dns::{
+    CLASS, Name, Packet, Question, ResourceRecord,
+    rdata::{A, AAAA, CNAME, RData, TXT},
+};
+
 use super::message::{ParsedResponse, Query, Record, RecordType};
-use crate::net::dns::{self, Section, Writer, kind};
 
 const NAME: &str = "host.example";
 
@@ -28,14 +32,16 @@ pub(crate) fn answer(input: &[u8]) -> bool {
 
 /// Each has an alias, and a pointer to the question.
 pub(crate) fn samples() -> Vec<Vec<u8>> {
-    let sample = |(code, data): (u16, &[u8])| {
-        let (mut message, alias) = (Writer::new(7, 0x8180), dns::name("alias.example"));
-        message.question(&dns::name(NAME), code);
-        message.record(Section::Answer, &[0xc0, 12], kind::CNAME, dns::IN, 60, &[&alias[..], &[0]].concat());
-        message.record(Section::Answer, &alias, code, dns::IN, 60, data);
-        message.0
+    let sample = |data: RData<'static>| {
+        let (mut packet, [name, alias]) =
+            (Packet::new_reply(7), [NAME, "alias.example"].map(Name::new_unchecked));
+        packet.questions.push(Question::new(name.clone(), data.type_code().into(), CLASS::IN.into(), false));
+        packet.answers.push(ResourceRecord::new(name, CLASS::IN, 60, RData::CNAME(CNAME(alias.clone()))));
+        packet.answers.push(ResourceRecord::new(alias, CLASS::IN, 60, data));
+        packet.build_bytes_vec_compressed().unwrap_or_default()
     };
-    [(kind::A, &[192, 0, 2, 1][..]), (kind::AAAA, &[1; 16]), (kind::TXT, b"\x03dns\x05addr=")]
+    let text = ["dns", "addr="].into_iter().try_fold(TXT::new(), TXT::with_string).unwrap_or_default();
+    [RData::A(A { address: 0xc000_0201 }), RData::AAAA(AAAA { address: 1 }), RData::TXT(text)]
         .map(sample)
         .into()
 }

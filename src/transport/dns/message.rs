@@ -2,9 +2,14 @@
 
 use std::net::IpAddr;
 
+use simple_dns::{
+    CLASS, Name, Packet, PacketFlag, Question, TYPE,
+    rdata::{OPT, RData},
+};
+
 use crate::{
     limits,
-    net::dns::{self, Entry, HEADER, Section, Writer, kind},
+    net::dns::{self, COUNTS, HEADER},
 };
 
 /// The record types that we query.
@@ -24,11 +29,11 @@ impl RecordType {
         }
     }
 
-    fn code(self) -> u16 {
+    fn code(self) -> TYPE {
         match self {
-            RecordType::A => kind::A,
-            RecordType::Aaaa => kind::AAAA,
-            RecordType::Txt => kind::TXT,
+            RecordType::A => TYPE::A,
+            RecordType::Aaaa => TYPE::AAAA,
+            RecordType::Txt => TYPE::TXT,
         }
     }
 }
@@ -74,24 +79,32 @@ pub(super) fn is_not_understood(code: u8) -> bool {
     matches!(code, 1 | 4)
 }
 
-/// Offsets in the message header (RFC 1035, section 4.1.1).
+/// Offset in the message header (RFC 1035, section 4.1.1).
 const FLAGS: usize = 2;
-const COUNTS: usize = 4;
 
 /// A query for one type of records of one name.
 pub(super) struct Query {
     kind: RecordType,
     bytes: Vec<u8>,
+    with_edns: Vec<u8>,
 }
 
 impl Query {
     /// `None` if the name is invalid.
     pub(super) fn new(id: u16, name: &str, kind: RecordType) -> Option<Self> {
-        const RECURSION_DESIRED: u16 = 0x0100;
-
-        let mut message = is_name(name).then(|| Writer::new(id, RECURSION_DESIRED))?;
-        message.question(&dns::name(name), kind.code());
-        Some(Query { kind, bytes: message.0 })
+        let name = is_name(name).then(|| name.to_ascii_lowercase())?;
+        let mut packet = Packet::new_query(id);
+        packet.set_flags(PacketFlag::RECURSION_DESIRED);
+        packet.questions.push(Question::new(
+            Name::new_unchecked(&name),
+            kind.code().into(),
+            CLASS::IN.into(),
+            false,
+        ));
+        let bytes = packet.build_bytes_vec().ok()?;
+        *packet.opt_mut() =
+            Some(OPT { opt_codes: Vec::new(), udp_packet_size: limits::DNS_UDP_BYTES as u16, version: 0 });
+        Some(Query { kind, bytes, with_edns: packet.build_bytes_vec().ok()? })
     }
 
     pub(super) fn as_bytes(&self) -> &[u8] {
@@ -100,9 +113,7 @@ impl Query {
 
     /// The same query, which also says how long a datagram may be (RFC 6891, section 6.1.2).
     pub(super) fn with_edns(&self) -> Vec<u8> {
-        let mut message = Writer(self.bytes.clone());
-        message.record(Section::Additional, &[], kind::OPT, limits::DNS_UDP_BYTES as u16, 0, &[]);
-        message.0
+        self.with_edns.clone()
     }
 
     /// Parses what a server sent, to either form.
@@ -137,18 +148,27 @@ impl Query {
 
     /// The requested records, of the name or of what it is an alias of.
     fn records(&self, reply: &[u8]) -> Option<Vec<Record>> {
+        let mut reply = dns::bounded(reply)?;
         // The sections after the answers are not needed, so errors in them are ignored.
-        let entries = dns::read(reply, Section::Answer)?;
-        let (question, answers) = entries.split_first()?;
-        let mut owner = question.name.clone();
+        reply[COUNTS + 4..HEADER].fill(0);
+        let Packet { questions, answers, .. } = Packet::parse(&reply).ok()?;
+        let mut owner = &questions.first()?.qname;
         // Each alias is a record of its own, so a longer chain is a cycle.
         for _ in 0..=answers.len() {
             let (mut records, mut alias) = (Vec::new(), None);
-            for answer in answers.iter().filter(|answer| answer.class == dns::IN && answer.name == owner) {
-                if answer.kind == self.kind.code() {
-                    records.extend(self.record(answer));
-                } else if answer.kind == kind::CNAME && alias.is_none() {
-                    alias = Some(answer.target()?);
+            for answer in answers.iter().filter(|answer| answer.class == CLASS::IN && answer.name == *owner) {
+                match (&answer.rdata, self.kind) {
+                    (RData::A(data), RecordType::A) => {
+                        records.push(Record::Ip(data.address.to_be_bytes().into()))
+                    }
+                    (RData::AAAA(data), RecordType::Aaaa) => {
+                        records.push(Record::Ip(data.address.to_be_bytes().into()))
+                    }
+                    (RData::TXT(data), RecordType::Txt) => {
+                        records.extend(String::try_from(data.clone()).map(Record::Text))
+                    }
+                    (RData::CNAME(target), _) => alias = alias.or(Some(&target.0)),
+                    _ => {}
                 }
             }
             match alias {
@@ -158,24 +178,14 @@ impl Query {
         }
         None
     }
-
-    fn record(&self, answer: &Entry<'_>) -> Option<Record> {
-        Some(match self.kind {
-            RecordType::A => Record::Ip(<[u8; 4]>::try_from(answer.data).ok()?.into()),
-            RecordType::Aaaa => Record::Ip(<[u8; 16]>::try_from(answer.data).ok()?.into()),
-            RecordType::Txt => {
-                Record::Text(String::from_utf8(answer.strings().flatten().copied().collect()).ok()?)
-            }
-        })
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
     use simple_dns::{
-        CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord,
-        rdata::{A, CNAME, RData, TXT},
+        RCODE, ResourceRecord,
+        rdata::{A, CNAME, TXT},
     };
 
     use super::*;
@@ -218,6 +228,10 @@ mod tests {
     fn a_query_looks_like_this() {
         let bytes = b"\x12\x34\x01\0\0\x01\0\0\0\0\0\0\x03www\x07example\x03org\0\0\x1c\0\x01";
         assert_eq!(query(RecordType::Aaaa).as_bytes(), bytes);
+        let absolute = Query::new(ID, "WWW.example.org.", RecordType::Aaaa).expect("a good name");
+        let extended =
+            [&bytes[..HEADER - 1], &[1], &bytes[HEADER..], b"\0\0\x29\x04\xd0\0\0\0\0\0\0"].concat();
+        assert_eq!(absolute.with_edns(), extended);
     }
 
     #[test]

@@ -378,21 +378,23 @@ proptest! {
 /// go-libp2p announces the addresses of all its interfaces on each of them.
 #[test]
 fn a_peer_with_many_bridges_is_found() {
-    use crate::net::dns::{self, Section, Writer, kind};
+    use simple_dns::{
+        CLASS, Name, Packet, ResourceRecord,
+        rdata::{PTR, RData, TXT},
+    };
 
     let now = Instant::now();
     let (mut ada, peer) = (Node::local_networks(1, now), PeerId::random());
     let bridges = (0..200).map(|n| multiaddr(&format!("/ip4/172.17.{n}.1/udp/4001/quic-v1")));
-    let mut text = Vec::new();
+    let mut text = TXT::new();
     for addr in bridges.chain([addr(2)]) {
-        let string = format!("dnsaddr={addr}/p2p/{peer}");
-        text.push(string.len() as u8);
-        text.extend(string.bytes());
+        text.add_char_string(format!("dnsaddr={addr}/p2p/{peer}").try_into().expect("short"));
     }
-    let (service, own) = (dns::name("_p2p._udp.local"), dns::name("go._p2p._udp.local"));
-    let mut message = Writer::new(0, 0x8400);
-    message.record(Section::Answer, &service, kind::PTR, dns::IN, 120, &[&own[..], &[0]].concat());
-    message.record(Section::Additional, &own, kind::TXT, dns::IN, 120, &text);
-    ada.core.handle_datagram(SEGMENT, source([10, 0, 0, 2]), &message.0, now);
+    let [service, own] = ["_p2p._udp.local", "go._p2p._udp.local"].map(Name::new_unchecked);
+    let mut packet = Packet::new_reply(0);
+    packet.answers.push(ResourceRecord::new(service, CLASS::IN, 120, RData::PTR(PTR(own.clone()))));
+    packet.additional_records.push(ResourceRecord::new(own, CLASS::IN, 120, RData::TXT(text)));
+    let message = packet.build_bytes_vec().expect("a message");
+    ada.core.handle_datagram(SEGMENT, source([10, 0, 0, 2]), &message, now);
     assert_eq!(ada.core.poll_event(), Some(Event::Found { peer, addrs: vec![addr(2)] }));
 }
