@@ -1,116 +1,73 @@
-//! The part of XML that the descriptions and responses of gateways need: tags, text, and references to characters.
-//!
-//! A document type is skipped, so there are no entities that expand. There is no recursion, and only results are copied.
+//! What warren needs of the descriptions and responses of gateways. quick-xml reads them without recursion, and expands
+//! no entities.
+
+use quick_xml::{Reader, escape::unescape, events::Event};
 
 use crate::limits;
 
-#[derive(Debug, PartialEq, Eq)]
-enum Token<'a> {
-    /// The name without its prefix.
-    Open(&'a str),
-    Close(&'a str),
-    /// Not blank, and still escaped.
-    Text(&'a str),
-    /// The content of a CDATA section, which has no escapes.
-    Verbatim(&'a str),
+/// A start tag or an end tag.
+struct Tag {
+    /// In lower case, without its prefix.
+    name: String,
+    is_start: bool,
+    /// The text up to the next tag, without blanks around it.
+    text: String,
 }
 
-impl Token<'_> {
-    /// Of text: what it stands for.
-    fn text(&self) -> Option<String> {
-        match self {
-            Token::Text(text) => Some(unescape(text)),
-            Token::Verbatim(text) => Some((*text).to_owned()),
-            Token::Open(_) | Token::Close(_) => None,
-        }
-    }
-}
-
-/// The tokens up to the end, or up to where it is no XML.
-fn tokens(mut rest: &str) -> impl Iterator<Item = Token<'_>> {
+/// The tags up to the end, or up to where it is no XML. Elements without content are skipped.
+fn tags(document: &str) -> impl Iterator<Item = Tag> {
+    let mut reader = Reader::from_str(document);
+    let config = reader.config_mut();
+    (config.allow_dangling_amp, config.allow_unmatched_ends, config.check_end_names) = (true, true, false);
+    let (mut last, mut text) = (None, String::new());
     std::iter::from_fn(move || {
         loop {
-            let Some(tag) = rest.strip_prefix('<') else {
-                let (text, after) = rest.split_at(rest.find('<')?);
-                rest = after;
-                match text.trim() {
-                    "" => continue,
-                    text => return Some(Token::Text(text)),
+            let next = match reader.read_event().unwrap_or(Event::Eof) {
+                Event::Start(tag) => (tag.local_name().into_inner().to_ascii_lowercase(), true),
+                Event::End(tag) => (tag.local_name().into_inner().to_ascii_lowercase(), false),
+                // A text that no tag follows may be cut.
+                Event::Eof => {
+                    return last.take().map(|(name, is_start)| Tag { name, is_start, text: String::new() });
+                }
+                other => {
+                    text += &text_of(&other);
+                    continue;
                 }
             };
-            if let Some(section) = tag.strip_prefix("![CDATA[") {
-                let (text, after) = section.split_once("]]>")?;
-                rest = after;
-                return Some(Token::Verbatim(text.trim()));
-            }
-            let skipped = match tag {
-                tag if tag.starts_with("!--") => Some(tag.split_once("-->")?),
-                tag if tag.starts_with('?') => Some(tag.split_once("?>")?),
-                tag if tag.starts_with('!') => Some(document_type(tag)?),
-                _ => None,
-            };
-            if let Some((_, after)) = skipped {
-                rest = after;
-                continue;
-            }
-            let (tag, after) = tag.split_at(end_of_tag(tag)?);
-            rest = after.strip_prefix('>')?;
-            match tag.strip_prefix('/') {
-                Some(name) => return Some(Token::Close(local(name))),
-                // An element without content is skipped.
-                None if tag.ends_with('/') => {}
-                None => return Some(Token::Open(local(tag))),
+            let text = std::mem::take(&mut text);
+            if let Some((name, is_start)) = last.replace(next) {
+                return Some(Tag { name, is_start, text: text.trim().into() });
             }
         }
     })
 }
 
-/// A document type and what follows it. It may have declarations in brackets.
-fn document_type(tag: &str) -> Option<(&str, &str)> {
-    let end = end_of_tag(tag)?;
-    match tag[..end].find('[') {
-        Some(_) => tag.split_once(']')?.1.split_once('>'),
-        None => Some((&tag[..end], &tag[end + 1..])),
+/// What an event adds to a text. A reference to an entity stays as it is written.
+fn text_of(event: &Event<'_>) -> String {
+    match event {
+        Event::Text(_) | Event::CData(_) => event.to_string(),
+        Event::GeneralRef(name) => {
+            let written = format!("&{};", &**name);
+            unescape(&written).map(String::from).unwrap_or(written)
+        }
+        _ => String::new(),
     }
-}
-
-/// The position of the first `>` outside of attributes.
-fn end_of_tag(tag: &str) -> Option<usize> {
-    let mut quote = None;
-    tag.bytes().position(|byte| {
-        match (byte, quote) {
-            (b'"' | b'\'', None) => quote = Some(byte),
-            (byte, Some(open)) if byte == open => quote = None,
-            _ => {}
-        }
-        byte == b'>' && quote.is_none()
-    })
-}
-
-/// The name in a tag, without prefix and attributes.
-fn local(tag: &str) -> &str {
-    let name = tag.split(|c: char| c.is_ascii_whitespace()).next().unwrap_or_default();
-    name.rsplit(':').next().unwrap_or_default()
 }
 
 /// Whether the text ends with the end of its first element.
 pub(super) fn is_complete(text: &str) -> bool {
-    let Some((_, last)) = text.trim_end().strip_suffix('>').and_then(|text| text.rsplit_once("</")) else {
-        return false;
-    };
-    matches!(tokens(text).next(), Some(Token::Open(first)) if first == local(last))
+    let end =
+        text.rfind('<').filter(|_| text.trim_end().ends_with('>')).and_then(|at| tags(&text[at..]).next());
+    tags(text)
+        .next()
+        .zip(end)
+        .is_some_and(|(first, end)| first.is_start && !end.is_start && first.name == end.name)
 }
 
 /// The text at the begin of the first element with this name that begins with text.
 pub(super) fn value(text: &str, name: &str) -> Option<String> {
-    let mut is_inside = false;
-    for token in tokens(text) {
-        if is_inside && let Some(text) = token.text() {
-            return Some(text);
-        }
-        is_inside = matches!(token, Token::Open(open) if open.eq_ignore_ascii_case(name));
-    }
-    None
+    let named = tags(text).filter(|tag| tag.is_start && tag.name.eq_ignore_ascii_case(name));
+    named.map(|tag| tag.text).find(|text| !text.is_empty())
 }
 
 /// The contents of a device description.
@@ -126,58 +83,21 @@ pub(super) struct Services {
 pub(super) fn services(description: &str, wanted: impl Fn(&str) -> bool) -> Services {
     let mut found = Services::default();
     let mut service = (String::new(), String::new());
-    let mut inside = String::new();
-    for token in tokens(description) {
-        if let Some(text) = token.text().filter(|text| text.len() <= limits::UPNP_URL_BYTES) {
-            match &*inside {
-                "servicetype" => service.0 = text,
-                "controlurl" => service.1 = text,
-                "urlbase" => found.base = Some(text),
-                _ => {}
-            }
-        }
-        inside = if let Token::Open(name) = token { name.to_ascii_lowercase() } else { String::new() };
-        if inside == "service" {
-            service = Default::default();
-        } else if matches!(token, Token::Close(name) if name.eq_ignore_ascii_case("service"))
-            && wanted(&service.0)
-        {
-            found.services.push(std::mem::take(&mut service));
+    for Tag { name, is_start, text } in tags(description) {
+        match (name.as_str(), is_start) {
+            ("service", true) => service = Default::default(),
+            ("service", false) if wanted(&service.0) => found.services.push(std::mem::take(&mut service)),
+            _ if text.is_empty() || text.len() > limits::UPNP_URL_BYTES => {}
+            ("servicetype", true) => service.0 = text,
+            ("controlurl", true) => service.1 = text,
+            ("urlbase", true) => found.base = Some(text),
+            _ => {}
         }
         if found.services.len() == limits::UPNP_SERVICES {
             break;
         }
     }
     found
-}
-
-/// Replaces the five named characters, and those given as numbers.
-fn unescape(mut text: &str) -> String {
-    const NAMED: [(&str, char); 5] = [("lt", '<'), ("gt", '>'), ("quot", '"'), ("apos", '\''), ("amp", '&')];
-    let mut plain = String::new();
-    while let Some((before, after)) = text.split_once('&') {
-        plain.push_str(before);
-        // The longest reference is `&#x10ffff;`.
-        let end = after.bytes().take(10).position(|byte| byte == b';');
-        let (name, rest) = end.map_or(("", ""), |end| (&after[..end], &after[end + 1..]));
-        let named = NAMED.iter().find(|(known, _)| *known == name).map(|(_, char)| *char);
-        let number = || match name.strip_prefix('#')?.strip_prefix(['x', 'X']) {
-            Some(digits) => u32::from_str_radix(digits, 16).ok(),
-            None => name[1..].parse().ok(),
-        };
-        match named.or_else(|| char::from_u32(number()?)) {
-            Some(char) => {
-                plain.push(char);
-                text = rest;
-            }
-            // No reference, or one to an entity, which is not expanded.
-            None => {
-                plain.push('&');
-                text = after;
-            }
-        }
-    }
-    plain + text
 }
 
 #[cfg(test)]
@@ -218,6 +138,7 @@ mod tests {
             "\u{feff}<?xml version='1.0'?><!DOCTYPE root SYSTEM \"a>b.dtd\"><root><a>&#x2f;b&#38;c</a></root>",
             "<!DOCTYPE root [<!ELEMENT a (b)><!ELEMENT b (c)>] ><root><A><![CDATA[ /b&c ]]></A></root>",
             "<n:root><!-- <a>1</a> --><n:a x='<'>/b&c</n:a></n:root>",
+            "\r\n<?xml version='1.0'?></x><root><b c=d>AT&T<br></B><a>/b&amp;c</a>",
         ] {
             assert_eq!(value(text, "a").as_deref(), Some("/b&c"), "{text}");
         }
