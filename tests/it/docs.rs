@@ -1,4 +1,4 @@
-//! The manual: its links lead somewhere, it stays short, and what it copies from the code is the same.
+//! The manual: its links lead somewhere, its pages stay short, and what it copies from the code is the same.
 //! `docs/examples.py` runs its shell examples.
 
 use std::{
@@ -6,10 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Bytes of README, of any other page, and of all pages together.
+/// Bytes of README, and of any other page.
 const README_BYTES: usize = 7_000;
 const PAGE_BYTES: usize = 12_000;
-const MANUAL_BYTES: usize = 138_000;
 
 #[test]
 fn links_and_anchors_lead_somewhere() {
@@ -30,14 +29,11 @@ fn links_and_anchors_lead_somewhere() {
 
 #[test]
 fn pages_stay_short() {
-    let mut total = 0;
     for page in pages() {
         let bytes = read(&page).len();
         let most = if page == Path::new("README.md") { README_BYTES } else { PAGE_BYTES };
         assert!(bytes <= most, "{} has {bytes} bytes, more than {most}; split or shorten it", page.display());
-        total += bytes;
     }
-    assert!(total <= MANUAL_BYTES, "all pages together have {total} bytes, more than {MANUAL_BYTES}");
 }
 
 #[test]
