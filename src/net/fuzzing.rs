@@ -10,8 +10,7 @@ use libp2p::{
 
 use super::scope::Networks;
 
-/// Reads the input as an address in text and in bytes, and as a key with a signature behind it. That reaches the stand-ins
-/// for multibase, data-encoding and the curves.
+/// Reads the input as an address in text and in bytes, and as a key with a signature behind it.
 ///
 /// # Panics
 /// If an address or a key changes when it is written and read again, or a key takes bytes of the input for its signature.
