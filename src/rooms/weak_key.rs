@@ -1,7 +1,7 @@
 //! Ed25519 keys of small order, for which anybody can sign: one signature is valid for every eighth text at least.
 //!
-//! Neither implementation of Ed25519 refuses them (`replacements/ed25519-dalek`), and both accept all encodings of these points. So
-//! both judge alike once such keys are refused here.
+//! libp2p accepts them in all their encodings. ed25519-dalek's `is_weak` needs the decompressed point, which libp2p does
+//! not hand out, and decompressing it again would cost a tenth of the time of each verification.
 
 use libp2p::identity::PublicKey;
 
