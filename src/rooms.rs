@@ -23,6 +23,7 @@ pub mod replay;
 pub mod series;
 mod service;
 mod settings;
+mod signature;
 mod weak_key;
 
 #[cfg(feature = "history")]

@@ -46,7 +46,7 @@ use prost::Message as _;
 
 use super::{
     history::{Class, Key},
-    weak_key,
+    signature, weak_key,
 };
 use crate::{
     identity, limits,
@@ -280,7 +280,7 @@ pub(crate) fn seal_at(
 impl Content {
     fn sign(self, key: &Keypair) -> Result<Vec<u8>, SigningError> {
         let content = self.encode_to_vec();
-        let signature = key.sign(&signed_bytes(&content))?;
+        let signature = signature::sign(key, &signed_bytes(&content))?;
         Ok(Sealed { content, signature }.encode_to_vec())
     }
 }
@@ -379,7 +379,7 @@ impl Unverified {
     /// # Errors
     /// [`OpenError::Forged`].
     pub fn verify_signature(self) -> Result<Envelope, OpenError> {
-        if !self.key.verify(&self.signed, &self.signature) {
+        if !signature::verify(&self.key, &self.signed, &self.signature) {
             return Err(OpenError::Forged);
         }
         Ok(self.trust())

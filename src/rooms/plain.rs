@@ -54,7 +54,7 @@ impl Signer {
             topic: topic.as_bytes(),
             ..RawMessage::default()
         };
-        let signature = self.key.sign(&signed_bytes(&unsigned))?;
+        let signature = super::signature::sign(&self.key, &signed_bytes(&unsigned))?;
         Ok(publish(&RawMessage { signature: &signature, key: &self.public, ..unsigned }))
     }
 }
@@ -76,7 +76,7 @@ pub fn verify(message: &RawMessage<'_>) -> Result<(PeerId, u64), OpenError> {
     if weak_key::is_weak(&key) {
         return Err(OpenError::WeakKey);
     }
-    match key.verify(&signed_bytes(message), message.signature) {
+    match super::signature::verify(&key, &signed_bytes(message), message.signature) {
         true => Ok((author, seqno)),
         false => Err(OpenError::Forged),
     }
