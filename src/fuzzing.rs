@@ -6,7 +6,6 @@ pub use crate::bodies::fuzzing::peer as bodies;
 pub use crate::mail::fuzzing::mail;
 #[cfg(feature = "transfers")]
 pub use crate::transfers::fuzzing::{archive, file};
-pub use crate::transport::noise::fuzzing::noise;
 #[cfg(feature = "forward")]
 pub use crate::tunnels::fuzzing::tunnel;
 use crate::{connections::upkeep, mesh, model::large, net, rooms};

@@ -36,7 +36,7 @@ mod interfaces;
 mod listeners;
 pub(crate) mod nat64;
 pub(crate) mod netlink;
-pub(crate) mod noise;
+mod noise;
 #[cfg(feature = "quic")]
 pub mod quic;
 #[cfg(feature = "quic")]
@@ -206,8 +206,7 @@ fn stack(
     relayed: Option<circuit::Transport>,
     unread: usize,
 ) -> Result<(Stack, BoxFuture<'static, ()>, Option<Side>), BuildError> {
-    let identity = noise::Identity::new(key, &[]).map_err(libp2p::noise::Error::Io)?;
-    let mut stack = Stack::new(identity, Budget::new(unread));
+    let mut stack = Stack::new(noise::Config::new(key)?, Budget::new(unread));
     let (driver, side) = with_quic::add(&mut stack, key, transports)?;
     if let Some(relayed) = relayed {
         stack.add(relayed, Making::stream);

@@ -113,13 +113,9 @@ pub const STREAM_BURST: u32 = 128;
 /// One more is allowed each time this has passed. Unit: time. Honest peers need a few in a second, for long.
 pub const STREAM_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The buffer for each direction that Noise keeps on a connection with small messages. Unit: bytes.
-pub(crate) const NOISE_IDLE_BYTES: usize = 2 * 1024;
-
-/// Up to this size its buffer for receiving grows while reads fill it, and further only for a longer message. Unit: bytes.
-///
-/// Two full frames of yamux.
-pub(crate) const NOISE_READ_BYTES: usize = 33 * 1024;
+/// Reads of 8 KiB that Noise makes in a row before other tasks have their turn. Twice as many as yamux makes, so that
+/// honest traffic seldom waits for this bound.
+pub(crate) const NOISE_READS: usize = 2 * YAMUX_READS;
 
 /// Bytes of one stream that may be in flight or wait to be read. Unit: bytes.
 ///

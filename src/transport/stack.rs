@@ -28,7 +28,7 @@ type Connecting = BoxFuture<'static, io::Result<(PeerId, StreamMuxerBox)>>;
 /// The first of its transports that knows an address gets it.
 pub(super) struct Stack {
     transports: Vec<Box<dyn Member>>,
-    identity: Arc<noise::Identity>,
+    noise: Arc<noise::Config>,
     pub(super) budget: Arc<Budget>,
     pub(super) handshakes: Handshakes,
     /// Counts the bytes of each connection.
@@ -55,8 +55,14 @@ impl Making {
 }
 
 impl Stack {
-    pub(super) fn new(identity: Arc<noise::Identity>, budget: Arc<Budget>) -> Self {
-        Stack { transports: Vec::new(), identity, budget, handshakes: Handshakes::default(), traffic: None }
+    pub(super) fn new(noise: noise::Config, budget: Arc<Budget>) -> Self {
+        Stack {
+            transports: Vec::new(),
+            noise: Arc::new(noise),
+            budget,
+            handshakes: Handshakes::default(),
+            traffic: None,
+        }
     }
 
     /// `making` says what kind of connection the transport makes.
@@ -79,7 +85,7 @@ impl Stack {
                 // A relay that was dialled by its name has none.
                 let origin = ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
                 let yamux = yamux::Config { origin, budget: Arc::clone(&self.budget) };
-                let upgrade = upgrade(stream, Arc::clone(&self.identity), yamux, is_dialer);
+                let upgrade = upgrade(stream, Arc::clone(&self.noise), yamux, is_dialer);
                 let late = || Err(io::Error::other("Timeout has been reached"));
                 timeout_or(limits::HANDSHAKE_TIMEOUT, upgrade, late).boxed()
             }

@@ -13,12 +13,12 @@ use super::{Unsecured, noise, yamux};
 
 pub(super) async fn upgrade(
     stream: BoxFuture<'static, io::Result<Unsecured>>,
-    identity: Arc<noise::Identity>,
+    noise: Arc<noise::Config>,
     yamux: yamux::Config,
     is_dialer: bool,
 ) -> io::Result<(PeerId, StreamMuxerBox)> {
-    let io = agree(stream.await?, "/noise", is_dialer).await.map_err(failed)?;
-    let (peer, io) = noise::secure(Unsecured::new(io), identity, is_dialer).await.map_err(failed)?;
+    let io = agree(stream.await?, noise::PROTOCOL, is_dialer).await.map_err(failed)?;
+    let (peer, io) = noise::secure(Unsecured::new(io), &noise, is_dialer).await.map_err(failed)?;
     let io = agree(io, "/yamux/1.0.0", is_dialer).await.map_err(failed)?;
     Ok((peer, StreamMuxerBox::new(yamux.muxer(io, is_dialer))))
 }

@@ -1,196 +1,90 @@
-mod interop;
+use std::os::unix::net::UnixStream;
 
-use std::task::Waker;
-
-use futures::{AsyncReadExt, AsyncWriteExt, FutureExt};
+use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::join, io::Cursor};
 use libp2p::identity::Keypair;
-use smol::block_on;
+use smol::{Async, block_on};
 
-use super::{fuzzing::Line, *};
-use crate::limits;
+use super::*;
 
-const STEPS: [Step; 3] = [Step::Greeting, Step::Responder, Step::Initiator];
-
-fn identity() -> Arc<Identity> {
-    Identity::new(&Keypair::generate_ed25519(), &[]).expect("an identity")
+fn config(key: &Keypair) -> Config {
+    Config::new(key).expect("a key that signs")
 }
 
-/// A handshake in which `change` sees each message on its way. Returns the first error, and its step.
-fn shake(
-    identities: &[Arc<Identity>; 2],
-    ephemeral: u8,
-    mut change: impl FnMut(usize, &mut Vec<u8>),
-) -> Option<(usize, String)> {
-    let mut ends =
-        [0, 1].map(|end| Handshake::new(Arc::clone(&identities[end]), [ephemeral + end as u8; 32]));
-    STEPS.into_iter().enumerate().find_map(|(number, step)| {
-        let mut message = Vec::new();
-        let passed = ends[number % 2].write(step, &mut message).and_then(|()| {
-            change(number, &mut message);
-            ends[1 - number % 2].read(step, &mut message)
-        });
-        passed.err().map(|error| (number, error.to_string()))
-    })
-}
-
-fn recording(identities: &[Arc<Identity>; 2]) -> Vec<Vec<u8>> {
-    let mut messages = Vec::new();
-    assert_eq!(shake(identities, 1, |_, message| messages.push(message.clone())), None);
-    messages
+/// Both ends of a handshake over a socket pair.
+fn connect(initiator: &Config, responder: &Config) -> [io::Result<(PeerId, Unsecured)>; 2] {
+    let (near, far) = Async::<UnixStream>::pair().expect("sockets");
+    block_on(join(
+        secure(Unsecured::new(near), initiator, true),
+        secure(Unsecured::new(far), responder, false),
+    ))
+    .into()
 }
 
 #[test]
-fn a_handshake_with_a_changed_shortened_or_extended_message_fails() {
-    let identities = [identity(), identity()];
-    for (step, message) in recording(&identities).iter().enumerate() {
-        let fails = |change: &dyn Fn(&mut Vec<u8>)| {
-            let at_step = |number, message: &mut Vec<u8>| (number == step).then(|| change(message));
-            shake(&identities, 1, |number, message| _ = at_step(number, message)).is_some()
-        };
-        for at in (0..message.len()).step_by(5).chain([31, message.len() - 1]) {
-            assert!(fails(&|message| message[at] ^= 0x80), "byte {at} of message {step}");
-            assert!(fails(&|message| message.truncate(at)), "{at} bytes of message {step}");
-        }
-        assert!(fails(&|message| message.push(0)), "message {step}");
-    }
-}
-
-#[test]
-fn a_message_of_another_handshake_fails() {
-    let identities = [identity(), identity()];
-    for (step, old) in recording(&identities).iter().enumerate() {
-        let replay = |number, message: &mut Vec<u8>| _ = (number == step).then(|| message.clone_from(old));
-        assert_eq!(shake(&identities, 9, replay).map(|(failed, _)| failed), Some(step.max(1)));
-    }
-}
-
-#[test]
-fn an_ephemeral_key_of_small_order_is_refused() {
-    let (mut one, mut minus_one) = ([0; 32], [0xff; 32]);
-    (one[0], minus_one[0], minus_one[31]) = (1, 0xec, 0x7f);
-    for point in [[0; 32], one, minus_one] {
-        for step in [0, 1] {
-            let failed = shake(&[identity(), identity()], 1, |number, message| {
-                if number == step {
-                    message[..32].copy_from_slice(&point);
-                }
-            });
-            assert_eq!(failed, Some((1, "the peer does not follow the protocol of Noise".into())));
+fn each_kind_of_key_is_proved_in_both_roles() {
+    let other = Keypair::generate_ed25519();
+    for key in &[
+        Keypair::generate_ed25519(),
+        Keypair::generate_secp256k1(),
+        #[cfg(feature = "foreign-keys")]
+        Keypair::generate_ecdsa(),
+        #[cfg(feature = "foreign-keys")]
+        Keypair::rsa_from_pkcs8(&mut crate::base64::decode(RSA).expect("base64")).expect("a key"),
+    ] {
+        for (initiator, responder) in [(key, &other), (&other, key)] {
+            let peers = connect(&config(initiator), &config(responder)).map(|end| end.expect("secured").0);
+            assert_eq!(peers, [responder, initiator].map(|key| key.public().to_peer_id()));
         }
     }
 }
 
 #[test]
-fn the_proof_of_another_peer_or_none_is_refused() {
-    let stolen = identity().payload.clone();
-    let unsigned = stolen[..2 + usize::from(stolen[1])].to_vec();
-    for (payload, why) in
-        [(stolen, "signature"), (unsigned, "signature"), (vec![], "key"), (vec![10, 9], "protocol")]
-    {
-        for end in [0, 1] {
-            let mut identities = [identity(), identity()];
-            Arc::get_mut(&mut identities[end]).expect("one owner").payload.clone_from(&payload);
-            let (step, error) = shake(&identities, 1, |_, _| {}).expect("an error");
-            // So an initiator does not tell its name to a responder without a proof.
-            assert!(step == 2 - end && error.contains(why), "{step}: {error}");
-        }
-    }
-}
-
-fn send(stream: &mut Stream, bytes: &[u8]) {
-    block_on(stream.write_all(bytes)).expect("written");
-    block_on(stream.flush()).expect("flushed");
-}
-
-/// What is read of two messages after `change` got both, and how the stream ends.
-fn read_after(change: impl FnOnce([Vec<u8>; 2]) -> Vec<u8>) -> (String, Option<io::ErrorKind>) {
-    let line = Line::default();
-    let mut stream = line.stream();
-    let messages = ["one ", "two "].map(|text| {
-        send(&mut stream, text.as_bytes());
-        line.state().bytes.drain(..).collect()
-    });
-    line.state().bytes = change(messages).into();
-    line.state().is_closed = true;
-    let mut read = Vec::new();
-    let error = block_on(stream.read_to_end(&mut read)).err().map(|error| error.kind());
-    assert_eq!(block_on(stream.read(&mut [0])).is_err(), error.is_some(), "an error lasts");
-    (String::from_utf8(read).expect("text"), error)
-}
-
-#[test]
-fn a_stream_ends_at_a_changed_repeated_missing_or_shortened_message() {
-    let (invalid, early) = (Some(io::ErrorKind::InvalidData), Some(io::ErrorKind::UnexpectedEof));
-    assert_eq!(read_after(|both| both.concat()), ("one two ".into(), None));
-    assert_eq!(read_after(|[one, two]| [one.clone(), one, two].concat()), ("one ".into(), invalid));
-    assert_eq!(read_after(|[one, two]| [two, one].concat()), (String::new(), invalid));
-    assert_eq!(read_after(|[one, two]| [one, vec![0, 0], two].concat()), ("one ".into(), invalid));
-    for at in 1..22 {
-        assert_eq!(read_after(|[one, two]| [&one, &two[..at]].concat()), ("one ".into(), early));
-        let changed = read_after(|mut both| {
-            both[0][at] ^= 1;
-            both.concat()
-        });
-        assert_eq!(changed, (String::new(), invalid));
-    }
-}
-
-#[test]
-fn the_last_nonce_is_not_used() {
-    let line = Line::default();
-    let mut stream = line.stream();
-    (stream.sending.nonce, stream.receiving.nonce) = (u64::MAX - 1, u64::MAX - 1);
-    send(&mut stream, b"a");
-    assert_eq!(block_on(stream.read(&mut [0; 9])).ok(), Some(1));
-    block_on(stream.write_all(b"b")).expect("written");
-    assert!(block_on(stream.flush()).is_err() && block_on(stream.close()).is_err());
-    assert!(line.state().bytes.is_empty() && block_on(stream.read(&mut [0])).is_err());
-}
-
-#[test]
-fn an_empty_message_is_not_the_end_and_lets_other_tasks_run() {
-    let mut stream = Line::default().stream();
-    stream.sending.encrypt(&[], stream.wire.draft(), wire::LENGTH_BYTES).expect("encrypted");
-    stream.wire.finish_draft().expect("short");
-    send(&mut stream, b"a");
-    assert!(stream.read(&mut [0]).now_or_never().is_none());
-    assert_eq!(block_on(stream.read(&mut [0])).ok(), Some(1));
-}
-
-#[test]
-fn a_small_message_takes_one_call_each_way_and_leaves_small_buffers() {
-    let line = Line::default();
-    let mut stream = line.stream();
-    let mut pass = |length| {
-        let writes = line.state().writes;
-        let reads = line.state().reads;
-        send(&mut stream, &vec![7; length]);
-        block_on(stream.read_exact(&mut vec![0; length])).expect("read");
-        assert!(
-            Pin::new(&mut stream).poll_read(&mut Context::from_waker(Waker::noop()), &mut [0]).is_pending()
-        );
-        let state = line.state();
-        ([state.writes - writes, state.reads - reads], stream.wire.memory())
+fn a_long_stream_passes_whole() {
+    let config = config(&Keypair::generate_ed25519());
+    let [mut from, mut to] = connect(&config, &config).map(|end| end.expect("secured").1);
+    let (sent, mut received): (Vec<u8>, _) = ((0..251).cycle().take(400_000).collect(), Vec::new());
+    let send = async {
+        from.write_all(&sent).await.expect("written");
+        from.close().await.expect("closed");
+        drop(from);
     };
-    let (_, large) = pass(16_000);
-    assert_eq!(pass(16_000), ([1, 1], large), "the buffers are used again");
-    pass(100);
-    assert_eq!(pass(100), ([1, 1], [limits::NOISE_IDLE_BYTES; 2]));
+    block_on(join(send, to.read_to_end(&mut received))).1.expect("read");
+    assert!(sent == received);
 }
 
 #[test]
-fn a_length_alone_takes_no_memory() {
-    let line = Line::default();
-    let mut stream = line.stream();
-    line.state().bytes.extend([0xff; 10]);
-    assert!(stream.read(&mut [0]).now_or_never().is_none());
-    assert_eq!(stream.wire.memory(), [limits::NOISE_IDLE_BYTES, 0]);
+fn a_peer_with_another_prologue_is_refused() {
+    let config = config(&Keypair::generate_ed25519());
+    let errors =
+        connect(&config, &config.clone().with_prologue(vec![1])).map(|end| end.err().map(|e| e.kind()));
+    assert_eq!(errors, [Some(io::ErrorKind::InvalidData), Some(io::ErrorKind::UnexpectedEof)]);
 }
 
 #[test]
-fn no_script_makes_a_stream_panic_or_read_what_was_not_written() {
-    let mut random = fastrand::Rng::with_seed(1);
-    for length in 0..150 {
-        fuzzing::noise(&std::iter::repeat_with(|| random.u8(..)).take(length).collect::<Vec<_>>());
+fn a_peer_that_never_pauses_lets_other_tasks_run() {
+    let mut stream = Yielding { io: Unsecured::new(Cursor::new(vec![0; 3 * limits::NOISE_READS])), reads: 0 };
+    for _ in 0..2 {
+        let reads = std::iter::from_fn(|| stream.read(&mut [0]).now_or_never());
+        assert_eq!(reads.take(2 * limits::NOISE_READS).count(), limits::NOISE_READS);
     }
 }
+
+/// A key of 2,048 bits that was made for this test, in PKCS #8.
+#[cfg(feature = "foreign-keys")]
+const RSA: &str = "\
+MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQCiblUDUl3QPkGfEJOi3u1TaZ/22M5orUaX1UHJNgaryjezBQQhBj5MSi1r\
+q/SL96b44K02HPR/54aIZRXRokaE+GP3UpwWySolY0KPqzsYzeiUxTa+NjxfbqN/kPhqqh6cZ5Kv4ixspOESddyXlK9SGg/CwVw7xBb7gSHM\
+LFWYe9qo7ZGVj0gubkC5UqukJbkId/3p/MKwETI91MKa+mhd0eT+Zg8iv7uKFW8Feximvxk/oYHxA5TJinn/yq5MoMkgzcUDzSOHDPaQ0Nnf\
+JB9kMRcSf39qSbaS2nUd+FLnGja5+qugELNZjHRrsObWxBaK7XzAZWzTphO/v1gWXP55AgMBAAECggEAEs1syoalVMQaz9vuYHh9G8kVUFDG\
+i/ggPNaIgqSItH14Ycu0hPzLsgRq1OpB06tQ88GmVfuXaJrsyCsovGyUId5S9r/kUQBBAF+eG91kE49PsLD85kXcSpEXHLQzsr017+r5YEzG\
+fF5rA2ULVQH2zYKLd9hEN1LlSisni2fyZ0UiL1y1meK2d6pfbQM3BXpO552EWr/aa0SatWswAo77f2LowUmxJdIZVhDanVcUlTierlI20cO7\
+Yga1H2gMdNkUP2VDM0zGSvUvd+5/my2o6/Cjf6FRov9ialOdgrAm5ULCeLKzhkQQtgWniF1lpRFomWwszuRyuB5iUTebJAPAVQKBgQDkoFpe\
+gbV0ZDUHm9+NtM23UqstpZozyrt7S2bCbJ3a8X/y2j7P9rXY5fwXbS4AY9GqeYAxeuc5W2XeX0JO7NIMueJdtDYqHy2cLfwghDCOErO0TylW\
+qyLqf/VOMvpqs+zJXVGS7a+K4fwQ9fBVMDRvlhkN71Q1RuToB1dPpoavswKBgQC14QSvUUGJM3IL4kX0MQ5z0MJdabvL5ws06ngqe7dhayi3\
+UTXMcdCR6Asld0lURa0sq3ED1rQrohWnZnOz64Es+0GRYg9vTARM857CUeBXR4Qhl7MHAJrMVL3bIL9ha43m0R6cdeClpXp96lIZXj55IvG3\
+NVwThl+Q2yHpBZyjIwKBgEvTgyVlD7GSqqPjZrmxBamPmYaCLiqPSq8Ryvsg2xoKjs0U5VBEGvvdC0cZxvAKKzfHJGVExfuX/KlMHsnecawW\
+2qUJaA2AWbg66CxAq3nzafabarJ8ABCWb92HutY45ofCk5OPkXEWkmttplAatMltltGwVtV0tebeyG56ZKFRAoGAFcCJrOYM7nnGpAE12JSd\
+Y+CNvlpM6YACaRu5r2sIbZBBWFtQEdly1mBoJNz1WizTH0qJw6nD9ov2BwVLxTLfSh/qoZaWvfrbcNCaJidgq0+UT+gysx2xZcqkwjZSbTZN\
+zFMqVBANBAKceb6yfvI0ioxRWFX7YyJo/4wVrCbNqv0CgYEAg0ZuafEcJ0X07ru86qPXMpHQnMFf95L3euo8Km2ul1GUJFM5gKW/qmrK03uw\
++yc/m6WMAQUw1ByLzcKuDC+Bog0+xxyVn/Bb0dQwv97X8hlSx95tbMI3tSO6gpftJe/Z1GUN2I2HbDNwr4BG9TgsoETyJjkyMzdfV/Q+HiEr\
+Ubc=";

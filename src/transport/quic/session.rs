@@ -107,8 +107,8 @@ pub(super) async fn accept(
     }
     request.write_all(OK).await?;
     let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(true, Weak::new());
-    let identity = server.noise(SystemTime::now()).map_err(io::Error::other)?;
-    let (peer, mut stream) = noise::secure(Unsecured::new(stream), identity, false).await?;
+    let noise = server.noise(SystemTime::now()).map_err(io::Error::other)?;
+    let (peer, mut stream) = noise::secure(Unsecured::new(stream), &noise, false).await?;
     stream.close().await?;
     connection.session = Some(Session { request, _handshake: Mutex::new(stream), lingering: Arc::default() });
     server.handshakes.on_browser(quic_multiaddr(remote).with(Protocol::WebTransport));

@@ -49,7 +49,7 @@ struct Period {
     certificate: Arc<CertifiedKey>,
     suffix: Multiaddr,
     /// Confirms the hashes of the certificates of this period, the one before and the next.
-    noise: Arc<noise::Identity>,
+    noise: Arc<noise::Config>,
 }
 
 impl WebTransport {
@@ -66,7 +66,7 @@ impl WebTransport {
     }
 
     /// What secures a session at this time.
-    pub(super) fn noise(&self, now: SystemTime) -> Result<Arc<noise::Identity>, &'static str> {
+    pub(super) fn noise(&self, now: SystemTime) -> Result<Arc<noise::Config>, &'static str> {
         self.period(now).map(|period| Arc::clone(&period.noise))
     }
 
@@ -93,8 +93,9 @@ impl WebTransport {
             .with(Protocol::WebTransport)
             .with(Protocol::Certhash(present))
             .with(Protocol::Certhash(next));
-        let noise = noise::Identity::new(&self.key, &[before, present, next]).ok()?;
-        Some(Period { number, certificate, suffix, noise })
+        let noise =
+            noise::Config::new(&self.key).ok()?.with_webtransport_certhashes([before, present, next].into());
+        Some(Period { number, certificate, suffix, noise: Arc::new(noise) })
     }
 
     /// It is valid for a day more at each end, for clocks that differ.
