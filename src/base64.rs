@@ -1,14 +1,10 @@
-//! base64 (RFC 4648). The crate data-encoding, which does this, is 12 kB of a minimal armv7 binary. Pure.
+//! The two forms of base64 (RFC 4648) that warren writes, and which ones it reads. Pure.
 
-const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+use data_encoding::{BASE64, BASE64URL_NOPAD};
 
 /// base64 with padding (section 4).
 pub(crate) fn encode(bytes: &[u8]) -> String {
-    let mut text = encode_url(bytes).replace('-', "+").replace('_', "/");
-    while !text.len().is_multiple_of(4) {
-        text.push('=');
-    }
-    text
+    BASE64.encode(bytes)
 }
 
 /// The bytes of base64 or base64url, with or without padding.
@@ -21,44 +17,12 @@ pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
 
 /// base64url without padding (section 5).
 pub(crate) fn encode_url(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for group in bytes.chunks(3) {
-        let bits = group.iter().fold(0, |bits, byte| bits << 8 | u32::from(*byte)) << (8 * (3 - group.len()));
-        let digits = (0..=group.len()).map(|digit| DIGITS[(bits >> (18 - 6 * digit)) as usize & 63] as char);
-        text.extend(digits);
-    }
-    text
+    BASE64URL_NOPAD.encode(bytes)
 }
 
 /// The bytes of base64url without padding.
 pub(crate) fn decode_url(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    for group in text.as_bytes().chunks(4) {
-        let mut bits = 0;
-        for digit in group {
-            bits = bits << 6 | u32::from(value_of(*digit)?);
-        }
-        let unused = 6 * group.len() % 8;
-        // Other bits than these would make a second form of the same bytes.
-        if group.len() == 1 || bits & ((1 << unused) - 1) != 0 {
-            return None;
-        }
-        let length = 6 * group.len() / 8;
-        bytes.extend_from_slice(&(bits >> unused).to_be_bytes()[4 - length..]);
-    }
-    Some(bytes)
-}
-
-/// The position of a digit in [`DIGITS`].
-fn value_of(digit: u8) -> Option<u8> {
-    Some(match digit {
-        b'A'..=b'Z' => digit - b'A',
-        b'a'..=b'z' => digit - b'a' + 26,
-        b'0'..=b'9' => digit - b'0' + 52,
-        b'-' => 62,
-        b'_' => 63,
-        _ => return None,
-    })
+    BASE64URL_NOPAD.decode(text.as_bytes()).ok()
 }
 
 #[cfg(test)]
