@@ -216,7 +216,6 @@ pub mod rooms;
 mod scan;
 mod shares;
 mod signals;
-mod sort;
 #[doc(hidden)]
 pub mod standard_streams;
 mod state_dir;

@@ -42,7 +42,6 @@ use crate::{
         scope::{self, Networks},
     },
     protocols::Streams,
-    sort,
     transport::{Side, TransportSet, egress},
 };
 
@@ -281,10 +280,10 @@ impl View<'_> {
         let (public, mut local): (Vec<_>, Vec<_>) =
             direct.filter(|addr| self.networks.may_dial(addr)).partition(is_public);
         // Peers receive only the first ones, and a host of containers has many.
-        sort::by_key(&mut local, |addr| self.networks.rank(addr));
+        local.sort_by_key(|addr| self.networks.rank(addr));
         // The swarm has them in no order.
         let mut external: Vec<&Multiaddr> = self.external.iter().collect();
-        sort::by_key(&mut external, |addr| own_addresses::rank(addr));
+        external.sort_by_key(|addr| own_addresses::rank(addr));
         let mut addrs: Vec<Multiaddr> = Vec::new();
         for addr in external.into_iter().chain(public).chain(local) {
             if !addrs.contains(addr) {

@@ -19,7 +19,6 @@ use crate::{
     metrics::BodyLoss,
     model::{Room, cursor::author_of},
     protocols::{Lease, mark_bulk},
-    sort,
     timeout::io_timeout,
 };
 
@@ -53,7 +52,7 @@ impl Bodies {
                 None => {}
             }
         }
-        sort::by_key(&mut due, |at| {
+        due.sort_by_key(|at| {
             let entry = &self.shelf.entries[*at];
             (entry.waiters.first().map(|(_, give_up)| Reverse(*give_up)), entry.rank(), entry.time)
         });

@@ -11,7 +11,7 @@ use super::{
     shelf::{Entry, Rank},
     wire::{self, Offered, Question},
 };
-use crate::{api::current::Refusal, limits, model::Room, sort};
+use crate::{api::current::Refusal, limits, model::Room};
 
 /// A client that waits until a neighbour has each of its bodies.
 pub(super) struct Confirmation {
@@ -153,7 +153,7 @@ impl Bodies {
     /// Some of the selected bodies, in the order of their serials, and the serial of the last one.
     fn offer(&self, selects: &dyn Fn(&Entry) -> bool) -> (Vec<Offered>, u32) {
         let mut entries: Vec<&Entry> = self.shelf.entries.iter().filter(|entry| selects(entry)).collect();
-        sort::by_key(&mut entries, |entry| entry.serial);
+        entries.sort_by_key(|entry| entry.serial);
         entries.truncate(limits::BODY_OFFERED);
         let offered = |entry: &&Entry| Offered { id: entry.id, time: entry.time, rank: entry.rank() };
         (entries.iter().map(offered).collect(), entries.last().map_or(0, |entry| entry.serial))

@@ -27,7 +27,6 @@ use crate::{
     flat::FlatMap,
     limits,
     net::scope::{self, Networks, Prefix},
-    sort,
 };
 
 /// The source of an address, the least credible first.
@@ -122,7 +121,7 @@ impl Book {
         if addrs.len() > limits::BOOK_ADDRESSES {
             log::debug!("only {} addresses of {peer} are kept", limits::BOOK_ADDRESSES);
             // Hosts of containers have the same addresses on their bridges.
-            sort::by_key(&mut addrs, |addr| self.networks.rank(addr) != usize::MAX);
+            addrs.sort_by_key(|addr| self.networks.rank(addr) != usize::MAX);
             addrs.truncate(limits::BOOK_ADDRESSES);
         }
         let before = self.worth_saving(&peer);
@@ -294,7 +293,7 @@ impl Book {
     pub fn saved(&self) -> Vec<SavedPeer> {
         let mut worth: Vec<_> = self.peers.iter().filter(|(_, known)| known.is_worth_saving()).collect();
         // First by the latest run with a connection, then by the latest successful dial, membership and news.
-        sort::by_key(&mut worth, |(peer, known)| {
+        worth.sort_by_key(|(peer, known)| {
             (
                 known.missed,
                 Reverse(known.last_reached()),

@@ -14,7 +14,7 @@ use std::time::Instant;
 use heapless::LinearMap;
 use libp2p::PeerId;
 
-use crate::{flat::FlatMap, limits, model::Room, sort};
+use crate::{flat::FlatMap, limits, model::Room};
 
 /// What the candidates need to know of connections and rooms.
 pub trait ConnectionView {
@@ -160,7 +160,7 @@ impl Candidates {
     fn room_candidate(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
         let mut rooms: Vec<_> =
             self.rooms.iter().map(|(room, c)| (neighbours(room, c, view), room, c)).collect();
-        sort::by_key(&mut rooms, |&(neighbours, room, _)| (neighbours, room));
+        rooms.sort_by_key(|&(neighbours, room, _)| (neighbours, room));
         for (neighbours, room, candidates) in rooms {
             let is_useful = |(peer, since): &(&PeerId, &Instant)| {
                 let is_silent = || now >= **since + limits::SILENT_CANDIDATE && !view.is_member(room, peer);

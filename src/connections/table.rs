@@ -18,7 +18,6 @@ use crate::{
     limits,
     model::Nick,
     net::{CircuitLimit, address::Host, is_for_browsers, scope},
-    sort,
 };
 
 /// The prefix of a warren's agent version.
@@ -145,7 +144,7 @@ impl ConnectionTable {
             agent: entry.agent.clone(),
         };
         let mut infos: Vec<_> = self.peers.iter().map(info).collect();
-        sort::by_key(&mut infos, |info| info.peer);
+        infos.sort_by_key(|info| info.peer);
         infos
     }
 
@@ -265,7 +264,7 @@ impl ConnectedPeer {
             (rank(&connection.addr), Reverse(*id), connection.boot_id)
         };
         let mut ranked: Vec<_> = self.connections.iter().map(ranked).collect();
-        sort::by(&mut ranked, &Ord::cmp);
+        ranked.sort();
         let mut kept: Vec<Option<u32>> = Vec::new();
         ranked.retain(|(.., boot_id)| {
             let is_same = |other: &Option<u32>| other.is_none() || boot_id.is_none() || other == boot_id;

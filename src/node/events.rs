@@ -31,7 +31,7 @@ use crate::{
         scope::{self, Prefix},
     },
     protocols::Caller,
-    relay, rooms, sort,
+    relay, rooms,
     transport::{self, netlink::routes::gateways},
 };
 
@@ -358,7 +358,7 @@ impl Node {
         let gateways = gateways().unwrap_or_default();
         let has_gateway =
             |network: Prefix| gateways.iter().flatten().any(|gateway| network.contains(gateway.ip));
-        sort::by_key(&mut used, |(ip, len)| !has_gateway(Prefix::of(*ip, *len)));
+        used.sort_by_key(|(ip, len)| !has_gateway(Prefix::of(*ip, *len)));
         let networks = self.connections.set_networks(used, self.swarm.listeners(), now);
         self.swarm.behaviour_mut().set_networks(&networks);
         self.dht.set_networks(networks);

@@ -9,7 +9,6 @@ use crate::{
     backoff::{self, Backoff},
     limits,
     net::scope::{Networks, Prefix},
-    sort,
 };
 
 /// Between dials that fail.
@@ -202,7 +201,7 @@ impl KnownPeer {
     /// The addresses that may be dialled, best first.
     pub(super) fn best(&self, networks: &Networks) -> Vec<&AddressEntry> {
         let mut best: Vec<_> = self.entries.iter().filter(|entry| entry.may_dial(networks)).collect();
-        sort::by_key(&mut best, |entry| entry.order());
+        best.sort_by_key(|entry| entry.order());
         best
     }
 
@@ -242,7 +241,7 @@ impl KnownPeer {
 
     pub(super) fn saved_addrs(&self, peer: PeerId) -> Vec<Multiaddr> {
         let mut entries: Vec<_> = self.entries.iter().filter(|entry| entry.is_worth_saving()).collect();
-        sort::by_key(&mut entries, |entry| entry.order());
+        entries.sort_by_key(|entry| entry.order());
         let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
         entries.into_iter().filter_map(with_peer).take(limits::SAVED_ADDRESSES).collect()
     }

@@ -13,7 +13,6 @@ use crate::{
     flat::FlatSet,
     limits,
     rooms::Rooms,
-    sort,
 };
 
 impl Connections {
@@ -28,7 +27,7 @@ impl Connections {
         let links = self.links(rooms, network);
         let is_unused = |link: &&Link| !link.is_inbound && link.worth == PeerValue::Nothing;
         let mut unused: Vec<&Link> = links.iter().filter(is_unused).collect();
-        sort::by_key(&mut unused, |link| link.since);
+        unused.sort_by_key(|link| link.since);
         for link in unused.into_iter().skip(kept) {
             if now.duration_since(link.since) >= limits::UNUSED_PEER {
                 log::debug!("{} is in no room of this node: closing the connection", link.peer);

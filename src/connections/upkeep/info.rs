@@ -14,7 +14,6 @@ use crate::{
     limits,
     net::{Introduction, scope::Networks},
     protobuf::{Fields, Value, write_bytes, write_varint},
-    sort,
 };
 
 /// The fields that say who this node is.
@@ -70,7 +69,7 @@ impl Info {
             has_news = true;
         }
         // The list is cut, and a container host has hundreds that lead nowhere.
-        sort::by_key(listen_addrs, |addr| !networks.may_dial(addr));
+        listen_addrs.sort_by_key(|addr| !networks.may_dial(addr));
         let addresses = fitting(&mut listen_addrs.iter().map(Multiaddr::len));
         let names = fitting(&mut protocols.iter().map(|name| name.as_ref().len()));
         if addresses < listen_addrs.len() || names < protocols.len() {

@@ -56,7 +56,7 @@ impl Best {
 /// Those of this node's addresses that it announces. One circuit for each relay and IP family: a relay's other addresses
 /// lead to the same relay.
 pub(super) fn announced(mut own: Vec<Multiaddr>, networks: &scope::Networks) -> Vec<Multiaddr> {
-    crate::sort::by_key(&mut own, |addr| (own_addresses::rank(addr), networks.rank(addr)));
+    own.sort_by_key(|addr| (own_addresses::rank(addr), networks.rank(addr)));
     let circuit = |addr: &Multiaddr| Some((scope::relay_of(addr)?, scope::next_hop(addr)?.is_ipv6()));
     let mut best = Best::default();
     for addr in &own {

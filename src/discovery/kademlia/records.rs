@@ -10,7 +10,6 @@ use crate::{
     limits,
     net::scope::Prefix,
     shares::{Origin, displaced},
-    sort,
 };
 
 /// Provider records, limited by count in every direction, the oldest first.
@@ -65,7 +64,7 @@ impl Records {
             let same = in_turn.iter().filter(|(_, newer)| newer.origin.map(Prefix::of_owner) == owner);
             in_turn.push((if owner.is_some() { same.count() } else { 0 }, kept));
         }
-        sort::by_key(&mut in_turn, |(turn, _)| *turn);
+        in_turn.sort_by_key(|(turn, _)| *turn);
         in_turn.iter().map(|(_, kept)| kept.provider.clone()).collect()
     }
 }

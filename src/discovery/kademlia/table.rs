@@ -4,7 +4,7 @@ use libp2p::PeerId;
 use sha2::{Digest, Sha256};
 
 use super::addresses::Contact;
-use crate::{limits, net::scope::Prefix, sort};
+use crate::{limits, net::scope::Prefix};
 
 /// A place in the DHT: the beginning of a key's SHA-256, which is enough to order peers. The distance of two is their XOR.
 pub(super) type Hash = u64;
@@ -95,7 +95,7 @@ impl Table {
     /// The [`limits::DHT_CLOSER`] peers that are closest to a place, but not `asker`.
     pub(super) fn closest(&self, target: Hash, asker: &PeerId) -> Vec<Contact> {
         let mut routes: Vec<&Route> = self.routes.iter().filter(|route| route.contact.0 != *asker).collect();
-        sort::by_key(&mut routes, |route| route.hash ^ target);
+        routes.sort_by_key(|route| route.hash ^ target);
         routes.iter().take(limits::DHT_CLOSER).map(|route| route.contact.clone()).collect()
     }
 }

@@ -25,7 +25,7 @@ use std::{
 pub(super) use self::ssdp::Presence;
 use self::{http::Url, ssdp::Search};
 use super::Protocol;
-use crate::{limits, net::scope, sort, timeout::timeout};
+use crate::{limits, net::scope, timeout::timeout};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
@@ -219,7 +219,7 @@ fn services_of(description: &str, location: &Url, is_ipv6: bool) -> Vec<Service>
     let mut found = xml::services(description, |kind| {
         if is_ipv6 { kind.eq_ignore_ascii_case(pinhole::SERVICE) } else { rank(kind).is_some() }
     });
-    sort::by_key(&mut found.services, |(kind, _)| Reverse(rank(kind)));
+    found.services.sort_by_key(|(kind, _)| Reverse(rank(kind)));
     // Where there is a base, it may be wrong, and some gateways expect every address to be relative to the root.
     let base = found.base.and_then(|base| location.join(&base));
     let bases = [base, Some(location.clone()), Some(location.root())];

@@ -191,11 +191,8 @@ impl Draft<'_> {
         while !all.len().is_multiple_of(BOXES) {
             all.push(random()?);
         }
-        // Their tags are random, and so is this order. A sort of the standard library would be 5 kB.
-        let mut ordered: Vec<[u8; BOX_BYTES]> = Vec::with_capacity(all.len());
-        for boxed in all {
-            ordered.insert(ordered.partition_point(|other| *other < boxed), boxed);
-        }
+        // Their tags are random, and so is this order.
+        all.sort_unstable();
         let owners = recipients(state.owners());
         state.boxes = boxes::seal(BoxContent::Owner, owner, &owner_sender, &owners).concat();
         state.sender = public_x25519(&owner_sender).to_vec();
@@ -206,7 +203,7 @@ impl Draft<'_> {
             time: time.bits(),
             owner: public(&owner_key)?.to_vec(),
             sender: sender.to_vec(),
-            boxes: ordered.concat(),
+            boxes: all.concat(),
             sealed: epoch.seal_state(&sender, state.encode_to_vec())?,
             signature: Vec::new(),
         };

@@ -107,19 +107,7 @@ impl Traces {
     }
 }
 
-/// The number that would be at `index` if all were sorted; 0 if there are too few. It takes linear time on average, whatever
-/// a peer has chosen the numbers to be. `select_nth_unstable` is 1 kB larger.
-pub(super) fn nth_lowest(mut numbers: Vec<u64>, mut index: usize) -> u64 {
-    while index < numbers.len() {
-        let pivot = numbers[fastrand::usize(..numbers.len())];
-        let lower = numbers.iter().filter(|number| **number < pivot).count();
-        let up_to = numbers.iter().filter(|number| **number <= pivot).count();
-        if (lower..up_to).contains(&index) {
-            return pivot;
-        }
-        let is_lower = index < lower;
-        numbers.retain(|number| if is_lower { *number < pivot } else { *number > pivot });
-        index -= if is_lower { 0 } else { up_to };
-    }
-    0
+/// The number that would be at `index` if all were sorted; 0 if there are too few.
+pub(super) fn nth_lowest(mut numbers: Vec<u64>, index: usize) -> u64 {
+    if index < numbers.len() { *numbers.select_nth_unstable(index).1 } else { 0 }
 }

@@ -131,9 +131,7 @@ impl JoinedRooms {
 
     /// Those that are in `first` go first, in that order.
     pub(super) fn sort(&mut self, first: &[Room]) {
-        crate::sort::by_key(&mut self.order, |room| {
-            first.iter().position(|other| other == room).unwrap_or(first.len())
-        });
+        self.order.sort_by_key(|room| first.iter().position(|other| other == room).unwrap_or(first.len()));
     }
 
     /// The room that a command names, or else the first one.

@@ -164,7 +164,7 @@ impl Rooms {
             false => envelope::time_of(data),
         };
         let mut dated: Vec<_> = ended.envelopes.drain(..).map(|data| (time_of(&data), data)).collect();
-        crate::sort::by_key(&mut dated, |(time, _)| *time);
+        dated.sort_by_key(|(time, _)| *time);
         let latest_old = Some(dated.last().map_or_else(Timestamp::default, |(time, _)| *time));
         let recent = self.clock.time().back(limits::SPREADING);
         let is_spreading = dated.first().is_some_and(|(time, _)| *time >= recent);

@@ -21,7 +21,7 @@ use super::{
     Error,
     resolver::{Family, Resolver},
 };
-use crate::{delay::Delay, limits, resolved::ResolvedNames, sort};
+use crate::{delay::Delay, limits, resolved::ResolvedNames};
 
 /// Resolves names and dials the results at the same time: an address is dialled as soon as it is known, and while one
 /// does not answer the next is dialled in parallel. The first connection wins.
@@ -86,7 +86,7 @@ where
             match poll_fn(|cx| self.poll(cx)).await {
                 Step::LookedUp(Ok(mut addrs)) => {
                     // QUIC first, as in the whole transport; otherwise in the order of the answer.
-                    sort::by_key(&mut addrs, |addr| !addr.iter().any(|part| part == Protocol::QuicV1));
+                    addrs.sort_by_key(|addr| !addr.iter().any(|part| part == Protocol::QuicV1));
                     let (names, targets): (Vec<_>, _) = addrs.into_iter().partition(has_name);
                     self.names.extend(names);
                     self.targets.extend(targets);
@@ -215,7 +215,7 @@ fn matching(addr: &Multiaddr, index: usize, texts: &[String]) -> Vec<Multiaddr> 
     if found.len() > limits::DNS_ADDRESSES {
         log::info!("only {} records of {addr} are used", limits::DNS_ADDRESSES);
         // Only the wrapped transport knows what it can dial, but TCP and QUIC are the most likely.
-        sort::by_key(&mut found, |addr| !addr.iter().all(|part| is_usual(&part)));
+        found.sort_by_key(|addr| !addr.iter().all(|part| is_usual(&part)));
         found.truncate(limits::DNS_ADDRESSES);
     }
     found

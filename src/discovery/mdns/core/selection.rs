@@ -1,7 +1,7 @@
 //! Which segments get a socket where there are more than [`limits::MDNS_SEGMENTS`], as on a host of containers.
 
 use super::Segment;
-use crate::{flat::FlatSet, limits, sort, transport::netlink::LinkUse};
+use crate::{flat::FlatSet, limits, transport::netlink::LinkUse};
 
 /// All segments on which there can be other machines. The first ones have their turn.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl SegmentQueue {
     /// The turn of `running` segments ends, except where there are other machines.
     pub(super) fn end_turn(&mut self, running: &[Segment]) {
         let SegmentQueue { segments, inhabited } = self;
-        sort::by_key(segments, |segment| running.contains(segment) && !inhabited.contains(segment));
+        segments.sort_by_key(|segment| running.contains(segment) && !inhabited.contains(segment));
     }
 
     /// The segments on which mDNS runs: first those whose interface leads to a gateway, then those that are connected, and
@@ -40,7 +40,7 @@ impl SegmentQueue {
         let mut selected = self.segments.clone();
         if selected.len() > limits::MDNS_SEGMENTS {
             let use_of = |segment: &Segment| uses.iter().find(|(index, _)| *index == segment.index);
-            sort::by_key(&mut selected, |segment| {
+            selected.sort_by_key(|segment| {
                 let link = use_of(segment).map_or(LinkUse::Unconnected, |(_, link)| *link);
                 (link, !self.inhabited.contains(segment))
             });

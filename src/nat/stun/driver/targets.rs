@@ -11,7 +11,6 @@ use super::Config;
 use crate::{
     limits,
     nat::stun::{Family, ServerName, client::Target},
-    sort,
     transport::{
         dns,
         egress::{self, Egress},
@@ -104,7 +103,7 @@ impl Unresponsive {
 
     /// Moves these servers to the end, the one that failed the longest ago first.
     pub(super) fn sort_last(&self, targets: &mut [Target]) {
-        sort::by_key(targets, |target| self.0.iter().position(|unresponsive| *unresponsive == target.server));
+        targets.sort_by_key(|target| self.0.iter().position(|unresponsive| *unresponsive == target.server));
     }
 }
 

@@ -11,7 +11,6 @@ use crate::{
         invitation::secret::{RoomId, Seed},
         relation::{Relation, With},
     },
-    sort,
 };
 
 /// The seed of the invitation that a member adds to a room at a time. The member can derive it again, so it needs no file.
@@ -44,7 +43,7 @@ impl Access {
         all.extend(self.ticket.iter().filter_map(|ticket| of_invitation(&ticket.seed, With::Host)));
         let (Some(member), Ok(party)) = (self.member(), Party::of_member(own, &self.id)) else { return };
         let mut invitations: Vec<_> = member.state.open_invitations().filter(|_| self.is_owner()).collect();
-        sort::by_key(&mut invitations, |invited| !invited.changed);
+        invitations.sort_by_key(|invited| !invited.changed);
         let seeds = invitations.into_iter().filter_map(|invited| {
             let seed = seed(own, &self.id, Timestamp::from_bits(invited.changed))?;
             (Party::new(&seed).ok()?.seal_key() == *invited.seal).then_some(seed)
@@ -52,7 +51,7 @@ impl Access {
         all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
         let (own_key, own_id) = (party.seal_key(), own.peer.to_bytes());
         let mut others: Vec<_> = member.state.all_present().filter(|other| other.peer != own_id).collect();
-        sort::by_key(&mut others, |other| {
+        others.sort_by_key(|other| {
             let distance =
                 other.seal.iter().zip(own_key).take(4).fold(0, |sum, (a, b)| sum << 8 | u64::from(a ^ b));
             u64::from(!other.is_owner) << 32 | distance

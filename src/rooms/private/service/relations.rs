@@ -38,7 +38,7 @@ impl PrivateRooms {
             }
             all.extend(relations.into_iter().enumerate().map(|(turn, relation)| (turn, name, relation)));
         }
-        crate::sort::by_key(&mut all, |(turn, ..)| *turn);
+        all.sort_by_key(|(turn, ..)| *turn);
         all.into_iter()
             .take(2 * limits::RELATIONS)
             .map(|(_, name, relation)| (name.clone(), relation))
