@@ -155,7 +155,7 @@ const TWINS: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβ
 /// How a nickname looks at a glance: two with the same look are taken for each other.
 pub(crate) fn look(nick: &str) -> String {
     let mut look = String::with_capacity(nick.len());
-    for c in nick.chars().filter(|c| !is_ignored(*c)).map(plain_form).map(lower_case) {
+    for c in nick.chars().map(plain_form).flat_map(char::to_lowercase).filter(|c| !is_ignored(*c)) {
         let mut pairs = TWINS.chars();
         look.push(loop {
             match (pairs.next(), pairs.next()) {
@@ -168,17 +168,6 @@ pub(crate) fn look(nick: &str) -> String {
     let look = look.replace("rn", "m").replace("vv", "w");
     // A name of signs only is compared as it is.
     if look.is_empty() { nick.into() } else { look }
-}
-
-/// The small letter of a Latin, Greek or Cyrillic one. All of Unicode's would be a table of 10 kB.
-fn lower_case(c: char) -> char {
-    let distance = match c {
-        'A'..='Z' | 'À'..='Ö' | 'Ø'..='Þ' | 'Α'..='Ρ' | 'Σ'..='Ϋ' | 'А'..='Я' => 0x20,
-        'Ѐ'..='Џ' => 0x50,
-        'Ā'..='ķ' | 'Ŋ'..='ŷ' => return char::from_u32(u32::from(c) | 1).unwrap_or(c),
-        _ => 0,
-    };
-    char::from_u32(u32::from(c) + distance).unwrap_or(c)
 }
 
 /// What a reader overlooks: spaces, punctuation, accents that follow their letter, and invisible characters.
@@ -230,6 +219,7 @@ mod tests {
             assert_eq!(look(other), look("ada"), "{other}");
         }
         assert_eq!(look("warren"), look("vvarren"));
+        assert_eq!(["Łucja", "Žofie", "İda"].map(look), ["łucja", "žofie", "ida"].map(look));
         assert_eq!(look("morn1ng"), look("momlng"));
         for other in ["adam", "bob", "🦫", "...", "größe"] {
             assert_ne!(look(other), look("ada"), "{other}");
