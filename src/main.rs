@@ -24,6 +24,5 @@ fn main() -> ExitCode {
     }
     let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
     let args = if features::PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
-    let execute = |args: &[String]| processes::execute(b"ssh", args, None);
-    entry::main(&args, heap::TRIM, execute, processes::spawn)
+    entry::main(&args, heap::TRIM, processes::ssh, processes::spawn)
 }
