@@ -1,7 +1,8 @@
 //! Maps and sets in sorted vectors, for tables of up to some hundred entries.
 //!
-//! They have the order of `BTreeMap` and `BTreeSet`, but about a fifth of their code, which a program contains once per
-//! entry type. An insertion moves all later entries.
+//! They have the order of `BTreeMap` and `BTreeSet`, and take less memory: a B-tree allocates eleven places for its first
+//! entry, and many of these tables exist once per connection or room. An insertion moves all later entries, so a table
+//! that can have thousands of entries is a `BTreeMap`.
 
 /// A map in a sorted vector.
 #[derive(Clone, Debug)]

@@ -116,7 +116,7 @@ pub(crate) const AUTHOR_SWEEP: Duration = Duration::from_secs(60 * 60);
 /// gossip may reorder one author's messages.
 pub const REPLAY_WINDOW: usize = 128;
 
-/// Authors of which only the latest timestamp is remembered, at 16 bytes: half a megabyte. An attacker fills that with as many
+/// Authors of which only the latest timestamp is remembered, at about 27 bytes: under 1 MB. An attacker fills that with as many
 /// keys, each with a signature that this node verifies: a router verifies 500 a second.
 pub const TRACES: usize = 32 * 1024;
 

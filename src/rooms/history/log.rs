@@ -10,7 +10,7 @@ mod last;
 mod shares;
 
 use std::{
-    collections::{VecDeque, vec_deque::Iter},
+    collections::{BTreeMap, VecDeque, vec_deque::Iter},
     sync::Arc,
 };
 
@@ -92,9 +92,9 @@ pub struct Log {
     entries: VecDeque<Entry>,
     /// Of all data.
     bytes: usize,
-    authors: FlatMap<Author, Share>,
+    authors: BTreeMap<Author, Share>,
     /// If it has last values: the time of each subject's.
-    subjects: FlatMap<u64, Timestamp>,
+    subjects: BTreeMap<u64, Timestamp>,
     /// The time of the latest message that was dropped for want of room, until that would have expired.
     evicted: Timestamp,
 }
@@ -314,7 +314,7 @@ impl Log {
 
     fn insert(&mut self, entry: Entry) -> bool {
         let Err(at) = self.find(entry.time, &entry.id) else { return false };
-        let share = self.authors.get_or_insert(entry.author, Share::default());
+        let share = self.authors.entry(entry.author).or_default();
         if entry.time <= share.removed {
             return false;
         }

@@ -5,18 +5,19 @@
 //! turn that against honest authors, so they get at most half of the table.
 
 use std::{
+    collections::BTreeMap,
     hash::{BuildHasher, Hash, RandomState},
     time::Duration,
 };
 
 use libp2p::PeerId;
 
-use crate::{flat::FlatMap, limits, model::Timestamp};
+use crate::{limits, model::Timestamp};
 
-/// Numbers by the salted hash of their keys: 16 bytes for an entry, whatever the key is.
+/// Numbers by the salted hash of their keys, so that an entry is small whatever its key is.
 #[derive(Default)]
 pub(super) struct Hashed {
-    numbers: FlatMap<u64, u64>,
+    numbers: BTreeMap<u64, u64>,
     salt: RandomState,
 }
 

@@ -2,8 +2,10 @@
 //!
 //! A log drops them. Members with different budgets both leave them out for the smaller one, and so compare the same messages.
 
+use std::collections::BTreeMap;
+
 use super::{Author, Class, Log, size};
-use crate::{flat::FlatMap, limits, model::Timestamp};
+use crate::{limits, model::Timestamp};
 
 /// What counts against a budget.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,7 +22,7 @@ pub(super) enum Measure {
 
 /// For each author, what it has and up to which time its messages do not fit.
 pub(super) struct Cutoffs {
-    authors: FlatMap<Author, (usize, Timestamp)>,
+    authors: BTreeMap<Author, (usize, Timestamp)>,
     measure: Measure,
 }
 
@@ -47,10 +49,10 @@ impl Log {
     }
 
     pub(super) fn cutoffs(&self, measure: Measure, most: usize) -> Cutoffs {
-        let mut authors = FlatMap::default();
+        let mut authors = BTreeMap::new();
         let mut total = measure.of(self.entries.len(), self.bytes);
         for (author, share) in self.authors.iter().filter(|_| total > most) {
-            let (has, _) = authors.get_or_insert(measure.share_of(*author), (0, Timestamp::default()));
+            let (has, _) = authors.entry(measure.share_of(*author)).or_insert((0, Timestamp::default()));
             *has += measure.of(share.entries, share.bytes);
         }
         // The largest share with which all would fit.
