@@ -15,6 +15,7 @@ use std::{
 use libp2p::identity::{KeyType, Keypair, PublicKey, ed25519, secp256k1};
 use prost::Message;
 use sha2::{Digest, Sha256};
+use zeroize::{Zeroize, Zeroizing};
 
 use crate::{
     faults::{Kind, faults},
@@ -90,7 +91,7 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
         let is_exposed = move || key.metadata().is_ok_and(|file| file.mode() & 0o044 != 0);
         faults!(Kind::Identity).begin_while(&path.display(), message, is_exposed);
     }
-    let mut bytes = Vec::new();
+    let mut bytes = Zeroizing::new(Vec::with_capacity(metadata.len() as usize));
     file.take(limits::KEY_FILE_BYTES).read_to_end(&mut bytes).map_err(read)?;
     if bytes.is_empty() {
         return Err(IdentityError::Empty(path.into()));
@@ -118,13 +119,19 @@ pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {
     Some(key)
 }
 
-/// The protobuf in the file. libp2p's own functions for it would link the DER of private RSA and ECDSA keys.
+/// The protobuf in the file. libp2p's own functions for it leave a copy of the key in freed memory.
 #[derive(prost::Message)]
 struct PrivateKey {
     #[prost(int32, tag = "1")]
     kind: i32,
     #[prost(bytes = "vec", tag = "2")]
     data: Vec<u8>,
+}
+
+impl Drop for PrivateKey {
+    fn drop(&mut self) {
+        self.data.zeroize();
+    }
 }
 
 const RSA: i32 = 0;
@@ -134,10 +141,10 @@ const ECDSA: i32 = 3;
 
 fn decode(bytes: &[u8], path: &Path) -> Result<Keypair, IdentityError> {
     let corrupt = |why: &dyn Display| IdentityError::Corrupt(path.into(), why.to_string());
-    let PrivateKey { kind, mut data } = PrivateKey::decode(bytes).map_err(|e| corrupt(&e))?;
-    let key = match kind {
+    let PrivateKey { kind, data } = &mut PrivateKey::decode(bytes).map_err(|e| corrupt(&e))?;
+    let key = match *kind {
         _ if data.is_empty() => return Err(corrupt(&"the key has no bytes")),
-        ED25519 => ed25519::Keypair::try_from_bytes(&mut data).map(Keypair::from),
+        ED25519 => ed25519::Keypair::try_from_bytes(data).map(Keypair::from),
         SECP256K1 => {
             secp256k1::SecretKey::try_from_bytes(data).map(|key| secp256k1::Keypair::from(key).into())
         }
@@ -149,12 +156,12 @@ fn decode(bytes: &[u8], path: &Path) -> Result<Keypair, IdentityError> {
 }
 
 /// The same bytes as `Keypair::to_protobuf_encoding`. `None`: the key is neither secp256k1 nor ed25519.
-pub(crate) fn encode(key: &Keypair) -> Option<Vec<u8>> {
+pub(crate) fn encode(key: &Keypair) -> Option<Zeroizing<Vec<u8>>> {
     let (kind, data) = match key.clone().try_into_ed25519() {
         Ok(key) => (ED25519, key.to_bytes().to_vec()),
         Err(_) => (SECP256K1, key.clone().try_into_secp256k1().ok()?.secret().to_bytes().to_vec()),
     };
-    Some(PrivateKey { kind, data }.encode_to_vec())
+    Some(PrivateKey { kind, data }.encode_to_vec().into())
 }
 
 /// Reads the identity in `path`. If there is no file, generates an identity and writes it there.
@@ -221,7 +228,7 @@ mod tests {
         for key in [Keypair::generate_ed25519(), Keypair::generate_secp256k1()] {
             let bytes = key.to_protobuf_encoding().expect("encodes");
             assert_eq!(decode(&bytes, Path::new("key")).expect("decodes").public(), key.public());
-            assert_eq!(encode(&key), Some(bytes));
+            assert_eq!(encode(&key), Some(bytes.into()));
         }
     }
 

@@ -180,7 +180,7 @@ impl SlotKey {
     }
 
     fn new(secret: &[u8], of: &[u8]) -> Option<Self> {
-        let signer = keys::signer(derivation(secret).secret(b"slot", of).ok()?).ok()?;
+        let signer = keys::signer(*derivation(secret).secret(b"slot", of).ok()?).ok()?;
         Some(SlotKey { public: keys::public(&signer).ok()?, signer })
     }
 }
@@ -192,7 +192,7 @@ pub(super) fn token(numbers: [u32; 2]) -> Option<[u8; 16]> {
 
 /// The secret of all that know a peer's ID.
 pub(crate) fn open_secret(peer: &PeerId) -> [u8; 32] {
-    derivation(&peer.to_bytes()).secret(b"open", &[]).unwrap_or_default()
+    *derivation(&peer.to_bytes()).secret(b"open", &[]).unwrap_or_default()
 }
 
 fn derivation(secret: &[u8]) -> Derivation {

@@ -9,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use libp2p::{PeerId, identity::Keypair};
 use prost::Message as _;
+use zeroize::Zeroizing;
 
 use super::{
     Admission, FrameError,
@@ -60,7 +61,7 @@ struct MemberKeys {
     past: Vec<Epoch>,
     state: State,
     /// The secret of the owners' key.
-    owner: Option<keys::KeyBytes>,
+    owner: Option<Zeroizing<keys::KeyBytes>>,
     /// The proof that this node was invited, until the state lists it.
     admission: Option<Admission>,
     /// Peers that were invited, and are not listed yet.
@@ -183,7 +184,7 @@ impl Access {
         let state = notice.state(&epoch).ok_or(Denied::Forged)?;
         let parties = [Some(&member), invited.as_ref()];
         let owner = parties.into_iter().flatten().find_map(|party| state.owner_secret(&party.seal));
-        let owner = owner.filter(|owner| is_key(owner, &notice.owner));
+        let owner = owner.filter(|owner| is_key(owner, &notice.owner)).map(Zeroizing::new);
         let (mut newcomers, mut admission) = (FlatMap::default(), None);
         let listed = state.present(&own.peer);
         let is_new = listed.is_none_or(|listed| owner.is_some() && !listed.is_owner);

@@ -1,12 +1,10 @@
 //! The key of an epoch, sealed to those that may read: X25519, as in a sealed box. Each finds its own by a tag, and cannot see
 //! the recipients of the others. Pure.
 
-use ring::{
-    aead::{Aad, CHACHA20_POLY1305, LessSafeKey, UnboundKey},
-    hkdf::{HKDF_SHA256, KeyType, Salt},
-};
+use ring::aead::{Aad, LessSafeKey};
+use zeroize::Zeroizing;
 
-use super::keys::{KeyBytes, nonce, public_x25519, shared};
+use super::keys::{Derivation, KeyBytes, cipher, nonce, public_x25519, shared};
 
 /// A public key to which something can be sealed.
 pub(super) type Recipient = [u8; 32];
@@ -15,15 +13,6 @@ const TAG_BYTES: usize = 8;
 
 /// Bytes of one box: its tag, the sealed key, and the proof that it is unchanged.
 pub(super) const BOX_BYTES: usize = TAG_BYTES + 32 + 16;
-
-/// Bytes that a shared secret gives: a tag and a key.
-struct Length;
-
-impl KeyType for Length {
-    fn len(&self) -> usize {
-        TAG_BYTES + 32
-    }
-}
 
 /// Whether anything can be sealed to a key.
 pub(super) fn is_recipient(key: &Recipient) -> bool {
@@ -70,7 +59,7 @@ pub(super) fn open(
     let (tag, key) = derive(content, own, sender, sender, &public)?;
     let mut found = boxes.iter().filter(|boxed| boxed[..TAG_BYTES] == tag);
     found.find_map(|boxed| {
-        let mut sealed = boxed[TAG_BYTES..].to_vec();
+        let mut sealed = Zeroizing::new(boxed[TAG_BYTES..].to_vec());
         let opened = key.open_in_place(nonce(), Aad::empty(), &mut sealed).ok()?;
         KeyBytes::try_from(&*opened).ok()
     })
@@ -84,12 +73,9 @@ fn derive(
     sender: &[u8; 32],
     recipient: &Recipient,
 ) -> Option<([u8; TAG_BYTES], LessSafeKey)> {
-    let shared = shared(own, other)?;
-    let mut derived = [0; TAG_BYTES + 32];
-    let key = Salt::new(HKDF_SHA256, b"warren-box").extract(&shared);
-    key.expand(&[&[content as u8], sender, recipient], Length).and_then(|okm| okm.fill(&mut derived)).ok()?;
-    let (tag, key) = derived.split_first_chunk()?;
-    Some((*tag, LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).ok()?)))
+    let keys = Derivation::new(b"warren-box", &*shared(own, other)?);
+    let derived = keys.bytes::<{ TAG_BYTES + 32 }>(&[&[content as u8], sender, recipient]).ok()?;
+    Some((*derived.first_chunk()?, cipher(derived.last_chunk()?).ok()?))
 }
 
 #[cfg(test)]

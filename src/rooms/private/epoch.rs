@@ -3,6 +3,7 @@
 use std::fmt;
 
 use libp2p::identity::Keypair;
+use zeroize::Zeroizing;
 
 use super::{
     frame::{Frame, FrameError, SALT_BYTES, Seal},
@@ -15,7 +16,7 @@ use crate::{
 
 /// The key of an epoch. Any peer that has it reads and writes.
 pub(super) struct Epoch {
-    secret: KeyBytes,
+    secret: Zeroizing<KeyBytes>,
     keys: Derivation,
     signer: Keypair,
     topic: Room,
@@ -28,7 +29,7 @@ impl Epoch {
         let keys = Derivation::new(b"warren-epoch", secret);
         let signer = keys.signer()?;
         let topic = topic_of(&public(&signer)?)?;
-        Ok(Epoch { secret: *secret, keys, signer, topic })
+        Ok(Epoch { secret: Zeroizing::new(*secret), keys, signer, topic })
     }
 
     pub(super) fn secret(&self) -> &KeyBytes {

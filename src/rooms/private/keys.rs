@@ -1,11 +1,11 @@
 //! Keys that follow from secrets.
 
+use hkdf::Hkdf;
 use libp2p::{PeerId, identity::Keypair};
-use ring::{
-    aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey},
-    hkdf::{HKDF_SHA256, KeyType, Prk, Salt},
-};
-use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use sha2::Sha256;
+use x25519_dalek::{PublicKey, StaticSecret};
+use zeroize::Zeroizing;
 
 use super::FrameError;
 use crate::model::invitation::secret::RoomId;
@@ -15,38 +15,35 @@ const KEY_BYTES: usize = 32;
 /// What other keys follow from, or an Ed25519 or X25519 secret.
 pub(crate) type KeyBytes = [u8; KEY_BYTES];
 
-/// The length of a derived key.
-struct Length;
-
-impl KeyType for Length {
-    fn len(&self) -> usize {
-        KEY_BYTES
-    }
-}
-
 /// Derives keys from a secret.
-pub(crate) struct Derivation(Prk);
+pub(crate) struct Derivation(Hkdf<Sha256>);
 
 impl Derivation {
     /// `purpose`: keys for other purposes are others.
     pub(crate) fn new(purpose: &[u8], secret: &[u8]) -> Self {
-        Derivation(Salt::new(HKDF_SHA256, purpose).extract(secret))
+        Derivation(Hkdf::new(Some(purpose), secret))
     }
 
-    pub(crate) fn secret(&self, what: &[u8], of: &[u8]) -> Result<KeyBytes, FrameError> {
-        let mut derived = [0; KEY_BYTES];
-        let info = [what, of];
-        self.0.expand(&info, Length).and_then(|okm| okm.fill(&mut derived)).map_err(|_| FrameError::Key)?;
+    pub(crate) fn secret(&self, what: &[u8], of: &[u8]) -> Result<Zeroizing<KeyBytes>, FrameError> {
+        self.bytes(&[what, of])
+    }
+
+    pub(super) fn bytes<const BYTES: usize>(
+        &self,
+        info: &[&[u8]],
+    ) -> Result<Zeroizing<[u8; BYTES]>, FrameError> {
+        let mut derived = Zeroizing::new([0; BYTES]);
+        self.0.expand_multi_info(info, &mut *derived).map_err(|_| FrameError::Key)?;
         Ok(derived)
     }
 
     /// A key that encrypts one message, so its nonce need not differ: see [`nonce`].
     pub(crate) fn cipher(&self, what: &[u8], of: &[u8]) -> Result<LessSafeKey, FrameError> {
-        cipher(&self.secret(what, of)?)
+        cipher(&*self.secret(what, of)?)
     }
 
     pub(super) fn signer(&self) -> Result<Keypair, FrameError> {
-        signer(self.secret(b"sign", &[])?)
+        signer(*self.secret(b"sign", &[])?)
     }
 }
 
@@ -89,20 +86,21 @@ pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], FrameError> {
     crate::random::bytes().map_err(|_| FrameError::Random)
 }
 
-/// The X25519 public key of a secret. The type `StaticSecret` would bring a table of 30 kB for this.
+/// The X25519 public key of a secret.
 pub(super) fn public_x25519(secret: &KeyBytes) -> [u8; 32] {
-    x25519(*secret, X25519_BASEPOINT_BYTES)
+    PublicKey::from(&StaticSecret::from(*secret)).to_bytes()
 }
 
 /// What both owners of two X25519 keys know. `None`: a public key of small order gives the same for every secret key.
-pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<[u8; 32]> {
-    Some(x25519(*secret, *public)).filter(|shared| *shared != [0; 32])
+pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<Zeroizing<KeyBytes>> {
+    let shared = StaticSecret::from(*secret).diffie_hellman(&PublicKey::from(*public));
+    shared.was_contributory().then(|| shared.to_bytes().into())
 }
 
 /// The keys of an invitation, a keeper, or a member: one to sign, and one to which others seal.
 pub(super) struct Party {
     pub(super) signer: Keypair,
-    pub(super) seal: KeyBytes,
+    pub(super) seal: Zeroizing<KeyBytes>,
 }
 
 impl Party {
@@ -114,7 +112,7 @@ impl Party {
     /// Those of a peer in one room. They need no file of their own.
     pub(super) fn of_member(identity: &Identity, room: &RoomId) -> Result<Self, FrameError> {
         let secret = crate::identity::encode(&identity.key).ok_or(FrameError::Key)?;
-        Self::new(&[b"member:", &room[..], &secret].concat())
+        Self::new(&Zeroizing::new([b"member:", &room[..], &secret].concat()))
     }
 
     pub(super) fn seal_key(&self) -> [u8; 32] {

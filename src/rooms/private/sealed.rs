@@ -3,20 +3,21 @@
 
 use libp2p::identity::Keypair;
 use ring::aead::LessSafeKey;
+use zeroize::Zeroizing;
 
 use super::keys::{Derivation, KeyBytes, decrypt, encrypt, public_x25519, shared};
 
 /// The key to which others seal. `None`: the identity cannot be exported.
 pub(crate) fn public_key(identity: &Keypair) -> Option<[u8; 32]> {
-    Some(public_x25519(&secret(identity)?))
+    Some(public_x25519(&*secret(identity)?))
 }
 
 /// The one-time secret follows from all three arguments: the same ones give the same result, and no key encrypts two texts.
 /// `None`: `recipient` is no valid key, or the identity cannot be exported.
 pub(crate) fn seal(identity: &Keypair, recipient: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
-    let secret = Derivation::new(b"warren-one-time", &secret(identity)?).secret(recipient, bytes).ok()?;
+    let secret = Derivation::new(b"warren-one-time", &*secret(identity)?).secret(recipient, bytes).ok()?;
     let sender = public_x25519(&secret);
-    let key = cipher(&shared(&secret, recipient.try_into().ok()?)?, &sender, recipient)?;
+    let key = cipher(&*shared(&secret, recipient.try_into().ok()?)?, &sender, recipient)?;
     Some([&sender[..], &encrypt(&key, bytes.to_vec()).ok()?].concat())
 }
 
@@ -24,10 +25,10 @@ pub(crate) fn seal(identity: &Keypair, recipient: &[u8], bytes: &[u8]) -> Option
 pub(crate) fn open(identity: &Keypair, sealed: &[u8]) -> Option<Vec<u8>> {
     let (sender, bytes) = sealed.split_first_chunk()?;
     let secret = secret(identity)?;
-    decrypt(&cipher(&shared(&secret, sender)?, sender, &public_x25519(&secret))?, bytes.to_vec()).ok()
+    decrypt(&cipher(&*shared(&secret, sender)?, sender, &public_x25519(&secret))?, bytes.to_vec()).ok()
 }
 
-fn secret(identity: &Keypair) -> Option<KeyBytes> {
+fn secret(identity: &Keypair) -> Option<Zeroizing<KeyBytes>> {
     Derivation::new(b"warren-mail", &crate::identity::encode(identity)?).secret(b"seal", &[]).ok()
 }
 

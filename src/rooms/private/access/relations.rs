@@ -15,13 +15,16 @@ use crate::{
 
 /// The seed of the invitation that a member adds to a room at a time. The member can derive it again, so it needs no file.
 fn seed(own: &Identity, room: &RoomId, changed: Timestamp) -> Option<Seed> {
-    let keys = keys::Derivation::new(b"warren-seed", &Party::of_member(own, room).ok()?.seal);
+    let keys = keys::Derivation::new(b"warren-seed", &*Party::of_member(own, room).ok()?.seal);
     keys.secret(b"invitation", &changed.bits().to_be_bytes()).ok()?.first_chunk().copied()
 }
 
 /// The relation of an invitation, at either end.
 pub(in crate::rooms::private) fn of_invitation(seed: &Seed, with: With) -> Option<Relation> {
-    Some(Relation { secret: keys::Derivation::new(b"warren-invited", seed).secret(b"meet", &[]).ok()?, with })
+    Some(Relation {
+        secret: *keys::Derivation::new(b"warren-invited", seed).secret(b"meet", &[]).ok()?,
+        with,
+    })
 }
 
 impl Access {
@@ -57,7 +60,7 @@ impl Access {
             u64::from(!other.is_owner) << 32 | distance
         });
         all.extend(others.into_iter().take(limits::RELATIONS).filter_map(|other| {
-            let secret = keys::shared(&party.seal, other.seal[..].try_into().ok()?)?;
+            let secret = *keys::shared(&party.seal, other.seal[..].try_into().ok()?)?;
             Some(Relation { secret, with: With::Peer(PeerId::from_bytes(&other.peer).ok()?) })
         }));
     }
