@@ -245,11 +245,10 @@ fn frame(bytes: &[u8]) -> Result<Frame, DecodeError> {
     if rest.is_empty() { Ok(frame) } else { Err(DecodeError::Malformed) }
 }
 
-/// The CRC-32 of ITU V.42, bit by bit: messages are short, and a table would take 1 kB.
+/// The CRC-32 of ITU V.42.
 fn crc32(bytes: &[u8]) -> u32 {
-    !bytes.iter().fold(!0, |crc, byte| {
-        (0..8).fold(crc ^ u32::from(*byte), |crc: u32, _| crc >> 1 ^ (0xedb8_8320 & (crc & 1).wrapping_neg()))
-    })
+    static CRC: crc::Crc<u32> = crc::Crc::<u32>::new(&crc::CRC_32_ISO_HDLC);
+    CRC.checksum(bytes)
 }
 
 #[cfg(test)]
