@@ -17,7 +17,7 @@ use super::{
     client::{ControlClient, ReceivedLine},
     fleet::Need,
     orders::Job,
-    print,
+    print_progress,
 };
 use crate::{
     api::current::obstacle,
@@ -228,8 +228,8 @@ impl Sender<'_> {
         self.open.push((number(answer), given.into()));
         self.changed = Instant::now();
         match answer.value.list("files").first().filter(|_| self.job.has("no_wait")) {
-            Some(_) if self.job.is_json => print(&answer.line),
-            Some(transfer) => print(&display::transfer(transfer)),
+            Some(_) if self.job.is_json => print_progress(&answer.line),
+            Some(transfer) => print_progress(&display::transfer(transfer)),
             None => Ok(()),
         }
     }
@@ -261,7 +261,7 @@ impl Sender<'_> {
             match transfer.text("state") {
                 "failed" if transfer.has("partial") => {
                     if self.job.is_json && !self.job.has("no_wait") {
-                        print(&answer.line)?;
+                        print_progress(&answer.line)?;
                     }
                     let mut why = format!("'{given}' {}", transfer.text("cause"));
                     if transfer.has("path") && why.contains(Reason::Unreadable.words()) {
@@ -271,8 +271,8 @@ impl Sender<'_> {
                 }
                 "cancelled" | "failed" => keep(&mut self.failure, failed(&given, &transfer_state(transfer))),
                 "done" if self.job.has("no_wait") => {}
-                "done" if self.job.is_json => print(&answer.line)?,
-                "done" => print(&display::transfer(transfer))?,
+                "done" if self.job.is_json => print_progress(&answer.line)?,
+                "done" => print_progress(&display::transfer(transfer))?,
                 state => {
                     progress.get_or_insert_with(|| match (state, transfer.text("cause")) {
                         ("running", "") => text::bar(count(transfer, "offset"), count(transfer, "size")),
