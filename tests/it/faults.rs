@@ -103,7 +103,7 @@ fn each_state_file_that_cannot_be_written_is_a_fault_that_ends_by_itself() {
     let (mut ada, peer) = (Machine::start(&["--remember"]), PeerId::random().to_string());
     // The next one is appended.
     ada.node.done("direct", &[("peerId", &peer), ("text", "the first")]);
-    let changes: [(&str, &str, &[(&str, &str)]); 5] = [
+    let changes: [(_, _, &[(&str, &str)]); 5] = [
         ("mail", "direct", &[("peerId", &peer), ("text", "the second")]),
         ("muted", "mute", &[("peerId", &peer)]),
         ("contacts", "allow", &[("peer", &peer), ("rights", "22")]),
