@@ -1,6 +1,10 @@
 //! Clients that misuse a listener with WebTransport, over loopback.
 
-use std::{pin::Pin, sync::Arc};
+use std::{
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use futures::{AsyncWriteExt, future::poll_fn};
 use libp2p::{Transport as _, core::transport::ListenerId, identity::Keypair};
@@ -113,4 +117,17 @@ fn a_session_that_is_misused_ends_with_a_reason() {
         let why = refusal(b"h3", streams);
         assert!(why.contains(reason), "{why}");
     }
+}
+
+/// A saved page knows its node by these hashes. They are those that warren 0.3 had for this key at this time.
+#[test]
+fn certificates_are_those_that_saved_pages_expect() {
+    let key = crate::identity::from_seed(1);
+    let server = Transport::new(&key).expect("TLS").0.add_webtransport(&key).expect("TLS");
+    let suffix = server.suffix(SystemTime::UNIX_EPOCH + Duration::from_secs(1_798_382_045));
+    assert_eq!(
+        suffix.expect("an address").to_string(),
+        "/webtransport/certhash/uEiBFO3cMiopdkbhFO7gH8OXgfBXlEtMN6OFaLTCPel0V8Q\
+         /certhash/uEiCNE0456KwdaGtBFX-gEaEs6Q5Dvh9yjvgesRaFue9bhg"
+    );
 }
