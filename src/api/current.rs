@@ -14,6 +14,8 @@ pub(crate) use super::pairing::{PairOutcome, PairWish};
 #[cfg(feature = "history")]
 pub(crate) use super::part::{Part, Upload};
 pub(crate) use super::transfers::obstacle;
+#[cfg(any(feature = "fleet", feature = "forward", feature = "requests"))]
+pub(crate) use super::tunnels::{Calls, Failure, Reason};
 #[cfg(feature = "history")]
 pub(crate) use super::{attachments::Chore, body::Pieces};
 pub(crate) use super::{
@@ -24,7 +26,6 @@ pub(crate) use super::{
     paging::Paging,
     requests::{Line, Request},
     transfers::UploadDetails,
-    tunnels::{Calls, Failure, Reason},
     values::line_id,
     *,
 };

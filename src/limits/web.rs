@@ -38,7 +38,6 @@ pub const WEB_CLOSE: Duration = Duration::from_secs(2);
 pub const WEB_TOKEN_BYTES: usize = 20;
 
 /// Bytes of its file, to which an editor may have added a comment.
-#[cfg(feature = "web")]
 pub(crate) const WEB_TOKEN_FILE_BYTES: u64 = 1024;
 
 /// URLs with the token that are printed for a page that listens at all interfaces.
