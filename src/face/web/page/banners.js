@@ -29,7 +29,7 @@ on("looked", () => {
   const told = $("trouble").hidden ? [] : [...$("troubles").children].map((line) => line.textContent);
   /** @type {{message: string}[]} */
   const faults = app.me.faults || [];
-  const lines = faults.filter(({ message }) => !told.includes(message)).map(({ message }) => el("p", message));
+  const lines = faults.flatMap(({ message }) => told.includes(message) ? [] : el("p", message));
   fill("faults", lines);
   reveal({ faulty: lines.length });
 });
