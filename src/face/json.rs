@@ -143,9 +143,10 @@ pub fn lagged(missed: usize) -> String {
 
 /// Encodes the answer to a command as one line.
 pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) -> String {
+    let refused = |why: &Refusal| error(Some(name), id, code(why), &why.to_string());
     let answer = match result {
         Ok(answer) => answer,
-        Err(refusal) => return error(Some(name), id, code(refusal), &refusal.to_string()),
+        Err(refusal) => return refused(refusal),
     };
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
@@ -154,14 +155,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Retained(..) | Answer::Subjects(_) => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal } => {
-            let refused =
-                |why: &Refusal| Object::continued(error(Some(name), id, code(why), &why.to_string()));
             let ids: Vec<String> = ids.iter().map(|id| hex(id)).collect();
-            refusal
-                .as_deref()
-                .map_or(ok, refused)
-                .show("room", room)
-                .raw("messageIds", &["\"", &ids.join(" "), "\""].concat())
+            let head = refusal.as_deref().map_or(ok, |why| Object::continued(refused(why)));
+            head.show("room", room).raw("messageIds", &["\"", &ids.join(" "), "\""].concat())
         }
         #[cfg(feature = "history")]
         Answer::Saved(path) => ok.text("path", path),

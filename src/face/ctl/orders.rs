@@ -107,11 +107,15 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         client.warn_of_restart(joined.value.text("room"));
     }
     job.show(&asked, answer)?;
-    if matches!(&command, Command::Accept(invitation) if invitation.has_mark())
-        && job.node.is_local()
-        // A program that wants JSON gets no question.
-        && !mainline::offer(&mut client, TO_JOIN, if job.is_json { "" } else { "unasked" })?
-    {
+    if matches!(&command, Command::Accept(invitation) if invitation.has_mark()) && job.node.is_local() {
+        offer_mainline(&mut client, job.is_json)?;
+    }
+    Ok(())
+}
+
+/// Offers to turn on the DHT that an invitation needs. A program that wants JSON gets no question.
+fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlError> {
+    if !mainline::offer(client, TO_JOIN, if is_json { "" } else { "unasked" })? {
         print_error(
             "from another network, the invitation needs BitTorrent's DHT, which is off here; \
              --mainline or 'warren ctl mainline on' turns it on",

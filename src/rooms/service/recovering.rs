@@ -339,13 +339,7 @@ impl Rooms {
             cx.metrics.recalled(Recall::Recovered);
         }
         let mut post = Post::new(envelope, place, id, Origin::Earlier);
-        // What was said a moment ago, and since this node is here, was not missed: it was only late. A series is delivered in
-        // full, however long the outage was.
-        let since = match post.is_of_series() {
-            true => now.back(here),
-            false => now.back(limits::HISTORY_YOUNG).max(self.latest_arrival(here)),
-        };
-        if (since.ms()..=now.ahead(limits::HISTORY_YOUNG).ms()).contains(&time.ms()) {
+        if self.is_only_late(&post, here, now) {
             post.origin = Origin::Recovered;
         }
         if time < self.memory.history.since(now) {
@@ -357,6 +351,16 @@ impl Rooms {
             self.post(room, post, is_stored && !was_shown, cx);
         }
         Ok(is_stored)
+    }
+
+    /// What was said a moment ago, and since this node is here, was not missed: it was only late. A series is delivered in
+    /// full, however long the outage was. `here`: for how long this node has been in the room.
+    fn is_only_late(&self, post: &Post, here: Duration, now: Timestamp) -> bool {
+        let since = match post.is_of_series() {
+            true => now.back(here),
+            false => now.back(limits::HISTORY_YOUNG).max(self.latest_arrival(here)),
+        };
+        (since.ms()..=now.ahead(limits::HISTORY_YOUNG).ms()).contains(&post.time.ms())
     }
 
     /// The latest time at which this node may have joined a room that it has been in for so long. An earlier run may have shown
