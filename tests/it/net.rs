@@ -501,6 +501,12 @@ impl Node {
         assert_eq!(self.stat(name), f64::from(value), "{what}");
     }
 
+    /// Waits until a figure that can also fall has this value.
+    pub(crate) fn until_gauge(&mut self, name: &str, value: u32) {
+        let what = format!("{} of {} is {value}", name, self.program.name);
+        until(&what, || (self.stat(name) == f64::from(value)).then_some(()));
+    }
+
     /// Waits until each of `peers` is in the mesh of its first room: then messages go there without a detour.
     pub(crate) fn until_mesh(&mut self, peers: usize) {
         let what = format!("a mesh of {peers} around {}", self.program.name);

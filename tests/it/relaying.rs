@@ -52,11 +52,11 @@ fn members_reserve_by_themselves_and_strangers_get_nothing() {
     assert_eq!(pi.stat("reservations"), 2.0);
 
     pi.done("remove", &[("room", "den"), ("peerId", &bob.peer)]);
-    pi.until_stat("reservations", 1);
-    pi.until_stat("circuits", 0);
+    pi.until_gauge("reservations", 1);
+    pi.until_gauge("circuits", 0);
     assert_eq!(relays(&mut ada), [pi.peer.clone()]);
     pi.done("leave", &[("room", "den")]);
-    pi.until_stat("reservations", 0);
+    pi.until_gauge("reservations", 0);
 }
 
 #[test]
