@@ -44,14 +44,8 @@ pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
 }
 
 fn crc32c(bytes: &[u8]) -> u32 {
-    let mut crc = u32::MAX;
-    for byte in bytes {
-        crc ^= u32::from(*byte);
-        for _ in 0..8 {
-            crc = (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
-        }
-    }
-    !crc
+    static CRC: crc::Crc<u32> = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI);
+    CRC.checksum(bytes)
 }
 
 #[cfg(test)]
