@@ -17,20 +17,13 @@ pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
         // The receiver may be gone.
         let _ = sender.try_send(work());
     };
-    detach(Box::new(work))?;
+    detach(work)?;
     Ok(receiver)
 }
 
-/// The same with a result in a box. The code of a channel is 1.5 kB for each size of its items, and all boxes have one.
-pub(crate) fn boxed<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> io::Result<Receiver<Box<T>>> {
-    on_thread(move || Box::new(work()))
-}
-
-/// Not generic, so that the binary has it once.
-pub(crate) fn detach(work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
-    start(work, limits::THREAD_STACK_BYTES).map(drop)
+/// The same for work without a result.
+pub(crate) fn detach(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    start(Box::new(work), limits::THREAD_STACK_BYTES).map(drop)
 }
 
 fn start(work: Box<dyn FnOnce() + Send>, stack_bytes: usize) -> io::Result<thread::JoinHandle<()>> {

@@ -62,12 +62,12 @@ pub(crate) fn waiting(what: &dyn Display) -> Waiting {
     if let Some(alive) = alive.clone() {
         let line = format!("waiting for {what}");
         // Without a thread the command waits in silence.
-        let _ = on_thread::detach(Box::new(move || {
+        let _ = on_thread::detach(move || {
             thread::sleep(limits::SILENT_WAIT);
             if Arc::strong_count(&alive) > 1 {
                 print_error(&line);
             }
-        }));
+        });
     }
     Waiting { _alive: alive }
 }

@@ -48,8 +48,8 @@ pub(crate) fn settle(file: &File, path: &Path) -> io::Result<()> {
 #[cfg(feature = "history")]
 pub(crate) async fn settle_on_thread(file: &File, path: &Path) -> io::Result<()> {
     let owned = (file.try_clone()?, path.to_owned());
-    match crate::on_thread::boxed(move || settle(&owned.0, &owned.1)) {
-        Ok(result) => *result.recv().await.map_err(io::Error::other)?,
+    match crate::on_thread::on_thread(move || settle(&owned.0, &owned.1)) {
+        Ok(result) => result.recv().await.map_err(io::Error::other)?,
         // If the system refuses a thread, a node that stands still for a moment is better than one that forgets.
         Err(_) => settle(file, path),
     }

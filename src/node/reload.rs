@@ -13,7 +13,7 @@ use crate::{
     faults::{Kind, faults},
     features, limits, logs,
     model::Room,
-    on_thread,
+    on_thread::on_thread,
 };
 
 /// The configuration in the file, or why there is none.
@@ -55,7 +55,7 @@ impl Node {
             return reply(&answer, Err(Refusal::Reload("it is being read already".into())));
         }
         let source = self.reloads.now.source.clone();
-        match on_thread::boxed(move || source.read_again()) {
+        match on_thread(move || Box::new(source.read_again())) {
             Ok(reading) => {
                 self.reloads.reading = Some(reading);
                 self.reloads.asker = Some(answer);

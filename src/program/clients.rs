@@ -224,10 +224,10 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
     let Ok(control) = Control::new(&place.socket) else { return Ok(()) };
     let ending = handle.clone();
-    on_thread::detach(Box::new(move || {
+    on_thread::detach(move || {
         place.wait_until_unused();
         ending.stop();
-    }))
+    })
     .map_err(|e| e.to_string())?;
     socket2::SockRef::from(&io::stdout()).shutdown(Shutdown::Write).map_err(|e| e.to_string())?;
     let stop = handle_signals(signals, handle.clone());

@@ -17,7 +17,7 @@ use crate::{
         control,
         ctl::{self, CtlError},
     },
-    on_thread,
+    on_thread::on_thread,
 };
 
 /// `trim` gives freed memory back to the system.
@@ -52,10 +52,10 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     let prelude = move |handle| -> future::BoxedLocal<bool> {
         Box::pin(async move {
             // The client blocks, as it does in a process of its own.
-            let thread = on_thread::boxed(move || ctl::pair_own_node(ours, &args));
+            let thread = on_thread(move || ctl::pair_own_node(ours, &args));
             control::serve_client(theirs, handle).await;
             let result = match thread {
-                Ok(thread) => thread.recv().await.ok().map(|result| *result),
+                Ok(thread) => thread.recv().await.ok(),
                 Err(e) => Some(Err(CtlError::Start(e.to_string()))),
             };
             let stays = matches!(result, Some(Ok(true)));

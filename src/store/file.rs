@@ -176,7 +176,7 @@ impl StateFile {
             drop(queue);
             let shared = writer.clone();
             // If the system refuses a thread, a node that stands still for a write is better than one that forgets.
-            if on_thread::detach(Box::new(move || shared.work(true))).is_err() {
+            if on_thread::detach(move || shared.work(true)).is_err() {
                 writer.work(false);
             }
         }

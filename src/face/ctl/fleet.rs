@@ -21,7 +21,8 @@ use crate::{
         json::{self, Object, Reading, Upgrade},
         text,
     },
-    features, limits, on_thread,
+    features, limits,
+    on_thread::{on_thread, start_reactor},
     standard_streams::waiting,
     timeout::timeout,
 };
@@ -128,23 +129,21 @@ impl Addressee {
             Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
         );
         let no_thread = |e| CtlError::Failed(format!("the system refuses a thread ({e})"));
-        on_thread::start_reactor().map_err(no_thread)?;
+        start_reactor().map_err(no_thread)?;
         let fleet = connect(self.control.clone())?.upgrade(&Upgrade::Fleet { or_members })?.value;
         let (nodes, mut answers, mut failed) = (fleet.list("nodes"), Vec::new(), Vec::new());
         for node in nodes {
             let peer = (!answers.is_empty()).then(|| node.text("peerId").into());
             let (one, call) = (Addressee { is_all: !answers.is_empty(), peer, ..self.clone() }, call.clone());
-            let answer = on_thread::boxed(move || one.connect()?.ask(&call));
+            let answer = on_thread(move || one.connect()?.ask(&call));
             answers.push(answer.map_err(no_thread)?);
         }
         let _waiting = waiting(&"the other nodes of the fleet");
         for (node, answer) in nodes.iter().zip(answers) {
             let rest = deadline.saturating_duration_since(Instant::now());
             let answer = smol::future::block_on(timeout(rest, answer.recv())).and_then(Result::ok);
-            let answer = answer.map_or_else(
-                || Err(CtlError::Failed("no answer in time; --timeout waits longer".into())),
-                |answer| *answer,
-            );
+            let answer = answer
+                .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
             let name = display::peer(node).trim_end().to_owned();
             print_progress(&match (&answer, json) {
                 (Ok(answer), false) => {

@@ -193,7 +193,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     };
     let (done, uploaded) = std::sync::mpsc::channel();
     // Nobody waits for the result after a failure of the other direction.
-    on_thread::detach(Box::new(move || drop(done.send(upload())))).map_err(CtlError::Stdio)?;
+    on_thread::detach(move || drop(done.send(upload()))).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node says why.
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}

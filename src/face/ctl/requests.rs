@@ -35,7 +35,8 @@ use crate::{
     cli::current::{Ask, Serve},
     config::{Grantee, Service},
     face::{control::passing, json::Upgrade},
-    limits, on_thread,
+    limits,
+    on_thread::on_thread,
     signals::Signals,
     standard_streams::{print_error, waiting, write},
 };
@@ -100,7 +101,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         let mut workers = Vec::new();
         for _ in 0..jobs {
             let server = server.clone();
-            workers.push(on_thread::boxed(move || server.work()).map_err(system)?);
+            workers.push(on_thread(move || server.work()).map_err(system)?);
         }
         let is_stopped = smol::future::block_on(smol::future::or(signals.next().map(|()| true), async {
             workers[0].recv().await.is_ok_and(|_| false)

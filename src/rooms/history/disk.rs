@@ -29,7 +29,7 @@ use crate::{
     faults::{Kind, faults},
     files, limits,
     model::Room,
-    on_thread,
+    on_thread::on_thread,
     store::{self, Retry},
 };
 
@@ -63,7 +63,7 @@ pub struct Disk {
     /// Bytes that may still be added to it. 0 also if its end is in doubt.
     slack: usize,
     /// The write under way.
-    saving: Option<Receiver<Box<Saved>>>,
+    saving: Option<Receiver<Saved>>,
     /// It replaces the other files.
     is_replacing: bool,
     /// The latest write has failed.
@@ -226,7 +226,7 @@ impl Disk {
     /// Waits until a write has ended.
     pub async fn saved(&mut self) -> Saved {
         let saved = match &mut self.saving {
-            Some(saving) => saving.recv().await.ok().map(|saved| *saved),
+            Some(saving) => saving.recv().await.ok(),
             None => std::future::pending().await,
         };
         // Without a result the thread has panicked, and nothing is written.
@@ -295,7 +295,7 @@ impl Disk {
             }
             None => write_new(&dir, latest, &messages, &replaced),
         };
-        match on_thread::boxed(write) {
+        match on_thread(write) {
             Ok(receiver) => self.saving = Some(receiver),
             Err(e) => self.on_saved(
                 Saved { result: Err(e), numbers: Vec::new() },

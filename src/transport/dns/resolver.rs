@@ -21,7 +21,8 @@ use super::{
     system::{ResolvConf, Settings},
 };
 use crate::{
-    limits, net::address::Endpoint, on_thread, timeout::timeout, transport::readiness::Polled, transport::tcp,
+    limits, net::address::Endpoint, on_thread::on_thread, timeout::timeout, transport::readiness::Polled,
+    transport::tcp,
 };
 
 /// The requested IP addresses.
@@ -105,10 +106,10 @@ impl Resolver {
         }
         let (config, name) = (Arc::clone(&self.config), name.to_owned());
         let load = move || Settings::load(&config.resolv_conf, &config.hosts, &name);
-        if let Ok(loaded) = on_thread::boxed(load.clone())
+        if let Ok(loaded) = on_thread(load.clone())
             && let Ok(settings) = loaded.recv().await
         {
-            return Ok(*settings);
+            return Ok(settings);
         }
         // No thread could be started: the loop waits for the disk.
         Ok(load())
