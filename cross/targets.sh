@@ -5,17 +5,18 @@
 #
 # thumb-mode: every armv7 has Thumb-2; the same in ARM code is 38 % larger, and no smaller when packed.
 # -d32: some have only 16 floating point registers, and LLVM would use 32.
+# cpubits: on armv7, k256 would compute with words of 64 bits and inline each product, which packs to 4 % more.
 # mips32 instead of mips32r2: Broadcom's and Lantiq's older routers have no more.
-# pre-RA-sched=source: LLVM's scheduler for MIPS makes 4 % more of what packs; mips-tail-calls: half a percent.
+# pre-RA-sched=source: LLVM's scheduler for MIPS makes 4 % more of what packs.
 # The qemu CPU is the weakest that the target promises to serve, so that a too new instruction shows: an ARM926 has no
 # floating point unit and no atomic instructions, an ARM1176 (Pi Zero) no Thumb-2, a 4Kc only the first MIPS32 and no
 # floating point unit.
-MIPS='-Ctarget-cpu=mips32 -Ctarget-feature=-mips32r2 -Cllvm-args=-pre-RA-sched=source -Cllvm-args=-mips-tail-calls'
+MIPS='-Ctarget-cpu=mips32 -Ctarget-feature=-mips32r2 -Cllvm-args=-pre-RA-sched=source'
 # rustix 1.1 does not know that musl's functions take 32-bit times on MIPS. Without this it hands them 64 bits, and they read
 # the padding as a timeout.
 MIPS+=' --cfg=fix_y2038'
 TARGETS="
-armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode,-d32|qemu-arm-static -cpu cortex-a7|32-bit ARM routers, Raspberry Pi 2
+armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode,-d32 --cfg=cpubits=\"32\"|qemu-arm-static -cpu cortex-a7|32-bit ARM routers, Raspberry Pi 2
 aarch64-unknown-linux-musl||qemu-aarch64-static -cpu cortex-a53|64-bit ARM routers, Raspberry Pi 3
 arm-unknown-linux-musleabihf||qemu-arm-static -cpu arm1176|Raspberry Pi Zero and 1
 armv5te-unknown-linux-musleabi|-Ctarget-cpu=arm926ej-s|qemu-arm-static -cpu arm926|ARM routers and NAS without FPU
@@ -29,13 +30,6 @@ BUNDLES='minimal router full'
 # code is no larger, packs 6 % better, and is as fast within the noise.
 LLVM_ARGS='disable-machine-licm disable-machine-cse disable-lsr disable-post-ra grow-region-complexity-budget=0
 split-spill-mode=size disable-constant-hoisting'
-# A function with a large frame is not inlined: the instructions that reach far into a frame are long, and all differ.
-LLVM_ARGS+=' inline-max-stacksize=160'
-
-# Crates whose derived `Debug` prints names without fields. Every `dyn Error` links it, but warren shows their errors by
-# `Display`. Not rustls, libp2p-core and tinyjson, whose `Display` quotes values by `Debug`.
-SHALLOW_DEBUG='asn1_der bs58 der libp2p-identity libp2p-noise multiaddr multihash prost quinn-proto ring rustls-webpki
-tungstenite'
 
 ROOT=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")/.." && pwd)
 # Tools, compiler caches and the like live outside the checkout, so that a fresh one builds quickly.
