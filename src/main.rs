@@ -3,8 +3,6 @@
 mod crash;
 mod heap;
 mod hidden_arguments;
-#[cfg(all(target_env = "musl", target_feature = "crt-static"))]
-mod libc_shims;
 // The library has the same file, and does not export it.
 #[allow(dead_code)]
 #[path = "files/os_text.rs"]
