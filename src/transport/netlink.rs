@@ -1,7 +1,7 @@
 //! The addresses and gateways of this machine as the kernel reports them: route netlink (netlink(7), rtnetlink(7)).
 //!
-//! The crate if-watch has a type for every netlink message, which was 160 kB of an armv7 binary of 1,385. It also takes
-//! the remote end of a point-to-point link, such as PPPoE, for an address of this machine.
+//! The crate if-watch takes the remote end of a point-to-point link, such as PPPoE, for an address of this
+//! machine.
 //!
 //! Where netlink sockets are not allowed, `/proc` and the choice of source addresses say almost as much, but not when
 //! something changes.
