@@ -1,4 +1,4 @@
-// Attachments between whole peers on links in memory. bench/web/peers checks them against nodes.
+// Attachments between whole peers on links in memory. tests/system/web/peers checks them against nodes.
 import assert from "node:assert/strict";
 import { createCipheriv, randomBytes } from "node:crypto";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-// Numbers, order and gaps. bench/web/peers checks them against nodes.
+// Numbers, order and gaps. tests/system/web/peers checks them against nodes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bigEndian, concat, hex, number } from "./src/bytes.js";

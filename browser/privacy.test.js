@@ -1,5 +1,5 @@
 // The rules that both pages share, on more inputs than a browser has time for, and the browser peer's storage.
-// bench/web/privacy.py checks both in Chromium.
+// tests/system/web/privacy.py checks both in Chromium.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { findInvitation, loneInvitation, lookAlikeWarning, refusal } from "../src/face/web/page/privacy.js";

@@ -1,4 +1,4 @@
-// What honest nodes never send. bench/web/peers checks the rest.
+// What honest nodes never send. tests/system/web/peers checks the rest.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import "./bodies.test.js";

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from dht import CACHE
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 TARGET = "x86_64-unknown-linux-musl"
 RELEASES = {"0.1": "4240648", "0.2": "ade20ac"}
 # For each package manager: the script that makes its package, and where that leaves it.
@@ -34,7 +34,7 @@ def pack(source: Path, target: Path, managers: list[str], **variables: str) -> d
 
 def of_release(commit: str, managers: list[str]) -> dict[str, Path] | None:
     """None if this clone does not reach back to it."""
-    older = [str(ROOT / "bench/interop/older"), "--source"]
+    older = [str(ROOT / "tests/system/interop/older"), "--source"]
     said = subprocess.check_output(older, env=os.environ | {"WARREN_OLDER": commit}, text=True).strip()
     if said.startswith("skipped"):
         return None

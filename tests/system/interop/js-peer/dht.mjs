@@ -1,4 +1,4 @@
-// Many peers that send the largest messages of the DHT, for bench/interop/dht. They print their addresses.
+// Many peers that send the largest messages of the DHT, for tests/system/interop/dht. They print their addresses.
 //
 //   dht.mjs answers|stalls IP...   servers of the public DHT, which answer with 4 MiB, or with all but its last byte
 //   dht.mjs requests IP... NODE    clients of the private DHT, which fill the store of NODE, and send 64 KiB and 4 MiB

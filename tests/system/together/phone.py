@@ -12,7 +12,7 @@ from lab import PAUSE, Lab
 from nodes import Node
 from programs import PATIENCE, until
 
-# bench/web has modules of the same names as bench/meeting, so they are imported as a package.
+# tests/system/web has modules of the same names as tests/system/meeting, so they are imported as a package.
 BENCH = Path(__file__).resolve().parents[1]
 sys.path += [str(BENCH), str(BENCH / "web")]
 from web.family import painted  # type: ignore[import-not-found]  # noqa: E402
