@@ -12,7 +12,7 @@
 //!   cgnat:   node ── gateway ──100.64.0.0/24── carrier's gateway ── the Internet
 //!   public:  node ── the Internet
 //! ```
-//! Everything is a network namespace (`bench/lab/src/network.rs`), and each uplink has networks of its own, IPv4 and
+//! Everything is a network namespace (`tests/system/lab/src/network.rs`), and each uplink has networks of its own, IPv4 and
 //! IPv6. Only `public`, `nat64` and the `ipv6-` kinds have IPv6. Before any experiment a plain UDP reflector,
 //! which has two addresses, checks that each NAT does what its name says.
 //!

@@ -7,7 +7,7 @@
 //!                        │
 //!                   fixed point (warren relay), in no room
 //! ```
-//! Every host is a network namespace (`bench/lab/src/network.rs`) with public addresses in networks of its own, IPv4 and
+//! Every host is a network namespace (`tests/system/lab/src/network.rs`) with public addresses in networks of its own, IPv4 and
 //! IPv6.
 //!
 //! - A: all members start at once, and know only the fixed point.
