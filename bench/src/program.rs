@@ -469,7 +469,7 @@ pub(crate) fn warren(path: Option<PathBuf>, data: Data, profile: Profile) -> Res
 
 /// The reference peer at `path`, or else built.
 pub(crate) fn reference(path: Option<PathBuf>, profile: Profile) -> Result<Program> {
-    program(Kind::Reference, path, "bench/reference/Cargo.toml", "reference-peer", profile)
+    program(Kind::Reference, path, "tests/system/peers/reference/Cargo.toml", "reference-peer", profile)
 }
 
 fn program(

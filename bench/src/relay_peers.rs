@@ -1,4 +1,4 @@
-//! Many peers of a relay in one process, which `bench/relay-peers` is: spoken to in lines, each of which has one answer.
+//! Many peers of a relay in one process, which `tests/system/peers/relay-peers` is: spoken to in lines, each of which has one answer.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub(crate) fn program(path: Option<PathBuf>, profile: Profile) -> Result<PathBuf
             ensure!(path.is_file(), "there is no program at {}", path.display());
             Ok(path)
         }
-        None => build("bench/relay-peers/Cargo.toml", "relay-peers", profile),
+        None => build("tests/system/peers/relay-peers/Cargo.toml", "relay-peers", profile),
     }
 }
 

@@ -6,7 +6,7 @@
 //!          hostile                 does one thing, as much of it as the middle takes
 //! ```
 //!
-//! The hostile peer (`bench/relay-peers/src/meshsub.rs`) writes its RPCs itself, and returns under a new identity when
+//! The hostile peer (`tests/system/peers/relay-peers/src/meshsub.rs`) writes its RPCs itself, and returns under a new identity when
 //! it gets no more streams. Each attack has new nodes. The run fails if the middle node dies or grows by more than 12
 //! MB, if a line is lost or doubled, or if the slowest line is 50 ms later than without an attack. It also fails if the
 //! machine is too busy for a verdict: when lines take more than 50 ms (p99) without an attack.
@@ -49,7 +49,7 @@ pub(crate) struct Args {
     peers: Option<PathBuf>,
 }
 
-/// What the hostile peer can do, as `bench/relay-peers` calls it, and as people do.
+/// What the hostile peer can do, as `tests/system/peers/relay-peers` calls it, and as people do.
 const ATTACKS: [(&str, &str); 9] = [
     ("topics", "garbage on foreign topics"),
     ("subscriptions", "endless subscriptions"),

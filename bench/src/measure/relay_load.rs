@@ -1,7 +1,7 @@
 //! What a relay weighs and how it shares: many reservations, many circuits that chat, one that says all it can, and
 //! all of them doing so.
 //!
-//! `warren relay` and upstream's relay take turns, used by the same peers (`bench/relay-peers`). `warren relay` is also
+//! `warren relay` and upstream's relay take turns, used by the same peers (`tests/system/peers/relay-peers`). `warren relay` is also
 //! a whole node, with gossipsub and Kademlia on each connection. A chatting circuit carries 300 bytes ten times a
 //! second each way. Fairness is Jain's index of the bytes that each circuit got: 1 if all got the same. The run fails
 //! if a reservation is lost.

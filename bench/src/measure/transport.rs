@@ -112,7 +112,7 @@ pub(crate) enum Streams {
 pub(crate) fn streams(path: Option<PathBuf>, which: Streams) -> Result<PathBuf> {
     let (manifest, name) = match which {
         Streams::Warren => ("Cargo.toml", "warren-streams"),
-        Streams::Reference => ("bench/streams-reference/Cargo.toml", "streams-reference"),
+        Streams::Reference => ("tests/system/peers/streams-reference/Cargo.toml", "streams-reference"),
     };
     path.map_or_else(|| program::build(manifest, name, Profile::Measured), Ok)
 }
