@@ -1,4 +1,4 @@
-//! The interface of `bench/fuzz` to the protocols between two peers.
+//! The interface of `tests/fuzz` to the protocols between two peers.
 
 #[cfg(feature = "history")]
 pub use crate::bodies::fuzzing::peer as bodies;

@@ -130,7 +130,7 @@
 // Unused code is looked for in the full build: a smaller one does not need all that its parts share.
 #![cfg_attr(not(feature = "default"), allow(dead_code))]
 
-// The unit tests include harnesses of `bench/fuzz`, which use this crate by its name.
+// The unit tests include harnesses of `tests/fuzz`, which use this crate by its name.
 #[cfg(test)]
 extern crate self as warren;
 

@@ -22,7 +22,7 @@ use async_channel::Sender;
 use sha1::{Digest, Sha1};
 use smol::Executor;
 
-// For `bench/fuzz`.
+// For `tests/fuzz`.
 #[doc(hidden)]
 pub use self::socket::{Frames, Next};
 use self::{compact::include_compact, token::Token};

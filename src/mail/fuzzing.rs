@@ -1,4 +1,4 @@
-//! What `bench/fuzz` gives the recipient of letters.
+//! What `tests/fuzz` gives the recipient of letters.
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair, multiaddr::Protocol};
 use prost::Message as _;

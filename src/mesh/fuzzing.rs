@@ -1,4 +1,4 @@
-//! What `bench/fuzz` sends to gossipsub: RPCs in any order, of several peers, while time passes.
+//! What `tests/fuzz` sends to gossipsub: RPCs in any order, of several peers, while time passes.
 
 use std::time::{Duration, Instant};
 

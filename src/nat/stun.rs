@@ -27,7 +27,7 @@ pub mod verdict;
 
 use std::net::SocketAddr;
 
-// For `bench/fuzz`.
+// For `tests/fuzz`.
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use self::message::framed;

@@ -1,4 +1,4 @@
-//! What `bench/fuzz` gives the readers of addresses and keys, and what the `fuzzing` modules of all layers share.
+//! What `tests/fuzz` gives the readers of addresses and keys, and what the `fuzzing` modules of all layers share.
 
 use std::{fmt::Debug, io, str::FromStr};
 

@@ -1,4 +1,4 @@
-//! What `bench/fuzz` sends to the host of a pairing, as a guest that has the code.
+//! What `tests/fuzz` sends to the host of a pairing, as a guest that has the code.
 
 use std::{io, sync::Arc};
 

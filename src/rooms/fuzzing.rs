@@ -1,4 +1,4 @@
-//! What `bench/fuzz` says in a room, as a member whose signatures are valid.
+//! What `tests/fuzz` says in a room, as a member whose signatures are valid.
 
 use std::{
     sync::LazyLock,

@@ -1,4 +1,4 @@
-//! What `bench/fuzz` gives the receiver of files.
+//! What `tests/fuzz` gives the receiver of files.
 
 use std::{
     fs::{self, File},

@@ -1,4 +1,4 @@
-//! What `bench/fuzz` sends on a new stream: the negotiation of its protocol, and the messages of identify.
+//! What `tests/fuzz` sends on a new stream: the negotiation of its protocol, and the messages of identify.
 
 use libp2p::{StreamProtocol, core::upgrade::Version};
 use multistream_select::{dialer_select_proto, listener_select_proto};

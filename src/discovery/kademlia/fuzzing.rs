@@ -1,4 +1,4 @@
-//! What `bench/fuzz` sends on a stream of Kademlia.
+//! What `tests/fuzz` sends on a stream of Kademlia.
 
 use smol::future::block_on;
 

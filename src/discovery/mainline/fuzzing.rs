@@ -1,4 +1,4 @@
-//! The interface of `bench/fuzz` to the reader of bencoding and KRPC, and to the client behind it.
+//! The interface of `tests/fuzz` to the reader of bencoding and KRPC, and to the client behind it.
 
 use std::{net::SocketAddr, time::Instant};
 

@@ -1,4 +1,4 @@
-//! What `bench/fuzz` sends to the group of mDNS.
+//! What `tests/fuzz` sends to the group of mDNS.
 
 use super::message::{self, Announcement, Message};
 use crate::{

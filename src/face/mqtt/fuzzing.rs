@@ -1,4 +1,4 @@
-//! What `bench/fuzz` sends to the broker: the packets of several clients, and the envelopes of another member.
+//! What `tests/fuzz` sends to the broker: the packets of several clients, and the envelopes of another member.
 
 use std::time::Duration;
 

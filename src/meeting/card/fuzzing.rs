@@ -1,4 +1,4 @@
-//! What `bench/fuzz` writes into a slot, as a peer that has its secret.
+//! What `tests/fuzz` writes into a slot, as a peer that has its secret.
 
 use std::sync::LazyLock;
 

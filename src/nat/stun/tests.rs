@@ -1,6 +1,6 @@
 //! Client and server through simulated NATs, in virtual time.
 
-#[path = "../../../bench/fuzz/src/stun.rs"]
+#[path = "../../../tests/fuzz/src/stun.rs"]
 mod fuzz;
 
 use std::{
@@ -520,7 +520,7 @@ proptest! {
         }
     }
 
-    /// A short run of `bench/fuzz`.
+    /// A short run of `tests/fuzz`.
     #[test]
     fn the_fuzz_target_holds(shape: u8, kinds in proptest::collection::vec((0..0x30u16, any::<bool>(), any::<[u8; 8]>()), 0..6)) {
         let mut data = vec![shape];

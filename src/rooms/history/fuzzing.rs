@@ -1,4 +1,4 @@
-//! The interface of `bench/fuzz` to private code.
+//! The interface of `tests/fuzz` to private code.
 
 use std::time::{Duration, Instant};
 

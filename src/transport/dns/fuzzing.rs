@@ -1,4 +1,4 @@
-//! What `bench/fuzz` answers the resolver.
+//! What `tests/fuzz` answers the resolver.
 
 use simple_dns::{
     CLASS, Name, Packet, Question, ResourceRecord,

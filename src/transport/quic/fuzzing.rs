@@ -1,4 +1,4 @@
-//! The interface of `bench/fuzz` to private code. The program does not use it.
+//! The interface of `tests/fuzz` to private code. The program does not use it.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! What `bench/fuzz` sends to either end of a WebSocket of libp2p or MQTT.
+//! What `tests/fuzz` sends to either end of a WebSocket of libp2p or MQTT.
 
 use std::net::SocketAddr;
 

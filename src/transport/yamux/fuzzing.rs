@@ -1,4 +1,4 @@
-//! The interface of `bench/fuzz` to private code. The tests use it, too, and the program does not.
+//! The interface of `tests/fuzz` to private code. The tests use it, too, and the program does not.
 
 use std::{
     task::{Context, Poll, Waker},

@@ -1,4 +1,4 @@
-//! What `bench/fuzz` sends in the byte stream of a channel to a UDP port.
+//! What `tests/fuzz` sends in the byte stream of a channel to a UDP port.
 
 use std::{
     io::Read,

@@ -1,4 +1,4 @@
-//! What `bench/fuzz` gives one end of a tunnel.
+//! What `tests/fuzz` gives one end of a tunnel.
 
 use std::time::{Duration, Instant};
 

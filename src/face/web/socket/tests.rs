@@ -1,6 +1,6 @@
 //! Frames of clients that are slow, or send without end.
 
-#[path = "../../../../bench/fuzz/src/websocket.rs"]
+#[path = "../../../../tests/fuzz/src/websocket.rs"]
 mod fuzz;
 
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use super::{Frames, Next};
 use crate::{face::stdio::Line, limits};
 
 proptest! {
-    /// A short run of `bench/fuzz`.
+    /// A short run of `tests/fuzz`.
     #[test]
     fn any_bytes_are_read_or_close_the_socket(script in proptest::collection::vec(any::<u8>(), 0..600)) {
         fuzz::feed(&script);

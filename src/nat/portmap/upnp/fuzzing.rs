@@ -1,4 +1,4 @@
-//! What `bench/fuzz` answers in place of a gateway.
+//! What `tests/fuzz` answers in place of a gateway.
 
 use std::net::SocketAddr;
 

@@ -3,7 +3,7 @@
 
 use warren::fuzzing::PEERS;
 
-#[path = "../src/samples.rs"]
+#[path = "../samples.rs"]
 mod samples;
 
 libfuzzer_sys::fuzz_target!(init: samples::write(&PEERS), |input: &[u8]| {

@@ -1,7 +1,7 @@
 //! A STUN client that has sent a request, and a server: what comes from the network, to both.
 #![no_main]
 
-#[path = "../src/stun.rs"]
+#[path = "../stun.rs"]
 mod stun;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| stun::datagram(data));

@@ -3,7 +3,7 @@
 
 use warren::fuzzing::ROOMS;
 
-#[path = "../src/samples.rs"]
+#[path = "../samples.rs"]
 mod samples;
 
 libfuzzer_sys::fuzz_target!(init: samples::write(&ROOMS), |input: &[u8]| {
