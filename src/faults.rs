@@ -10,13 +10,13 @@
 use std::{
     cell::RefCell,
     fmt::Display,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use log::Level;
 
-use crate::{limits, model::Invitation};
+use crate::{limits, model::Invitation, mutex::Mutex};
 
 /// A [`Reporter`] whose lines in the log are those of the calling module.
 macro_rules! faults {
@@ -154,27 +154,22 @@ impl FaultList {
             message: entry.message.clone(),
             lasted: now.saturating_duration_since(entry.since),
         };
-        self.lock().iter().map(fault).collect()
+        self.0.lock().iter().map(fault).collect()
     }
 
     /// Why data of the user is not on the disk, if some is not.
     pub(crate) fn why_unsaved(&self) -> Option<String> {
-        let entries = self.lock();
+        let entries = self.0.lock();
         let unsaved = entries.iter().filter(|entry| entry.kind == Kind::NotStored);
         let messages: Vec<&str> = unsaved.map(|entry| &*entry.message).collect();
         (!messages.is_empty()).then(|| messages.join("; "))
     }
 
     fn end(&self, is_over: &dyn Fn(&Entry) -> bool) {
-        let ended: Vec<Entry> = self.lock().extract_if(.., |entry| is_over(entry)).collect();
+        let ended: Vec<Entry> = self.0.lock().extract_if(.., |entry| is_over(entry)).collect();
         for Entry { target, level, kind, subject, .. } in ended {
             log::log!(target: target, level, "the fault {} of '{subject}' has ended", kind.word());
         }
-    }
-
-    /// No code under the lock can panic, so a poisoned one is still consistent.
-    fn lock(&self) -> MutexGuard<'_, Vec<Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -234,7 +229,7 @@ impl Reporter {
         let Reporter { kind, target, level, .. } = *self;
         // The error of a configuration may quote an invitation, and operators see the list.
         let (subject, message) = (subject.to_string(), Invitation::hide_secrets(message).to_string());
-        let mut entries = self.list.lock();
+        let mut entries = self.list.0.lock();
         let start = entries.partition_point(|entry| entry.kind < kind);
         let end = entries.partition_point(|entry| entry.kind <= kind);
         if let Some(entry) = entries[start..end].iter_mut().find(|entry| entry.subject == subject) {

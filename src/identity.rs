@@ -9,7 +9,6 @@ use std::{
     io::Read,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
 use libp2p::identity::{KeyType, Keypair, PublicKey, ed25519, secp256k1};
@@ -19,7 +18,9 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::{
     faults::{Kind, faults},
-    files, limits, store,
+    files, limits,
+    mutex::Mutex,
+    store,
 };
 
 /// Why a key cannot be loaded or saved.
@@ -106,7 +107,7 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
 /// tenth of the time of checking a signature.
 pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {
     static LATEST: Mutex<Vec<(Vec<u8>, PublicKey)>> = Mutex::new(Vec::new());
-    let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut latest = LATEST.lock();
     if let Some((_, key)) = latest.iter().find(|(known, _)| known == bytes) {
         return Some(key.clone());
     }

@@ -189,6 +189,7 @@ pub mod mesh;
 #[doc(hidden)]
 pub mod metrics;
 mod model;
+mod mutex;
 mod named_hosts;
 #[doc(hidden)]
 pub mod nat;

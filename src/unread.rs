@@ -9,12 +9,12 @@ pub(crate) mod bulk;
 use std::{
     net::IpAddr,
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
-use crate::{limits, shares};
+use crate::{limits, mutex::Mutex, shares};
 
 /// A connection with unread bytes.
 pub(crate) trait Holder: Send + Sync {
@@ -93,7 +93,7 @@ impl Budget {
 
     /// Adds a connection. It is forgotten when it is dropped.
     pub(crate) fn add(&self, holder: Weak<dyn Holder>) {
-        let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut holders = self.holders.lock();
         holders.retain(|holder| holder.strong_count() > 0);
         holders.push(holder);
     }
@@ -116,7 +116,7 @@ impl Budget {
     }
 
     fn holders(&self) -> Vec<Arc<dyn Holder>> {
-        let holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        let holders = self.holders.lock();
         holders.iter().filter_map(Weak::upgrade).collect()
     }
 }

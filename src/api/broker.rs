@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::event_bus::{EventBus, EventReader, Queue, lock};
+use super::event_bus::{EventBus, EventReader, Queue};
 use crate::{
     features,
     model::{Message, Room, cursor::Position},
@@ -49,14 +49,14 @@ impl EventReader {
     /// This reader shows the messages of one room to its users. Once it follows the room, it gets each message as a
     /// [`WholeEnvelope`], also its client's own.
     pub(crate) fn attend(&self, room: Room) {
-        let queue = &mut lock(&self.0).queue;
+        let queue = &mut self.0.lock().queue;
         (queue.is_listening, queue.has_own, queue.is_live, queue.room) = (true, true, false, Some(room));
         queue.is_broker = true;
     }
 
     /// Whether the node is to end. From the first call on, it waits for [`Self::release`] before it does.
     pub(crate) fn is_awaited(&self) -> bool {
-        let hold = &mut lock(&self.0).queue.hold;
+        let hold = &mut self.0.lock().queue.hold;
         if *hold == Hold::None {
             *hold = Hold::Wanted;
         }
@@ -65,11 +65,11 @@ impl EventReader {
 
     /// Whether retained values of its room may have changed without an event, since the previous call.
     pub(crate) fn take_earlier(&self) -> bool {
-        std::mem::take(&mut lock(&self.0).queue.has_earlier)
+        std::mem::take(&mut self.0.lock().queue.has_earlier)
     }
 
     pub(crate) fn release(&self) {
-        lock(&self.0).queue.hold = Hold::None;
+        self.0.lock().queue.hold = Hold::None;
     }
 }
 

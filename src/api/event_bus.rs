@@ -6,7 +6,7 @@
 use std::{
     collections::VecDeque,
     future::poll_fn,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Poll, Waker},
 };
 
@@ -22,6 +22,7 @@ use crate::{
         cursor::{Cursor, Position},
         post::{Origin, Post},
     },
+    mutex::Mutex,
 };
 
 /// The node's side.
@@ -211,14 +212,14 @@ impl EventBus {
     pub fn missed(&self) -> u64 {
         let mut missed = 0;
         self.each(&mut |reader| missed += reader.queue.missed_ever);
-        missed + lock(&self.0).missed
+        missed + self.0.lock().missed
     }
 
     pub(super) fn each(&self, visit: &mut dyn FnMut(&mut Reader)) {
-        let Readers { queues, missed, .. } = &mut *lock(&self.0);
+        let Readers { queues, missed, .. } = &mut *self.0.lock();
         queues.retain(|shared| {
             // Without another reference it has lost its reader.
-            let (is_read, mut reader) = (Arc::strong_count(shared) > 1, lock(shared));
+            let (is_read, mut reader) = (Arc::strong_count(shared) > 1, shared.lock());
             match is_read {
                 true => visit(&mut reader),
                 false => *missed += reader.queue.missed_ever,
@@ -238,17 +239,17 @@ impl EventBus {
 
     /// The node has joined, left or sorted rooms.
     pub(crate) fn set_rooms(&self, rooms: Vec<(Room, bool)>) {
-        lock(&self.0).rooms = rooms;
+        self.0.lock().rooms = rooms;
     }
 
     /// A room, or the first one, with whether it is private. `None`: the node is not in it.
     pub(crate) fn room(&self, room: Option<&Room>) -> Option<(Room, bool)> {
-        lock(&self.0).rooms.iter().find(|(other, _)| room.is_none_or(|room| room == other)).cloned()
+        self.0.lock().rooms.iter().find(|(other, _)| room.is_none_or(|room| room == other)).cloned()
     }
 
     /// Ends the stream of events of every reader.
     pub fn close(&self) {
-        lock(&self.0).is_closed = true;
+        self.0.lock().is_closed = true;
         self.each(&mut |Reader { queue, feeds, .. }| {
             // A follower goes on from its cursor.
             for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
@@ -257,7 +258,7 @@ impl EventBus {
             queue.closed = true;
             queue.wake();
         });
-        lock(&self.0).queues.clear();
+        self.0.lock().queues.clear();
     }
 
     /// Ends the events of the readers that have a filter and follow a room.
@@ -288,7 +289,7 @@ impl EventBus {
 
     /// The same for the readers that subscribe from now on.
     pub(super) fn set_live_default(&self, is_live: bool) {
-        lock(&self.0).is_live = is_live;
+        self.0.lock().is_live = is_live;
     }
 
     /// A client is there for one room only.
@@ -318,7 +319,7 @@ impl EventBus {
         client: u32,
         filter: Option<fn(&Event) -> bool>,
     ) -> EventReader {
-        let mut readers = lock(&self.0);
+        let mut readers = self.0.lock();
         let queue = Queue {
             limit,
             client,
@@ -336,33 +337,33 @@ impl EventBus {
 impl EventReader {
     /// This reader shows messages to its user.
     pub fn listen(&self) {
-        lock(&self.0).queue.is_listening = true;
+        self.0.lock().queue.is_listening = true;
     }
 
     /// This reader receives messages from before, whatever the default is.
     pub(crate) fn want_history(&self) {
-        lock(&self.0).queue.is_live = false;
+        self.0.lock().queue.is_live = false;
     }
 
     /// If this reader receives messages from before, then all of them.
     pub(crate) fn want_all_history(&self) {
-        lock(&self.0).queue.has_all = true;
+        self.0.lock().queue.has_all = true;
     }
 
     /// This reader receives lines that share an envelope as one event, and [unpacks](super::Message::unpack) it.
     pub(crate) fn want_batches(&self) {
-        lock(&self.0).queue.has_batches = true;
+        self.0.lock().queue.has_batches = true;
     }
 
     /// This reader receives no data but attachments.
     pub(crate) fn want_chat(&self) {
-        lock(&self.0).queue.is_for_chat = true;
+        self.0.lock().queue.is_for_chat = true;
     }
 
     /// Returns the next event; `None` when the node has ended and all events are read.
     pub(crate) async fn recv(&self) -> Option<Item> {
         poll_fn(|cx| {
-            let mut reader = lock(&self.0);
+            let mut reader = self.0.lock();
             match reader.pop() {
                 Some(item) => Poll::Ready(Some(item)),
                 None if reader.queue.closed => Poll::Ready(None),
@@ -377,7 +378,7 @@ impl EventReader {
 
     /// Returns the next event if there is one now.
     pub(crate) fn try_recv(&self) -> Option<Item> {
-        lock(&self.0).pop()
+        self.0.lock().pop()
     }
 }
 
@@ -498,11 +499,6 @@ fn size(event: &Event) -> usize {
         _ => 0,
     };
     size_of::<Event>() + text
-}
-
-/// No code under the lock can panic, so a poisoned one is still consistent.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

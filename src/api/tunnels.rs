@@ -1,9 +1,6 @@
 //! Commands for tunnels. They carry sockets and have no form in JSON, so neither the page nor a peer can give them.
 
-use std::{
-    fmt::Debug,
-    sync::{Arc, Mutex},
-};
+use std::{fmt::Debug, sync::Arc};
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -12,6 +9,7 @@ use socket2::Socket;
 use crate::{
     config::{Grantee, Service},
     model::PeerName,
+    mutex::Mutex,
 };
 
 /// A channel that a peer has opened, as a Unix stream socket in blocking mode.
@@ -75,13 +73,11 @@ pub(crate) struct Failure(Mutex<Option<Reason>>);
 
 impl Failure {
     pub(crate) fn get(&self) -> Option<Reason> {
-        *self.0.lock().ok()?
+        *self.0.lock()
     }
 
     pub(crate) fn set(&self, reason: Option<Reason>) {
-        if let Ok(mut failure) = self.0.lock() {
-            *failure = reason;
-        }
+        *self.0.lock() = reason;
     }
 }
 

@@ -18,7 +18,7 @@ mod tests;
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -37,6 +37,7 @@ pub(super) use self::handler::{PING, ping};
 use super::browsers::BrowserAddresses;
 use crate::{
     features, limits,
+    mutex::Mutex,
     net::{Introduction, is_for_browsers, own_addresses::OwnAddresses, scope::Networks},
     protocols::preferred::Preferred,
     transport::handshakes::Handshakes,
@@ -75,8 +76,7 @@ pub(crate) enum News {
 }
 
 /// What the connections need of the behaviour.
-#[derive(Clone, Default)]
-struct Shared(Arc<Mutex<Facts>>);
+type Shared = Arc<Mutex<Facts>>;
 
 #[derive(Default)]
 struct Facts {
@@ -84,12 +84,6 @@ struct Facts {
     message: Vec<u8>,
     /// They decide which of a peer's addresses come first.
     networks: Networks,
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Facts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Behaviour {

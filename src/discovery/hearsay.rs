@@ -5,17 +5,14 @@
 //! Addresses that the operator named or that have worked before are no hearsay, and neither are those in the networks of
 //! this machine.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::{net::IpAddr, sync::Arc, time::Instant};
 
 use libp2p::Multiaddr;
 
 use crate::{
     flat::FlatMap,
     limits,
+    mutex::Mutex,
     net::scope::{self, Networks, Prefix},
     rate_limit::{self, Bucket, Rate},
 };
@@ -29,20 +26,20 @@ pub struct Hearsay(Arc<Mutex<Dials>>);
 
 impl Hearsay {
     pub fn set_networks(&self, networks: Networks) {
-        self.lock().networks = networks;
+        self.0.lock().networks = networks;
     }
 
     /// There is a connection with a peer at this address.
     pub fn on_connected(&self, addr: &Multiaddr, now: Instant) {
         if let Some(ip) = scope::ip_of(addr) {
-            self.lock().answered(Prefix::of_owner(ip), now);
+            self.0.lock().answered(Prefix::of_owner(ip), now);
         }
     }
 
     /// Leaves out the addresses that must not be dialled now, and counts one dial for each network of the others. `addrs`: of
     /// one peer, the best first.
     pub fn limit(&self, addrs: &mut Vec<Multiaddr>, is_known: impl Fn(&Multiaddr) -> bool, now: Instant) {
-        let mut dials = self.lock();
+        let mut dials = self.0.lock();
         // The networks, and how many more of their addresses are left in.
         let mut tried: FlatMap<Prefix, usize> = FlatMap::default();
         addrs.retain(|addr| {
@@ -59,29 +56,25 @@ impl Hearsay {
             left.map(|left| *left -= 1).is_some()
         });
     }
-
-    fn lock(&self) -> MutexGuard<'_, Dials> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// The same budgets for single datagrams, each of which counts as a dial.
 #[cfg(feature = "mainline")]
 impl Hearsay {
     pub(crate) fn allows(&self, ip: IpAddr, now: Instant) -> bool {
-        let dials = self.lock();
+        let dials = self.0.lock();
         dials.is_free(ip) || DIALS.take(dials.unanswered.get(&Prefix::of_owner(ip)).copied(), now).is_some()
     }
 
     pub(crate) fn on_sent(&self, ip: IpAddr, now: Instant) {
-        let mut dials = self.lock();
+        let mut dials = self.0.lock();
         if !dials.is_free(ip) {
             dials.take(Prefix::of_owner(ip), now);
         }
     }
 
     pub(crate) fn on_answer(&self, ip: IpAddr, now: Instant) {
-        self.lock().answered(Prefix::of_owner(ip), now);
+        self.0.lock().answered(Prefix::of_owner(ip), now);
     }
 }
 
@@ -193,7 +186,7 @@ mod tests {
                 hearsay.on_connected(&there, now + Duration::from_secs(n as u64));
             }
         }
-        let dials = hearsay.lock();
+        let dials = hearsay.0.lock();
         assert!(dials.answered.len() <= limits::HEARSAY_NETWORKS);
         assert!(dials.unanswered.len() <= limits::HEARSAY_NETWORKS);
     }

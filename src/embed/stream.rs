@@ -5,7 +5,7 @@ use std::{
     net::Shutdown,
     os::{fd::OwnedFd, unix::net::UnixStream},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, MutexGuard, Weak},
     task::{Context, Poll, ready},
     time::Instant,
 };
@@ -21,6 +21,7 @@ use crate::{
     config::{Grantee, Service},
     delay::Delay,
     limits,
+    mutex::Mutex,
 };
 
 /// A reliable byte stream with one peer, from [`Warren::connect`] or [`Listener::accept`]. It is encrypted from end to end.
@@ -174,7 +175,7 @@ impl fmt::Debug for Listener {
 
 impl Backlog {
     fn channels(&self) -> MutexGuard<'_, Vec<Weak<Failure>>> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         channels.retain(|channel| channel.strong_count() > 0);
         channels
     }

@@ -4,7 +4,6 @@ use std::{
     fmt,
     pin::{Pin, pin},
     str::FromStr,
-    sync::{Mutex, PoisonError},
     task::{Context, Poll, ready},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -17,6 +16,7 @@ use super::{Error, Result, Warren, large};
 use crate::{
     api::current::{self as api, Answer, Command, Event, EventReader, Item},
     model::{self, Content, Data, Nick, Pattern, Timestamp, cursor},
+    mutex::Mutex,
 };
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
@@ -173,7 +173,7 @@ impl futures::Stream for Subscription {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
             if let Some(Fetch { whole, position }) = &mut self.fetch {
-                let next = ready!(whole.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(cx));
+                let next = ready!(whole.get_mut().as_mut().poll(cx));
                 let position = *position;
                 self.fetch = None;
                 self.advance(position);

@@ -1,8 +1,6 @@
 //! The subcommands that are clients of a node, and the node that some of them run if there is none.
 
-use std::{
-    env, io, net::Shutdown, os::unix::net::UnixStream, sync::Mutex, thread::JoinHandle, time::Instant,
-};
+use std::{env, io, net::Shutdown, os::unix::net::UnixStream, thread::JoinHandle, time::Instant};
 
 use smol::future;
 
@@ -21,7 +19,9 @@ use crate::{
         ctl::{self, CtlError, OwnNode},
     },
     features::{self, Feature},
-    identity, limits, logs, on_thread, ports,
+    identity, limits, logs,
+    mutex::Mutex,
+    on_thread, ports,
     signals::Signals,
     standard_streams::print,
     state_dir::NoKey,
@@ -110,7 +110,8 @@ pub(crate) fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError
 }
 
 fn finish(result: Result<(), CtlError>) -> Result<(), Fault> {
-    if let Some((handle, thread)) = OWN_NODE.lock().ok().and_then(|mut node| node.take()) {
+    let node = OWN_NODE.lock().take();
+    if let Some((handle, thread)) = node {
         handle.stop();
         // It fails only after a panic, which was reported.
         let _ = thread.join();
@@ -180,8 +181,8 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
         host.run(Box::pin(future::or(served, stop)));
     };
     let thread = Host::thread(Box::new(run)).map_err(|e| format!("the system refuses a thread ({e})"))?;
-    if is_user && let Ok(mut node) = OWN_NODE.lock() {
-        *node = Some((ending, thread));
+    if is_user {
+        *OWN_NODE.lock() = Some((ending, thread));
     }
     Ok(ours)
 }

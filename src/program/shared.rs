@@ -11,7 +11,7 @@ use std::{
     io::{self, Read},
     os::{fd::AsFd, unix::net::UnixStream},
     path::{Path, PathBuf},
-    sync::{Mutex, OnceLock},
+    sync::OnceLock,
 };
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
@@ -19,7 +19,9 @@ use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 use crate::{
     config::current::{Config, IdentitySource},
     face::ctl::Spawn,
-    files, limits, store,
+    files, limits,
+    mutex::Mutex,
+    store,
 };
 
 /// Makes `warren forward` the shared node. Its standard input and output are a socket of the command that starts it.
@@ -68,7 +70,7 @@ impl Place {
             (node, child) = (UnixStream::connect(&self.socket), Some(ours));
         }
         if node.is_ok() {
-            *USE.lock().ok()? = Some((self, child));
+            *USE.lock() = Some((self, child));
         } else if why.is_empty() {
             return None;
         }
@@ -87,7 +89,7 @@ impl Place {
 
 /// This command is done. The last one waits until the node has stored its state and released the key.
 pub(super) fn leave() {
-    let Some((Place { lock, key, .. }, child)) = USE.lock().ok().and_then(|mut held| held.take()) else {
+    let Some((Place { lock, key, .. }, child)) = USE.lock().take() else {
         return;
     };
     let is_last = flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok();

@@ -6,7 +6,7 @@
 use std::{
     future::poll_fn,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     task::{Context, Poll, Waker},
     time::{Duration, Instant},
 };
@@ -14,7 +14,7 @@ use std::{
 use libp2p::{PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 
 use super::streams::{Control, StreamTarget};
-use crate::{backoff::Backoff, limits, net::CircuitLimit};
+use crate::{backoff::Backoff, limits, mutex::Mutex, net::CircuitLimit};
 
 /// Between the dials of a peer.
 const REDIAL: Backoff = Backoff { first: limits::REDIAL_FIRST, most: limits::LEASE_REDIAL_MOST };
@@ -135,7 +135,7 @@ impl Drop for Lease {
 
 impl Leases {
     pub(crate) fn lock(&self) -> MutexGuard<'_, LeaseTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Ready when the manager has to look at the table.

@@ -8,7 +8,7 @@ use std::{
     convert::Infallible,
     future::{Ready, ready},
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
     time::Instant,
 };
@@ -33,7 +33,7 @@ use super::{
     preferred::Preferred,
     slots::{Caller, Slots},
 };
-use crate::{flat::FlatSet, limits, net::scope::Networks};
+use crate::{flat::FlatSet, limits, mutex::Mutex, net::scope::Networks};
 
 /// Where the result of a request goes.
 type Reply = oneshot::Sender<io::Result<Stream>>;
@@ -60,8 +60,7 @@ pub(crate) struct Control {
 }
 
 /// The protocols that this node offers, each with its inbound streams that wait.
-#[derive(Clone, Default)]
-struct Offers(Arc<Mutex<Offered>>);
+type Offers = Arc<Mutex<Offered>>;
 
 #[derive(Default)]
 struct Offered {
@@ -77,12 +76,6 @@ struct OfferedProtocol {
     waiting: Slots<Stream>,
     /// Says that a stream waits.
     signal: Waker,
-}
-
-impl Offers {
-    fn lock(&self) -> MutexGuard<'_, Offered> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Offered {

@@ -3,7 +3,7 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, MutexGuard, PoisonError},
     time::Instant,
 };
 
@@ -12,7 +12,9 @@ use async_channel::Receiver;
 use super::Retry;
 use crate::{
     faults::{Kind, Reporter, faults},
-    files, on_thread,
+    files,
+    mutex::Mutex,
+    on_thread,
 };
 
 /// Receives why a file lacks the latest write, if it does.
@@ -109,7 +111,7 @@ impl StateFile {
     /// it can be read again after a start with a full disk.
     pub(crate) fn set_damaged(&self) {
         if let Some(writer) = &self.writer
-            && !std::mem::replace(&mut writer.lock().is_damaged, true)
+            && !std::mem::replace(&mut writer.queue.lock().is_damaged, true)
         {
             let name = writer.path.display();
             let message = format!(
@@ -162,7 +164,7 @@ impl StateFile {
 
     fn enqueue(&self, write: Option<(Vec<u8>, bool)>, waiter: Option<Waiter>) {
         let Some(writer) = &self.writer else { return };
-        let mut queue = writer.lock();
+        let mut queue = writer.queue.lock();
         match (write, &mut queue.bytes) {
             (Some((more, true)), Some(bytes)) => bytes.extend_from_slice(&more),
             (Some((bytes, is_appended)), _) => (queue.bytes, queue.is_appended) = (Some(bytes), is_appended),
@@ -193,7 +195,7 @@ fn is_missing(path: &Path, error: &io::Error) -> bool {
 impl Drop for StateFile {
     fn drop(&mut self) {
         if let Some(writer) = &self.writer {
-            writer.lock().is_closed = true;
+            writer.queue.lock().is_closed = true;
             writer.wake.notify_all();
         }
     }
@@ -202,7 +204,7 @@ impl Drop for StateFile {
 impl Writer {
     /// Writes until the queue is empty. `may_pause`: after a failure it waits, and tries again.
     fn work(&self, may_pause: bool) {
-        let (mut queue, mut retry) = (self.lock(), None);
+        let (mut queue, mut retry) = (self.queue.lock(), None);
         while queue.bytes.is_some() || !queue.waiters.is_empty() {
             let waiters = std::mem::take(&mut queue.waiters);
             let mut is_repeated = false;
@@ -211,7 +213,7 @@ impl Writer {
                 drop(queue);
                 let failure = self.write(&bytes, is_appended, is_damaged);
                 self.faults.set(&self.path.display(), failure.clone());
-                queue = self.lock();
+                queue = self.queue.lock();
                 queue.is_damaged &= failure.is_some();
                 is_repeated = failure.is_some() && !is_appended && queue.bytes.is_none();
                 if is_repeated {
@@ -244,7 +246,7 @@ impl Writer {
             // The disk may be slow to answer, and the node must not wait for that.
             drop(queue);
             let is_due = retry.is_due(&self.path, bytes, Instant::now());
-            queue = self.lock();
+            queue = self.queue.lock();
             if is_due {
                 break;
             }
@@ -259,11 +261,6 @@ impl Writer {
             false => files::replace(&self.path, bytes, is_damaged.then_some(super::set_aside)),
         };
         result.err().map(|e| format!("'{}' cannot be written: {e}", self.path.display()))
-    }
-
-    /// No code under the lock can panic, so a poisoned one is still consistent.
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -28,7 +28,7 @@ use std::{
     net::IpAddr,
     path::PathBuf,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -47,7 +47,7 @@ use self::{
     attempt::{Attempt, has_name},
     resolver::Resolver,
 };
-use crate::{limits, resolved::ResolvedNames};
+use crate::{limits, mutex::Mutex, resolved::ResolvedNames};
 
 /// Where names are looked up.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ impl<T> Transport<T> {
 
     fn with_inner<R>(&self, call: impl FnOnce(&mut T) -> R) -> R {
         // A panic while the lock was held came from `inner`, which may panic again.
-        call(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
+        call(&mut self.inner.lock())
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     num::NonZeroU32,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::{Context, Waker},
@@ -21,7 +21,7 @@ use rustix::io::Errno;
 use socket2::{MsgHdr, SockRef};
 
 use super::nat64;
-use crate::{features, limits, net::scope};
+use crate::{features, limits, mutex::Mutex, net::scope};
 
 /// Builds without STUN leave all to the kernel.
 pub(crate) const IS_BUILT: bool = features::STUN.is_built;
@@ -132,7 +132,7 @@ pub(crate) struct OwnTable(&'static Shared);
 /// For a thread that runs one node with all its sockets. Nodes that shared a table would overwrite each other's choice, and
 /// take each other's signs of a dead uplink.
 pub(crate) fn own_table() -> OwnTable {
-    let spare = SPARE.lock().unwrap_or_else(PoisonError::into_inner).pop();
+    let spare = SPARE.lock().pop();
     let shared = spare.unwrap_or_else(|| Box::leak(Box::new(Shared::new())));
     OF_THREAD.set(Some(shared));
     OwnTable(shared)
@@ -143,7 +143,7 @@ impl Drop for OwnTable {
         self.0.is_used.store(false, Relaxed);
         *lock() = EgressState::NEW;
         OF_THREAD.set(None);
-        SPARE.lock().unwrap_or_else(PoisonError::into_inner).push(self.0);
+        SPARE.lock().push(self.0);
     }
 }
 
@@ -152,7 +152,7 @@ fn shared() -> &'static Shared {
 }
 
 fn lock() -> MutexGuard<'static, EgressState> {
-    shared().state.lock().unwrap_or_else(PoisonError::into_inner)
+    shared().state.lock()
 }
 
 fn used() -> Option<MutexGuard<'static, EgressState>> {

@@ -4,12 +4,7 @@
 //! the swarm has no way to end one, so each begins as an endable one: admission
 //! ends one of a network that has many when another network has none.
 
-use std::{
-    io,
-    net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::{io, net::IpAddr, sync::Arc, time::Instant};
 
 use futures::{
     FutureExt,
@@ -20,6 +15,7 @@ use libp2p::Multiaddr;
 use crate::{
     flat::FlatMap,
     limits,
+    mutex::Mutex,
     net::scope::{Networks, Prefix},
     rate_limit::{self, Bucket, Rate},
     shares::Origin,
@@ -51,19 +47,19 @@ struct State {
 impl Handshakes {
     /// The networks of this machine: peers in them are exempt.
     pub fn set_networks(&self, networks: Networks) {
-        self.lock().networks = networks;
+        self.0.lock().networks = networks;
     }
 
     pub fn set_web_origins(&self, origins: &[String]) {
-        self.lock().web_origins = origins.to_vec();
+        self.0.lock().web_origins = origins.to_vec();
     }
 
     pub(super) fn web_origins(&self) -> Vec<String> {
-        self.lock().web_origins.clone()
+        self.0.lock().web_origins.clone()
     }
 
     pub(super) fn on_browser(&self, addr: Multiaddr) {
-        let browsers = &mut self.lock().browsers;
+        let browsers = &mut self.0.lock().browsers;
         // Those of failed handshakes are never taken.
         if browsers.len() > 2 * limits::PENDING_INBOUND as usize {
             browsers.remove(0);
@@ -73,39 +69,35 @@ impl Handshakes {
 
     /// Whether [`Self::take_browser`] would return an address.
     pub fn is_browser(&self, remote: &Multiaddr) -> bool {
-        self.lock().browsers.iter().any(|addr| addr.starts_with(remote))
+        self.0.lock().browsers.iter().any(|addr| addr.starts_with(remote))
     }
 
     /// The whole address of a new inbound connection, if it is of a browser. The swarm got `remote` before that was known.
     pub fn take_browser(&self, remote: &Multiaddr) -> Option<Multiaddr> {
-        let browsers = &mut self.lock().browsers;
+        let browsers = &mut self.0.lock().browsers;
         let at = browsers.iter().position(|addr| addr.starts_with(remote))?;
         Some(browsers.remove(at))
     }
 
     /// Where a peer belongs to, as far as shares depend on it.
     pub fn origin(&self, ip: IpAddr) -> Origin {
-        Some(ip).filter(|ip| !self.lock().networks.is_neighbour(*ip))
+        Some(ip).filter(|ip| !self.0.lock().networks.is_neighbour(*ip))
     }
 
     /// Whether a peer at `ip` may begin a handshake. Call it once for each.
     pub fn may_begin(&self, ip: IpAddr, now: Instant) -> bool {
         let origin = self.origin(ip);
-        self.lock().pace.take(origin, now)
+        self.0.lock().pace.take(origin, now)
     }
 
     /// Whether there are so many handshakes that it matters where they come from.
     pub fn are_many(&self, now: Instant) -> bool {
-        self.lock().pace.is_reached(now)
+        self.0.lock().pace.is_reached(now)
     }
 
     /// What ends the handshake that the swarm has reported last.
     pub fn latest(&self) -> Option<AbortHandle> {
-        self.lock().latest.take()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().latest.take()
     }
 
     /// An inbound handshake that can be ended by [`Self::latest`].
@@ -114,7 +106,7 @@ impl Handshakes {
         upgrade: BoxFuture<'static, io::Result<O>>,
     ) -> BoxFuture<'static, io::Result<O>> {
         let (handle, registration) = AbortHandle::new_pair();
-        self.lock().latest = Some(handle);
+        self.0.lock().latest = Some(handle);
         let ended =
             |_| Err(io::Error::new(io::ErrorKind::ConnectionAborted, "it made way for another network"));
         Abortable::new(upgrade, registration).map(move |result| result.unwrap_or_else(ended)).boxed()

@@ -7,7 +7,7 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     task::{Context, Poll},
     time::Duration,
 };
@@ -23,7 +23,7 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
-use crate::{delay::Delay, limits};
+use crate::{delay::Delay, limits, mutex::Mutex};
 
 /// Gives the QUIC dials of `T` a head start over its TCP dials of the same peer.
 pub(super) struct QuicPreference<T> {
@@ -51,7 +51,7 @@ impl<T> QuicPreference<T> {
 impl QuicDials {
     /// Registers a QUIC dial for as long as the returned value is kept.
     fn begin(&self, peer: PeerId) -> Arc<PeerDials> {
-        let mut quic_dials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut quic_dials = self.0.lock();
         quic_dials.retain(|_, dials| dials.strong_count() > 0);
         if let Some(dials) = quic_dials.get(&peer).and_then(Weak::upgrade) {
             return dials;
@@ -66,7 +66,7 @@ impl QuicDials {
     /// Waits for the end of the QUIC dials that are in progress now.
     async fn ended(&self, peer: PeerId) {
         let ended = {
-            let quic_dials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let quic_dials = self.0.lock();
             quic_dials.get(&peer).and_then(Weak::upgrade).map(|dials| dials.ended.clone())
         };
         if let Some(ended) = ended {

@@ -3,7 +3,7 @@
 use std::{
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -12,6 +12,8 @@ use libp2p::{
     PeerId,
     core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, StreamMuxerExt, SubstreamBox},
 };
+
+use crate::mutex::Mutex;
 
 /// Bytes in, and bytes out.
 pub(crate) type Bytes = [u64; 2];
@@ -39,18 +41,22 @@ impl Traffic {
 
     /// Of a peer since it is connected, or else of all since the start.
     pub(crate) fn of(&self, wanted: Option<&PeerId>) -> Bytes {
-        let (meters, gone) = &*lock(&self.0);
+        let (meters, gone) = &*self.0.lock();
         let mut sum = if wanted.is_some() { [0; 2] } else { *gone };
         for (_, meter) in meters.iter().filter(|(peer, _)| wanted.is_none_or(|wanted| wanted == peer)) {
-            lock(meter).iter().take(1 + usize::from(wanted.is_some())).for_each(|bytes| add(&mut sum, bytes));
+            meter
+                .lock()
+                .iter()
+                .take(1 + usize::from(wanted.is_some()))
+                .for_each(|bytes| add(&mut sum, bytes));
         }
         sum
     }
 
     fn meter(&self, peer: PeerId) -> Meter {
-        let (meters, gone) = &mut *lock(&self.0);
+        let (meters, gone) = &mut *self.0.lock();
         for (_, meter) in meters.extract_if(.., |(_, meter)| Arc::strong_count(meter) == 1) {
-            add(gone, &lock(&meter)[0]);
+            add(gone, &meter.lock()[0]);
         }
         let known = meters.iter().find(|(other, _)| *other == peer).map(|(_, meter)| meter.clone());
         known.unwrap_or_else(|| {
@@ -68,7 +74,7 @@ impl<T> Counted<T> {
 
     fn note(&self, way: usize, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(count)) = result {
-            lock(&self.meter)[usize::from(self.is_relayed)][way] += count as u64;
+            self.meter.lock()[usize::from(self.is_relayed)][way] += count as u64;
         }
         result
     }
@@ -119,8 +125,4 @@ impl AsyncWrite for Counted<SubstreamBox> {
 
 fn add(sum: &mut Bytes, bytes: &Bytes) {
     *sum = [sum[0] + bytes[0], sum[1] + bytes[1]];
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -35,7 +35,7 @@ use std::{
     fmt, io,
     net::IpAddr,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Instant,
 };
@@ -51,6 +51,7 @@ pub use self::{error::Error, stream::Stream};
 use crate::{
     delay::Delay,
     limits,
+    mutex::Mutex,
     unread::{Budget, Holder, Share, bulk},
 };
 
@@ -88,7 +89,7 @@ struct Shared {
 impl Shared {
     /// Must not be called within itself, nor while the budget is enforced.
     fn with<R>(&self, act: impl FnOnce(&mut Core) -> R) -> R {
-        let mut core = self.core.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut core = self.core.lock();
         core.is_crowded = self.unread.budget().is_crowded();
         if bulk::IS_BUILT {
             core.bulk_room = self.unread.bulk_room();

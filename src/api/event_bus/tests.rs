@@ -102,5 +102,5 @@ fn the_queue_of_a_dropped_reader_is_removed() {
     let bus = EventBus::default();
     drop(bus.subscribe(limits::EVENT_BYTES, 0));
     bus.emit(trouble("x"));
-    assert!(lock(&bus.0).queues.is_empty());
+    assert!(bus.0.lock().queues.is_empty());
 }

@@ -1,10 +1,6 @@
 //! The files that say who may use the MQTT server, in mosquitto's formats, and their way to the running server.
 
-use std::{
-    num::NonZeroU32,
-    sync::{Arc, Mutex},
-    task::Context,
-};
+use std::{num::NonZeroU32, sync::Arc, task::Context};
 
 use futures::task::AtomicWaker;
 use sha2::{Digest, Sha256};
@@ -17,6 +13,7 @@ use crate::{
     cli::current::NodeOptions,
     limits,
     model::{Pattern, spelling::is_quote},
+    mutex::Mutex,
     standard_streams::print_error,
     text_input::{self, entries, without_comment},
 };
@@ -113,7 +110,7 @@ impl MqttFiles {
     }
 
     fn replace(&self, access: Option<MqttAccess>) -> Option<MqttAccess> {
-        std::mem::replace(&mut *self.unread.0.lock().ok()?, access)
+        std::mem::replace(&mut *self.unread.0.lock(), access)
     }
 }
 

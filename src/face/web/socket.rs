@@ -10,7 +10,7 @@ use std::{
     convert::Infallible,
     io::{self, Read, Write},
     net::{Shutdown, TcpStream},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::MutexGuard,
     time::Duration,
 };
 
@@ -29,6 +29,7 @@ use crate::{
         stdio::Line,
     },
     limits,
+    mutex::Mutex,
     timeout::timeout,
 };
 
@@ -84,7 +85,7 @@ struct SharedSocket {
 
 impl SharedSocket {
     fn frames(&self) -> MutexGuard<'_, Frames<TcpStream>> {
-        self.frames.lock().unwrap_or_else(PoisonError::into_inner)
+        self.frames.lock()
     }
 
     /// Waits until everything is written.

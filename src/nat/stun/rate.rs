@@ -8,7 +8,7 @@
 
 use std::{
     net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -17,6 +17,7 @@ use libp2p::swarm::ConnectionId;
 use crate::{
     flat::FlatMap,
     limits,
+    mutex::Mutex,
     net::scope::Prefix,
     rate_limit::{self, Bucket, Rate},
 };
@@ -36,20 +37,16 @@ pub struct ConnectedHosts(Arc<Mutex<FlatMap<ConnectionId, Prefix>>>);
 
 impl ConnectedHosts {
     pub(super) fn add(&self, id: ConnectionId, ip: IpAddr) {
-        self.lock().insert(id, Prefix::of_host(ip));
+        self.0.lock().insert(id, Prefix::of_host(ip));
     }
 
     pub(super) fn remove(&self, id: ConnectionId) {
-        self.lock().remove(&id);
+        self.0.lock().remove(&id);
     }
 
     fn has(&self, ip: IpAddr) -> bool {
         let host = Prefix::of_host(ip);
-        self.lock().values().any(|other| *other == host)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FlatMap<ConnectionId, Prefix>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().values().any(|other| *other == host)
     }
 }
 
@@ -179,7 +176,7 @@ mod tests {
         ids().take(hosts.len()).for_each(|id| limiter.connected.remove(id));
         let without = served(&mut limiter, start + Duration::from_secs(6));
         assert!(without < hosts.len() / 2, "{without}");
-        assert!(limiter.connected.lock().is_empty());
+        assert!(limiter.connected.0.lock().is_empty());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
@@ -12,6 +12,7 @@ use crate::{
     delay::Delay,
     flat::FlatMap,
     limits,
+    mutex::Mutex,
     net::scope::Prefix,
     rate_limit::{self, Bucket, Rate},
     relay::RelayLimits as Limits,
@@ -85,7 +86,7 @@ impl SharedBudgets {
 
     /// Takes effect at once. What was used counts as the same part of the new budget.
     pub(super) fn set_limits(&self, limits: &Limits) {
-        self.lock().rate = rate(limits);
+        self.0.lock().rate = rate(limits);
     }
 
     /// The meter of a circuit that a peer at `origin` requested.
@@ -98,10 +99,6 @@ impl SharedBudgets {
             rest: 0,
             pause: Delay::never(),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Budgets> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -137,7 +134,7 @@ impl Meter {
     /// The bytes that the circuit may carry now, or when it may carry some.
     fn room(&self, most: usize, now: Instant) -> Result<usize, Instant> {
         let Some(account) = self.account else { return Ok(most) };
-        let budgets = self.budgets.lock();
+        let budgets = self.budgets.0.lock();
         let whole = most.div_ceil(KIB) as u32 + 1;
         let used = budgets.used.get(&account).copied();
         if budgets.rate.take_many(used, whole, now).is_some() {
@@ -163,7 +160,7 @@ impl Meter {
         let all = self.rest + bytes;
         self.rest = all % unit;
         let kib = ((all - self.rest) / KIB) as u32;
-        if kib > 0 && !self.budgets.lock().take(account, kib, now) {
+        if kib > 0 && !self.budgets.0.lock().take(account, kib, now) {
             if self.slow.is_none() {
                 log::debug!("the circuits of {} have used up their budget, and are slow", account.0);
             }

@@ -176,12 +176,7 @@ impl Direction {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        collections::VecDeque,
-        sync::{Arc, Mutex},
-        task::Waker,
-        time::Duration,
-    };
+    use std::{collections::VecDeque, sync::Arc, task::Waker, time::Duration};
 
     use futures::{
         FutureExt,
@@ -191,7 +186,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::relay::server::budget::{SharedBudgets, Standing};
+    use crate::{
+        mutex::Mutex,
+        relay::server::budget::{SharedBudgets, Standing},
+    };
 
     /// One direction of a stream, which holds up to `room` bytes.
     #[derive(Default)]
@@ -226,7 +224,7 @@ mod tests {
             cx: &mut Context<'_>,
             buffer: &mut [u8],
         ) -> Poll<io::Result<usize>> {
-            let mut pipe = self.reads.lock().expect("unpoisoned");
+            let mut pipe = self.reads.lock();
             let count = buffer.len().min(pipe.bytes.len());
             if count == 0 && !pipe.is_closed {
                 pipe.wakers.push(cx.waker().clone());
@@ -240,7 +238,7 @@ mod tests {
 
     impl AsyncWrite for Side {
         fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-            let mut pipe = self.writes.lock().expect("unpoisoned");
+            let mut pipe = self.writes.lock();
             let count = bytes.len().min(pipe.room - pipe.bytes.len());
             if count == 0 && !bytes.is_empty() {
                 pipe.wakers.push(cx.waker().clone());
@@ -256,7 +254,7 @@ mod tests {
         }
 
         fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-            let mut pipe = self.writes.lock().expect("unpoisoned");
+            let mut pipe = self.writes.lock();
             pipe.is_closed = true;
             pipe.wake();
             Poll::Ready(Ok(()))
@@ -337,7 +335,7 @@ mod tests {
         let mut forwarded = std::pin::pin!(forward(at_a, at_b, &little, meter));
         a.write_all(&[7; 100_000]).now_or_never().expect("room").expect("writes");
         assert!(forwarded.as_mut().now_or_never().is_none());
-        let arrived = || b.reads.lock().expect("unpoisoned").bytes.len();
+        let arrived = || b.reads.lock().bytes.len();
         let at_once = arrived();
         assert!((limits::ENVELOPE_BYTES..20_000).contains(&at_once), "{at_once}");
         let more = async {
@@ -362,7 +360,7 @@ mod tests {
             }
             assert!(forwarded.as_mut().now_or_never().is_none());
         }
-        assert_eq!(b.reads.lock().expect("unpoisoned").bytes.len(), 2000);
+        assert_eq!(b.reads.lock().bytes.len(), 2000);
         assert!(written <= 1000 + limits::RELAY_BUFFER + 2000 + 1000, "{written}");
         assert!(written > 3000, "{written}");
     }

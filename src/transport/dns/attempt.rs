@@ -2,7 +2,7 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -21,7 +21,7 @@ use super::{
     Error,
     resolver::{Family, Resolver},
 };
-use crate::{delay::Delay, limits, resolved::ResolvedNames};
+use crate::{delay::Delay, limits, mutex::Mutex, resolved::ResolvedNames};
 
 /// Resolves names and dials the results at the same time: an address is dialled as soon as it is known, and while one
 /// does not answer the next is dialled in parallel. The first connection wins.
@@ -131,8 +131,7 @@ where
                 return;
             }
             // The lock is held for this call only; a panic in it leaves our own state consistent.
-            let dial =
-                self.transport.lock().unwrap_or_else(PoisonError::into_inner).dial(addr.clone(), self.opts);
+            let dial = self.transport.lock().dial(addr.clone(), self.opts);
             match dial {
                 Ok(dial) => {
                     self.dials_left -= 1;

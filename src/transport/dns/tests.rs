@@ -75,7 +75,7 @@ impl Machine {
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::Reuse };
         let dial = transport.dial(addr.parse().expect("a multiaddr"), opts).expect("a name to resolve");
         let result = smol::block_on(dial);
-        let dialled = dialled.lock().expect("no panic").clone();
+        let dialled = dialled.lock().clone();
         (result, dialled)
     }
 }
@@ -124,7 +124,7 @@ impl libp2p::Transport for Recorder {
         if let Outcome::IsNotSupported = outcome {
             return Err(TransportError::MultiaddrNotSupported(addr));
         }
-        self.dialled.lock().expect("no panic").push(text.clone());
+        self.dialled.lock().push(text.clone());
         Ok(match outcome {
             Outcome::Connects => ready(Ok(text)).boxed(),
             Outcome::IsRefused => ready(Err(Refused(text))).boxed(),

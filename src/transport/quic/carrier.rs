@@ -10,14 +10,14 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, MutexGuard, Weak},
     task::{Context, Waker},
 };
 
 use libp2p::PeerId;
 
 use super::endpoint::ConnectionRef;
-use crate::{limits, transport::waiting::wake};
+use crate::{limits, mutex::Mutex, transport::waiting::wake};
 
 const HEADER_BYTES: usize = 8;
 
@@ -95,7 +95,7 @@ impl Carriers {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

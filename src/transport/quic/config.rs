@@ -3,7 +3,7 @@
 use std::{
     fmt,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -16,7 +16,7 @@ use quinn_proto::{
 use ring::{hkdf, hmac};
 
 use super::{Error, WebTransport, congestion::Factory, tls, webtransport};
-use crate::{features, limits, random, transport::handshakes::Handshakes, unread::Budget};
+use crate::{features, limits, mutex::Mutex, random, transport::handshakes::Handshakes, unread::Budget};
 
 /// What all sockets of a transport share: the node's identity, and the limits of a connection.
 pub(super) struct Setup {
@@ -206,7 +206,7 @@ pub(super) struct TokenClock(Mutex<(Option<Instant>, Duration)>);
 
 impl TokenClock {
     pub(super) fn set(&self, now: Instant) {
-        let mut clock = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clock = self.0.lock();
         let start = *clock.0.get_or_insert(now);
         clock.1 = now.saturating_duration_since(start);
     }
@@ -214,7 +214,7 @@ impl TokenClock {
 
 impl TimeSource for TokenClock {
     fn now(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + self.0.lock().unwrap_or_else(PoisonError::into_inner).1
+        SystemTime::UNIX_EPOCH + self.0.lock().1
     }
 }
 

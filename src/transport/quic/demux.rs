@@ -4,14 +4,14 @@
 use std::{
     fmt, io,
     net::{SocketAddr, UdpSocket},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, MutexGuard, Weak},
 };
 
 use super::{
     core::Meta,
     socket::{Datagram, Socket},
 };
-use crate::{limits, transport::listeners::can_reach};
+use crate::{limits, mutex::Mutex, transport::listeners::can_reach};
 
 /// RFC 8489, section 5.
 const STUN_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
@@ -206,7 +206,7 @@ impl Sockets {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -4,7 +4,7 @@ use std::{
     io,
     net::SocketAddr,
     ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     task::{Context, Poll, Waker},
     time::Instant,
 };
@@ -17,7 +17,7 @@ use super::{
     demux::Sockets,
     socket::Socket,
 };
-use crate::{flat::FlatMap, unread::Budget};
+use crate::{flat::FlatMap, mutex::Mutex, unread::Budget};
 
 /// A socket and its connections.
 ///
@@ -92,7 +92,7 @@ impl Endpoint {
 
     /// A panic while the lock was held came from quinn-proto, and may be repeated.
     pub(super) fn lock(&self) -> MutexGuard<'_, EndpointState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Dials a connection.

@@ -5,7 +5,7 @@ use std::{
     io,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     task::{Context, Poll, Waker, ready},
     time::SystemTime,
 };
@@ -16,6 +16,7 @@ use libp2p::{PeerId, core::muxing::StreamMuxerExt, multiaddr::Protocol};
 use super::{Connection, Stream, webtransport::WebTransport};
 use crate::{
     limits,
+    mutex::Mutex,
     net::address::quic_multiaddr,
     transport::{Unsecured, noise},
 };
@@ -66,7 +67,7 @@ pub(super) struct Lingering(Mutex<Vec<Stream>>);
 impl Lingering {
     /// Those on which more than the end arrives are asked to stop after all, and so is the oldest of too many.
     pub(super) fn add(&self, stream: Stream) {
-        let mut streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streams = self.0.lock();
         streams.push(stream);
         let cx = &mut Context::from_waker(Waker::noop());
         streams.retain_mut(|stream| Pin::new(stream).poll_read(cx, &mut [0]).is_pending());

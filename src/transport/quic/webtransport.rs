@@ -8,11 +8,7 @@
 //!
 //! [libp2p's WebTransport]: https://github.com/libp2p/specs/blob/master/webtransport/README.md
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-    time::SystemTime,
-};
+use std::{fmt, sync::Arc, time::SystemTime};
 
 use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol, multihash::Multihash};
 use rustls::{
@@ -24,6 +20,7 @@ use sha2::{Digest, Sha256};
 use super::tls;
 use crate::{
     limits,
+    mutex::Mutex,
     transport::{handshakes::Handshakes, noise},
 };
 
@@ -78,7 +75,7 @@ impl WebTransport {
             );
         }
         let number = seconds / (limits::CERTIFICATE_DAYS * DAY_SECONDS);
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.latest.lock();
         if latest.as_ref().is_none_or(|period| period.number != number) {
             *latest = self.renew(number).map(Arc::new);
         }

@@ -3,7 +3,6 @@ use std::{
     io::{self, IoSlice, IoSliceMut, Read, Write},
     net::{IpAddr, Shutdown, SocketAddr, TcpStream},
     pin::Pin,
-    sync::Mutex,
     task::{Context, Poll},
     time::Duration,
 };
@@ -15,6 +14,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::{
     limits,
+    mutex::Mutex,
     net::{address, scope},
     transport::readiness::Polled,
 };
@@ -25,10 +25,8 @@ static GIVEN_UP: Mutex<Vec<Multiaddr>> = Mutex::new(Vec::new());
 /// Has the connection to `addr` reset when it is dropped, if it is one of TCP. After an orderly close the kernel would
 /// repeat the last bytes for [`limits::TCP_UNACKED`] and keep the pair of ports, which a hole punch to that peer needs.
 pub(crate) fn give_up(addr: &Multiaddr) {
-    if let Ok(mut given_up) = GIVEN_UP.lock()
-        && !scope::is_circuit(addr)
-        && !scope::is_quic(addr)
-    {
+    let mut given_up = GIVEN_UP.lock();
+    if !scope::is_circuit(addr) && !scope::is_quic(addr) {
         if given_up.len() == limits::TCP_GIVEN_UP {
             given_up.remove(0);
         }
@@ -88,8 +86,8 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        if let Ok(mut given_up) = GIVEN_UP.lock()
-            && !given_up.is_empty()
+        let mut given_up = GIVEN_UP.lock();
+        if !given_up.is_empty()
             && let Ok(peer) = self.get_ref().peer_addr().map(address::tcp_multiaddr)
             && let Some(at) = given_up.iter().position(|addr| addr.starts_with(&peer))
         {

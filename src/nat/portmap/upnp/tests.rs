@@ -3,12 +3,13 @@
 use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream, UdpSocket},
-    sync::{Arc, Mutex},
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 
 use super::*;
+use crate::mutex::Mutex;
 
 const LOCAL: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const MAP: Job = Job::Map { protocol: Protocol::Udp, internal: 4001, external: 4002, lease: 3600 };
@@ -64,7 +65,7 @@ impl FakeGateway {
     }
 
     fn requests(&self, word: &str) -> usize {
-        self.requests.lock().expect("no panic").iter().filter(|request| request.contains(word)).count()
+        self.requests.lock().iter().filter(|request| request.contains(word)).count()
     }
 }
 
@@ -79,7 +80,7 @@ fn serve(mut stream: TcpStream, responses: &Responses, port: &str, received: &Mu
             _ => return,
         }
     }
-    received.lock().expect("no panic").push(request.clone());
+    received.lock().push(request.clone());
     let response = responses.iter().find(|(word, _)| request.contains(word));
     if let Some((_, response)) = response {
         // The client may have closed the connection already.

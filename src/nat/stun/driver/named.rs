@@ -1,14 +1,11 @@
 //! The state of the servers that the operator named.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use super::targets::Lookup;
 use crate::{
     metrics::DialOutcome,
+    mutex::Mutex,
     named_hosts::{Health, HostError, HostKind, NamedHost},
     nat::stun::{ServerName, client::ServerFailure},
 };
@@ -36,7 +33,7 @@ struct NamedServer {
 impl NamedServers {
     /// Those that are named again keep their state.
     pub(super) fn set(&self, names: &[ServerName], now: Instant) {
-        let servers = &mut self.lock().servers;
+        let servers = &mut self.0.lock().servers;
         let mut old = std::mem::take(servers);
         let server = |name: &ServerName| match old.iter().position(|server| server.name == *name) {
             Some(same) => old.swap_remove(same),
@@ -51,12 +48,12 @@ impl NamedServers {
     }
 
     pub(super) fn set_due(&self, due: Option<Instant>) {
-        self.lock().due = due;
+        self.0.lock().due = due;
     }
 
     /// A check begins. The named servers are the first ones in `found`.
     pub(super) fn on_check(&self, found: &[Lookup], now: Instant) {
-        for (server, found) in self.lock().servers.iter_mut().zip(found) {
+        for (server, found) in self.0.lock().servers.iter_mut().zip(found) {
             server.has_answered = false;
             match found {
                 Ok(addrs) => server.addrs.clone_from(addrs),
@@ -68,7 +65,7 @@ impl NamedServers {
     /// Returns whether the operator named the server at this address.
     pub(super) fn on_result(&self, addr: SocketAddr, failure: Option<ServerFailure>, now: Instant) -> bool {
         let mut is_named = false;
-        for server in self.lock().servers.iter_mut().filter(|server| server.addrs.contains(&addr)) {
+        for server in self.0.lock().servers.iter_mut().filter(|server| server.addrs.contains(&addr)) {
             is_named = true;
             match failure {
                 None => {
@@ -89,17 +86,12 @@ impl NamedServers {
     }
 
     pub fn report(&self, now: Instant) -> Vec<NamedHost> {
-        let state = self.lock();
+        let state = self.0.lock();
         let report = |server: &NamedServer| {
             let due = state.due.filter(|_| !server.has_answered);
             server.health.report(HostKind::Stun, server.name.to_string(), due, now)
         };
         state.servers.iter().map(report).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ServerState> {
-        // A panic ends the program.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,13 +2,15 @@
 
 use std::{
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use async_io::Async;
 use futures::{AsyncReadExt, AsyncWriteExt};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE, rdata};
+
+use crate::mutex::Mutex;
 
 /// One query, as the server received it.
 #[derive(Clone)]
@@ -141,7 +143,7 @@ impl Server {
 
     /// The queries so far.
     pub(super) fn queries(&self) -> Vec<Query> {
-        self.queries.lock().expect("no panic").clone()
+        self.queries.lock().clone()
     }
 
     fn bind(addr: SocketAddr, answers: fn(&Query) -> Answer) -> Option<Self> {
@@ -163,7 +165,7 @@ async fn serve_udp(socket: Async<UdpSocket>, answers: fn(&Query) -> Answer, log:
         // An error reports that a client has closed its socket.
         let Ok((length, from)) = socket.recv_from(&mut buf).await else { continue };
         let query = Query::read(&buf[..length], from, false);
-        log.lock().expect("no panic").push(query.clone());
+        log.lock().push(query.clone());
         let (answer, socket) = (answers(&query), Arc::clone(&socket));
         let pause = if let Answer::Late(pause, _) = answer { pause } else { Duration::ZERO };
         let datagrams = query.answered(answer);
@@ -195,7 +197,7 @@ async fn serve_connection(
     let mut query = vec![0; usize::from(u16::from_be_bytes(length))];
     stream.read_exact(&mut query).await?;
     let query = Query::read(&query, from, true);
-    log.lock().expect("no panic").push(query.clone());
+    log.lock().push(query.clone());
     for reply in query.answered(answers(&query)) {
         let length = u16::try_from(reply.len()).expect("a short answer");
         stream.write_all(&[&length.to_be_bytes(), &reply[..]].concat()).await?;

@@ -1,0 +1,23 @@
+//! A mutex that a panic does not poison.
+//!
+//! A panic ends the program. Where the library's user unwinds instead, destructors still have to get at the data. The mutex
+//! of `parking_lot` would take `UnwindSafe` from the public types that hold one.
+
+use std::sync::{self, MutexGuard, PoisonError};
+
+#[derive(Debug, Default)]
+pub(crate) struct Mutex<T>(sync::Mutex<T>);
+
+impl<T> Mutex<T> {
+    pub(crate) const fn new(value: T) -> Self {
+        Mutex(sync::Mutex::new(value))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn get_mut(&mut self) -> &mut T {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+}
