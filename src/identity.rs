@@ -103,6 +103,11 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
     decode(&bytes, path)
 }
 
+/// The 32 bytes of an Ed25519 public key. `None`: the key is of another type.
+pub(crate) fn public_ed25519(key: &Keypair) -> Option<[u8; 32]> {
+    key.public().try_into_ed25519().ok().map(|key| key.to_bytes())
+}
+
 /// Decodes the public key that a message names. The latest ones are remembered, since finding the point of a key takes a
 /// tenth of the time of checking a signature.
 pub(crate) fn decode_public(bytes: &[u8]) -> Option<PublicKey> {

@@ -167,6 +167,7 @@ mod flat;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
+mod hash;
 #[doc(hidden)]
 pub mod identity;
 #[doc(hidden)]

@@ -11,6 +11,6 @@ pub(crate) fn bytes<const BYTES: usize>() -> io::Result<[u8; BYTES]> {
     fill(&mut bytes).map(|()| bytes)
 }
 
-fn fill(bytes: &mut [u8]) -> io::Result<()> {
+pub(crate) fn fill(bytes: &mut [u8]) -> io::Result<()> {
     SystemRandom::new().fill(bytes).map_err(|_| io::Error::other("the system has no random numbers"))
 }

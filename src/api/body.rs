@@ -7,7 +7,6 @@
 use std::{fmt, fs::File, io, os::unix::fs::FileExt, sync::Arc};
 
 use futures::future::BoxFuture;
-use sha2::{Digest, Sha256};
 use smol::future;
 
 use super::{
@@ -15,7 +14,9 @@ use super::{
     current::{Answer, Command, Refusal},
 };
 use crate::{
-    features, limits,
+    features,
+    hash::sha256,
+    limits,
     model::{
         Content, Data, Invitation, Room,
         large::{BodyId, Large},
@@ -135,10 +136,10 @@ impl Handle {
                     ));
                 }
                 cipher::apply(key.as_ref(), number, piece);
-                hashes.extend_from_slice(&hash_of(piece));
+                hashes.extend_from_slice(&sha256(piece));
                 future::yield_now().await;
             }
-            let large = Large { size, hash: hash_of(&hashes), media_type, name, key };
+            let large = Large { size, hash: sha256(&hashes), media_type, name, key };
             let body = Body { pieces: Arc::new(Pieces { id: large.id(), hashes, bytes, file: None }), key };
             let subject = if data.is_retained { data.subject.hash() } else { 0 };
             data.bytes = large.to_bytes();
@@ -226,7 +227,7 @@ impl fmt::Debug for Body {
 impl Pieces {
     /// A body without any piece yet. `None`: these are not the hashes of its pieces.
     pub(crate) fn new(id: BodyId, hashes: Vec<u8>) -> Option<Self> {
-        let is_right = hashes.len() == Self::hash_bytes(id) && hash_of(&hashes) == id.hash;
+        let is_right = hashes.len() == Self::hash_bytes(id) && sha256(&hashes) == id.hash;
         is_right.then_some(Pieces { id, hashes, bytes: Vec::new(), file: None })
     }
 
@@ -253,16 +254,12 @@ impl Pieces {
 
     /// Whether these bytes are the piece of that number.
     pub(crate) fn has(&self, number: usize, piece: &[u8]) -> bool {
-        self.hashes.as_chunks().0.get(number) == Some(&hash_of(piece)) && piece.len() == self.length(number)
+        self.hashes.as_chunks().0.get(number) == Some(&sha256(piece)) && piece.len() == self.length(number)
     }
 
     fn length(&self, number: usize) -> usize {
         (self.id.size - number * limits::BODY_PIECE_BYTES).min(limits::BODY_PIECE_BYTES)
     }
-}
-
-fn hash_of(bytes: &[u8]) -> [u8; 32] {
-    Sha256::digest(bytes).into()
 }
 
 #[cfg(feature = "private")]

@@ -21,8 +21,9 @@ use super::{
 };
 use crate::{
     api::current::Pieces,
-    base64, files, limits,
-    mesh::message_id,
+    base64, files,
+    hash::sha256,
+    limits,
     model::{
         Room,
         cursor::Author,
@@ -97,7 +98,7 @@ impl Folder {
     }
 
     pub(super) fn path(&self, entry: &Entry) -> PathBuf {
-        let name = message_id(&[&entry.id.hash, entry.room.as_str().as_bytes()].concat());
+        let name = sha256([&entry.id.hash, entry.room.as_str().as_bytes()].concat());
         self.0.join(base64::encode_url(&name) + ".body")
     }
 }

@@ -7,14 +7,12 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use sha2::{Digest, Sha256};
-
 use super::{
     ControlSocket,
     current::Config,
     state::{home_state_dir, usual_state_dir},
 };
-use crate::{base64, store};
+use crate::{base64, hash::sha256, store};
 
 /// The state directories of the services on Debian and OpenWrt. Commands look there without a note.
 pub(crate) const SERVICE_STATE_DIRS: [&str; 2] = ["/var/lib/warren", "/etc/warren"];
@@ -43,7 +41,7 @@ impl NameNotes {
         let is_in = |dir: &Path| keys == dir.join("private-rooms");
         let is_found = home_state_dir().is_some_and(|dir| is_in(&dir))
             || SERVICE_STATE_DIRS.iter().any(|dir| is_in(dir.as_ref()));
-        let name = base64::encode_url(&Sha256::digest(keys.as_os_str().as_bytes()));
+        let name = base64::encode_url(&sha256(keys.as_os_str().as_bytes()));
         let in_home = Self::dir().filter(|_| !is_found && has_own_home()).map(|dir| dir.join(name));
         let is_temporary = |path: &PathBuf| path.starts_with(env::temp_dir());
         let is_outlasted = is_temporary(&keys) && !in_home.as_ref().is_some_and(is_temporary);

@@ -14,11 +14,8 @@ use std::{io, path::Path};
 use async_channel::Receiver;
 use libp2p::PeerId;
 
-use super::{
-    store::{Letter, Store},
-    wire::hash,
-};
-use crate::{api::MailState, directory::Seen, limits, model::Nick, store::StateFile};
+use super::store::{Letter, Store};
+use crate::{api::MailState, directory::Seen, hash::sha256, limits, model::Nick, store::StateFile};
 
 const CHECK_BYTES: usize = 4;
 
@@ -117,7 +114,7 @@ fn put_record(bytes: &mut Vec<u8>, fields: &[&[u8]; 5]) {
     let mut record = Vec::new();
     fields.iter().for_each(|field| put_field(&mut record, field));
     put_field(bytes, &record);
-    bytes.extend_from_slice(&hash(&record)[..CHECK_BYTES]);
+    bytes.extend_from_slice(&sha256(&record)[..CHECK_BYTES]);
 }
 
 fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
@@ -145,7 +142,7 @@ pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> us
 /// Applies the first record, and returns what follows it.
 fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> Option<&'a [u8]> {
     let mut record = take_field(&mut bytes)?;
-    let rest = bytes.strip_prefix(&hash(record)[..CHECK_BYTES])?;
+    let rest = bytes.strip_prefix(&sha256(record)[..CHECK_BYTES])?;
     let mut field = || take_field(&mut record);
     let (kind, peer) = (*field()?.first()?, PeerId::from_bytes(field()?).ok()?);
     if kind == 0 {

@@ -8,6 +8,7 @@ use libp2p::PeerId;
 use crate::{
     api::{MailState, MessageId},
     flat::FlatMap,
+    hash::sha256,
     limits,
     model::Timestamp,
     net::scope::Prefix,
@@ -31,7 +32,7 @@ pub(super) struct Letter {
 
 impl Letter {
     pub(super) fn new(from: PeerId, to: PeerId, state: MailState, data: Vec<u8>) -> Self {
-        Letter { id: super::wire::hash(&data), from, to, state, data, origin: None, is_changed: true }
+        Letter { id: sha256(&data), from, to, state, data, origin: None, is_changed: true }
     }
 
     pub(super) fn set(&mut self, state: MailState) {

@@ -15,10 +15,8 @@ use libp2p::{
     identity::{Keypair, PublicKey},
 };
 use prost::Message as _;
-use sha2::{Digest, Sha256};
 
 use crate::{
-    api::MessageId,
     model::{Nick, Timestamp},
     net::peer_of,
     rooms::{
@@ -120,8 +118,4 @@ pub fn sign(key: &Keypair, to: &PeerId, nick: &Nick, time: Timestamp, text: Stri
 pub(super) fn verify(letter: &[u8], to: &PeerId) -> Option<Envelope> {
     let envelope = envelope::open(letter).ok()?;
     (matches!(envelope.body, Body::Letter(_)) && envelope.room.as_str() == to.to_base58()).then_some(envelope)
-}
-
-pub(super) fn hash(bytes: &[u8]) -> MessageId {
-    Sha256::digest(bytes).into()
 }

@@ -18,9 +18,11 @@ use prost::Message as _;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 
 use crate::{
+    identity::public_ed25519,
     limits,
     nat::hole_punch::udp::Nat,
     net::address::Endpoint,
+    random,
     rooms::private::keys::{self, Derivation},
 };
 
@@ -115,7 +117,7 @@ impl Card {
             bytes.extend(part);
         }
         bytes.resize(limits::CARD_BYTES, 0);
-        let nonce: [u8; NONCE_LEN] = keys::random().ok()?;
+        let nonce: [u8; NONCE_LEN] = random::bytes().ok()?;
         let cipher = derivation(secret).cipher(b"card", &[]).ok()?;
         cipher
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(slot), &mut bytes)
@@ -181,7 +183,7 @@ impl SlotKey {
 
     fn new(secret: &[u8], of: &[u8]) -> Option<Self> {
         let signer = keys::signer(*derivation(secret).secret(b"slot", of).ok()?).ok()?;
-        Some(SlotKey { public: keys::public(&signer).ok()?, signer })
+        Some(SlotKey { public: public_ed25519(&signer)?, signer })
     }
 }
 

@@ -18,8 +18,8 @@ use crate::{
     limits,
     model::relation::{Relation, With},
     nat::hole_punch::Stage,
+    random,
     rate_limit::{Bucket, Rate},
-    rooms::private::keys,
 };
 
 const DAY: u32 = 24 * 60 * 60;
@@ -283,7 +283,7 @@ impl Own {
     fn renew_bells(&mut self) {
         for bell in &mut self.bells {
             // Without random numbers no card is sealed, so nobody learns of this bell.
-            bell.seed = keys::random().unwrap_or_default();
+            bell.seed = random::bytes().unwrap_or_default();
             bell.slot = SlotKey::of_bell(&bell.seed).map(|key| key.public).unwrap_or_default();
             bell.polled = None;
         }

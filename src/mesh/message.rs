@@ -2,9 +2,8 @@
 
 use std::ops::Range;
 
-use sha2::{Digest, Sha256};
-
 use super::wire::RawMessage;
+use crate::hash::sha256;
 
 /// A message's ID: the SHA-256 of its data, the same on every peer.
 pub type MessageId = [u8; 32];
@@ -50,7 +49,7 @@ impl Message {
 
 /// The ID of a message with this data.
 pub fn message_id(data: &[u8]) -> MessageId {
-    Sha256::digest(data).into()
+    sha256(data)
 }
 
 /// The first bytes of an ID, which tables use: two of a million messages share them once in 37 million cases.

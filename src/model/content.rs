@@ -2,10 +2,8 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use sha2::{Digest, Sha256};
-
 use super::{NameError, check};
-use crate::{features, limits};
+use crate::{features, hash::sha256, limits};
 
 /// What a user says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +77,7 @@ impl Subject {
 
     /// A number for the subject. It is not 0.
     pub fn hash(&self) -> u64 {
-        let hash = Sha256::digest(self.0.as_bytes());
+        let hash = sha256(self.0.as_bytes());
         hash.first_chunk().map_or(1, |bytes| u64::from_be_bytes(*bytes).max(1))
     }
 }

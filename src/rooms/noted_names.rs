@@ -7,10 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use sha2::{Digest, Sha256};
-
 use super::known_names::{HEADER, parse};
-use crate::{base64, config::name_notes::NameNotes, files, limits, model::Room, store, text_input};
+use crate::{
+    base64, config::name_notes::NameNotes, files, hash::sha256, limits, model::Room, store, text_input,
+};
 
 /// The private names in the notes of this node.
 pub(super) struct NotedNames {
@@ -101,7 +101,7 @@ fn text(names: impl Iterator<Item = String>) -> String {
 }
 
 fn digest(room: &Room) -> String {
-    base64::encode_url(&Sha256::digest(room.as_str()))
+    base64::encode_url(&sha256(room.as_str()))
 }
 
 /// Flash is not written for nothing.

@@ -7,10 +7,9 @@ use std::sync::LazyLock;
 
 use libp2p::identity::{Keypair, PublicKey, SigningError};
 use secp256k1::{All, Message, Secp256k1, SecretKey, ecdsa::Signature};
-use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use crate::random;
+use crate::{hash::sha256, random};
 
 static CONTEXT: LazyLock<Secp256k1<All>> = LazyLock::new(|| {
     let mut context = Secp256k1::new();
@@ -44,7 +43,7 @@ fn secp256k1_secret(key: &Keypair) -> Option<SecretKey> {
 }
 
 fn digest(bytes: &[u8]) -> Message {
-    Message::from_digest(Sha256::digest(bytes).into())
+    Message::from_digest(sha256(bytes))
 }
 
 #[cfg(test)]

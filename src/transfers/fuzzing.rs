@@ -12,12 +12,13 @@ use libp2p::PeerId;
 use super::{
     record::Record,
     unpacker::Unpacker,
-    wire::{self, HASH_BYTES, Offer, OfferStatus, Preface, Reply, Version},
+    wire::{HASH_BYTES, Offer, OfferStatus, Preface, Reply, Version},
     worker::{Fault, Worker},
 };
 use crate::{
     api::{Transfer, TransferState},
     files::name,
+    hash::sha256,
     limits,
 };
 
@@ -55,7 +56,7 @@ pub fn file(input: &[u8]) {
     };
     let mut expected = 0;
     for attempt in 0..10 {
-        let mut hash = wire::hash(data);
+        let mut hash = sha256(data);
         hash[0] ^= u8::from(is_damaged && attempt == 0);
         let end = data.len().min(step.saturating_add(expected));
         let mut stream =

@@ -34,6 +34,7 @@ use crate::{
         packer::Mark,
         traits::Kind,
     },
+    hash::sha256,
     limits, store,
 };
 
@@ -114,7 +115,7 @@ impl PartialFile {
             }
             if !is_read
                 || hashes.read_exact_at(hash, hash_offset(self.offset)).is_err()
-                || *hash != wire::hash(data)
+                || *hash != sha256(data)
             {
                 break;
             }

@@ -19,6 +19,7 @@ use rustix::{
 use super::wire::{self, malformed};
 use crate::{
     files::{archive::open_in, name, os_text},
+    hash::sha256,
     limits,
 };
 
@@ -151,7 +152,7 @@ impl Placer {
             let safe = name::safe(rest);
             return [&safe, &name::plain(&safe)].map(|name| format!("{number} {name}").into());
         }
-        let tag = wire::number(&wire::hash(&[&self.token.to_be_bytes(), name].concat())[..4]);
+        let tag = wire::number(&sha256([&self.token.to_be_bytes(), name].concat())[..4]);
         let safe = name::safe(text.trim_end_matches(['.', ' ']));
         [&safe, &name::plain(&safe)].map(|name| {
             let (stem, extension) = name::split(name);

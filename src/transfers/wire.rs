@@ -29,7 +29,6 @@ use std::io;
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt};
 use libp2p::{Stream, StreamProtocol};
-use sha2::{Digest, Sha256};
 
 use crate::{
     files::{
@@ -206,8 +205,4 @@ pub(super) fn number(bytes: &[u8]) -> u64 {
 /// The part of a buffer that has the hash and the data of the piece at `offset`, in a file of `size` bytes.
 pub(super) fn piece(buffer: &mut [u8], offset: u64, size: u64) -> &mut [u8] {
     &mut buffer[..HASH_BYTES + (size - offset).min(PIECE) as usize]
-}
-
-pub(super) fn hash(data: &[u8]) -> [u8; HASH_BYTES] {
-    Sha256::digest(data).into()
 }

@@ -31,6 +31,7 @@ use crate::{
         packer::Packer,
         traits::{Kind, Traits},
     },
+    hash::sha256,
     limits,
     timeout::io_timeout,
 };
@@ -187,7 +188,7 @@ impl Worker {
             if version == Version::Three {
                 stream.write_all(&preface.encode()).map_err(Fault::Cut)?;
             }
-            let (hash, length) = (wire::hash(&piece[HASH_BYTES..]), piece.len() - HASH_BYTES);
+            let (hash, length) = (sha256(&piece[HASH_BYTES..]), piece.len() - HASH_BYTES);
             // The hash replaces the end of what the receiver has.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
@@ -248,7 +249,7 @@ impl Worker {
                 // The end of the stream is an error.
                 part.begun += stream.read(&mut data[part.begun..]).map_err(Fault::Cut)?;
             }
-            if *hash != wire::hash(data) {
+            if *hash != sha256(&*data) {
                 part.begun = 0;
                 return Err(Fault::Cut(io::Error::other("a piece does not match its hash")));
             }

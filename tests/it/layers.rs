@@ -25,7 +25,7 @@ const LAYERS: [(&str, &str); 9] = [
     ),
     (
         "floor",
-        "accounts backoff base64 bell delay features flat limits model mutex net protobuf random rate_limit scan sort task timeout",
+        "accounts backoff base64 bell delay features flat hash limits model mutex net protobuf random rate_limit scan sort task timeout",
     ),
 ];
 

@@ -3,7 +3,6 @@
 use std::{num::NonZeroU32, sync::Arc, task::Context};
 
 use futures::task::AtomicWaker;
-use sha2::{Digest, Sha256};
 
 use super::MqttUser;
 #[cfg(feature = "quic")]
@@ -11,6 +10,7 @@ use crate::transport::quic::tls::operator::Chain;
 use crate::{
     base64,
     cli::current::NodeOptions,
+    hash::sha256,
     limits,
     model::{Pattern, spelling::is_quote},
     mutex::Mutex,
@@ -81,7 +81,7 @@ impl MqttFiles {
             let Some(path) = path else { continue };
             let mut read = || {
                 let text = text_input::read(&crate::files::os_text::decode(path), limits::MQTT_USERS_BYTES)?;
-                all.hashes.push((option, Sha256::digest(&text).into()));
+                all.hashes.push((option, sha256(&text)));
                 parse(&mut access, path, &text)
             };
             read().map_err(|why| format!("--{option} '{path}' cannot be used: {why}"))?;

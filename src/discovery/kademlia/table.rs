@@ -1,16 +1,15 @@
 //! The routing table: the servers of the DHT that this node has been connected to. Pure.
 
 use libp2p::PeerId;
-use sha2::{Digest, Sha256};
 
 use super::addresses::Contact;
-use crate::{limits, net::scope::Prefix};
+use crate::{hash::sha256, limits, net::scope::Prefix};
 
 /// A place in the DHT: the beginning of a key's SHA-256, which is enough to order peers. The distance of two is their XOR.
 pub(super) type Hash = u64;
 
 pub(super) fn hash(key: &[u8]) -> Hash {
-    Sha256::digest(key).first_chunk().map_or(0, |first| Hash::from_be_bytes(*first))
+    sha256(key).first_chunk().map_or(0, |first| Hash::from_be_bytes(*first))
 }
 
 pub(super) struct Table {

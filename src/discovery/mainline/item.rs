@@ -6,6 +6,7 @@ use super::{
     bencode::{put_seq, put_string},
     node_id::{self, Id},
 };
+use crate::identity::public_ed25519;
 
 /// A place in the DHT, which the holder of the secret key can write.
 #[derive(Clone, PartialEq)]
@@ -28,8 +29,7 @@ pub(super) struct Item<'a> {
 impl Slot {
     /// The slot that `signer` writes. A key of another type than Ed25519 writes none: nodes refuse its puts.
     pub(crate) fn of(signer: &Keypair, salt: &[u8]) -> Self {
-        let key = signer.public().try_into_ed25519().map(|key| key.to_bytes());
-        Slot { key: key.unwrap_or_default(), salt: salt.to_vec() }
+        Slot { key: public_ed25519(signer).unwrap_or_default(), salt: salt.to_vec() }
     }
 
     pub(super) fn target(&self) -> Id {

@@ -2,10 +2,9 @@
 
 use std::{fmt, fs, io, os::unix::fs::MetadataExt, path::Path};
 
-use rustix::rand::{GetRandomFlags, getrandom};
 use subtle::ConstantTimeEq;
 
-use crate::{face::json::hex, limits, store::StateFile, text_input};
+use crate::{face::json::hex, limits, random, store::StateFile, text_input};
 
 pub(super) struct Token {
     /// Random bytes in hexadecimal.
@@ -41,12 +40,8 @@ impl Token {
 
     /// Generates a token.
     fn new() -> io::Result<Self> {
-        let mut bytes = [0; limits::WEB_TOKEN_BYTES];
-        // getrandom(2) returns so few bytes in one call.
-        match getrandom(&mut bytes, GetRandomFlags::empty())? == bytes.len() {
-            true => Ok(Self { word: hex(&bytes), _file: StateFile::default() }),
-            false => Err(io::Error::other("the system has no random numbers")),
-        }
+        let bytes: [u8; limits::WEB_TOKEN_BYTES] = random::bytes()?;
+        Ok(Self { word: hex(&bytes), _file: StateFile::default() })
     }
 
     /// Compares in constant time, so that the duration reveals only the length.

@@ -54,9 +54,7 @@ fn a_flood_pushes_out_only_its_own_letters_and_ids() {
     store.trim();
     assert_eq!(store.letters[0].data, b"ada");
     assert_eq!(store.letters.len(), limits::MAIL_IDS + limits::MAIL_ARCHIVE_BYTES / limits::MAIL_LEAST_BYTES);
-    assert!(
-        store.find(&wire::hash(&500u32.to_be_bytes()), &local).is_some_and(|letter| letter.data.is_empty())
-    );
+    assert!(store.find(&sha256(500u32.to_be_bytes()), &local).is_some_and(|letter| letter.data.is_empty()));
 }
 
 #[test]

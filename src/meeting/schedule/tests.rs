@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::*;
-use crate::nat::hole_punch::udp::Nat;
+use crate::{identity::public_ed25519, nat::hole_punch::udp::Nat};
 
 const TICK: Duration = Duration::from_millis(250);
 const NOON: u32 = 20_000 * DAY + DAY / 2;
@@ -144,7 +144,7 @@ impl World {
             }
             Action::Put(signer, value) => {
                 node.puts += 1;
-                let slot = self.slots.entry(keys::public(&signer).expect("Ed25519")).or_default();
+                let slot = self.slots.entry(public_ed25519(&signer).expect("Ed25519")).or_default();
                 // Nothing follows the greatest `seq`.
                 if slot.0 != u32::MAX {
                     *slot = (slot.0 + 1, value);

@@ -12,10 +12,8 @@
 
 use std::{fmt, str::FromStr};
 
-use sha2::{Digest, Sha256};
-
 use super::InvitationError;
-use crate::{base64, limits, model::Role};
+use crate::{base64, hash::sha256, limits, model::Role};
 
 const BYTES: usize = 54;
 const OWNER_BYTES: usize = 14;
@@ -73,7 +71,7 @@ impl Secret {
 
 fn fingerprint<const LENGTH: usize>(bytes: &[u8]) -> [u8; LENGTH] {
     let mut first = [0; LENGTH];
-    first.copy_from_slice(&Sha256::digest(bytes)[..LENGTH]);
+    first.copy_from_slice(&sha256(bytes)[..LENGTH]);
     first
 }
 

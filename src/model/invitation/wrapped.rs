@@ -5,10 +5,8 @@
 
 use std::time::Instant;
 
-use sha2::{Digest, Sha256};
-
 use super::{Invitation, SCHEME, letters, url};
-use crate::{base64::decode_url, limits, model::unprintable, scan};
+use crate::{base64::decode_url, hash::sha256, limits, model::unprintable, scan};
 
 /// Letters of a secret.
 const LETTERS: usize = 72;
@@ -232,7 +230,7 @@ fn has_head(letters: &[u8]) -> bool {
 fn is_secret(word: &str) -> bool {
     let bytes = if word.len() == LETTERS { decode_url(word) } else { None };
     let parts = bytes.as_ref().and_then(|bytes| bytes.split_last_chunk::<3>());
-    parts.is_some_and(|(all, sum)| Sha256::digest(all).starts_with(sum))
+    parts.is_some_and(|(all, sum)| sha256(all).starts_with(sum))
 }
 
 /// The letters that a secret at the beginning of a text would have, and the bytes of the text up to the last of them.

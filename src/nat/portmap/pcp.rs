@@ -2,9 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use sha2::{Digest, Sha256};
-
 use super::Protocol;
+use crate::hash::sha256;
 
 /// The UDP port of a gateway, which NAT-PMP uses, too.
 pub(super) const PORT: u16 = 5351;
@@ -21,7 +20,7 @@ pub(super) type Secret = [u8; 32];
 /// The nonce of a mapping, which other hosts cannot guess, and which differs for each gateway (section 11.1).
 pub(super) fn nonce(secret: &Secret, gateway: IpAddr, protocol: Protocol, internal: u16) -> Nonce {
     let [high, low] = internal.to_be_bytes();
-    let hash = Sha256::digest([&secret[..], &octets(gateway), &[protocol.number(), high, low]].concat());
+    let hash = sha256([&secret[..], &octets(gateway), &[protocol.number(), high, low]].concat());
     std::array::from_fn(|i| hash[i])
 }
 

@@ -22,12 +22,13 @@ use std::{
 };
 
 use async_channel::Receiver;
-use sha2::{Digest, Sha256};
 
 use super::log::History;
 use crate::{
     faults::{Kind, faults},
-    files, limits,
+    files,
+    hash::sha256,
+    limits,
     model::Room,
     on_thread::on_thread,
     store::{self, Retry},
@@ -370,7 +371,7 @@ fn encode(messages: &[Stored]) -> Vec<u8> {
         let name = room.as_str().as_bytes();
         let rest = [&[name.len() as u8], name, data].concat();
         bytes.extend((rest.len() as u32 + 8).to_be_bytes());
-        bytes.extend(&Sha256::digest(&rest)[..8]);
+        bytes.extend(&sha256(&rest)[..8]);
         bytes.extend(rest);
     }
     bytes
@@ -380,7 +381,7 @@ fn encode(messages: &[Stored]) -> Vec<u8> {
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn framed(rest: &[u8]) -> Vec<u8> {
     let length = (rest.len() as u32 + 8).to_be_bytes();
-    [MAGIC, &length, &Sha256::digest(rest)[..8], rest].concat()
+    [MAGIC, &length, &sha256(rest)[..8], rest].concat()
 }
 
 /// Hands over the messages of a file. Returns the number of damaged bytes.
@@ -409,7 +410,7 @@ fn message_of(bytes: &[u8]) -> Option<(Room, &[u8])> {
     let (length, behind) = rest.split_first()?;
     let (name, data) = behind.split_at_checked(usize::from(*length))?;
     let room = std::str::from_utf8(name).ok()?.parse().ok()?;
-    (Sha256::digest(rest)[..8] == *sum).then_some((room, data))
+    (sha256(rest)[..8] == *sum).then_some((room, data))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
 use super::FrameError;
-use crate::model::invitation::secret::RoomId;
+use crate::{identity::public_ed25519, model::invitation::secret::RoomId};
 
 const KEY_BYTES: usize = 32;
 
@@ -54,7 +54,7 @@ pub(crate) fn signer(secret: KeyBytes) -> Result<Keypair, FrameError> {
 
 /// The 32 bytes of an Ed25519 public key.
 pub(crate) fn public(key: &Keypair) -> Result<[u8; 32], FrameError> {
-    Ok(key.public().try_into_ed25519().map_err(|_| FrameError::Key)?.to_bytes())
+    public_ed25519(key).ok_or(FrameError::Key)
 }
 
 pub(super) fn cipher(key: &KeyBytes) -> Result<LessSafeKey, FrameError> {

@@ -15,10 +15,10 @@ use rustls::{
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
-use sha2::{Digest, Sha256};
 
 use super::tls;
 use crate::{
+    hash::sha256,
     limits,
     mutex::Mutex,
     transport::{handshakes::Handshakes, noise},
@@ -101,7 +101,7 @@ impl WebTransport {
         let start = number * limits::CERTIFICATE_DAYS;
         let certificate =
             tls::browser::certificate(&secret, start - 1, start + limits::CERTIFICATE_DAYS + 1)?;
-        let hash = Multihash::wrap(SHA_256, &Sha256::digest(certificate.cert.first()?)).ok()?;
+        let hash = Multihash::wrap(SHA_256, &sha256(certificate.cert.first()?)).ok()?;
         Some((Arc::new(certificate), hash))
     }
 }

@@ -197,12 +197,7 @@ fn the_files_of_a_busy_room_hold_twice_the_history_at_most() {
     let size = |file: &PathBuf| fs::metadata(file).expect("a file").len() as usize;
     for number in 0..1_000_u64 {
         let now = Timestamp::from_ms(1_800_000_000_000 + number);
-        history.insert(
-            &room,
-            Key::new(&author, now, Sha256::digest(number.to_be_bytes()).into()),
-            &data,
-            now,
-        );
+        history.insert(&room, Key::new(&author, now, sha256(number.to_be_bytes())), &data, now);
         disk.add(&room, &data, Instant::now());
         if number % 25 == 24 {
             smol::block_on(disk.end(&history));

@@ -8,7 +8,7 @@ use super::{
     super::log::{History, Key},
     *,
 };
-use crate::{api::MessageId, model::Keep};
+use crate::{api::MessageId, hash::sha256, model::Keep};
 
 const NOON: u64 = 1_790_000_000_000;
 const KEEP: Keep = Keep { age: Duration::from_secs(3600), bytes: 64 << 20 };
@@ -24,7 +24,7 @@ fn log(numbers: impl IntoIterator<Item = usize>, bytes: usize) -> (History, Peer
         let data = data(n, bytes);
         // Several messages have the same time.
         let time = Timestamp::from_ms(NOON + n as u64 / 3);
-        let id: MessageId = Sha256::digest(&data).into();
+        let id: MessageId = sha256(&data);
         history.insert(&den(), Key::new(&author, time, id), &data, Timestamp::from_ms(NOON));
     }
     (history, author)
@@ -129,7 +129,7 @@ fn a_message_without_data_is_neither_sent_nor_waited_for() {
     let (mut small, author) = (History::new(KEEP), PeerId::random());
     for n in 0..100 {
         let data = data(n, 100);
-        let id = Sha256::digest(&data).into();
+        let id = sha256(&data);
         let time = Timestamp::from_ms(NOON + n as u64 / 3);
         small.insert(&den(), Key::new(&author, time, id), &data, Timestamp::from_ms(NOON));
     }

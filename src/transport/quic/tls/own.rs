@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libp2p::identity::Keypair;
 use ring::{
-    rand::{SecureRandom, SystemRandom},
+    rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _},
 };
 use rustls::{
@@ -14,6 +14,7 @@ use rustls::{
 };
 
 use super::{EXTENSION, Error, PREFIX, der};
+use crate::random;
 
 /// The certificate is always valid, as a peer's clock may be wrong too. The dates are those of the test vectors.
 const VALID_FROM: &[u8] = b"19750101000000Z";
@@ -25,8 +26,7 @@ const VALID_UNTIL: &[u8] = b"40960101000000Z";
 pub(super) fn certificate(host: &Keypair) -> Result<CertifiedKey, Error> {
     let key = P256::generate()?;
     let spki = public_key_to_spki(&alg_id::ECDSA_P256, key.0.public_key());
-    let mut serial = [0; 8];
-    SystemRandom::new().fill(&mut serial).map_err(|_| Error::Random)?;
+    let mut serial: [u8; 8] = random::bytes().map_err(|_| Error::Random)?;
     // Positive, and without leading zeros.
     serial[0] = serial[0] & 0x3f | 0x40;
 

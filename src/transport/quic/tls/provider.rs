@@ -19,6 +19,8 @@ use rustls::{
 };
 use webpki::ring::ECDSA_P256_SHA256;
 
+use crate::random;
+
 /// The accepted keys and signatures of a certificate.
 ///
 /// TLS 1.3 requires P-256, and all of libp2p uses it, except jvm-libp2p, which may use Ed25519. The specification
@@ -92,7 +94,7 @@ struct Ring;
 
 impl SecureRandom for Ring {
     fn fill(&self, buffer: &mut [u8]) -> Result<(), GetRandomFailed> {
-        ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), buffer).map_err(|_| GetRandomFailed)
+        random::fill(buffer).map_err(|_| GetRandomFailed)
     }
 }
 
