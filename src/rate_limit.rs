@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::limits;
+use crate::{flat::FlatMap, limits};
 
 /// A rate limit: `burst` events at once, and one more after each `interval`.
 #[derive(Debug)]
@@ -26,6 +26,26 @@ impl Rate {
         (full <= now + self.interval * self.burst).then_some(full)
     }
 
+    /// Whether a bucket has a token. If so, the token is taken.
+    pub(crate) fn admit(&self, bucket: &mut Option<Bucket>, now: Instant) -> bool {
+        let used = self.take(*bucket, now);
+        *bucket = used.or(*bucket);
+        used.is_some()
+    }
+
+    /// The same for the bucket of a key, in a table that [`store`] keeps to `most` keys.
+    pub(crate) fn admit_key<K: Ord>(
+        &self,
+        table: &mut FlatMap<K, Bucket>,
+        most: usize,
+        key: K,
+        now: Instant,
+    ) -> bool {
+        let Some(bucket) = self.take(table.get(&key).copied(), now) else { return false };
+        store(table, most, key, bucket);
+        true
+    }
+
     /// From when on a bucket has a token, but `earliest` at the earliest.
     pub(crate) fn next_token(&self, bucket: Option<Bucket>, earliest: Instant) -> Instant {
         let first = bucket.and_then(|full| full.checked_sub(self.interval * (self.burst - 1)));
@@ -47,12 +67,7 @@ pub(crate) fn has_share(own: (&Rate, Option<Bucket>), all: (&Rate, Option<Bucket
 
 /// Stores the bucket of a key. A table with `most` others forgets the bucket that is full first, which loses least.
 /// A new key also makes it forget those that have been full for [`limits::BUCKET_AGE`].
-pub(crate) fn store<K: Ord>(
-    table: &mut crate::flat::FlatMap<K, Bucket>,
-    most: usize,
-    key: K,
-    bucket: Bucket,
-) {
+pub(crate) fn store<K: Ord>(table: &mut FlatMap<K, Bucket>, most: usize, key: K, bucket: Bucket) {
     if !table.contains_key(&key) {
         let is_full = table.len() >= most;
         let first =
@@ -101,14 +116,14 @@ mod tests {
 
     #[test]
     fn a_table_forgets_the_buckets_that_have_long_been_full() {
-        let (now, mut table) = (Instant::now(), crate::flat::FlatMap::default());
+        let (now, mut table) = (Instant::now(), FlatMap::default());
         (0..10).for_each(|key| store(&mut table, 100, key, now + limits::BUCKET_AGE * key / 3));
         assert!(table.keys().eq(&[7, 8, 9]));
     }
 
     #[test]
     fn a_full_table_forgets_the_bucket_that_is_full_first() {
-        let (now, mut table) = (Instant::now(), crate::flat::FlatMap::default());
+        let (now, mut table) = (Instant::now(), FlatMap::default());
         for (key, seconds) in [(1, 5), (2, 3), (3, 4), (1, 6)] {
             store(&mut table, 3, key, now + Duration::from_secs(seconds));
         }

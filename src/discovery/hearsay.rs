@@ -100,11 +100,7 @@ impl Dials {
     }
 
     fn take(&mut self, network: Prefix, now: Instant) -> bool {
-        let bucket = DIALS.take(self.unanswered.get(&network).copied(), now);
-        if let Some(bucket) = bucket {
-            rate_limit::store(&mut self.unanswered, limits::HEARSAY_NETWORKS, network, bucket);
-        }
-        bucket.is_some()
+        DIALS.admit_key(&mut self.unanswered, limits::HEARSAY_NETWORKS, network, now)
     }
 }
 

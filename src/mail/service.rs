@@ -26,7 +26,7 @@ use crate::{
     limits,
     model::PeerName,
     protocols::{Caller, Protocol, StreamEvent, Streams},
-    rate_limit::{self, Bucket, Rate},
+    rate_limit::{Bucket, Rate},
     rooms::{
         Rooms,
         envelope::{self, Body, Envelope},
@@ -173,8 +173,8 @@ impl Mail {
         if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
             (known.card, known.is_changed) = (card.to_vec(), true);
             // Otherwise it is written with the next letter, or at the end.
-            if let bucket @ Some(_) = WRITES.take(self.paces.card_writes, now) {
-                (self.paces.card_writes, self.is_unsaved, self.due) = (bucket, true, Some(now));
+            if WRITES.admit(&mut self.paces.card_writes, now) {
+                (self.is_unsaved, self.due) = (true, Some(now));
             }
         }
         self.wake(&known.peer, now);
@@ -427,7 +427,5 @@ impl Mail {
 
 /// Takes a token of a peer, if it has one.
 fn take(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
-    let Some(bucket) = rate.take(buckets.get(&peer).copied(), now) else { return false };
-    rate_limit::store(buckets, limits::MAIL_CONTACTS, peer, bucket);
-    true
+    rate.admit_key(buckets, limits::MAIL_CONTACTS, peer, now)
 }

@@ -17,7 +17,7 @@ use crate::{
     limits,
     mutex::Mutex,
     net::scope::{Networks, Prefix},
-    rate_limit::{self, Bucket, Rate},
+    rate_limit::{Bucket, Rate},
     shares::Origin,
 };
 
@@ -128,16 +128,11 @@ impl Pace {
     }
 
     fn take(&mut self, origin: Origin, now: Instant) -> bool {
-        if let Some(bucket) = ALL.take(self.all, now) {
-            self.all = Some(bucket);
+        if ALL.admit(&mut self.all, now) {
             return true;
         }
         let Some(network) = origin.map(Prefix::of_owner) else { return true };
-        let bucket = OWNER.take(self.networks.get(&network).copied(), now);
-        if let Some(bucket) = bucket {
-            rate_limit::store(&mut self.networks, limits::HANDSHAKE_OWNERS, network, bucket);
-        }
-        bucket.is_some()
+        OWNER.admit_key(&mut self.networks, limits::HANDSHAKE_OWNERS, network, now)
     }
 }
 

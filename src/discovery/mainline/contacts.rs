@@ -11,6 +11,7 @@ use super::{
     node_id::{self, Id},
 };
 use crate::{
+    backoff::Backoff,
     discovery::hearsay::Hearsay,
     flat::FlatMap,
     limits,
@@ -239,7 +240,7 @@ impl Contacts {
 
     fn is_pausing(&self, addr: SocketAddr, contact: &Contact, now: Instant) -> bool {
         let doubled =
-            |first: Duration, times: u8| (first * (1 << times.min(10))).min(limits::MAINLINE_PAUSE_MOST);
+            |first, times: u8| Backoff { first, most: limits::MAINLINE_PAUSE_MOST }.nth(times.into());
         let pause = match (contact.misses.unwrap_or(0), contact.id, self.hosts.contains(&addr)) {
             (limits::MAINLINE_TRIES.., _, true) => limits::MAINLINE_HOST_PAUSE,
             (misses @ 1.., None, false) => doubled(limits::MAINLINE_DEAD, misses - 1),

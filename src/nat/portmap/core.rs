@@ -369,12 +369,11 @@ impl GatewayCore {
 
     /// `false`: the rate limit does not allow this request now.
     fn send(&mut self, request: Vec<u8>, now: Instant) -> bool {
-        let used = REQUESTS.take(self.requests, now);
-        if used.is_some() {
-            self.requests = used;
+        let is_allowed = REQUESTS.admit(&mut self.requests, now);
+        if is_allowed {
             self.actions.push_back(GatewayAction::Send(request));
         }
-        used.is_some()
+        is_allowed
     }
 
     /// How long to wait for a response after this number of requests, or for the rate limit if the last was not sent.

@@ -13,7 +13,7 @@ use crate::{
     flat::FlatMap,
     limits,
     net::scope::Prefix,
-    rate_limit::{self, Bucket, Rate},
+    rate_limit::{Bucket, Rate},
     relay::RelayLimits as Limits,
     shares::{Origin, has_slot},
 };
@@ -135,10 +135,10 @@ impl Quota {
     /// Whether a request is within the rate limits of its peer and of the network's owner. `bucket` is the peer's.
     fn allows_request(&mut self, bucket: &mut Option<Bucket>, origin: Origin, now: Instant) -> bool {
         let Some(own) = PEER.take(*bucket, now) else { return false };
-        if let Some(ip) = origin {
-            let owner = Prefix::of_owner(ip);
-            let Some(owner_used) = OWNER.take(self.buckets.get(&owner).copied(), now) else { return false };
-            rate_limit::store(&mut self.buckets, limits::RELAY_OWNERS, owner, owner_used);
+        if let Some(ip) = origin
+            && !OWNER.admit_key(&mut self.buckets, limits::RELAY_OWNERS, Prefix::of_owner(ip), now)
+        {
+            return false;
         }
         *bucket = Some(own);
         true

@@ -24,9 +24,7 @@ impl RateLimit {
 
     /// Whether an event is allowed now; if so, it is counted.
     pub(in super::super) fn take(&mut self, now: Instant) -> bool {
-        let used = self.rate.take(self.bucket, now);
-        self.bucket = used.or(self.bucket);
-        used.is_some()
+        self.rate.admit(&mut self.bucket, now)
     }
 }
 

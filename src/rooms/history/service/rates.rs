@@ -53,8 +53,9 @@ struct Served {
 impl SyncRates {
     /// Whether a peer may begin an exchange.
     pub(super) fn admit(&mut self, caller: Caller, now: Instant) -> bool {
-        let Some(peer) = PEER.take(self.peers.get(&caller.peer).copied(), now) else { return false };
-        rate_limit::store(&mut self.peers, limits::CONNECTIONS as usize, caller.peer, peer);
+        if !PEER.admit_key(&mut self.peers, limits::CONNECTIONS as usize, caller.peer, now) {
+            return false;
+        }
         let served = self.sweeps.iter_mut().find(|served| served.peer == caller.peer);
         if served.is_some_and(|served| !std::mem::replace(&mut served.is_back, true)) {
             return true;

@@ -11,7 +11,7 @@ use crate::{
     limits,
     model::Room,
     protocols::{Caller, StreamEvent, frame},
-    rate_limit::{self, Rate},
+    rate_limit::Rate,
     rooms::private::{RoomId, keys::random, notice::Revision},
     timeout::io_timeout,
 };
@@ -159,9 +159,7 @@ impl PrivateRooms {
 
     /// Counts a question of a peer, unless it asks too often.
     pub(super) fn may_ask(&mut self, peer: PeerId, now: Instant) -> bool {
-        let Some(pace) = PACE.take(self.paces.get(&peer).copied(), now) else { return false };
-        rate_limit::store(&mut self.paces, limits::CONNECTIONS as usize, peer, pace);
-        true
+        PACE.admit_key(&mut self.paces, limits::CONNECTIONS as usize, peer, now)
     }
 
     fn answer(&mut self, caller: Caller, ask: &Message, mut stream: Stream, now: Instant) {
