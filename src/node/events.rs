@@ -445,9 +445,13 @@ impl Node {
                 traversal.poll_approaches(view.now, metrics, actions)
             });
         }
-        let is_public =
-            self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable();
-        self.swarm.behaviour_mut().relay_client.want(if is_public { 0 } else { limits::RESERVATIONS });
+        let reservations = if self.is_dialable() { 0 } else { limits::RESERVATIONS };
+        self.swarm.behaviour_mut().relay_client.want(reservations);
+    }
+
+    /// Whether every peer can dial this node, as its operator says or as AutoNAT has found.
+    pub(super) fn is_dialable(&self) -> bool {
+        self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable()
     }
 
     /// How this node is reached.

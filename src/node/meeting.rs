@@ -172,8 +172,7 @@ impl Node {
             (None, _) if ipv6.is_none() => return None,
             _ => seen,
         };
-        let is_dialable =
-            self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable();
+        let is_dialable = self.is_dialable();
         let mut addrs = self.advertised();
         match nat.map(Nat::ip) {
             // The ports that the router forwards stay when its address changes.
@@ -201,7 +200,7 @@ impl Node {
     fn reach(&mut self, Reach { peer, place, stage, token, is_trusted }: Reach, now: Instant) {
         let Place { nat: other, ipv6, addrs, .. } = place;
         let own = self.meeting.nat();
-        let is_possible = [own, other].iter().any(|nat| matches!(nat, Some(Nat::EndpointIndependent { .. })));
+        let is_possible = Nat::can_punch(own, other) == Some(true);
         let ipv4 = other.filter(|_| is_possible).map(|nat| quic_multiaddr((nat.ip(), 1).into()));
         let mut punched = vec![ipv4, ipv6];
         self.connections.on_card(peer, addrs, &mut punched, &mut self.swarm, now);

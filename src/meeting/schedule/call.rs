@@ -152,9 +152,7 @@ impl Other {
         let has_way = own.is_dialable
             || other.is_dialable
             || own.ipv6.is_some() && other.ipv6.is_some()
-            || [own.nat, other.nat]
-                .iter()
-                .any(|nat| matches!(nat, None | Some(Nat::EndpointIndependent { .. })));
+            || Nat::can_punch(own.nat, other.nat) != Some(false);
         match self.has_rung {
             true if !has_way && waited >= limits::READ_QUICK => Some(Obstacle::RandomPorts),
             _ if waited < limits::CALL_PATIENCE => None,

@@ -174,10 +174,10 @@ impl Approaches {
 impl Approach {
     /// Where openers go: nowhere if both NATs have random ports.
     fn targets(&self) -> impl Iterator<Item = SocketAddr> + use<> {
-        let ipv4 = match (self.own, self.other) {
-            (_, Some(Nat::EndpointIndependent { addr, .. })) => Some(addr.into()),
+        let ipv4 = match self.other {
+            Some(Nat::EndpointIndependent { addr, .. }) => Some(addr.into()),
             // Any port opens a filter that looks at addresses only.
-            (None | Some(Nat::EndpointIndependent { .. }), Some(other)) => {
+            Some(other) if Nat::can_punch(self.own, self.other) != Some(false) => {
                 Some((other.ip(), limits::PUNCH_LEAST_PORT).into())
             }
             _ => None,

@@ -57,6 +57,18 @@ pub enum Part {
 }
 
 impl Nat {
+    /// Whether two nodes can punch their NATs without a relay: one NAT has to use the same port for all destinations.
+    /// `None`: that depends on a NAT which is not known.
+    pub(crate) fn can_punch(own: Option<Nat>, other: Option<Nat>) -> Option<bool> {
+        match (own, other) {
+            (Some(Nat::EndpointIndependent { .. }), _) | (_, Some(Nat::EndpointIndependent { .. })) => {
+                Some(true)
+            }
+            (Some(_), Some(_)) => Some(false),
+            _ => None,
+        }
+    }
+
     /// What STUN's verdict on IPv4 means for a plan; `None` without an external address.
     pub fn of(verdict: &Verdict) -> Option<Self> {
         let v4 = |addr: SocketAddr| match addr {
