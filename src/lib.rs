@@ -223,6 +223,8 @@ pub mod standard_streams;
 mod state_dir;
 mod store;
 mod task;
+#[cfg(test)]
+mod tests;
 mod text_input;
 mod timeout;
 mod transfers;

@@ -94,10 +94,7 @@ impl Shares {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn ip(text: &str) -> Origin {
-        Some(text.parse().expect("an address"))
-    }
+    use crate::tests::origin as ip;
 
     #[test]
     fn each_network_takes_at_most_half_of_what_others_left() {

@@ -15,8 +15,8 @@ use super::{
 use crate::{
     api::current::Pieces,
     model::{Content, Data, large::Large},
-    protocols::frame::tests::duplex,
     rooms::{Claim, envelope, history::Pass},
+    tests::duplex,
 };
 
 const KB: usize = 1024;

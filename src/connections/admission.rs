@@ -311,16 +311,13 @@ mod tests {
     };
 
     use super::*;
+    use crate::tests::addr;
 
     /// An admission, and the handshakes that it may end.
     struct Gate {
         admission: Admission,
         handshakes: Vec<(usize, Abortable<futures::future::Pending<()>>)>,
         next: usize,
-    }
-
-    fn addr(text: &str) -> Multiaddr {
-        text.parse().expect("a multiaddr")
     }
 
     fn gate(most: usize) -> Gate {

@@ -215,6 +215,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::tests::{peers, room};
 
     /// A simulated view.
     #[derive(Default)]
@@ -256,14 +257,6 @@ mod tests {
         fn is_member(&self, room: &Room, peer: &PeerId) -> bool {
             self.members.contains(&(room.clone(), *peer))
         }
-    }
-
-    fn room(name: &str) -> Room {
-        name.parse().expect("valid")
-    }
-
-    fn peers<const N: usize>() -> [PeerId; N] {
-        std::array::from_fn(|_| PeerId::random())
     }
 
     /// Dials all peers that are due now, one after the other.

@@ -149,17 +149,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    fn peer(n: usize) -> PeerId {
-        let mut bytes = vec![0x12, 0x20];
-        bytes.extend([0; 24]);
-        bytes.extend((n as u64).to_be_bytes());
-        PeerId::from_bytes(&bytes).expect("a SHA-256 multihash")
-    }
-
-    fn ip(text: &str) -> IpAddr {
-        text.parse().expect("an address")
-    }
+    use crate::tests::{ip, peer};
 
     /// A connection from a network of its own.
     fn link(n: usize, now: Instant) -> Link {

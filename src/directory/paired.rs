@@ -232,10 +232,7 @@ impl Paired {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn nick(word: &str) -> Nick {
-        word.parse().expect("a nickname")
-    }
+    use crate::tests::nick;
 
     #[test]
     fn a_name_is_bound_to_one_key() {

@@ -109,18 +109,15 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::tests::addr;
 
     const MINUTE: Duration = Duration::from_secs(60);
-
-    fn addr(text: String) -> Multiaddr {
-        text.parse().expect("a multiaddr")
-    }
 
     /// The addresses of made-up peer `n` at 203.0.113.0/24.
     fn made_up(n: usize) -> Vec<Multiaddr> {
         let port = 1000 + n;
-        let quic = [1, 2, 3].map(|host| addr(format!("/ip4/203.0.113.{host}/udp/{port}/quic-v1")));
-        [&quic[..], &[addr(format!("/ip4/203.0.113.7/tcp/{port}"))]].concat()
+        let quic = [1, 2, 3].map(|host| addr(&format!("/ip4/203.0.113.{host}/udp/{port}/quic-v1")));
+        [&quic[..], &[addr(&format!("/ip4/203.0.113.7/tcp/{port}"))]].concat()
     }
 
     /// How many addresses are dialled if `peers` made-up peers are due each minute.
@@ -149,7 +146,7 @@ mod tests {
         let (hearsay, start) = (Hearsay::default(), Instant::now());
         dialled(&hearsay, 600, 1, start);
         assert_eq!(dialled(&hearsay, 100, 1, start), 0);
-        hearsay.on_connected(&addr("/ip4/203.0.113.200/tcp/1".into()), start);
+        hearsay.on_connected(&addr("/ip4/203.0.113.200/tcp/1"), start);
         assert_eq!(dialled(&hearsay, 100, 1, start), 400, "all four addresses of each");
     }
 
@@ -165,18 +162,18 @@ mod tests {
             };
             (0..100).map(dial).sum::<usize>()
         };
-        assert_eq!(left(&addr("/ip4/198.51.100.1/tcp/1".into()), true), 100);
-        assert_eq!(left(&addr("/ip4/192.168.1.7/tcp/1".into()), false), 100);
-        assert_eq!(left(&addr("/dns4/example.org/tcp/1".into()), false), 100);
+        assert_eq!(left(&addr("/ip4/198.51.100.1/tcp/1"), true), 100);
+        assert_eq!(left(&addr("/ip4/192.168.1.7/tcp/1"), false), 100);
+        assert_eq!(left(&addr("/dns4/example.org/tcp/1"), false), 100);
         let relay = "/ip4/198.51.100.1/tcp/1/p2p/12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
-        assert!(left(&addr(format!("{relay}/p2p-circuit")), false) <= 10);
+        assert!(left(&addr(&format!("{relay}/p2p-circuit")), false) <= 10);
     }
 
     #[test]
     fn many_networks_leave_a_bounded_table() {
         let (hearsay, now) = (Hearsay::default(), Instant::now());
         for n in 0..3 * limits::HEARSAY_NETWORKS {
-            let there = addr(format!("/ip4/45.{}.{}.1/tcp/1", n / 256, n % 256));
+            let there = addr(&format!("/ip4/45.{}.{}.1/tcp/1", n / 256, n % 256));
             hearsay.limit(&mut vec![there.clone()], |_| false, now);
             if n % 2 == 0 {
                 hearsay.on_connected(&there, now + Duration::from_secs(n as u64));

@@ -294,10 +294,7 @@ impl Rendezvous {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn room(name: &str) -> Room {
-        name.parse().expect("valid")
-    }
+    use crate::tests::{hex, room};
 
     fn joined(names: &[&str], now: Instant) -> Rendezvous {
         let mut rendezvous = Rendezvous::new(0.5);
@@ -320,10 +317,9 @@ mod tests {
 
     #[test]
     fn the_key_is_written_down() {
-        let hex: String =
-            RoomKey::new(&room("lobby")).multihash().iter().map(|b| format!("{b:02x}")).collect();
+        let key = hex(&RoomKey::new(&room("lobby")).multihash());
         // printf 'warren-room:lobby' | sha256sum
-        assert_eq!(hex, "1220d0b58882f4cc4c89a03ea530af9b7f9bb0ccaddb12c24289e111dd98c016a831");
+        assert_eq!(key, "1220d0b58882f4cc4c89a03ea530af9b7f9bb0ccaddb12c24289e111dd98c016a831");
     }
 
     #[test]

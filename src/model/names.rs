@@ -207,10 +207,7 @@ pub fn is_invisible(c: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn nick(word: &str) -> Nick {
-        word.parse().expect("valid")
-    }
+    use crate::tests::nick;
 
     #[test]
     fn names_that_look_alike_have_one_look() {

@@ -165,11 +165,7 @@ impl OwnAddress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits;
-
-    fn addr(text: &str) -> Multiaddr {
-        text.parse().expect("valid")
-    }
+    use crate::{limits, tests::addr};
 
     /// What a protocol knows that learns the addresses in this order, each at a listener.
     fn told(own: &mut OwnAddresses, told: &mut Vec<Multiaddr>, is_new: bool, addr: &Multiaddr) {

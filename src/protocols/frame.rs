@@ -52,4 +52,4 @@ pub(crate) fn malformed() -> io::Error {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -121,7 +121,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::protocols::frame::tests::{Loop, duplex};
+    use crate::tests::{Loop, duplex};
 
     #[test]
     fn the_request_arrives_and_the_response_comes_back() {

@@ -430,6 +430,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::tests::hex;
 
     fn key(seed: u8) -> Keypair {
         Keypair::ed25519_from_bytes([seed; 32]).expect("32 bytes are a key")
@@ -438,10 +439,6 @@ mod tests {
     fn sealed(body: &Body) -> Vec<u8> {
         let (room, nick) = ("lobby".parse().expect("valid"), "ada".parse().expect("valid"));
         seal(&key(1), &room, &nick, Timestamp::from_bits(0x0001_0203_0405_0607), body).expect("signs")
-    }
-
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|b| format!("{b:02x}")).collect()
     }
 
     /// The test vector for other implementations: ed25519 key from 32 bytes of 0x01, room "lobby", nick

@@ -110,11 +110,7 @@ pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::TestDir;
-
-    fn room(name: &str) -> Room {
-        name.parse().expect("a name")
-    }
+    use crate::{files::TestDir, tests::room};
 
     fn saved(names: &mut KnownNames) {
         names.save();

@@ -340,11 +340,7 @@ pub fn answer_chance(members: usize) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::names::look_of;
-
-    fn nick(word: &str) -> Nick {
-        word.parse().expect("valid")
-    }
+    use crate::{model::names::look_of, tests::nick};
 
     fn sign(nick: &Nick) -> Sign<'_> {
         Sign { nick, is_chat: false, from: [198, 18, 0, 1].into() }

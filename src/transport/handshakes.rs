@@ -141,10 +141,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-
-    fn ip(text: &str) -> Origin {
-        Some(text.parse().expect("an address"))
-    }
+    use crate::tests::origin as ip;
 
     /// How many of `count` handshakes may begin.
     fn begun(pace: &mut Pace, origin: Origin, count: usize, now: Instant) -> usize {

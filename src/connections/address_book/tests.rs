@@ -1,13 +1,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::net::scope::ip_of;
+use crate::{net::scope::ip_of, tests::addr};
 
 const SECOND: Duration = Duration::from_secs(1);
-
-fn addr(text: &str) -> Multiaddr {
-    text.parse().expect("a multiaddr")
-}
 
 fn addrs(texts: &[&str]) -> Vec<Multiaddr> {
     texts.iter().map(|text| addr(text)).collect()

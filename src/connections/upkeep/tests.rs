@@ -2,16 +2,15 @@
 
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt};
 use libp2p::{
-    StreamProtocol, Swarm, Transport as _,
+    StreamProtocol, Swarm,
     core::{
         transport::{ListenerId, MemoryTransport},
         upgrade::Version,
     },
     identify,
     identity::Keypair,
-    noise, ping,
-    swarm::{self, NewListenAddr, SwarmEvent, behaviour::ExternalAddrConfirmed},
-    yamux,
+    ping,
+    swarm::{NewListenAddr, SwarmEvent, behaviour::ExternalAddrConfirmed},
 };
 use smol::{Task, block_on, future};
 
@@ -19,6 +18,7 @@ use super::{info::Info, *};
 use crate::{
     protobuf::{write_bytes, write_varint},
     protocols::{Streams, streams},
+    tests::{addr, swarm_on},
     timeout::timeout,
 };
 
@@ -34,19 +34,10 @@ struct Upstream {
     ping: ping::Behaviour,
 }
 
-fn addr(text: &str) -> Multiaddr {
-    text.parse().expect("an address")
-}
-
 fn swarm<B: NetworkBehaviour>(behaviour: impl FnOnce(PublicKey) -> B) -> Swarm<B> {
     let key = Keypair::generate_ed25519();
-    let transport = MemoryTransport::default()
-        .upgrade(Version::V1)
-        .authenticate(noise::Config::new(&key).expect("a key"))
-        .multiplex(yamux::Config::default());
-    let config = swarm::Config::with_executor(|task| smol::spawn(task).detach())
-        .with_idle_connection_timeout(Duration::from_secs(600));
-    Swarm::new(transport.boxed(), behaviour(key.public()), key.public().to_peer_id(), config)
+    let behaviour = behaviour(key.public());
+    swarm_on(MemoryTransport::default(), Version::V1, &key, behaviour, Duration::from_secs(600))
 }
 
 fn upkeep(key: &PublicKey) -> Behaviour {

@@ -3,7 +3,10 @@
 use futures::io::Cursor;
 
 use super::{wire::Wanted, *};
-use crate::{flat::FlatSet, protocols::frame::tests::Loop};
+use crate::{
+    flat::FlatSet,
+    tests::{Loop, addr},
+};
 
 /// The rest of the node, and the network.
 #[derive(Default)]
@@ -45,10 +48,6 @@ struct Scene {
     alive: Vec<Contact>,
     /// The requests that got no answer.
     ignored: Vec<Ticket>,
-}
-
-fn addr(text: &str) -> Multiaddr {
-    text.parse().expect("valid")
 }
 
 /// A peer in a network of its own.

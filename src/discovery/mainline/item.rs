@@ -61,14 +61,11 @@ impl Slot {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn hex(text: &str) -> Vec<u8> {
-        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex")).collect()
-    }
+    use crate::tests::from_hex;
 
     #[test]
     fn the_vectors_of_bep_44_verify() {
-        let key = hex("77ff84905a91936367c01360803104f92432fcd904a43511876df5cdf3e7e548");
+        let key = from_hex("77ff84905a91936367c01360803104f92432fcd904a43511876df5cdf3e7e548");
         for (salt, target, signature) in [
             (
                 "",
@@ -84,8 +81,8 @@ mod tests {
             ),
         ] {
             let slot = Slot { key: key[..].try_into().expect("32 bytes"), salt: salt.into() };
-            let item = Item { seq: 1, value: b"12:Hello World!", signature: &hex(signature) };
-            assert_eq!(slot.target()[..], hex(target));
+            let item = Item { seq: 1, value: b"12:Hello World!", signature: &from_hex(signature) };
+            assert_eq!(slot.target()[..], from_hex(target));
             assert!(slot.verifies(item));
             assert!(!slot.verifies(Item { seq: 2, ..item }));
             assert!(!slot.verifies(Item { value: b"12:Hello World?", ..item }));

@@ -15,7 +15,7 @@ use super::{
     node_id,
     saved::Saved,
 };
-use crate::limits;
+use crate::{files::TestDir, limits};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -340,11 +340,10 @@ fn nothing_is_sent_without_work() {
 fn saved_nodes_replace_the_same_hosts_only() {
     let mut dht = Dht::new(70, 14, false);
     (1..5).for_each(|salt| assert!(dht.put(0, salt, 1) > 0));
-    let dir = std::env::temp_dir().join(format!("warren-mainline-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).expect("a directory");
+    let dir = TestDir::new();
     let now = dht.now;
     let open = |host: &str, contacts: &mut Contacts| {
-        let mut saved = Saved::new(Some(&dir.join("peers")), &[host.parse().expect("a host")]);
+        let mut saved = Saved::new(Some(&dir.0.join("peers")), &[host.parse().expect("a host")]);
         saved.load(contacts, now);
         saved
     };
@@ -355,7 +354,6 @@ fn saved_nodes_replace_the_same_hosts_only() {
     open("b:1", &mut other);
     other.for_each_seed(now, &mut |_, addr| panic!("{addr} is of another DHT"));
     open("a:1", &mut dht.homes[1].client.contacts);
-    std::fs::remove_dir_all(&dir).expect("removed");
     assert_eq!(dht.get(1, 1), [1]);
     assert!(dht.homes[1].sent.iter().all(|(_, to, _)| *to != dht.nodes[0].addr));
 }

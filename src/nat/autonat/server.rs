@@ -96,14 +96,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::tests::peer;
 
     const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 7));
-
-    fn peer(n: u8) -> PeerId {
-        let mut hash = vec![0x12, 32];
-        hash.extend([n; 32]);
-        PeerId::from_bytes(&hash).expect("a SHA-256 multihash")
-    }
 
     fn admit(server: &mut Server, n: u8, ip: impl Into<IpAddr>, now: Instant) -> bool {
         server.admit(peer(n), ip.into(), now)

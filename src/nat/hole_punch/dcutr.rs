@@ -149,7 +149,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::protocols::frame::tests::{Loop, duplex};
+    use crate::tests::{Loop, duplex};
 
     fn addrs(ports: std::ops::Range<u16>) -> Vec<Multiaddr> {
         ports.map(|port| format!("/ip4/192.0.2.1/udp/{port}/quic-v1").parse().expect("valid")).collect()

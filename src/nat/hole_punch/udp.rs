@@ -337,16 +337,12 @@ fn read_packet(bytes: &[u8], token: PunchToken) -> Option<PacketType> {
 
 #[cfg(test)]
 mod tests {
-    use async_io::Async;
     use std::net::SocketAddrV4;
 
     use proptest::prelude::*;
 
     use super::*;
-
-    fn duplex() -> (Async<std::os::unix::net::UnixStream>, Async<std::os::unix::net::UnixStream>) {
-        Async::<std::os::unix::net::UnixStream>::pair().expect("a pair of sockets")
-    }
+    use crate::tests::duplex;
 
     async fn attest(_: Ipv4Addr) -> bool {
         true

@@ -256,12 +256,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    fn bytes(hex: &str) -> Vec<u8> {
-        let hex: Vec<u8> = hex.bytes().filter(u8::is_ascii_hexdigit).collect();
-        let digit = |c: u8| (c as char).to_digit(16).expect("hexadecimal") as u8;
-        hex.chunks(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
-    }
+    use crate::tests::from_hex;
 
     const ID: TransactionId = *b"\xb7\xe7\xa7\x01\xbc\x34\xd6\x86\xfa\x87\xdf\xae";
 
@@ -284,7 +279,7 @@ mod tests {
 
     #[test]
     fn the_sample_request_of_rfc_5769_is_decoded() {
-        let message = decode(&bytes(SAMPLE_REQUEST)).expect("valid");
+        let message = decode(&from_hex(SAMPLE_REQUEST)).expect("valid");
         assert_eq!((message.class, message.is_binding, message.id), (Class::Request, true, ID));
         assert!(message.has_fingerprint);
         // PRIORITY, USERNAME and MESSAGE-INTEGRITY are comprehension-required.
@@ -296,7 +291,7 @@ mod tests {
         let samples =
             [(SAMPLE_V4, "192.0.2.1:32853"), (SAMPLE_V6, "[2001:db8:1234:5678:11:2233:4455:6677]:32853")];
         for (sample, mapped) in samples {
-            let message = decode(&bytes(sample)).expect("valid");
+            let message = decode(&from_hex(sample)).expect("valid");
             assert_eq!((message.class, message.id), (Class::Success, ID));
             assert_eq!(message.mapped, Some(mapped.parse().expect("an address")));
             assert!(message.has_fingerprint);
@@ -305,7 +300,7 @@ mod tests {
 
     #[test]
     fn the_fingerprints_are_those_of_the_rfc_5769_samples() {
-        for sample in [SAMPLE_REQUEST, SAMPLE_V4, SAMPLE_V6].map(bytes) {
+        for sample in [SAMPLE_REQUEST, SAMPLE_V4, SAMPLE_V6].map(from_hex) {
             let mut encoded = sample[..sample.len() - FINGERPRINT_BYTES].to_vec();
             append_fingerprint(&mut encoded);
             assert_eq!(encoded, sample);
@@ -326,7 +321,7 @@ mod tests {
     #[test]
     fn responses_of_rfc_3489_servers_are_decoded() {
         // MAPPED-ADDRESS, SOURCE-ADDRESS, CHANGED-ADDRESS.
-        let response = bytes(
+        let response = from_hex(
             "01010024 2112a442 b7e7a701bc34d686fa87dfae 00010008 00018055c0000201 00040008 00010d96c0000202
              00050008 00010d97c0000203",
         );

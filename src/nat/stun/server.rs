@@ -226,12 +226,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::tests::socket_addr as addr;
 
     const ID: message::TransactionId = *b"transaction!";
-
-    fn addr(text: &str) -> SocketAddr {
-        text.parse().expect("an address")
-    }
 
     fn server(bound: &[&str], now: Instant) -> Server {
         let mut server = Server::new(now);

@@ -18,11 +18,7 @@ use super::{
     server::{Server, ServerSocket},
     verdict::{Allocation, Evidence, Filtering, Mapping, UnknownReason, Verdict},
 };
-use crate::limits;
-
-fn addr(text: &str) -> SocketAddr {
-    text.parse().expect("an address")
-}
+use crate::{limits, tests::socket_addr as addr};
 
 const INSIDE: &str = "192.168.1.2:4001";
 const OUTSIDE: &str = "203.0.113.7:4001";

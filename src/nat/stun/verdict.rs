@@ -340,10 +340,7 @@ fn preserves_port(observations: &[Observation]) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn addr(text: &str) -> SocketAddr {
-        text.parse().expect("an address")
-    }
+    use crate::tests::socket_addr as addr;
 
     const LOCAL: &str = "192.168.1.2:4001";
 

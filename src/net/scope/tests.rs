@@ -1,12 +1,9 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::tests::ip;
 
 const PEER: &str = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
-
-fn ip(text: &str) -> IpAddr {
-    text.parse().expect("an address")
-}
 
 fn networks(local_networks: &[(&str, u8)], lan: &[&str]) -> Networks {
     let lan: Vec<Prefix> = lan.iter().map(|text| text.parse().expect("a network")).collect();

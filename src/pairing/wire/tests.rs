@@ -8,7 +8,7 @@ use std::{
 use futures::{future::join, io::Cursor};
 
 use super::*;
-use crate::protocols::frame::tests::{Loop, duplex};
+use crate::tests::{Loop, duplex, peers};
 
 /// A stream that keeps what was read from it.
 struct Recorded<S>(S, Vec<u8>);
@@ -55,10 +55,6 @@ fn run(host: ([PeerId; 2], &[Weak<End>]), guest: ([PeerId; 2], &[Weak<End>])) ->
 fn meet([host, guest]: [PeerId; 2], hosts: &[&Arc<End>], end: &Arc<End>) -> (Part, Part) {
     let hosts: Vec<_> = hosts.iter().map(|end| Arc::downgrade(end)).collect();
     run(([host, guest], &hosts), ([guest, host], &[Arc::downgrade(end)]))
-}
-
-fn peers() -> [PeerId; 2] {
-    [PeerId::random(), PeerId::random()]
 }
 
 fn is_denied(result: &io::Result<Met>) -> bool {

@@ -1,12 +1,5 @@
-//! Tests of the framing, and streams for the tests of the protocols that use it.
+//! Tests of the framing.
 
-use std::{
-    os::unix::net::UnixStream,
-    pin::Pin,
-    task::{Context, Poll},
-};
-
-use async_io::Async;
 use futures::io::Cursor;
 
 use super::*;
@@ -26,31 +19,4 @@ fn bytes_behind_a_message_are_not_read() {
     let mut wire = Cursor::new(wire);
     assert_eq!(smol::block_on(read::<String>(&mut wire, 100)).expect("reads"), "one");
     assert_eq!(wire.into_inner().len() as u64, 6 + 4);
-}
-
-/// Reads from its cursor, and discards what is written.
-pub(crate) struct Loop(pub(crate) Cursor<Vec<u8>>);
-
-impl AsyncRead for Loop {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for Loop {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Poll::Ready(Ok(buf.len()))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-}
-
-pub(crate) fn duplex() -> (Async<UnixStream>, Async<UnixStream>) {
-    Async::<UnixStream>::pair().expect("a pair of sockets")
 }

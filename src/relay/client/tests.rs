@@ -11,13 +11,12 @@ use libp2p::{
     core::{transport::MemoryTransport, upgrade::Version},
     identity::Keypair,
     multiaddr::Protocol,
-    noise, relay,
+    relay,
     swarm::{self, NetworkBehaviour, SwarmEvent, dial_opts::DialOpts},
-    yamux,
 };
 
 use super::*;
-use crate::{delay::Delay, timeout::timeout};
+use crate::{delay::Delay, tests::swarm_on, timeout::timeout};
 
 #[derive(NetworkBehaviour)]
 struct Server {
@@ -26,37 +25,24 @@ struct Server {
 
 type Client = Swarm<Behaviour>;
 
-fn config() -> swarm::Config {
-    // Only the client under test keeps connections alive.
-    swarm::Config::with_executor(|task| smol::spawn(task).detach())
-        .with_idle_connection_timeout(Duration::from_millis(100))
-}
+/// Only the client under test keeps connections alive.
+const IDLE: Duration = Duration::from_millis(100);
 
 fn client() -> Client {
     let key = Keypair::generate_ed25519();
     let peer = key.public().to_peer_id();
     let (circuits, behaviour) = new(peer);
-    let transport = circuits
-        .or_transport(MemoryTransport::default())
-        .upgrade(Version::V1Lazy)
-        .authenticate(noise::Config::new(&key).expect("a key"))
-        .multiplex(yamux::Config::default())
-        .boxed();
-    Swarm::new(transport, behaviour, peer, config())
+    swarm_on(circuits.or_transport(MemoryTransport::default()), Version::V1Lazy, &key, behaviour, IDLE)
 }
 
 /// A running relay, and its address.
 fn server(config: relay::Config) -> (smol::Task<()>, Relay) {
     let key = Keypair::generate_ed25519();
     let peer = key.public().to_peer_id();
-    let transport = MemoryTransport::default()
-        .upgrade(Version::V1Lazy)
-        .authenticate(noise::Config::new(&key).expect("a key"))
-        .multiplex(yamux::Config::default())
-        .boxed();
     let mut behaviour = relay::Behaviour::new(peer, config);
     behaviour.set_status(Some(relay::Status::Enable));
-    let mut swarm = Swarm::new(transport, Server { relay: behaviour }, peer, self::config());
+    let mut swarm =
+        swarm_on(MemoryTransport::default(), Version::V1Lazy, &key, Server { relay: behaviour }, IDLE);
     let addr: Multiaddr = Protocol::Memory(fastrand::u64(1..)).into();
     swarm.listen_on(addr.clone()).expect("a free number");
     swarm.add_external_address(addr.clone());

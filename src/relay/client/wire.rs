@@ -102,7 +102,7 @@ mod tests {
         super::super::proto::{Limit, Reservation},
         *,
     };
-    use crate::protocols::frame::tests::{Loop, duplex};
+    use crate::tests::{Loop, duplex};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 

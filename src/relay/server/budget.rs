@@ -172,6 +172,7 @@ impl Meter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::origin as ip;
 
     const MIB: usize = 1024 * KIB;
 
@@ -196,10 +197,6 @@ mod tests {
             }
         }
         carried
-    }
-
-    fn ip(text: &str) -> Origin {
-        Some(text.parse().expect("valid"))
     }
 
     #[test]

@@ -1,10 +1,9 @@
-use std::os::unix::net::UnixStream;
-
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::join, io::Cursor};
 use libp2p::identity::Keypair;
-use smol::{Async, block_on};
+use smol::block_on;
 
 use super::*;
+use crate::tests::duplex;
 
 fn config(key: &Keypair) -> Config {
     Config::new(key).expect("a key that signs")
@@ -12,7 +11,7 @@ fn config(key: &Keypair) -> Config {
 
 /// Both ends of a handshake over a socket pair.
 fn connect(initiator: &Config, responder: &Config) -> [io::Result<(PeerId, Unsecured)>; 2] {
-    let (near, far) = Async::<UnixStream>::pair().expect("sockets");
+    let (near, far) = duplex();
     block_on(join(
         secure(Unsecured::new(near), initiator, true),
         secure(Unsecured::new(far), responder, false),

@@ -12,15 +12,11 @@ use libp2p::{Transport as _, core::Endpoint as Role, multiaddr::Protocol};
 use socket2::{Domain, Socket, Type};
 
 use super::*;
-use crate::{net::address, transport::interfaces::AddressChange};
+use crate::{net::address, tests::addr as multiaddr, transport::interfaces::AddressChange};
 
 const NEW: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::New };
 const REUSE: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::Reuse };
 const LOOPBACKS: [&str; 2] = ["/ip4/127.0.0.1/tcp/0", "/ip6/::1/tcp/0"];
-
-fn multiaddr(text: &str) -> Multiaddr {
-    text.parse().expect("a multiaddr")
-}
 
 fn listen(transport: &mut Transport, addr: &str) -> ListenerId {
     let id = ListenerId::next();

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 
 use super::*;
-use crate::protocols::frame::tests::Loop;
+use crate::tests::{Loop, addr};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Whole {
@@ -33,10 +33,6 @@ struct Peer {
     addrs: Vec<Vec<u8>>,
     #[prost(int32, tag = "3")]
     connection: i32,
-}
-
-fn addr(text: &str) -> Multiaddr {
-    text.parse().expect("valid")
 }
 
 fn peer(id: PeerId, addrs: impl IntoIterator<Item = String>) -> Peer {

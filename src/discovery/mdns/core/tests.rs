@@ -5,6 +5,7 @@ mod flood;
 use proptest::prelude::*;
 
 use super::*;
+use crate::tests::addr as multiaddr;
 
 const SEGMENT: Segment = Segment { index: 2, v6: false };
 const SECOND: Duration = Duration::from_secs(1);
@@ -60,10 +61,6 @@ impl Node {
 
 fn addr(n: u8) -> Multiaddr {
     multiaddr(&format!("/ip4/10.0.0.{n}/tcp/4001"))
-}
-
-fn multiaddr(text: &str) -> Multiaddr {
-    text.parse().expect("a multiaddr")
 }
 
 fn source(ip: impl Into<IpAddr>) -> SocketAddr {

@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::tests::addr;
 
 /// A client with simulated servers, in virtual time.
 struct World {
@@ -15,10 +16,6 @@ struct World {
 const GOOD: &str = "/ip4/203.0.113.1/tcp/4001";
 const OTHER: &str = "/ip4/203.0.113.1/udp/4001/quic-v1";
 const SIX: &str = "/ip6/2001:db8::1/tcp/4001";
-
-fn addr(text: &str) -> Multiaddr {
-    text.parse().expect("a multiaddr")
-}
 
 impl World {
     fn new(addrs: &[&str]) -> Self {

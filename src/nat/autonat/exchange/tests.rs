@@ -1,6 +1,3 @@
-use std::os::unix::net::UnixStream;
-
-use async_io::Async;
 use futures::{AsyncReadExt, future};
 use libp2p::{
     core::{
@@ -14,19 +11,12 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     net::scope::Networks,
+    tests::{addr, duplex},
     transport::{self, TransportSet},
 };
 
 const HOME: &str = "/ip4/203.0.113.7/tcp/4001";
 const ELSEWHERE: &str = "/ip4/198.51.100.1/tcp/4001";
-
-fn addr(text: &str) -> Multiaddr {
-    text.parse().expect("a multiaddr")
-}
-
-fn pair() -> (Async<UnixStream>, Async<UnixStream>) {
-    Async::<UnixStream>::pair().expect("a pair of sockets")
-}
 
 fn policy(client: PeerId) -> DialPolicy {
     DialPolicy { client, observed: vec![[203, 0, 113, 7].into()], networks: Networks::default() }
@@ -53,7 +43,7 @@ async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
 
 #[test]
 fn the_clients_own_address_requires_no_data() {
-    let (a, b) = pair();
+    let (a, b) = duplex();
     let own = addr(HOME);
     let (outcome, served) = smol::block_on(future::join(request_dial(a, &own, 7, 100_000), serve(b, 40_000)));
     assert_eq!(outcome, (TestOutcome::Unreached, 0));
@@ -62,7 +52,7 @@ fn the_clients_own_address_requires_no_data() {
 
 #[test]
 fn a_foreign_address_requires_data() {
-    let (a, b) = pair();
+    let (a, b) = duplex();
     let elsewhere = addr(ELSEWHERE);
     let (outcome, served) =
         smol::block_on(future::join(request_dial(a, &elsewhere, 7, 100_000), serve(b, 40_000)));
@@ -72,7 +62,7 @@ fn a_foreign_address_requires_data() {
 
 #[test]
 fn a_client_may_decline_to_send_data() {
-    let (a, b) = pair();
+    let (a, b) = duplex();
     let elsewhere = addr(ELSEWHERE);
     let (outcome, served) =
         smol::block_on(future::join(request_dial(a, &elsewhere, 7, 39_999), serve(b, 40_000)));
@@ -82,7 +72,7 @@ fn a_client_may_decline_to_send_data() {
 
 #[test]
 fn more_data_than_the_specification_allows_is_not_sent() {
-    let (a, mut b) = pair();
+    let (a, mut b) = duplex();
     let greedy = async {
         read::<Message>(&mut b).await?;
         let data_request = DialDataRequest { index: 0, bytes: 100_001 };
@@ -98,7 +88,7 @@ fn more_data_than_the_specification_allows_is_not_sent() {
 
 #[test]
 fn a_second_request_for_data_fails() {
-    let (a, mut b) = pair();
+    let (a, mut b) = duplex();
     let greedy = async {
         read::<Message>(&mut b).await?;
         let data_request = || DialDataRequest { index: 0, bytes: 30_000 };
@@ -119,7 +109,7 @@ fn single_bytes_and_other_messages_are_not_accepted_as_data() {
     let piece = |data: Vec<u8>| Message { part: Some(Part::Data(DialDataResponse { data })) };
     let other = Message { part: Some(Part::Request(DialRequest::default())) };
     for message in [piece(vec![0; 1]), piece(Vec::new()), other] {
-        let (mut a, b) = pair();
+        let (mut a, b) = duplex();
         let sender = async {
             let request = DialRequest { addrs: vec![addr(ELSEWHERE).to_vec()], nonce: 7 };
             write(&mut a, &Message { part: Some(Part::Request(request)) }).await?;
@@ -138,7 +128,7 @@ fn single_bytes_and_other_messages_are_not_accepted_as_data() {
 #[test]
 fn responses_have_the_meaning_of_the_specification() {
     let respond_with = |status, index, dial_status| {
-        let (a, mut b) = pair();
+        let (a, mut b) = duplex();
         let own = addr(HOME);
         let server = async {
             read::<Message>(&mut b).await?;
@@ -161,7 +151,7 @@ fn responses_have_the_meaning_of_the_specification() {
 #[test]
 fn a_request_without_a_permitted_address_is_refused() {
     for returned in ["/ip4/192.168.1.1/tcp/80", "/ip4/127.0.0.1/tcp/22", "/dns4/example.org/tcp/1"] {
-        let (a, b) = pair();
+        let (a, b) = duplex();
         let returned = addr(returned);
         let (outcome, served) =
             smol::block_on(future::join(request_dial(a, &returned, 7, 100_000), serve(b, 40_000)));
@@ -244,7 +234,7 @@ fn dial_back(transports: TransportSet, listen: &str, own: Client) -> (bool, Opti
         };
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
         let dial = dialler.dial(listen_addr.clone(), opts).expect("dials");
-        let (mut a, b) = pair();
+        let (mut a, b) = duplex();
         let target = DialTarget { addr: listen_addr, index: 0, needs_data: false };
         let request = PendingRequest { stream: b, target, nonce: 99 };
         let returned = async { read::<Message>(&mut a).await.expect("a response").part };
@@ -281,7 +271,7 @@ fn another_peer_at_the_address_is_not_the_client() {
 proptest! {
     #[test]
     fn any_bytes_from_a_server_are_an_outcome(bytes: Vec<u8>) {
-        let (a, mut b) = pair();
+        let (a, mut b) = duplex();
         let own = addr(HOME);
         let server = async {
             let _ = b.write_all(&bytes).await;
@@ -293,7 +283,7 @@ proptest! {
 
     #[test]
     fn any_bytes_from_a_client_are_a_request_or_an_error(bytes: Vec<u8>) {
-        let (mut a, b) = pair();
+        let (mut a, b) = duplex();
         let client = async {
             let _ = a.write_all(&bytes).await;
             drop(a);

@@ -3,13 +3,7 @@ use std::{net::IpAddr, time::Duration};
 use proptest::prelude::*;
 
 use super::*;
-
-fn peer(n: usize) -> PeerId {
-    let mut bytes = vec![0x12, 0x20];
-    bytes.extend([0; 24]);
-    bytes.extend((n as u64).to_be_bytes());
-    PeerId::from_bytes(&bytes).expect("a SHA-256 multihash")
-}
+use crate::tests::peer;
 
 fn end(n: usize) -> End {
     (peer(n), ConnectionId::new_unchecked(n))

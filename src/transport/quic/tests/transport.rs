@@ -15,7 +15,7 @@ use libp2p::{
 };
 
 use super::super::{Connection, DatagramKind, Driver, Error, Event, Stream, Transport};
-use crate::{delay::Delay, net::address, transport::interfaces::AddressChange};
+use crate::{delay::Delay, net::address, tests::addr as multiaddr, transport::interfaces::AddressChange};
 
 const NEW: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::New };
 const REUSE: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::Reuse };
@@ -84,10 +84,6 @@ fn run<'a, F: Future<Output = ()>>(executor: &smol::LocalExecutor<'a>, test: F) 
         panic!("the test does not end");
     };
     smol::block_on(executor.run(smol::future::or(test, late)));
-}
-
-fn multiaddr(text: &str) -> Multiaddr {
-    text.parse().expect("a multiaddr")
 }
 
 fn socket_addr(addr: &Multiaddr) -> std::net::SocketAddr {

@@ -5,9 +5,10 @@ use proptest::prelude::*;
 
 use super::{
     Draft, der, hosts, own, signed_key_extension, today,
-    vectors::{ECDSA, ED25519, MISMATCH, SECP256K1, hex},
+    vectors::{ECDSA, ED25519, MISMATCH, SECP256K1},
     verify,
 };
+use crate::tests::from_hex;
 
 fn ours(host: &Keypair) -> Vec<u8> {
     own::certificate(host).expect("a certificate").end_entity_cert().expect("one").to_vec()
@@ -16,9 +17,9 @@ fn ours(host: &Keypair) -> Vec<u8> {
 /// Valid certificates.
 fn valid() -> Vec<Vec<u8>> {
     let mut valid: Vec<_> = hosts().iter().map(ours).collect();
-    valid.extend([hex(ED25519), hex(SECP256K1)]);
+    valid.extend([from_hex(ED25519), from_hex(SECP256K1)]);
     #[cfg(feature = "foreign-keys")]
-    valid.extend([hex(ECDSA), hex(super::vectors::RSA)]);
+    valid.extend([from_hex(ECDSA), from_hex(super::vectors::RSA)]);
     for certificate in &valid {
         verify(certificate, today()).expect("a valid certificate");
     }
@@ -66,7 +67,7 @@ proptest! {
         removed in 0..40_usize,
         inserted in prop::collection::vec(any::<u8>(), 0..40),
     ) {
-        let mut certificate = hex([ED25519, SECP256K1, ECDSA, MISMATCH][which]);
+        let mut certificate = from_hex([ED25519, SECP256K1, ECDSA, MISMATCH][which]);
         let before = certificate.clone();
         let from = from.index(certificate.len());
         let to = (from + removed).min(certificate.len());

@@ -1,7 +1,7 @@
 //! The test vectors of the specification, <https://github.com/libp2p/specs/blob/master/tls/tls.md#test-vectors>.
 
 use super::{today, verify};
-use crate::transport::quic::tls::CertificateError;
+use crate::{tests::from_hex, transport::quic::tls::CertificateError};
 
 pub(super) const ED25519: &str = "\
     308201773082011ea003020102020900f5bd0debaa597f52300a06082a8648ce3d04030230003020170d37353031303130303030\
@@ -64,40 +64,35 @@ pub(super) const RSA: &str = "\
     48ce3d0403020348003045022100d3cbbb5516975e17a6dce1a4748ea5b0f31459c8b46c11050f6d13ad7caeed1302207917bd4e\
     441d45dd37a9fb8b103659e7460a77b0948379e78319162767e108ee";
 
-pub(super) fn hex(digits: &str) -> Vec<u8> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16).expect("a hex digit") as u8;
-    digits.as_bytes().chunks(2).map(|pair| digit(&pair[0]) << 4 | digit(&pair[1])).collect()
-}
-
 #[test]
 fn an_ed25519_host_is_authenticated() {
-    let peer = verify(&hex(ED25519), today()).expect("a valid certificate");
+    let peer = verify(&from_hex(ED25519), today()).expect("a valid certificate");
     assert_eq!(peer.to_string(), "12D3KooWJRSrypvnpHgc6ZAgyCni4KcSmbV7uGRaMw5LgMKT18fq");
 }
 
 #[test]
 fn a_secp256k1_host_is_authenticated() {
-    let peer = verify(&hex(SECP256K1), today()).expect("a valid certificate");
+    let peer = verify(&from_hex(SECP256K1), today()).expect("a valid certificate");
     assert_eq!(peer.to_string(), "16Uiu2HAm2dSCBFxuge46aEt7U1oejtYuBUZXxASHqmcfVmk4gsbx");
 }
 
 #[cfg(feature = "foreign-keys")]
 #[test]
 fn ecdsa_and_rsa_hosts_are_authenticated() {
-    let peer = verify(&hex(ECDSA), today()).expect("a valid certificate");
+    let peer = verify(&from_hex(ECDSA), today()).expect("a valid certificate");
     assert_eq!(peer.to_string(), "QmZcrvr3r4S3QvwFdae3c2EWTfo792Y14UpzCZurhmiWeX");
-    let peer = verify(&hex(RSA), today()).expect("a valid certificate");
+    let peer = verify(&from_hex(RSA), today()).expect("a valid certificate");
     assert_eq!(peer.to_string(), "QmT73Sjo1HQTt1zeGS6j4N8LBcwX3kMWGxfr4AE6fyt8mM");
 }
 
 #[cfg(not(feature = "foreign-keys"))]
 #[test]
 fn ecdsa_and_rsa_hosts_are_refused_by_name() {
-    assert_eq!(verify(&hex(ECDSA), today()), Err(CertificateError::HostKeyType("ECDSA")));
-    assert_eq!(verify(&hex(RSA), today()), Err(CertificateError::HostKeyType("RSA")));
+    assert_eq!(verify(&from_hex(ECDSA), today()), Err(CertificateError::HostKeyType("ECDSA")));
+    assert_eq!(verify(&from_hex(RSA), today()), Err(CertificateError::HostKeyType("RSA")));
 }
 
 #[test]
 fn a_host_key_that_did_not_sign_is_refused() {
-    assert_eq!(verify(&hex(MISMATCH), today()), Err(CertificateError::HostSignature));
+    assert_eq!(verify(&from_hex(MISMATCH), today()), Err(CertificateError::HostSignature));
 }
