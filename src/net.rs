@@ -9,6 +9,11 @@ pub(crate) mod fuzzing;
 pub mod own_addresses;
 pub mod scope;
 
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+};
+
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 pub(crate) use self::circuit_limit::CircuitLimit;
@@ -30,6 +35,26 @@ pub fn is_for_browsers(addr: &Multiaddr) -> bool {
 /// Whether a part of an address turns TCP into WebSocket, or QUIC into WebTransport.
 pub(crate) fn is_browser_suffix(part: &Protocol<'_>) -> bool {
     matches!(part, Protocol::Ws(_) | Protocol::WebTransport)
+}
+
+/// The unspecified address of the same family.
+pub(crate) fn unspecified(like: IpAddr) -> IpAddr {
+    match like {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// The address in 4 or 16 bytes.
+pub(crate) fn ip_from_bytes(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+}
+
+/// A UDP socket on a free port, connected to an address. This sends nothing, but fails without a route.
+pub(crate) fn connect_udp(to: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = UdpSocket::bind((unspecified(to.ip()), 0))?;
+    socket.connect(to).map(|()| socket)
 }
 
 /// What a peer says of itself by identify.

@@ -23,6 +23,7 @@ use crate::{
         post::{Origin, Post},
     },
     mutex::Mutex,
+    transport::waiting::wake,
 };
 
 /// The node's side.
@@ -471,9 +472,7 @@ impl Queue {
     }
 
     pub(super) fn wake(&mut self) {
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
-        }
+        wake(&mut self.waker);
     }
 }
 

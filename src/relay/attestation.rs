@@ -19,6 +19,7 @@ use libp2p::{PeerId, Stream, StreamProtocol};
 
 use crate::{
     limits,
+    net::ip_from_bytes,
     protocols::{Caller, Protocol, StreamEvent, Streams, frame},
     timeout::io_timeout,
 };
@@ -73,16 +74,11 @@ pub async fn respond(
     let exchange = async {
         let request: AttestationRequest = frame::read(&mut stream, limits::ATTESTATION_BYTES).await?;
         let peer = PeerId::from_bytes(&request.peer).ok();
-        let seen = peer.zip(ip(&request.ip)).is_some_and(|(peer, ip)| sees(peer, ip));
+        let seen = peer.zip(ip_from_bytes(&request.ip)).is_some_and(|(peer, ip)| sees(peer, ip));
         frame::write(&mut stream, &AttestationResponse { seen }).await?;
         Ok(seen)
     };
     io_timeout(limits::ATTESTATION_TIMEOUT, exchange).await
-}
-
-fn ip(bytes: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 /// The server: responds to peers that have a circuit through this relay.

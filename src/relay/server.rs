@@ -53,6 +53,7 @@ use crate::{
         scope::{self, Networks},
     },
     relay::proto::Status,
+    transport::waiting::wake,
     unread::Budget,
 };
 
@@ -156,7 +157,7 @@ impl Behaviour {
                 }
             }
         }
-        self.wake();
+        wake(&mut self.waker);
     }
 
     /// The handler of a new connection. There are no circuits over circuits.
@@ -317,20 +318,13 @@ impl Behaviour {
             };
             self.queue.extend(event.map(ToSwarm::GenerateEvent));
         }
-        self.wake();
+        wake(&mut self.waker);
     }
 
     fn notify_handler(&mut self, peer_id: PeerId, connection: ConnectionId, command: HandlerCommand) {
         let handler = NotifyHandler::One(connection);
         self.queue.push_back(ToSwarm::NotifyHandler { peer_id, handler, event: command });
-        self.wake();
-    }
-
-    /// The queue has something for the swarm.
-    fn wake(&mut self) {
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
-        }
+        wake(&mut self.waker);
     }
 
     /// The addresses of this relay, each with its peer ID.

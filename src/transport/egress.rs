@@ -21,7 +21,7 @@ use rustix::io::Errno;
 use socket2::{MsgHdr, SockRef};
 
 use super::nat64;
-use crate::{features, limits, mutex::Mutex, net::scope};
+use crate::{features, limits, mutex::Mutex, net::scope, transport::waiting::wake};
 
 /// Builds without STUN leave all to the kernel.
 pub(crate) const IS_BUILT: bool = features::STUN.is_built;
@@ -189,7 +189,7 @@ pub(super) fn on_sent(to: IpAddr) {
         && shared.silence.on_sent(Instant::now())
     {
         shared.is_suspect = true;
-        shared.waker.take().into_iter().for_each(Waker::wake);
+        wake(&mut shared.waker);
     }
 }
 

@@ -17,6 +17,7 @@ use crate::{
     transport::{
         interfaces::{AddressChange, Interfaces},
         netlink::Assignment,
+        waiting::wake,
     },
 };
 
@@ -93,7 +94,7 @@ impl<L: Listen> Listeners<L> {
             self.events.extend(new.announce(new.listener.bound().ip()));
         }
         self.listening.push(new);
-        self.wake();
+        wake(&mut self.waker);
         Ok(())
     }
 
@@ -106,7 +107,7 @@ impl<L: Listen> Listeners<L> {
         if !self.listening.iter().any(Listening::can_change) {
             self.interfaces.unwatch();
         }
-        self.wake();
+        wake(&mut self.waker);
         Some(old.listener)
     }
 
@@ -181,12 +182,6 @@ impl<L: Listen> Listeners<L> {
             }
         }
         Poll::Pending
-    }
-
-    fn wake(&mut self) {
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
-        }
     }
 }
 

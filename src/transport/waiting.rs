@@ -13,7 +13,7 @@ pub(super) fn wait<T>(slot: &mut Option<Waker>, cx: &Context<'_>) -> Poll<T> {
 }
 
 /// Wakes the waiting task, if there is one.
-pub(super) fn wake(slot: &mut Option<Waker>) {
+pub(crate) fn wake(slot: &mut Option<Waker>) {
     if let Some(waker) = slot.take() {
         waker.wake();
     }

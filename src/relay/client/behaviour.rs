@@ -38,6 +38,7 @@ use crate::{
     net::{CircuitLimit, scope},
     relay::reservations::{ReservationAction, Reservations},
     resolved::ResolvedNames,
+    transport::waiting::wake,
 };
 
 /// Makes reservations and circuits at relays. Needs its [`Transport`](super::Transport) in the same swarm.
@@ -111,7 +112,7 @@ impl Behaviour {
     pub fn set_named(&mut self, relays: impl IntoIterator<Item = (PeerId, Multiaddr)>) {
         let closed = self.reservations.set_named(relays, Instant::now());
         self.actions.extend(closed.into_iter().map(|id| ToSwarm::RemoveListener { id }));
-        self.wake();
+        wake(&mut self.waker);
     }
 
     /// A peer identified itself as a relay over this connection, and can be dialled at `addr`.
@@ -122,7 +123,7 @@ impl Behaviour {
             ids[..=at].rotate_right(1);
         }
         self.reservations.on_relay_found(peer, addr, Instant::now());
-        self.wake();
+        wake(&mut self.waker);
     }
 
     /// See [`Reservations::set_for_members`].
@@ -138,12 +139,8 @@ impl Behaviour {
     /// How many reservations to keep.
     pub fn want(&mut self, count: usize) {
         if self.reservations.set_wanted(count) {
-            self.wake();
+            wake(&mut self.waker);
         }
-    }
-
-    fn wake(&mut self) {
-        self.waker.take().into_iter().for_each(Waker::wake);
     }
 
     /// Makes, renews and releases the reservations that are due.
@@ -474,7 +471,7 @@ impl NetworkBehaviour for Behaviour {
             }
             _ => return,
         }
-        self.wake();
+        wake(&mut self.waker);
     }
 
     fn on_connection_handler_event(

@@ -21,7 +21,7 @@ use super::{
     DialReply, Error, HOP, STOP,
     wire::{self, ReservationInfo},
 };
-use crate::{limits, net::CircuitLimit, timeout::timeout};
+use crate::{limits, net::CircuitLimit, timeout::timeout, transport::waiting::wake};
 
 /// Exchanges messages with a peer as with a relay.
 pub struct Handler {
@@ -113,7 +113,7 @@ impl Handler {
 
     fn run(&mut self, task: impl Future<Output = Option<HandlerEvent>> + Send + 'static) {
         self.tasks.push(task.boxed());
-        self.waker.take().into_iter().for_each(Waker::wake);
+        wake(&mut self.waker);
     }
 }
 
@@ -162,7 +162,7 @@ impl ConnectionHandler for Handler {
             HandlerCommand::AcceptCircuits => self.accepts_circuits = true,
             HandlerCommand::Release => (self.is_reserved, self.accepts_circuits) = (false, false),
         }
-        self.waker.take().into_iter().for_each(Waker::wake);
+        wake(&mut self.waker);
     }
 
     fn on_connection_event(

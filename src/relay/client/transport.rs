@@ -18,7 +18,7 @@ use libp2p::{
 };
 
 use super::{Error, ListenerEvent, TransportRequest, parse};
-use crate::limits;
+use crate::{limits, transport::waiting::wake};
 
 /// Dials through relays, and listens at them. Needs its [`Behaviour`](super::Behaviour) in the same swarm.
 pub struct Transport {
@@ -75,7 +75,7 @@ impl libp2p::Transport for Transport {
         let (to, receiver) = mpsc::channel(limits::CIRCUIT_BACKLOG);
         self.unsent.push_back(TransportRequest::Listen { listener: id, relay, to });
         self.listeners.push(Listener { id, receiver: Some(receiver), events: VecDeque::new() });
-        self.waker.take().into_iter().for_each(Waker::wake);
+        wake(&mut self.waker);
         Ok(())
     }
 
@@ -83,7 +83,7 @@ impl libp2p::Transport for Transport {
         let open = |listener: &&mut Listener| listener.id == id && listener.receiver.is_some();
         let found = self.listeners.iter_mut().find(open);
         let is_found = found.map(|listener| listener.close(Ok(()))).is_some();
-        self.waker.take().into_iter().for_each(Waker::wake);
+        wake(&mut self.waker);
         is_found
     }
 

@@ -21,7 +21,11 @@ use super::{
     system::{ResolvConf, Settings},
 };
 use crate::{
-    limits, net::address::Endpoint, on_thread::on_thread, timeout::timeout, transport::readiness::Polled,
+    limits,
+    net::{address::Endpoint, connect_udp},
+    on_thread::on_thread,
+    timeout::timeout,
+    transport::readiness::Polled,
     transport::tcp,
 };
 
@@ -227,7 +231,7 @@ impl Exchange {
                 server.set_port(port);
                 slot.insert(Exchange {
                     server,
-                    socket: Polled::new(connect(server)?)?,
+                    socket: Polled::new(connect_udp(server)?)?,
                     may_know_edns: true,
                     strays: 0,
                 })
@@ -270,16 +274,6 @@ impl Exchange {
         }
         Poll::Ready(Ok(ParsedResponse::Stray))
     }
-}
-
-/// Sends nothing, but fails without a route.
-fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
-    let local: IpAddr = match to {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((local, 0))?;
-    socket.connect(to).map(|()| socket)
 }
 
 /// RFC 1035, section 4.2.2: each message follows its length in two bytes.
@@ -333,7 +327,8 @@ async fn race<F: Future<Output = Lookup<Record>>>(v6: F, v4: F) -> Lookup<Record
         Either::Left((first, other)) => (first, other, true, limits::DNS_TRY_TIMEOUT),
         Either::Right((first, other)) => (first, other, false, limits::DNS_OTHER_FAMILY),
     };
-    let has_route = |record: &Record| matches!(record, Record::Ip(ip) if connect((*ip, 1).into()).is_ok());
+    let has_route =
+        |record: &Record| matches!(record, Record::Ip(ip) if connect_udp((*ip, 1).into()).is_ok());
     let wait = if first.iter().flatten().any(has_route) { wait } else { limits::DNS_LOOKUP_TIMEOUT };
     match (first, timeout(wait, other).await) {
         (Ok(mut records), Some(Ok(mut more))) => {

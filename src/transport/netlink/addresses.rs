@@ -8,12 +8,12 @@ use std::{
 };
 
 use super::{
-    message::{ADDRESS_GROUPS, Message, attribute, encoded_attribute, message, messages, to_ip, u32_at},
+    message::{ADDRESS_GROUPS, Message, attribute, encoded_attribute, message, messages, u32_at},
     socket::{Subscription, dump},
     values::Assignment,
     without,
 };
-use crate::flat::FlatSet;
+use crate::{flat::FlatSet, net::ip_from_bytes};
 
 /// A change of this machine's interfaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,7 +217,7 @@ fn assignment(payload: &[u8]) -> Option<(Assignment, Lifecycle)> {
     // On a point-to-point link IFA_ADDRESS is the remote end, and only IFA_LOCAL is ours.
     let far = attribute(attributes, IFA_ADDRESS);
     let own = attribute(attributes, IFA_LOCAL).or(far)?;
-    let ip = to_ip(own)?;
+    let ip = ip_from_bytes(own)?;
     let is_alone = far.is_some_and(|far| far != own);
     let prefix = if is_alone { 8 * own.len() as u8 } else { header[1] };
     Some((Assignment { ip, index: u32_at(header, 4)?, prefix }, lifecycle(ip, header[2])))

@@ -1,7 +1,7 @@
 //! Netlink messages: `struct nlmsghdr` and its payload, often another header and attributes. Pure: bytes in, values
 //! out. Numbers are in the byte order of this machine.
 
-use std::{io, net::IpAddr};
+use std::io;
 
 /// `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV6_IFADDR`.
 pub(super) const ADDRESS_GROUPS: u32 = 0x010 | 0x100;
@@ -49,12 +49,6 @@ pub(super) fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
 
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..)?.first_chunk().map(|number| u32::from_ne_bytes(*number))
-}
-
-/// An IPv4 or IPv6 address. Those of other protocols have other lengths.
-pub(super) fn to_ip(data: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(data).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(data).map(IpAddr::from)).ok()
 }
 
 /// A message without sequence number and port.

@@ -6,11 +6,12 @@ use std::{
 };
 
 use super::{
-    message::{ADDRESS_GROUPS, Message, attribute, messages, to_ip, u16_at, u32_at},
+    message::{ADDRESS_GROUPS, Message, attribute, messages, u16_at, u32_at},
     socket::{Subscription, collect},
     values::Gateway,
     without,
 };
+use crate::net::ip_from_bytes;
 
 /// The default gateways of IPv4 and of IPv6: those of the best default route in the main table. Asks the kernel and
 /// waits for the answer, which takes some microseconds, or a millisecond for a thousand routes.
@@ -99,7 +100,7 @@ fn first_hop(data: &[u8]) -> Option<Gateway> {
 }
 
 fn next_hop(attributes: &[u8], interface: u32) -> Option<Gateway> {
-    let ip = to_ip(attribute(attributes, RTA_GATEWAY)?)?;
+    let ip = ip_from_bytes(attribute(attributes, RTA_GATEWAY)?)?;
     (!ip.is_unspecified()).then_some(Gateway { ip, interface })
 }
 

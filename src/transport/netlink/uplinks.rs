@@ -6,11 +6,14 @@ use std::{
 };
 
 use super::{
-    message::{ADDRESS_GROUPS, attribute, messages, to_ip, u32_at},
+    message::{ADDRESS_GROUPS, attribute, messages, u32_at},
     routes::{AF_INET, ROUTE_GROUPS, RTA_OIF, RTM_GETROUTE, RTM_NEWROUTE, default_route},
     socket::{Subscription, collect},
 };
-use crate::{limits, net::scope::Prefix};
+use crate::{
+    limits,
+    net::{ip_from_bytes, scope::Prefix},
+};
 
 // linux/rtnetlink.h.
 /// `RTNLGRP_LINK` and `RTNLGRP_ND_USEROPT`.
@@ -53,7 +56,7 @@ impl Routes {
             let interface = u32_at(attribute(attributes, RTA_OIF)?, 0)?;
             self.defaults.push((interface, u32_at(header, 8)? & RTNH_F_LINKDOWN == 0));
         } else if self.routed.len() <= limits::UPLINK_ROUTES {
-            self.routed.push(Prefix::of(to_ip(attribute(attributes, RTA_DST)?)?, header[1]));
+            self.routed.push(Prefix::of(ip_from_bytes(attribute(attributes, RTA_DST)?)?, header[1]));
         }
         Some(())
     }

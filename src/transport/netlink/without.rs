@@ -8,6 +8,7 @@ use std::{
 use rustix::net::netdevice::name_to_index;
 
 use super::values::{Assignment, Gateway};
+use crate::net::connect_udp;
 
 /// The addresses of this machine, each with its flags (`IFA_F_...` in linux/if_addr.h). `None`: nothing is known, not even
 /// one of them.
@@ -44,13 +45,7 @@ pub(crate) const INTERNET: [IpAddr; 2] =
 
 /// The source address that the kernel selects for a destination. Sends nothing.
 pub(crate) fn source(destination: SocketAddr) -> io::Result<IpAddr> {
-    let any: IpAddr = match destination {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0))?;
-    socket.connect(destination)?;
-    Ok(socket.local_addr()?.ip())
+    Ok(connect_udp(destination)?.local_addr()?.ip())
 }
 
 struct Route<'a> {

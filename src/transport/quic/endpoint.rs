@@ -17,7 +17,7 @@ use super::{
     demux::Sockets,
     socket::Socket,
 };
-use crate::{flat::FlatMap, mutex::Mutex, unread::Budget};
+use crate::{flat::FlatMap, mutex::Mutex, transport::waiting::wake, unread::Budget};
 
 /// A socket and its connections.
 ///
@@ -235,9 +235,7 @@ impl EndpointState {
     }
 
     fn wake_driver(&mut self) {
-        if let Some(waker) = self.driver.take() {
-            waker.wake();
-        }
+        wake(&mut self.driver);
     }
 
     fn next_arrival(&mut self) -> Option<PendingInbound> {

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpListener, TcpStream},
 };
 
 use rustix::io::Errno;
@@ -10,6 +10,7 @@ use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use crate::{
     limits,
+    net::unspecified,
     transport::egress::{self, Egress},
 };
 
@@ -47,10 +48,7 @@ pub(super) fn connect(mut addr: SocketAddr, local_port: Option<u16>) -> io::Resu
         socket.set_reuse_address(true)?;
         socket.set_reuse_port(true)?;
         // Any local address: the kernel chooses the one that fits the route to `addr`.
-        let any = match addr {
-            SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)),
-            SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)),
-        };
+        let any = SocketAddr::new(unspecified(addr.ip()), port);
         socket.bind(&any.into())?;
     }
     match socket.connect(&addr.into()) {
