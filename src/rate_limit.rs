@@ -1,4 +1,4 @@
-//! Rate limits as token buckets. Pure.
+//! Rate limits as token buckets, and the pace of warnings. Pure.
 
 use std::time::{Duration, Instant};
 
@@ -75,6 +75,50 @@ pub(crate) fn store<K: Ord>(table: &mut FlatMap<K, Bucket>, most: usize, key: K,
         table.retain(|_, full| Some(*full) > first);
     }
     table.insert(key, bucket);
+}
+
+/// Counts events for a warning that sums them up, with a pause between two warnings. `T` is the time of its user's clock.
+#[derive(Debug)]
+pub(crate) struct Tally<T = Instant> {
+    /// Events that no warning has named yet.
+    count: usize,
+    /// The end of the pause after the latest warning.
+    quiet_until: Option<T>,
+}
+
+impl<T> Default for Tally<T> {
+    fn default() -> Self {
+        Tally { count: 0, quiet_until: None }
+    }
+}
+
+impl<T: Copy + Ord> Tally<T> {
+    pub(crate) fn add(&mut self, count: usize) {
+        self.count = self.count.saturating_add(count);
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.count
+    }
+
+    /// The count for a warning, if one is due. The following warning then waits until `next`.
+    pub(crate) fn take(&mut self, now: T, next: T) -> Option<usize> {
+        if self.count == 0 || Some(now) < self.quiet_until {
+            return None;
+        }
+        self.quiet_until = Some(next);
+        Some(std::mem::take(&mut self.count))
+    }
+
+    /// The count for a last warning, even during a pause.
+    pub(crate) fn flush(&mut self) -> Option<usize> {
+        Some(std::mem::take(self).count).filter(|count| *count > 0)
+    }
+
+    /// When a warning that is held back is due.
+    pub(crate) fn due(&self) -> Option<T> {
+        self.quiet_until.filter(|_| self.count > 0)
+    }
 }
 
 #[cfg(test)]

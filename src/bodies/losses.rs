@@ -6,6 +6,7 @@ use crate::{
     faults::{Kind, faults},
     limits,
     metrics::BodyLoss,
+    rate_limit::Tally,
 };
 
 /// What the warning of each [`BodyLoss`] says.
@@ -20,29 +21,32 @@ const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
 
 /// For each kind, how many no warning has named yet, and when the next one may be logged.
 #[derive(Default)]
-pub(super) struct Losses([(u32, Option<Instant>); WARNINGS.len()]);
+pub(super) struct Losses([Tally; WARNINGS.len()]);
 
 impl Losses {
     pub(super) fn add(&mut self, kind: BodyLoss) {
         kind.count();
-        self.0[kind as usize].0 += 1;
+        self.0[kind as usize].add(1);
     }
 
     /// Logs the warnings that are due. `None`: all are.
     pub(super) fn report(&mut self, now: Option<Instant>) {
-        for (kind, ((count, quiet), text)) in self.0.iter_mut().zip(WARNINGS).enumerate() {
-            if *count > 0 && now.is_none_or(|now| *quiet <= Some(now)) {
+        for (kind, (tally, text)) in self.0.iter_mut().zip(WARNINGS).enumerate() {
+            let due = match now {
+                Some(now) => tally.take(now, now + limits::BODY_TIDY),
+                None => tally.flush(),
+            };
+            if let Some(count) = due {
                 let message = format!("{count} large values were {text}");
                 match kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
                     true => faults!(Kind::OverBudget).occur(&"large values", message),
                     false => log::warn!("{message}"),
                 }
-                (*count, *quiet) = (0, now.map(|now| now + limits::BODY_TIDY));
             }
         }
     }
 
     pub(super) fn is_pending(&self) -> bool {
-        self.0.iter().any(|(count, _)| *count > 0)
+        self.0.iter().any(|tally| tally.count() > 0)
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     flat::{FlatMap, FlatSet},
     limits,
     model::Timestamp,
-    rate_limit::{self, Bucket, Rate},
+    rate_limit::{self, Bucket, Rate, Tally},
 };
 
 /// What the operator says of authors, and how much they have sent lately.
@@ -23,8 +23,7 @@ pub(super) struct Authors {
     rate: Option<Rate>,
     paces: AuthorRates,
     /// Messages above the rate since the last report.
-    excess: u32,
-    reported: Option<Instant>,
+    excess: Tally,
 }
 
 /// How much each author has sent lately. A full table forgets the author that has sent least.
@@ -67,13 +66,9 @@ impl Authors {
     }
 
     /// Lines were above the rate. Returns how many were since the last report, if another one is due.
-    pub(super) fn report(&mut self, lines: u32, now: Instant) -> Option<u32> {
-        self.excess = self.excess.saturating_add(lines);
-        if self.reported.is_some_and(|reported| now < reported + limits::AUTHOR_REPORT) {
-            return None;
-        }
-        self.reported = Some(now);
-        Some(std::mem::take(&mut self.excess))
+    pub(super) fn report(&mut self, lines: u32, now: Instant) -> Option<usize> {
+        self.excess.add(lines as usize);
+        self.excess.take(now, now + limits::AUTHOR_REPORT)
     }
 }
 

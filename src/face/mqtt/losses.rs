@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use super::Uptime;
-use crate::limits;
+use crate::{limits, rate_limit::Tally};
 
 /// In the order of [`KINDS`].
 #[derive(Clone, Copy)]
@@ -31,18 +31,9 @@ const KINDS: &[(&str, &str)] = &[
 /// Since the start of the process, for the metrics. They wrap around, which Prometheus takes for a restart.
 static TOTALS: [AtomicU32; KINDS.len()] = [const { AtomicU32::new(0) }; _];
 
+/// For each kind, those that no warning has named yet, and the topic or the client of the first one.
 #[derive(Default)]
-pub(super) struct Losses([Tally; KINDS.len()]);
-
-/// What no warning has named yet.
-#[derive(Default)]
-struct Tally {
-    count: usize,
-    /// The topic or the client of the first one.
-    example: String,
-    /// No warning is logged before.
-    quiet: Uptime,
-}
+pub(super) struct Losses([(Tally<Uptime>, String); KINDS.len()]);
 
 /// Each kind's label and count.
 #[cfg(feature = "metrics")]
@@ -53,32 +44,28 @@ pub(in crate::face) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)
 impl Losses {
     /// `example`: the topic, the client or the room that is concerned.
     pub(super) fn add(&mut self, kind: Loss, count: usize, example: &str) {
-        let tally = &mut self.0[kind as usize];
-        if tally.count == 0 {
-            tally.example = example.into();
+        let (tally, first) = &mut self.0[kind as usize];
+        if tally.count() == 0 {
+            *first = example.into();
         }
-        tally.count = tally.count.saturating_add(count);
+        tally.add(count);
         TOTALS[kind as usize].fetch_add(count as u32, Relaxed);
     }
 
     /// Logs the warnings that are due. Returns when the next one is.
     pub(super) fn report(&mut self, now: Uptime) -> Option<Uptime> {
-        let mut due = None;
-        for (tally, (_, text)) in self.0.iter_mut().zip(KINDS).filter(|(tally, _)| tally.count > 0) {
-            if now < tally.quiet {
-                due = Uptime::first(due, Some(tally.quiet));
-                continue;
+        for ((tally, first), (_, text)) in self.0.iter_mut().zip(KINDS) {
+            if let Some(count) = tally.take(now, now.after(limits::MQTT_REPORT)) {
+                log::warn!("MQTT: {count} messages, the first for {first:?}, were {text}");
             }
-            log::warn!("MQTT: {} messages, the first for {:?}, were {text}", tally.count, tally.example);
-            *tally = Tally { quiet: now.after(limits::MQTT_REPORT), ..Tally::default() };
         }
-        due
+        self.0.iter().filter_map(|(tally, _)| tally.due()).min()
     }
 
     /// How many of a kind are not reported yet.
     #[cfg(test)]
     pub(super) fn count(&self, kind: Loss) -> usize {
-        self.0[kind as usize].count
+        self.0[kind as usize].0.count()
     }
 }
 
