@@ -17,7 +17,7 @@ use super::{
     wire::{self, Card, Request, Verdict},
 };
 use crate::{
-    api::current::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal},
+    api::current::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
     config::MailConfig,
     connections::Connections,
     directory::{Directory, Seen, SeenPeer},
@@ -164,7 +164,7 @@ impl Mail {
             MailCommand::Inbox { peer, peek } => self.list(peer.as_ref(), peek, &Directory::new(rooms, seen)),
         };
         // The client may be gone.
-        let _ = answer.try_send(result);
+        reply(&answer, result);
     }
 
     /// A member has announced itself, with the card of its mailbox.
@@ -390,7 +390,7 @@ impl Mail {
                         None => Ok(Answer::Direct(Box::new(direct))),
                     };
                     // The client may be gone.
-                    let _ = answer.try_send(result);
+                    reply(&answer, result);
                 }
                 Effect::Acknowledge(caller, stream) => self.reply(caller, stream, self.receipt(&caller.peer)),
             }

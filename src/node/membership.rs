@@ -122,10 +122,10 @@ impl Node {
                     .map(|line| Answer::Invitation(line, self.is_local_only(), is_old))
             }
             Command::Revoke { room, keepers } => {
-                let room = self.room(room);
+                let room = self.rooms.named(room);
                 room.and_then(|room| self.rooms.revoke_invitations(&room, keepers)).map(|()| Answer::Done)
             }
-            Command::Remove { room, peer } => self.room(room).and_then(|room| {
+            Command::Remove { room, peer } => self.rooms.named(room).and_then(|room| {
                 let peer = self.directory().to_remove(&room, &peer)?;
                 self.rooms.expel(&room, &peer)
             }),
@@ -191,15 +191,6 @@ impl Node {
         Ok(room)
     }
 
-    /// A room that this node is in, or the first one.
-    pub(super) fn room(&self, room: Option<Room>) -> Result<Room, Refusal> {
-        match room {
-            Some(room) if self.rooms.order().contains(&room) => Ok(room),
-            Some(room) => Err(Refusal::NotInRoom(room)),
-            None => self.rooms.order().first().cloned().ok_or(Refusal::NoRoom),
-        }
-    }
-
     pub(super) fn invite(
         &mut self,
         room: Option<Room>,
@@ -209,7 +200,7 @@ impl Node {
         let room = match room {
             // It need not exist.
             Some(room) if role.is_some() => room,
-            room => self.room(room)?,
+            room => self.rooms.named(room)?,
         };
         let was_founded = self.rooms.is_founded(&room);
         let secret = self.in_rooms(|rooms, cx| rooms.invite_to(&room, role, cx))?;

@@ -51,7 +51,7 @@ use super::{
     replay::{Replay, Seen},
 };
 use crate::{
-    api::current::{Event, EventBus, Stats},
+    api::current::{Event, EventBus, Refusal, Stats},
     mesh::{self, Router, TopicId},
     metrics::Metrics,
     model::{Nick, Room},
@@ -166,6 +166,11 @@ impl Rooms {
     /// In the order of joining.
     pub fn order(&self) -> &[Room] {
         self.joined.order()
+    }
+
+    /// The room that a command names, or else the first one.
+    pub(crate) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
+        self.joined.named(room)
     }
 
     pub fn nick(&self) -> &Nick {

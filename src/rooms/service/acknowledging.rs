@@ -10,7 +10,7 @@ use libp2p::PeerId;
 
 use super::{Context, Rooms, joined::JoinedRoom, lagging::Confirmation};
 use crate::{
-    api::current::Refusal,
+    api::current::{Refusal, reply},
     limits,
     mesh::Router,
     model::{Room, Timestamp, post::Post, spans::Span},
@@ -120,8 +120,7 @@ impl Rooms {
                      them; send them again",
                     span.lines
                 );
-                // Nothing may wait for the answer any more.
-                let _ = answer.try_send(Err(Refusal::Undelivered(why)));
+                reply(answer, Err(Refusal::Undelivered(why)));
             }
         }
     }

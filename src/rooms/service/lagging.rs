@@ -8,7 +8,7 @@ use libp2p::PeerId;
 
 use super::{Context, Rooms, acknowledging::Handover, joined::JoinedRoom};
 use crate::{
-    api::current::{Answer, Refusal},
+    api::current::{Answer, Refusal, reply},
     limits,
     model::{Room, Timestamp, cursor::Place, spans::Span},
     rooms::history::{exchange::Ended, schedule::Sweep},
@@ -98,7 +98,7 @@ impl Rooms {
                 }
             }
             // Nothing may wait for the answer any more.
-            Err(refusal) => drop(answer.try_send(Err(refusal))),
+            Err(refusal) => reply(&answer, Err(refusal)),
         }
     }
 

@@ -10,7 +10,7 @@ use super::{
     publisher::{Outgoing, Publisher, SealedMessage, SendError, Sending, Target},
 };
 use crate::{
-    api::current::{Answer, Event, Line, MessageId, Refusal, line_id},
+    api::current::{Answer, Event, Line, MessageId, Refusal, line_id, reply},
     limits,
     mesh::message_id,
     model::{
@@ -44,7 +44,7 @@ impl Rooms {
             Ok(room) => room,
             Err(refusal) => {
                 let own = lines.into_iter().map(|line| line.1);
-                return own.chain([answer]).for_each(|to| reply(to, Err(refusal.clone())));
+                return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
             }
         };
         let (mut checked, mut refusal) = (VecDeque::with_capacity(lines.len()), None);
@@ -52,7 +52,7 @@ impl Rooms {
         for line in lines {
             match publisher.check(&target, &line.0) {
                 Ok(()) => checked.push_back(line),
-                Err(why) if answer.is_none() => reply(line.1, Err(why)),
+                Err(why) if answer.is_none() => reply_if_asked(line.1, Err(why)),
                 Err(why) => {
                     refusal = Some(Box::new(why));
                     break;
@@ -82,7 +82,7 @@ impl Rooms {
     pub(super) fn retry(&mut self, cx: &mut Context<'_>) {
         let Some(mut sending) = self.publisher.sending.take() else { return };
         if let Err(refusal) = self.try_send(&mut sending, cx) {
-            sending.lines.drain(..).for_each(|line| reply(line.1, Err(refusal.clone())));
+            sending.lines.drain(..).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
             sending.refusal = Some(Box::new(refusal));
         }
         let is_overdue = sending.outgoing.is_none() && self.now > sending.began + limits::SEND_LINES_TIME;
@@ -91,7 +91,7 @@ impl Rooms {
         }
         if sending.lines.is_empty() {
             let Sending { room, answer, ids, refusal, .. } = *sending;
-            return reply(answer, Ok(Answer::SentLines { room, ids, refusal }));
+            return reply_if_asked(answer, Ok(Answer::SentLines { room, ids, refusal }));
         }
         self.publisher.sending = Some(sending);
     }
@@ -148,7 +148,7 @@ impl Rooms {
                     return Err(refusal);
                 }
                 // The next one may need no peer, or be no repeat.
-                lines.drain(..outgoing.count).for_each(|line| reply(line.1, Err(refusal.clone())));
+                lines.drain(..outgoing.count).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
                 return Ok(());
             }
         };
@@ -157,7 +157,7 @@ impl Rooms {
         for (index, line) in lines.drain(..outgoing.count).enumerate() {
             match line.1 {
                 None => ids.push(line_id(id, index)),
-                own => reply(own, Ok(Answer::Sent { room: room.clone(), id: line_id(id, index) })),
+                own => reply_if_asked(own, Ok(Answer::Sent { room: room.clone(), id: line_id(id, index) })),
             }
         }
         Ok(())
@@ -274,9 +274,9 @@ impl Rooms {
     }
 }
 
-/// Nothing may wait for the answer any more.
-fn reply(to: Option<Sender<Result<Answer, Refusal>>>, answer: Result<Answer, Refusal>) {
+/// Not every line has a client that wants an answer.
+fn reply_if_asked(to: Option<Sender<Result<Answer, Refusal>>>, answer: Result<Answer, Refusal>) {
     if let Some(to) = to {
-        drop(to.try_send(answer));
+        reply(&to, answer);
     }
 }
