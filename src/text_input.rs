@@ -49,8 +49,13 @@ pub(crate) fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
 
 /// What stands before the first `#` that follows a blank.
 pub(crate) fn without_comment(value: &str) -> &str {
-    let mut before = value.match_indices('#').map(|(at, _)| &value[..at]);
-    before.find(|before| before.ends_with(is_blank)).unwrap_or(value).trim_end_matches(is_blank)
+    cut_comment(value, |before, _| before.ends_with(is_blank)).trim_end_matches(is_blank)
+}
+
+/// What stands before the first `#` that begins a comment. `is_comment` gets the texts on both sides of each `#`.
+pub(crate) fn cut_comment(value: &str, is_comment: impl Fn(&str, &str) -> bool) -> &str {
+    let mut sides = value.match_indices('#').map(|(at, _)| (&value[..at], &value[at + 1..]));
+    sides.find(|(before, after)| is_comment(before, after)).map_or(value, |(before, _)| before)
 }
 
 /// White space, the no-break space among it, and what is invisible at the edge of a line: the byte-order mark of a file that

@@ -11,7 +11,7 @@ use super::{
     spec::{Mode, Times},
     table::{NodeOptions, TABLE},
 };
-use crate::text_input::without_comment;
+use crate::text_input::{cut_comment, without_comment};
 
 /// Says what is wrong with the options of one line.
 pub(crate) type Check<'a> = &'a dyn Fn(NodeOptions) -> Result<(), String>;
@@ -149,10 +149,10 @@ fn quoted(value: &str) -> Option<&str> {
 /// The value before a `#` with white space on both sides. `None`: there is only a comment.
 fn before_comment(value: &str) -> Option<&str> {
     let is_edge = |c: Option<char>| c.is_none_or(char::is_whitespace);
-    let is_comment =
-        |at: &usize| is_edge(value[..*at].chars().next_back()) && is_edge(value[at + 1..].chars().next());
-    let comment = value.match_indices('#').map(|(at, _)| at).find(is_comment);
-    Some(value[..comment.unwrap_or(value.len())].trim_end()).filter(|value| !value.is_empty())
+    let value = cut_comment(value, |before, after| {
+        is_edge(before.chars().next_back()) && is_edge(after.chars().next())
+    });
+    Some(value.trim_end()).filter(|value| !value.is_empty())
 }
 
 /// The value without what other formats have behind one: a comment, a semicolon or a comma.

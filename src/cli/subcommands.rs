@@ -8,6 +8,32 @@ use super::{
 };
 use crate::features;
 
+/// As `arguments!`, for a command that may run a node. `..PEER_OPTIONS;` stands for the rows by which that node finds peers.
+macro_rules! arguments_with_peers {
+    (
+        $(#[doc = $about:literal])+ struct $name:ident = $grammar:expr;
+        $($(#[doc = $help:literal])+ $field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;)*
+        ..PEER_OPTIONS;
+        $($later:tt)*
+    ) => {
+        arguments! {
+            $(#[doc = $about])+ struct $name = $grammar;
+            $($(#[doc = $help])+ $field: $type $(<$inner>)? = $($call $with).+;)*
+
+            /// address of a peer to connect to; may be repeated
+            bootstrap: Vec<String> = value("multiaddr");
+
+            /// if this command runs a node, find peers through BitTorrent's mainline DHT
+            mainline: bool = switch().needs(features::MAINLINE);
+
+            /// the same, by this node of the DHT instead of the built-in ones; may be repeated
+            mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
+            $($later)*
+        }
+    };
+}
+
 arguments! {
     /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
     struct Nat = subcommand("nat").with_help_word();
@@ -75,7 +101,7 @@ arguments! {
     timeout: Option<String> = value("seconds");
 }
 
-arguments! {
+arguments_with_peers! {
     /// Send messages to a room: the given text, or else each line of standard input that is not empty. With a subject, as
     /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
     /// command runs a node until it ends. The exit code is 4 if a member that is connected did not get all messages.
@@ -102,14 +128,7 @@ arguments! {
     /// print the node's answers as JSON lines
     json: bool = switch();
 
-    /// address of a peer to connect to; may be repeated
-    bootstrap: Vec<String> = value("multiaddr");
-
-    /// if this command runs a node, find peers through BitTorrent's mainline DHT
-    mainline: bool = switch().needs(features::MAINLINE);
-
-    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
-    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+    ..PEER_OPTIONS;
 
     /// run a node with the key in this file, created if it is missing, even if another one runs
     identity: Option<String> = value("path");
@@ -121,7 +140,7 @@ arguments! {
     words: Vec<String> = operand();
 }
 
-arguments! {
+arguments_with_peers! {
     /// Print the messages of a room. It prints one per line until interrupted: the texts for people, or the data of some subjects, as
     /// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
     /// long as it takes.
@@ -157,14 +176,7 @@ arguments! {
     /// print JSON lines, with the texts as their authors wrote them
     json: bool = switch();
 
-    /// address of a peer to connect to; may be repeated
-    bootstrap: Vec<String> = value("multiaddr");
-
-    /// if this command runs a node, find peers through BitTorrent's mainline DHT
-    mainline: bool = switch().needs(features::MAINLINE);
-
-    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
-    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+    ..PEER_OPTIONS;
 
     /// be a node with the key in this file, created if it is missing, although another one runs
     identity: Option<String> = value("path");
@@ -249,7 +261,7 @@ arguments! {
     room: Option<String> = operand();
 }
 
-arguments! {
+arguments_with_peers! {
     /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted. That peer has
     /// to allow it, as by 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
     struct Forward = subcommand("forward").needs(features::CONTROL);
@@ -257,14 +269,7 @@ arguments! {
     /// forward standard input and output instead of a local port, as the ProxyCommand of ssh, scp, rsync or git
     stdio: bool = switch();
 
-    /// address of a peer to connect to; may be repeated
-    bootstrap: Vec<String> = value("multiaddr");
-
-    /// if this command runs a node, find peers through BitTorrent's mainline DHT
-    mainline: bool = switch().needs(features::MAINLINE);
-
-    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
-    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+    ..PEER_OPTIONS;
 
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");
@@ -273,19 +278,12 @@ arguments! {
     ports: Vec<String> = operand();
 }
 
-arguments! {
+arguments_with_peers! {
     /// Log in to a peer with OpenSSH. ssh knows its host key by its peer ID. That peer has to allow it, as by
     /// 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
     struct Ssh = subcommand("ssh").needs(features::CONTROL);
 
-    /// address of a peer to connect to; may be repeated
-    bootstrap: Vec<String> = value("multiaddr");
-
-    /// if this command runs a node, find peers through BitTorrent's mainline DHT
-    mainline: bool = switch().needs(features::MAINLINE);
-
-    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
-    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+    ..PEER_OPTIONS;
 
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");
@@ -318,7 +316,7 @@ arguments! {
     command: Vec<String> = operand();
 }
 
-arguments! {
+arguments_with_peers! {
     /// Send a request to a peer, and print the response. The request is standard input, unless that is a terminal.
     /// If no node runs on this machine, this command runs one.
     struct Ask = subcommand("ask").needs(features::CONTROL);
@@ -326,14 +324,7 @@ arguments! {
     /// how long to wait for the response (default: 60 s)
     timeout: Option<String> = value("seconds");
 
-    /// address of a peer to connect to; may be repeated
-    bootstrap: Vec<String> = value("multiaddr");
-
-    /// if this command runs a node, find peers through BitTorrent's mainline DHT
-    mainline: bool = switch().needs(features::MAINLINE);
-
-    /// the same, by this node of the DHT instead of the built-in ones; may be repeated
-    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+    ..PEER_OPTIONS;
 
     /// the node's socket (default: as for `warren ctl`)
     control: Option<String> = value("path");

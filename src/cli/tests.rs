@@ -1,4 +1,5 @@
 use super::current::*;
+use crate::features;
 
 #[test]
 fn a_line_of_a_file_may_have_quotes_and_a_comment() {
@@ -50,5 +51,17 @@ fn the_help_of_a_node_fits_a_terminal_and_has_only_its_own_sections() {
         assert!(help.lines().all(|line| line.len() <= 80), "{help}");
         assert_eq!(help.contains("Limits of the relay:"), mode == Mode::Relay);
         assert!(!help.contains("--secret-key-seed"));
+    }
+}
+
+#[test]
+fn the_help_of_a_command_that_may_run_a_node_says_how_to_find_peers() {
+    for grammar in [Publish::GRAMMAR, Subscribe::GRAMMAR, Forward::GRAMMAR, Ssh::GRAMMAR, Ask::GRAMMAR] {
+        let help = help::text(grammar.name, &grammar);
+        let (control, mainline) = (features::CONTROL.is_built, features::MAINLINE.is_built);
+        assert_eq!(help.contains("--bootstrap"), control, "{help}");
+        for option in ["--mainline ", "--mainline-node"] {
+            assert_eq!(help.contains(option), control && mainline, "{help}");
+        }
     }
 }
