@@ -15,10 +15,7 @@ fn peer(n: u64) -> PeerId {
 
 /// A peer ID without a key, which is faster to create.
 fn bogus(n: u64) -> PeerId {
-    let mut bytes = vec![0x12, 0x20];
-    bytes.extend([0; 24]);
-    bytes.extend(n.to_be_bytes());
-    PeerId::from_bytes(&bytes).expect("a SHA-256 multihash")
+    crate::tests::peer(n as usize)
 }
 
 fn book() -> (Book, Instant) {

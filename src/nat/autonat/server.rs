@@ -101,7 +101,7 @@ mod tests {
     const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 7));
 
     fn admit(server: &mut Server, n: u8, ip: impl Into<IpAddr>, now: Instant) -> bool {
-        server.admit(peer(n), ip.into(), now)
+        server.admit(peer(n.into()), ip.into(), now)
     }
 
     #[test]

@@ -15,7 +15,7 @@ use libp2p::{
 };
 
 use super::super::{Connection, DatagramKind, Driver, Error, Event, Stream, Transport};
-use crate::{delay::Delay, net::address, tests::addr as multiaddr, transport::interfaces::AddressChange};
+use crate::{net::address, tests::addr as multiaddr, timeout::timeout, transport::interfaces::AddressChange};
 
 const NEW: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::New };
 const REUSE: DialOpts = DialOpts { role: Role::Dialer, port_use: PortUse::Reuse };
@@ -78,12 +78,9 @@ impl Node {
 }
 
 /// Runs a test, which fails after a time that suffices on any machine.
-fn run<'a, F: Future<Output = ()>>(executor: &smol::LocalExecutor<'a>, test: F) {
-    let late = async {
-        Delay::new(Duration::from_secs(30)).await;
-        panic!("the test does not end");
-    };
-    smol::block_on(executor.run(smol::future::or(test, late)));
+fn run(test: impl AsyncFnOnce(&smol::LocalExecutor<'static>)) {
+    let executor = smol::LocalExecutor::new();
+    smol::block_on(executor.run(timeout(Duration::from_secs(30), test(&executor)))).expect("the test ends");
 }
 
 fn socket_addr(addr: &Multiaddr) -> std::net::SocketAddr {
@@ -120,10 +117,9 @@ async fn send(from: &mut Connection, to: &mut Connection, text: &str) {
 #[test]
 fn dialer_and_listener_exchange_data_and_authenticate() {
     for addr in LOOPBACKS {
-        let executor = smol::LocalExecutor::new();
-        run(&executor, async {
-            let (mut server, addr) = Node::listening(&executor, addr).await;
-            let mut client = Node::new(&executor);
+        run(async |executor| {
+            let (mut server, addr) = Node::listening(executor, addr).await;
+            let mut client = Node::new(executor);
             let (dialled, (peer, mut accepted, local, remote)) =
                 futures::join!(client.dial(&addr, NEW), server.accept());
             let (dialled_peer, mut dialled) = dialled.expect("a connection");
@@ -138,10 +134,9 @@ fn dialer_and_listener_exchange_data_and_authenticate() {
 
 #[test]
 fn large_data_arrives_while_both_peers_write() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut server, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
-        let mut client = Node::new(&executor);
+    run(async |executor| {
+        let (mut server, addr) = Node::listening(executor, LOOPBACKS[0]).await;
+        let mut client = Node::new(executor);
         let (dialled, (_, mut accepted, ..)) = futures::join!(client.dial(&addr, NEW), server.accept());
         let mut dialled = dialled.expect("a connection").1;
         let bytes: Vec<u8> = (0..3_000_000u32).map(|n| (n / 3) as u8).collect();
@@ -170,12 +165,11 @@ fn large_data_arrives_while_both_peers_write() {
 #[test]
 fn a_wildcard_is_announced_as_concrete_addresses() {
     for addr in ["/ip4/0.0.0.0/udp/0/quic-v1", "/ip6/::/udp/0/quic-v1"] {
-        let executor = smol::LocalExecutor::new();
-        run(&executor, async {
-            let (mut server, addr) = Node::listening(&executor, addr).await;
+        run(async |executor| {
+            let (mut server, addr) = Node::listening(executor, addr).await;
             let target = address::Endpoint::from_quic(&addr).expect("a QUIC address");
             assert!(target.is_dialable(), "{addr}");
-            let mut client = Node::new(&executor);
+            let mut client = Node::new(executor);
             let (dialled, (_, _, local, _)) = futures::join!(client.dial(&addr, NEW), server.accept());
             dialled.expect("a connection to the announced address");
             assert_eq!(local, addr, "the kernel reports the dialled address");
@@ -185,9 +179,8 @@ fn a_wildcard_is_announced_as_concrete_addresses() {
 
 #[test]
 fn without_a_watcher_wildcard_addresses_expire() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut node, addr) = Node::listening(&executor, "/ip4/0.0.0.0/udp/0/quic-v1").await;
+    run(async |executor| {
+        let (mut node, addr) = Node::listening(executor, "/ip4/0.0.0.0/udp/0/quic-v1").await;
         node.transport.listeners.events.clear();
         node.transport.listeners.on_change(AddressChange::Lost(io::ErrorKind::BrokenPipe.into()));
         match node.next().await {
@@ -202,10 +195,9 @@ fn without_a_watcher_wildcard_addresses_expire() {
 #[test]
 fn a_dial_comes_from_the_listening_port_if_it_is_allowed_to() {
     for addr in LOOPBACKS {
-        let executor = smol::LocalExecutor::new();
-        run(&executor, async {
-            let (mut server, server_addr) = Node::listening(&executor, addr).await;
-            let (mut client, client_addr) = Node::listening(&executor, addr).await;
+        run(async |executor| {
+            let (mut server, server_addr) = Node::listening(executor, addr).await;
+            let (mut client, client_addr) = Node::listening(executor, addr).await;
             for (opts, is_same) in [(REUSE, true), (NEW, false)] {
                 let (dialled, (.., remote)) =
                     futures::join!(client.dial(&server_addr, opts), server.accept());
@@ -218,10 +210,9 @@ fn a_dial_comes_from_the_listening_port_if_it_is_allowed_to() {
 
 #[test]
 fn dials_without_a_listener_share_a_port() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut server, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
-        let mut client = Node::new(&executor);
+    run(async |executor| {
+        let (mut server, addr) = Node::listening(executor, LOOPBACKS[0]).await;
+        let mut client = Node::new(executor);
         let mut remotes = Vec::new();
         for _ in 0..2 {
             let (dialled, (.., remote)) = futures::join!(client.dial(&addr, REUSE), server.accept());
@@ -234,10 +225,9 @@ fn dials_without_a_listener_share_a_port() {
 
 #[test]
 fn a_hole_is_punched_from_the_listening_port_and_the_other_peer_connects() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut dialer, dialer_addr) = Node::listening(&executor, LOOPBACKS[0]).await;
-        let (mut puncher, puncher_addr) = Node::listening(&executor, LOOPBACKS[0]).await;
+    run(async |executor| {
+        let (mut dialer, dialer_addr) = Node::listening(executor, LOOPBACKS[0]).await;
+        let (mut puncher, puncher_addr) = Node::listening(executor, LOOPBACKS[0]).await;
         let target = dialer_addr.clone().with(Protocol::P2p(dialer.peer));
         let punch = puncher.transport.dial(target, PUNCH).expect("a dialable address");
         let second = puncher.transport.dial(dialer_addr, PUNCH).expect("a dialable address");
@@ -260,9 +250,8 @@ fn a_hole_is_punched_from_the_listening_port_and_the_other_peer_connects() {
 
 #[test]
 fn punching_sends_noise_from_the_listening_port() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut puncher, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
+    run(async |executor| {
+        let (mut puncher, addr) = Node::listening(executor, LOOPBACKS[0]).await;
         let peer = UdpSocket::bind("127.0.0.1:0").expect("a port");
         let target = address::quic_multiaddr(peer.local_addr().expect("an address"));
         let mut punch = puncher.transport.dial(target, PUNCH).expect("a dialable address");
@@ -287,9 +276,8 @@ fn a_hole_punch_needs_a_listener() {
 
 #[test]
 fn stun_is_received_and_answered_on_the_listening_port() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (node, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
+    run(async |executor| {
+        let (node, addr) = Node::listening(executor, LOOPBACKS[0]).await;
         let addr = socket_addr(&addr);
         let stun = node.transport.datagrams(DatagramKind::Stun);
         assert_eq!(stun.local_addrs(), [addr]);
@@ -309,11 +297,10 @@ fn stun_is_received_and_answered_on_the_listening_port() {
 
 #[test]
 fn another_peer_at_the_address_is_refused() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut server, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
+    run(async |executor| {
+        let (mut server, addr) = Node::listening(executor, LOOPBACKS[0]).await;
         let addr = addr.with(Protocol::P2p(PeerId::random()));
-        let mut client = Node::new(&executor);
+        let mut client = Node::new(executor);
         let accept = async {
             loop {
                 if let TransportEvent::Incoming { upgrade, .. } = server.next().await {
@@ -330,10 +317,9 @@ fn another_peer_at_the_address_is_refused() {
 
 #[test]
 fn a_close_reaches_the_other_peer() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut server, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
-        let mut client = Node::new(&executor);
+    run(async |executor| {
+        let (mut server, addr) = Node::listening(executor, LOOPBACKS[0]).await;
+        let mut client = Node::new(executor);
         let (dialled, (_, mut accepted, ..)) = futures::join!(client.dial(&addr, NEW), server.accept());
         close(dialled.expect("a connection").1).await;
         assert!(matches!(lost(&mut accepted).await, Error::Lost(_)));
@@ -346,10 +332,9 @@ fn a_close_reaches_the_other_peer() {
 
 #[test]
 fn the_driver_ends_after_the_last_connection() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut server, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
-        let mut client = Node::new(&executor);
+    run(async |executor| {
+        let (mut server, addr) = Node::listening(executor, LOOPBACKS[0]).await;
+        let mut client = Node::new(executor);
         let (dialled, (_, mut accepted, ..)) = futures::join!(client.dial(&addr, REUSE), server.accept());
         let mut dialled = dialled.expect("a connection").1;
         drop((client.transport, server.transport));
@@ -363,12 +348,11 @@ fn the_driver_ends_after_the_last_connection() {
 
 #[test]
 fn a_removed_listener_reports_it_and_its_connections_stay() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let mut server = Node::new(&executor);
+    run(async |executor| {
+        let mut server = Node::new(executor);
         let id = server.listen(LOOPBACKS[0]);
         let addr = server.next_address().await;
-        let mut client = Node::new(&executor);
+        let mut client = Node::new(executor);
         let (dialled, (_, mut accepted, ..)) = futures::join!(client.dial(&addr, NEW), server.accept());
         let mut dialled = dialled.expect("a connection").1;
         assert!(server.transport.remove_listener(id));
@@ -397,10 +381,9 @@ fn a_removed_listener_reports_it_and_its_connections_stay() {
 
 #[test]
 fn without_its_driver_a_connection_is_lost() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut server, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
-        let mut client = Node::new(&executor);
+    run(async |executor| {
+        let (mut server, addr) = Node::listening(executor, LOOPBACKS[0]).await;
+        let mut client = Node::new(executor);
         let (dialled, _) = futures::join!(client.dial(&addr, REUSE), server.accept());
         let mut dialled = dialled.expect("a connection").1;
         let mut stream = open(&mut dialled).await;
@@ -414,9 +397,8 @@ fn without_its_driver_a_connection_is_lost() {
 
 #[test]
 fn a_dial_whose_socket_has_ended_fails() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let mut client = Node::new(&executor);
+    run(async |executor| {
+        let mut client = Node::new(executor);
         let id = client.listen(LOOPBACKS[0]);
         client.next_address().await;
         let dial = client.transport.dial(multiaddr("/ip4/127.0.0.1/udp/9/quic-v1"), REUSE).expect("dialable");
@@ -429,10 +411,9 @@ fn a_dial_whose_socket_has_ended_fails() {
 
 #[test]
 fn two_transports_may_not_have_the_same_port() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (_first, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
-        let mut second = Node::new(&executor);
+    run(async |executor| {
+        let (_first, addr) = Node::listening(executor, LOOPBACKS[0]).await;
+        let mut second = Node::new(executor);
         match second.transport.listen_on(ListenerId::next(), addr.clone()) {
             Err(TransportError::Other(Error::Listen { addr: named, source })) => {
                 assert_eq!(source.kind(), io::ErrorKind::AddrInUse);
@@ -445,9 +426,8 @@ fn two_transports_may_not_have_the_same_port() {
 
 #[test]
 fn a_listener_survives_garbage() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut server, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
+    run(async |executor| {
+        let (mut server, addr) = Node::listening(executor, LOOPBACKS[0]).await;
         let attacker = UdpSocket::bind("127.0.0.1:0").expect("a port");
         let mut noise = vec![0; 60_000];
         for n in 0..300 {
@@ -457,7 +437,7 @@ fn a_listener_survives_garbage() {
                 .expect("sent");
             attacker.send_to(STUN, socket_addr(&addr)).expect("sent");
         }
-        let mut client = Node::new(&executor);
+        let mut client = Node::new(executor);
         let (dialled, (_, mut accepted, ..)) = futures::join!(client.dial(&addr, NEW), server.accept());
         send(&mut dialled.expect("a connection").1, &mut accepted, "hello").await;
     });
@@ -465,10 +445,9 @@ fn a_listener_survives_garbage() {
 
 #[test]
 fn a_closed_port_does_not_affect_other_connections() {
-    let executor = smol::LocalExecutor::new();
-    run(&executor, async {
-        let (mut server, addr) = Node::listening(&executor, LOOPBACKS[0]).await;
-        let (mut client, _) = Node::listening(&executor, LOOPBACKS[0]).await;
+    run(async |executor| {
+        let (mut server, addr) = Node::listening(executor, LOOPBACKS[0]).await;
+        let (mut client, _) = Node::listening(executor, LOOPBACKS[0]).await;
         let closed = UdpSocket::bind("127.0.0.1:0").and_then(|s| s.local_addr()).expect("a port");
         let mut hopeless =
             client.transport.dial(address::quic_multiaddr(closed), REUSE).expect("a dialable address");
