@@ -1,7 +1,7 @@
 //! Which of its own addresses a node tells others. A container host has hundreds, most of which no other machine can
 //! reach, and a message has space for a few.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use libp2p::{
     Multiaddr,
@@ -130,16 +130,11 @@ impl OwnAddresses {
 /// Whether packets to the Internet come from this address. Asks the kernel, and sends nothing.
 fn is_outward(ip: IpAddr) -> bool {
     // Documentation networks (RFC 5737, RFC 3849).
-    let (any, far): (IpAddr, IpAddr) = match ip {
-        IpAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into()),
-        IpAddr::V6(_) => {
-            (Ipv6Addr::UNSPECIFIED.into(), Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into())
-        }
+    let far: IpAddr = match ip {
+        IpAddr::V4(_) => Ipv4Addr::new(192, 0, 2, 1).into(),
+        IpAddr::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into(),
     };
-    let source = UdpSocket::bind(SocketAddr::new(any, 0)).and_then(|socket| {
-        socket.connect(SocketAddr::new(far, 9))?;
-        socket.local_addr()
-    });
+    let source = super::connect_udp(SocketAddr::new(far, 9)).and_then(|socket| socket.local_addr());
     source.is_ok_and(|source| source.ip() == ip)
 }
 

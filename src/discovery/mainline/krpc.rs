@@ -1,13 +1,13 @@
 //! The queries that the client sends, and the answers that it reads (BEP 5).
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use super::{
     bencode::{self, Value, put_seq, put_string},
     item::{Item, Slot},
     node_id::Id,
 };
-use crate::limits;
+use crate::{limits, net::ip_from_bytes};
 
 /// Tells the answers to queries apart, and cannot be guessed.
 pub(super) type Transaction = [u8; 4];
@@ -125,9 +125,5 @@ impl<'a> Answer<'a> {
 
 fn address(bytes: &[u8]) -> Option<SocketAddr> {
     let (ip, port) = bytes.split_last_chunk()?;
-    let ip = match <[u8; 4]>::try_from(ip) {
-        Ok(ip) => IpAddr::from(ip),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(ip).ok()?),
-    };
-    Some(SocketAddr::new(ip, u16::from_be_bytes(*port)))
+    Some(SocketAddr::new(ip_from_bytes(ip)?, u16::from_be_bytes(*port)))
 }

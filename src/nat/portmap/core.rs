@@ -31,7 +31,7 @@ use super::{
 use crate::{
     backoff::Backoff,
     limits,
-    net::scope,
+    net::{scope, unspecified},
     rate_limit::{Bucket, Rate},
 };
 
@@ -395,9 +395,9 @@ impl GatewayCore {
         let RequestedMapping { protocol, internal, external } = *requested;
         // Request the same external port again.
         let before = grant.as_ref().map(|grant| grant.external);
-        let external = before.unwrap_or((pcp::any(self.own), external).into());
+        let external = before.unwrap_or((unspecified(self.own), external).into());
         let (external, lifetime) = match is_unwanted {
-            true => ((pcp::any(self.own), 0).into(), 0),
+            true => ((unspecified(self.own), 0).into(), 0),
             false => (external, self.lease),
         };
         if method == Method::NatPmp {

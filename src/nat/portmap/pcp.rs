@@ -1,6 +1,6 @@
 //! Port Control Protocol, version 2 (RFC 6887): the MAP opcode, and the announcement of a restart. No I/O.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use super::Protocol;
 use crate::hash::sha256;
@@ -148,14 +148,6 @@ fn octets(ip: IpAddr) -> [u8; 16] {
     match ip {
         IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
         IpAddr::V6(ip) => ip.octets(),
-    }
-}
-
-/// The unspecified address of the family of `like` (section 11.1).
-pub(super) fn any(like: IpAddr) -> IpAddr {
-    match like {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     }
 }
 

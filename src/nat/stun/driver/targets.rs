@@ -1,7 +1,7 @@
 //! From server names to the servers' addresses, and the local addresses of requests.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, SocketAddr},
     time::Instant,
 };
 
@@ -11,6 +11,7 @@ use super::Config;
 use crate::{
     limits,
     nat::stun::{Family, ServerName, client::Target},
+    net::connect_udp,
     transport::{
         dns,
         egress::{self, Egress},
@@ -71,12 +72,7 @@ pub(super) fn local(bound: SocketAddr, server: SocketAddr) -> Option<SocketAddr>
         Egress::Nat64(_) => return Some(bound),
         Egress::Kernel => {}
     }
-    let any: IpAddr = match server {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect(server).ok()?;
+    let socket = connect_udp(server).ok()?;
     Some(SocketAddr::new(socket.local_addr().ok()?.ip(), bound.port()))
 }
 
