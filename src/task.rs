@@ -1,4 +1,6 @@
-//! Runs tasks.
+//! Runs and wakes tasks.
+
+use std::task::Waker;
 
 use smol::{Executor, Task, future::Boxed};
 
@@ -16,4 +18,11 @@ pub(crate) fn spawn(
 /// The same for a task that works for another account than its spawner.
 pub(crate) fn spawn_boxed(executor: &Executor<'static>, account: Account, task: Boxed<()>) -> Task<()> {
     if features::METRICS.is_built { executor.spawn(account.charging(task)) } else { executor.spawn(task) }
+}
+
+/// Wakes the waiting task, if there is one.
+pub(crate) fn wake(slot: &mut Option<Waker>) {
+    if let Some(waker) = slot.take() {
+        waker.wake();
+    }
 }

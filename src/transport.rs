@@ -46,7 +46,7 @@ mod stack;
 pub mod tcp;
 pub(crate) mod traffic;
 mod upgrade;
-pub(crate) mod waiting;
+mod waiting;
 #[cfg(feature = "websocket")]
 pub(crate) mod websocket;
 #[cfg(not(feature = "websocket"))]

@@ -23,7 +23,7 @@ use crate::{
         post::{Origin, Post},
     },
     mutex::Mutex,
-    transport::waiting::wake,
+    task::wake,
 };
 
 /// The node's side.

@@ -53,7 +53,7 @@ use crate::{
         scope::{self, Networks},
     },
     relay::proto::Status,
-    transport::waiting::wake,
+    task::wake,
     unread::Budget,
 };
 

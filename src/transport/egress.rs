@@ -21,7 +21,7 @@ use rustix::io::Errno;
 use socket2::{MsgHdr, SockRef};
 
 use super::nat64;
-use crate::{features, limits, mutex::Mutex, net::scope, transport::waiting::wake};
+use crate::{features, limits, mutex::Mutex, net::scope, task::wake};
 
 /// Builds without STUN leave all to the kernel.
 pub(crate) const IS_BUILT: bool = features::STUN.is_built;

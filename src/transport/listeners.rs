@@ -14,10 +14,10 @@ use libp2p::{
 
 use crate::{
     flat::FlatSet,
+    task::wake,
     transport::{
         interfaces::{AddressChange, Interfaces},
         netlink::Assignment,
-        waiting::wake,
     },
 };
 

@@ -11,10 +11,3 @@ pub(super) fn wait<T>(slot: &mut Option<Waker>, cx: &Context<'_>) -> Poll<T> {
     }
     Poll::Pending
 }
-
-/// Wakes the waiting task, if there is one.
-pub(crate) fn wake(slot: &mut Option<Waker>) {
-    if let Some(waker) = slot.take() {
-        waker.wake();
-    }
-}

@@ -38,7 +38,7 @@ use crate::{
     net::{CircuitLimit, scope},
     relay::reservations::{ReservationAction, Reservations},
     resolved::ResolvedNames,
-    transport::waiting::wake,
+    task::wake,
 };
 
 /// Makes reservations and circuits at relays. Needs its [`Transport`](super::Transport) in the same swarm.

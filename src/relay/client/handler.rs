@@ -21,7 +21,7 @@ use super::{
     DialReply, Error, HOP, STOP,
     wire::{self, ReservationInfo},
 };
-use crate::{limits, net::CircuitLimit, timeout::timeout, transport::waiting::wake};
+use crate::{limits, net::CircuitLimit, task::wake, timeout::timeout};
 
 /// Exchanges messages with a peer as with a relay.
 pub struct Handler {

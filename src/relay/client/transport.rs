@@ -18,7 +18,7 @@ use libp2p::{
 };
 
 use super::{Error, ListenerEvent, TransportRequest, parse};
-use crate::{limits, transport::waiting::wake};
+use crate::{limits, task::wake};
 
 /// Dials through relays, and listens at them. Needs its [`Behaviour`](super::Behaviour) in the same swarm.
 pub struct Transport {

@@ -17,7 +17,7 @@ use std::{
 use libp2p::PeerId;
 
 use super::endpoint::ConnectionRef;
-use crate::{limits, mutex::Mutex, transport::waiting::wake};
+use crate::{limits, mutex::Mutex, task::wake};
 
 const HEADER_BYTES: usize = 8;
 

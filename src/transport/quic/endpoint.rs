@@ -17,7 +17,7 @@ use super::{
     demux::Sockets,
     socket::Socket,
 };
-use crate::{flat::FlatMap, mutex::Mutex, transport::waiting::wake, unread::Budget};
+use crate::{flat::FlatMap, mutex::Mutex, task::wake, unread::Budget};
 
 /// A socket and its connections.
 ///

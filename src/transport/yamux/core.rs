@@ -19,10 +19,8 @@ use crate::{
     flat::FlatMap,
     limits,
     rate_limit::Bucket,
-    transport::{
-        STREAM_PACE,
-        waiting::{wait, wake},
-    },
+    task::wake,
+    transport::{STREAM_PACE, waiting::wait},
     unread::bulk,
 };
 

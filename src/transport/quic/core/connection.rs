@@ -24,10 +24,8 @@ use crate::{
     flat::{FlatMap, FlatSet},
     limits,
     rate_limit::Bucket,
-    transport::{
-        STREAM_PACE,
-        waiting::{wait, wake},
-    },
+    task::wake,
+    transport::{STREAM_PACE, waiting::wait},
     unread::Share,
 };
 
