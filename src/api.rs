@@ -2,11 +2,9 @@
 //! Faces depend on this module and on nothing else of the node.
 
 pub(crate) mod advice;
-#[cfg(feature = "history")]
 mod attachments;
 mod body;
 mod broker;
-#[cfg(feature = "pairing")]
 mod contacts;
 pub(crate) mod current;
 pub(crate) mod event_bus;
@@ -15,15 +13,10 @@ mod mail;
 mod mainline;
 mod nat;
 mod paging;
-#[cfg(feature = "pairing")]
 mod pairing;
-#[cfg(feature = "history")]
 mod part;
 mod requests;
-#[cfg(feature = "metrics")]
-mod snapshot;
-#[cfg(not(feature = "metrics"))]
-#[path = "api/inert/snapshot.rs"]
+#[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
 mod snapshot;
 mod transfers;
 mod tunnels;

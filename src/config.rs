@@ -3,7 +3,6 @@
 
 mod access;
 mod addresses;
-#[cfg(feature = "pairing")]
 pub(crate) mod contacts;
 pub(crate) mod current;
 mod error;
@@ -15,7 +14,6 @@ mod mail;
 mod mainline;
 mod mqtt;
 pub(crate) mod name_notes;
-#[cfg(feature = "pairing")]
 mod names;
 mod relay;
 mod reload;
@@ -30,7 +28,6 @@ mod tunnels;
 
 #[cfg(feature = "mqtt")]
 pub(crate) use self::mqtt::AclLine;
-#[cfg(feature = "pairing")]
 pub(crate) use self::names::users_contacts;
 pub use self::{
     addresses::{AddressError, dialable},

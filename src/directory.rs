@@ -11,7 +11,6 @@
 //! | `unmute` | muted peers | |
 //! | `remove` | members of the room, and those that it lists | |
 
-#[cfg_attr(not(feature = "pairing"), path = "directory/inert/paired.rs")]
 mod paired;
 mod seen;
 
@@ -21,7 +20,6 @@ pub(crate) use self::{
     paired::Paired,
     seen::{Seen, SeenPeer},
 };
-#[cfg(feature = "pairing")]
 pub(crate) use crate::config::contacts::Right;
 use crate::{
     api::current::Refusal,

@@ -3,13 +3,11 @@
 pub mod hearsay;
 #[cfg(feature = "kad")]
 pub mod kad;
-#[cfg(feature = "kad")]
 pub(crate) mod kademlia;
 #[cfg(feature = "mainline")]
 pub(crate) mod mainline;
 #[cfg(feature = "mdns")]
 pub mod mdns;
-#[cfg(feature = "kad")]
 pub mod rendezvous;
 
 #[cfg(all(feature = "mainline", any(test, feature = "fuzzing")))]

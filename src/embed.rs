@@ -13,15 +13,12 @@ mod host;
 mod invitation;
 mod large;
 mod room;
-#[cfg(feature = "requests")]
 mod stream;
 mod subscription;
 mod warren;
 
-#[cfg(feature = "mqtt")]
 pub(crate) use self::client::{Reply, RoomClient};
 pub(crate) use self::host::Host;
-#[cfg(feature = "requests")]
 pub use self::stream::{Allow, Listener, Stream};
 pub use self::{
     builder::Builder,

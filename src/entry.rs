@@ -66,8 +66,11 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Subscribe::GRAMMAR, |given, _| clients::subscribe(Subscribe::new(&given.own))),
     (Invite::GRAMMAR, |given, _| clients::invite(Invite::new(&given.own))),
     (Page::GRAMMAR, |given, _| clients::page(Page::new(&given.own))),
-    #[cfg(feature = "pairing")]
-    (cli::Pair::GRAMMAR, |given, process| program::pairing::pair(cli::Pair::new(&given.own), process.trim)),
+    (cli::Pair::GRAMMAR, |given, process| match features::PAIRING.is_built {
+        true => program::pairing::pair(cli::Pair::new(&given.own), process.trim),
+        // The grammar has refused it.
+        false => Ok(()),
+    }),
     (Ssh::GRAMMAR, |given, process| clients::ssh(Ssh::new(&given.own), process.ssh)),
     (Forward::GRAMMAR, |given, process| clients::forward(Forward::new(&process.sharing(given).own))),
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),

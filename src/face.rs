@@ -20,10 +20,7 @@ pub mod metrics;
 pub mod mqtt;
 mod peer_page;
 mod privacy;
-#[cfg(feature = "qr")]
-mod qr;
-#[cfg(not(feature = "qr"))]
-#[path = "face/inert/qr.rs"]
+#[cfg_attr(not(feature = "terminal"), path = "face/inert/qr.rs")]
 mod qr;
 pub mod repl;
 pub mod stdio;

@@ -1,19 +1,13 @@
 //! Small files: reads that cannot hang, and atomic writes.
 
 // The node and the client each use a part of them.
-#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod archive;
 pub(crate) mod durable;
-#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod exceptions;
-#[cfg_attr(not(any(feature = "history", feature = "transfers")), allow(dead_code))]
 pub(crate) mod name;
 pub(crate) mod os_text;
-#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod packer;
-#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod traits;
-#[cfg_attr(not(all(feature = "control", feature = "transfers")), allow(dead_code))]
 pub(crate) mod walk;
 
 use std::{

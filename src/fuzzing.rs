@@ -1,12 +1,8 @@
 //! The interface of `tests/fuzz` to the protocols between two peers.
 
-#[cfg(feature = "history")]
 pub use crate::bodies::fuzzing::peer as bodies;
-#[cfg(feature = "mail")]
 pub use crate::mail::fuzzing::mail;
-#[cfg(feature = "transfers")]
 pub use crate::transfers::fuzzing::{archive, file};
-#[cfg(feature = "forward")]
 pub use crate::tunnels::fuzzing::tunnel;
 use crate::{connections::upkeep, mesh, model::large, net, rooms};
 
@@ -34,20 +30,17 @@ pub const LOOKUPS: Target = Target(&[
 #[cfg(feature = "mqtt")]
 pub const MQTT: Target = Target(&[
     (crate::face::mqtt::fuzzing::clients, crate::face::mqtt::fuzzing::samples),
-    #[cfg(feature = "websocket")]
+    #[cfg(feature = "web")]
     (crate::transport::websocket::fuzzing::stream, crate::transport::websocket::fuzzing::samples),
 ]);
 
 /// The small protocols between peers.
 pub const PEERS: Target = Target(&[
     (upkeep::fuzzing::stream, upkeep::fuzzing::samples),
-    #[cfg(feature = "kad")]
     (crate::discovery::kademlia::fuzzing::message, crate::discovery::kademlia::fuzzing::samples),
     #[cfg(feature = "mainline")]
     (crate::meeting::fuzzing::card, crate::meeting::fuzzing::samples),
-    #[cfg(feature = "pairing")]
     (crate::pairing::fuzzing::guest, crate::pairing::fuzzing::samples),
-    #[cfg(feature = "forward")]
     (crate::tunnels::datagram_fuzzing::stream, crate::tunnels::datagram_fuzzing::samples),
 ]);
 

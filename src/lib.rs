@@ -120,7 +120,8 @@
 //! # Cargo features
 //!
 //! All are on by default. Without them, a node has public rooms over TCP. Private rooms need `private`, direct messages
-//! `mail`, and streams `requests`. `quic`, `dns`, `mdns`, `kad`, `stun`, `portmap` and `autonat` find and reach peers.
+//! `mail`, and streams `control`; without its feature, a call returns an error.
+//! `quic`, `dns`, `mdns`, `kad`, `stun`, `portmap` and `autonat` find and reach peers.
 //!
 //! # More
 //!
@@ -128,7 +129,7 @@
 //! chat, a sensor, an echo service and such a swarm.
 #![forbid(unsafe_code)]
 // Unused code is looked for in the full build: a smaller one does not need all that its parts share.
-#![cfg_attr(not(feature = "default"), allow(dead_code))]
+#![cfg_attr(not(feature = "default"), allow(dead_code, unused_imports))]
 
 // The unit tests include harnesses of `tests/fuzz`, which use this crate by its name.
 #[cfg(test)]
@@ -141,7 +142,6 @@ pub mod api;
 mod backoff;
 mod base64;
 mod bell;
-#[cfg(feature = "history")]
 mod bodies;
 #[doc(hidden)]
 pub mod cli;
@@ -174,16 +174,9 @@ pub mod identity;
 pub mod limits;
 #[doc(hidden)]
 pub mod logs;
-#[cfg(feature = "mail")]
 #[doc(hidden)]
 pub mod mail;
-#[cfg(not(feature = "mail"))]
-#[path = "inert/mail.rs"]
-mod mail;
-#[cfg(feature = "mainline")]
-mod meeting;
-#[cfg(not(feature = "mainline"))]
-#[path = "inert/meeting.rs"]
+#[cfg_attr(not(feature = "mainline"), path = "inert/meeting.rs")]
 mod meeting;
 #[doc(hidden)]
 pub mod mesh;
@@ -201,7 +194,6 @@ mod net;
 pub mod node;
 #[doc(hidden)]
 pub mod on_thread;
-#[cfg(feature = "pairing")]
 mod pairing;
 mod ports;
 #[doc(hidden)]
@@ -229,10 +221,6 @@ mod text_input;
 mod timeout;
 mod transfers;
 pub mod transport;
-#[cfg(any(feature = "fleet", feature = "forward", feature = "requests"))]
-mod tunnels;
-#[cfg(not(any(feature = "fleet", feature = "forward", feature = "requests")))]
-#[path = "tunnels/inert.rs"]
 mod tunnels;
 mod unread;
 // The unit tests are built without it, which proves that no other module depends on it.
@@ -242,9 +230,7 @@ mod v0_2;
 #[doc(no_inline)]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
-#[cfg(feature = "requests")]
-pub use self::embed::{Allow, Listener, Stream};
 pub use self::embed::{
-    Builder, Cursor, DirectMessage, Error, ErrorKind, Event, Events, Gap, Inbox, Invitation, Message, Peer,
-    Receipt, Result, Room, Start, Subscription, Warren,
+    Allow, Builder, Cursor, DirectMessage, Error, ErrorKind, Event, Events, Gap, Inbox, Invitation, Listener,
+    Message, Peer, Receipt, Result, Room, Start, Stream, Subscription, Warren,
 };

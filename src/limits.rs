@@ -3,14 +3,12 @@
 //! The limits suit a home router with 64 MB of RAM, of which warren may use a quarter. Where two limits depend on
 //! each other, a `const` assertion below says how.
 
-#[cfg(feature = "mainline")]
 mod approach;
 mod authors;
 mod blocks;
 mod bodies;
 mod browsers;
 mod clients;
-#[cfg(feature = "stun")]
 mod comebacks;
 mod contacts;
 mod delivery;
@@ -18,17 +16,13 @@ mod discovery;
 mod embed;
 mod faults;
 mod history;
-#[cfg(feature = "kad")]
 mod kademlia;
 mod mail;
-#[cfg(feature = "mainline")]
 mod mainline;
-#[cfg(feature = "mainline")]
 mod meeting;
 mod mesh;
 mod mqtt;
 mod nat;
-#[cfg(any(feature = "kad", feature = "pairing"))]
 mod pairing;
 mod ports;
 mod presence;
@@ -43,21 +37,13 @@ mod web;
 
 use std::time::Duration;
 
-#[cfg(feature = "stun")]
-pub(crate) use self::comebacks::*;
-#[cfg(feature = "kad")]
-pub(crate) use self::kademlia::*;
-#[cfg(any(feature = "kad", feature = "pairing"))]
-pub(crate) use self::pairing::*;
-#[cfg(feature = "mainline")]
-pub(crate) use self::{approach::*, mainline::*, meeting::*};
+pub(crate) use self::{
+    approach::*, bodies::*, clients::*, comebacks::*, contacts::*, delivery::*, embed::*, faults::*,
+    kademlia::*, mainline::*, meeting::*, pairing::*, ports::*, presence::*, store::*, upkeep::*,
+};
 pub use self::{
     authors::*, blocks::*, browsers::*, discovery::*, history::*, mail::*, mesh::*, mqtt::*, nat::*,
     private::*, relay::*, transfers::*, transport::*, tunnels::*, web::*,
-};
-pub(crate) use self::{
-    bodies::*, clients::*, contacts::*, delivery::*, embed::*, faults::*, ports::*, presence::*, store::*,
-    upkeep::*,
 };
 #[cfg(not(test))]
 pub use crate::v0_2::limits::*;

@@ -2,17 +2,11 @@
 //! feature `metrics` counts nothing.
 
 mod bodies;
-#[cfg(feature = "metrics")]
+#[cfg_attr(not(feature = "metrics"), path = "metrics/inert.rs")]
 mod counts;
-#[cfg(not(feature = "metrics"))]
-mod inert;
 
-#[cfg(any(feature = "history", feature = "metrics"))]
 pub(crate) use self::bodies::BodyLoss;
-#[cfg(feature = "metrics")]
-pub use self::counts::{Histogram, Metrics, RoomCounts};
-#[cfg(not(feature = "metrics"))]
-pub use self::inert::Metrics;
+pub use self::counts::*;
 
 /// How the first copy of a room's message was validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,5 @@
 //! The nouns that all layers share: names of rooms and peers, what is said, invitations, and times. Pure.
 
-#[cfg(feature = "pairing")]
 pub(crate) mod code;
 mod content;
 pub(crate) mod cursor;

@@ -3,23 +3,13 @@
 //! of relayed ones. [`Traversal`] is all four, and [`uplinks`], which chooses the way out of the home.
 //!
 //! Each acts on the swarm by [`Action`]s and reads the rest of the node through a [`View`]. In a build without one of
-//! them, its twin in `inert/` does nothing.
+//! them, that one does nothing.
 
-#[cfg(feature = "autonat")]
-pub mod autonat;
-#[cfg(not(feature = "autonat"))]
-#[path = "nat/inert/autonat.rs"]
 pub mod autonat;
 pub mod hole_punch;
-#[cfg(feature = "portmap")]
+#[cfg_attr(not(feature = "portmap"), path = "nat/inert/portmap.rs")]
 pub mod portmap;
-#[cfg(not(feature = "portmap"))]
-#[path = "nat/inert/portmap.rs"]
-pub mod portmap;
-#[cfg(feature = "stun")]
-pub mod stun;
-#[cfg(not(feature = "stun"))]
-#[path = "nat/inert/stun.rs"]
+#[cfg_attr(not(feature = "stun"), path = "nat/inert/stun.rs")]
 pub mod stun;
 pub mod uplinks;
 
@@ -36,6 +26,7 @@ use crate::{
     api::{NatSummary, Reachability},
     config::ServerName,
     connections::table::ConnectionTable,
+    features,
     metrics::Metrics,
     net::{
         own_addresses,
@@ -103,7 +94,6 @@ pub struct Traversal {
     pub autonat: AutoNat,
     pub hole_punch: HolePunch,
     uplinks: Option<Uplinks>,
-    #[cfg(feature = "mainline")]
     pub(crate) approaches: hole_punch::Approaches,
 }
 
@@ -132,7 +122,6 @@ impl Traversal {
             autonat: AutoNat::from_settings(settings, key, streams),
             hole_punch: HolePunch::new(streams, punch),
             uplinks: Uplinks::from_settings(settings),
-            #[cfg(feature = "mainline")]
             approaches: hole_punch::Approaches::default(),
         }
     }
@@ -194,9 +183,11 @@ impl Traversal {
 
     fn next_punch(&self) -> Option<Instant> {
         let due = self.hole_punch.next_timeout();
-        #[cfg(feature = "mainline")]
-        let due = due.into_iter().chain(self.approaches.next_timeout()).min();
-        due
+        if features::MAINLINE.is_built {
+            due.into_iter().chain(self.approaches.next_timeout()).min()
+        } else {
+            due
+        }
     }
 
     /// Whether [`Self::poll`] has something to do. To be asked after each event, too.
@@ -235,8 +226,9 @@ impl Traversal {
         self.uplinks().into_iter().for_each(Uplinks::suspect);
         self.autonat.on_disconnected(peer);
         self.hole_punch.on_disconnected(peer);
-        #[cfg(feature = "mainline")]
-        self.approaches.on_disconnected(peer);
+        if features::MAINLINE.is_built {
+            self.approaches.on_disconnected(peer);
+        }
     }
 
     /// A peer reports an address at which it sees this node.

@@ -1,9 +1,6 @@
 //! `warren nat`: examines the NATs and the router in front of this machine, for humans or as JSON.
 
-#[cfg(feature = "stun")]
-mod examination;
-#[cfg(not(feature = "stun"))]
-#[path = "nat_report/inert.rs"]
+#[cfg_attr(not(feature = "stun"), path = "nat_report/inert.rs")]
 mod examination;
 
 use std::{fmt, net::IpAddr};

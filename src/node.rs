@@ -4,17 +4,12 @@
 //! commands and events to them, carries out what they want of the swarm, and decides nothing about their subjects.
 
 mod behaviour;
-#[cfg_attr(not(feature = "history"), path = "node/inert/bodies.rs")]
 mod bodies;
 mod browsers;
 mod choice;
 mod commands;
-#[cfg_attr(not(feature = "pairing"), path = "node/inert/contacts.rs")]
 mod contacts;
-#[cfg(feature = "kad")]
-mod dht;
-#[cfg(not(feature = "kad"))]
-#[path = "node/inert/dht.rs"]
+#[cfg_attr(not(feature = "kad"), path = "node/inert/dht.rs")]
 mod dht;
 mod diagnosis;
 mod events;
@@ -22,7 +17,6 @@ mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
 mod meeting;
 mod membership;
-#[cfg(feature = "pairing")]
 mod pairing;
 mod relaying;
 mod reload;
@@ -31,10 +25,7 @@ mod remote;
 mod review;
 pub(crate) mod settings;
 mod shutdown;
-#[cfg(feature = "metrics")]
-mod snapshot;
-#[cfg(not(feature = "metrics"))]
-#[path = "node/inert/snapshot.rs"]
+#[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]
 mod snapshot;
 mod waiting;
 
@@ -64,6 +55,7 @@ use crate::{
     delay::Delay,
     directory::{Directory, Paired, Seen},
     faults::{FaultList, Kind, faults},
+    features::{self, Optional},
     limits,
     mail::Mail,
     meeting::Meeting,
@@ -71,6 +63,7 @@ use crate::{
     model::{Nick, Room},
     nat::Traversal,
     net::peer_of,
+    pairing::Pairing,
     protocols::{Streams, streams},
     relay::Attestor,
     rooms::{Context, Rooms},
@@ -91,15 +84,14 @@ pub struct Node {
     traffic: transport::traffic::Traffic,
     seen: Seen,
     paired: Paired,
-    #[cfg(feature = "pairing")]
-    pairing: crate::pairing::Pairing,
+    pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
     meeting: Meeting,
-    mail: Mail,
+    mail: Optional<Mail, { features::MAIL.is_built as usize }>,
     traversal: Traversal,
-    transfers: Transfers,
+    transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     dht: Dht,
-    attestor: Attestor,
-    tunnels: Tunnels,
+    attestor: Optional<Attestor, { features::RELAY_SERVER.is_built as usize }>,
+    tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
     reloads: Reloads,
     remembered: Remembered,
     exposure: Exposure,
@@ -207,16 +199,11 @@ impl Node {
         let (handle, inbox) = Handle::new(event_bus.clone());
         let (kept, now) = (config.kept.as_ref(), Instant::now());
         let mut seen = Seen::default();
-        let mail = Mail::new(
-            &config.mail,
-            kept.map(|kept| &*kept.mail),
-            config.stdin,
-            &mut seen,
-            &key,
-            &streams,
-            &event_bus,
-        );
-        let tunnels = Tunnels::new(&config.tunnels, local, &streams, side.as_ref());
+        let mail = Optional::new(|| {
+            let file = kept.map(|kept| &*kept.mail);
+            Mail::new(&config.mail, file, config.stdin, &mut seen, &key, &streams, &event_bus)
+        });
+        let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref()));
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
@@ -240,18 +227,15 @@ impl Node {
             traffic,
             seen,
             paired: Paired::open(kept),
-            #[cfg(feature = "pairing")]
-            pairing: crate::pairing::Pairing::new(local, &streams),
+            pairing: Optional::new(|| Pairing::new(local, &streams)),
             meeting: meeting::new(config, &key, side.as_ref()),
             mail,
             traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
-            transfers: Transfers::new(
-                kept.map(|kept| [&*kept.transfers, &*kept.files]),
-                &streams,
-                &event_bus,
-            ),
+            transfers: Optional::new(|| {
+                Transfers::new(kept.map(|kept| [&*kept.transfers, &*kept.files]), &streams, &event_bus)
+            }),
             dht: Dht::new(config, local, &streams),
-            attestor: Attestor::new(&streams, config.is_relay),
+            attestor: Optional::new(|| Attestor::new(&streams, config.is_relay)),
             tunnels,
             reloads: Reloads::new(config),
             remembered,
@@ -293,11 +277,10 @@ impl Node {
     pub async fn run(mut self) {
         self.api.faults.make_current();
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
-        self.mail.begin(&mut self.rooms);
+        self.mail.with(|mail| mail.begin(&mut self.rooms));
         // The short-lived node of a command may have taken them, and told nobody.
-        #[cfg(feature = "pairing")]
-        if self.remembered.is_interactive {
-            self.transfers.repeat_offers(&self.rooms);
+        if features::PAIRING.is_built && self.remembered.is_interactive {
+            self.transfers.with(|transfers| transfers.repeat_offers(&self.rooms));
         }
         let (mut handled, mut quit, mut was_held) = (0, None, false);
         loop {
@@ -324,20 +307,20 @@ impl Node {
                 }
                 Some(Task::Reread(read)) => self.on_reread(read),
                 Some(Task::Traversal(event)) => self.on_traversal(event),
-                Some(Task::Transfers(event)) => self.transfers.on_event(event, &self.rooms),
-                Some(Task::Rooms(result)) => self.on_rooms(result),
-                #[cfg(feature = "history")]
-                Some(Task::Bodies(event)) => self.on_bodies(event),
-                Some(Task::Mail(input)) => {
-                    self.mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.seen))
+                Some(Task::Transfers(event)) => {
+                    self.transfers.with(|transfers| transfers.on_event(event, &self.rooms))
                 }
+                Some(Task::Rooms(result)) => self.on_rooms(result),
+                Some(Task::Bodies(event)) => self.on_bodies(event),
+                Some(Task::Mail(input)) => self
+                    .mail
+                    .with(|mail| mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.seen))),
                 Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
-                Some(Task::Tunnel(caller, stream)) => self.tunnels.on_stream(caller, stream, &self.rooms),
-                #[cfg(feature = "pairing")]
+                Some(Task::Tunnel(caller, stream)) => {
+                    self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
+                }
                 Some(Task::Pairing(event)) => self.on_pairing(event),
-                #[cfg(feature = "mainline")]
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
-                #[cfg(feature = "kad")]
                 Some(Task::Dht(event)) => self.on_dht(event),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
                 None if self.may_end(&mut was_held) => break,
@@ -358,7 +341,6 @@ impl Node {
         let (now, _entered) = (Instant::now(), Account::Node.enter());
         self.poll_listening(now);
         self.poll_contacts(now);
-        #[cfg(feature = "pairing")]
         self.poll_pairing(now);
         if self.timer.has_slept(now) {
             self.connections.on_wake(now);
@@ -367,7 +349,7 @@ impl Node {
         }
         self.renew_webtransport(self.timer.clocks.1);
         Account::Mail.switch();
-        self.mail.poll(&mut self.connections, &mut self.seen, now);
+        self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
         Account::Connections.switch();
         self.poll_connections(now);
         Account::Discovery.switch();
@@ -376,8 +358,10 @@ impl Node {
         Account::Nat.switch();
         self.poll_traversal(now);
         Account::Tunnels.switch();
-        self.tunnels.set_seeking(self.meeting.is_on());
-        self.tunnels.poll(&self.rooms, now);
+        if let Some(tunnels) = self.tunnels.get_mut() {
+            tunnels.set_seeking(self.meeting.is_on());
+            tunnels.poll(&self.rooms, now);
+        }
         let addrs = match self.rooms.is_announcement_due(now) {
             true => self.advertised(),
             false => Vec::new(),

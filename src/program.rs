@@ -2,7 +2,6 @@
 
 pub(crate) mod clients;
 mod named;
-#[cfg(feature = "pairing")]
 pub(crate) mod pairing;
 mod shared;
 
@@ -330,14 +329,12 @@ fn open_mqtt(config: &mut Config, host: &Host, handle: &Handle) -> Result<(), Fa
         && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
     {
         let (bytes, _entered) = (config.keep.retained_bytes(), Account::Mqtt.enter());
-        #[cfg(feature = "mqtt")]
         let (stored, files, origins) = (
             crate::face::mqtt::SessionFile::new(config, &host.key),
             config.mqtt_files.clone(),
             config.web_origins.clone(),
         );
         when_open(&host.executor, handle, server, move |server, _, handle| {
-            #[cfg(feature = "mqtt")]
             let server = server.guarded(files, origins).storing(stored);
             server.serve(mqtt, bytes, handle)
         })

@@ -117,14 +117,12 @@ impl<T: Send + 'static> Protocol<T> {
 
     /// For a protocol in which an honest peer has more than [`limits::STREAMS_PER_PEER`] streams at once. Call it before the
     /// protocol is offered.
-    #[cfg(feature = "kad")]
     pub(crate) fn with_share(mut self, streams: usize) -> Self {
         self.0.serving.share = streams;
         self
     }
 
     /// Has a connected peer learn at once that the offer has changed, and not only with the next use of its connection.
-    #[cfg(feature = "kad")]
     pub(crate) fn tell_offer(&self, peer: PeerId) {
         // A request that nobody waits for only wakes the connection, which then notices the change.
         self.open(peer).now_or_never();

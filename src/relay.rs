@@ -4,8 +4,6 @@
 
 pub mod attestation;
 pub mod client;
-#[cfg(not(feature = "relay-server"))]
-mod inert;
 mod proto;
 pub mod reservations;
 pub mod server;
@@ -13,10 +11,7 @@ pub(crate) mod settings;
 
 use libp2p::StreamProtocol;
 
-#[cfg(feature = "relay-server")]
 pub use self::attestation::Attestor;
-#[cfg(not(feature = "relay-server"))]
-pub use self::inert::Attestor;
 pub(crate) use self::settings::RelayLimits;
 
 /// A client asks a relay for a reservation or a circuit on a stream of this protocol.

@@ -14,10 +14,6 @@ mod muted;
 pub(crate) mod noted_names;
 pub(crate) mod order;
 pub mod plain;
-#[cfg(feature = "private")]
-pub mod private;
-#[cfg(not(feature = "private"))]
-#[path = "rooms/inert/private.rs"]
 pub mod private;
 pub mod replay;
 pub mod series;
@@ -26,7 +22,6 @@ mod settings;
 mod signature;
 mod weak_key;
 
-#[cfg(feature = "history")]
 pub(crate) use self::service::large::{Claim, Reference};
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{service::Stored, settings::Settings};

@@ -9,7 +9,7 @@ use libp2p::identity::Keypair;
 use crate::{
     config::current::{Config, IdentitySource, Kept},
     faults::{Kind, faults},
-    files,
+    features, files,
     identity::{self, IdentityError},
     store::{self, InUse},
 };
@@ -80,6 +80,7 @@ fn report_temporary(why: String) {
 fn remove_leftovers(kept: &Kept) {
     kept.all().into_iter().for_each(|path| files::remove_leftovers(path));
     files::remove_leftovers(&store::with_suffix(&kept.private_rooms, ".names"));
-    #[cfg(feature = "pairing")]
-    files::remove_leftovers(&kept.contacts());
+    if features::PAIRING.is_built {
+        files::remove_leftovers(&kept.contacts());
+    }
 }

@@ -7,23 +7,15 @@
 //! incomplete file or folder; `unpacker` fills the latter, under the names that `placer` finds. `worker` does all disk I/O and
 //! hashing, on a thread that lasts for one job. `service` keeps the list, and decides which job is next.
 
-#[cfg(all(feature = "transfers", any(test, feature = "fuzzing")))]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-#[cfg(feature = "transfers")]
 mod listing;
-#[cfg(feature = "transfers")]
 mod part;
-#[cfg(feature = "transfers")]
 mod placer;
-#[cfg(feature = "transfers")]
 mod record;
-#[cfg_attr(not(feature = "transfers"), path = "transfers/inert.rs")]
 mod service;
-#[cfg(feature = "transfers")]
 mod unpacker;
-#[cfg(feature = "transfers")]
 mod wire;
-#[cfg(feature = "transfers")]
 mod worker;
 
 pub(crate) use self::service::{Event, Transfers};

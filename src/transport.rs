@@ -25,10 +25,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
 //! ```
 
-#[cfg(feature = "dns")]
-pub mod dns;
-#[cfg(not(feature = "dns"))]
-#[path = "transport/inert/dns.rs"]
+#[cfg_attr(not(feature = "dns"), path = "transport/inert/dns.rs")]
 pub mod dns;
 pub(crate) mod egress;
 pub(crate) mod handshakes;
@@ -47,15 +44,9 @@ pub mod tcp;
 pub(crate) mod traffic;
 mod upgrade;
 mod waiting;
-#[cfg(feature = "websocket")]
+#[cfg_attr(not(feature = "web"), path = "transport/inert/websocket.rs")]
 pub(crate) mod websocket;
-#[cfg(not(feature = "websocket"))]
-#[path = "transport/inert/websocket.rs"]
-pub(crate) mod websocket;
-#[cfg(feature = "quic")]
-mod with_quic;
-#[cfg(not(feature = "quic"))]
-#[path = "transport/inert/with_quic.rs"]
+#[cfg_attr(not(feature = "quic"), path = "transport/inert/with_quic.rs")]
 mod with_quic;
 #[doc(hidden)]
 pub mod yamux;
@@ -78,11 +69,7 @@ use libp2p::{
     identity::Keypair,
 };
 
-#[cfg_attr(
-    not(any(feature = "fleet", feature = "forward", feature = "requests")),
-    expect(unused_imports)
-)]
-pub(crate) use self::with_quic::{Carrier, Carriers, Route};
+pub(crate) use self::with_quic::{Carrier, Carriers, Chain, Route, ServerConfig};
 use self::{
     handshakes::Handshakes,
     stack::{Making, Stack},
@@ -161,7 +148,6 @@ pub struct Side {
 
 impl Side {
     /// The sockets, for a protocol that registers for its datagrams later.
-    #[cfg(feature = "mainline")]
     pub(crate) fn sockets(&self) -> Datagrams {
         self.stun.clone()
     }

@@ -20,5 +20,5 @@ mod service;
 mod session;
 
 pub(crate) use self::service::Tunnels;
-#[cfg(all(feature = "forward", any(test, feature = "fuzzing")))]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use self::{endpoint::fuzzing as datagram_fuzzing, session::fuzzing};

@@ -86,7 +86,7 @@ impl Handle {
                     Answer::Saved(saved.map_err(|e| Refusal::File(format!("cannot save in '{dir}': {e}")))?)
                 }
             };
-            Ok(Command::Echo(Box::new(answer)))
+            Ok(Command::Echo(answer.into()))
         })
     }
 }

@@ -87,11 +87,10 @@ impl Handle {
     pub(super) fn prepare(
         &self,
         command: Command,
-        _is_remote: bool,
+        is_remote: bool,
     ) -> BoxFuture<'_, Result<Command, Refusal>> {
-        #[cfg(feature = "history")]
         if let Command::Chore(chore) = command {
-            return self.do_chore(chore, _is_remote);
+            return self.do_chore(chore, is_remote);
         }
         self.stow(command)
     }
@@ -168,7 +167,6 @@ impl Command {
             Command::Send { content: content @ Content::Data(data), .. } => {
                 content.size() > limits::TEXT_BYTES && !data.is_batch()
             }
-            #[cfg(feature = "history")]
             Command::Chore(_) => true,
             command => matches!(command, Command::SendLarge { .. }),
         }
@@ -262,19 +260,21 @@ impl Pieces {
     }
 }
 
-#[cfg(feature = "private")]
 mod cipher {
     use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 
-    use crate::api::current::Refusal;
+    use crate::{api::current::Refusal, features};
 
     pub(super) fn key() -> Result<[u8; 32], Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::NotBuilt(features::PRIVATE.noun));
+        }
         crate::random::bytes().map_err(|error| Refusal::Publish(error.to_string()))
     }
 
     /// Encrypts a piece, or decrypts it: a stream cipher is its own inverse.
     pub(super) fn apply(key: Option<&[u8; 32]>, number: usize, piece: &mut [u8]) {
-        let Some(key) = key else { return };
+        let Some(key) = key.filter(|_| features::PRIVATE.is_built) else { return };
         let mut nonce = [0; 12];
         nonce[8..].copy_from_slice(&(number as u32).to_be_bytes());
         let sealed = UnboundKey::new(&CHACHA20_POLY1305, key).and_then(|key| {
@@ -286,16 +286,4 @@ mod cipher {
             piece.fill(0);
         }
     }
-}
-
-/// No room of such a build is private.
-#[cfg(not(feature = "private"))]
-mod cipher {
-    use crate::{api::current::Refusal, features};
-
-    pub(super) fn key() -> Result<[u8; 32], Refusal> {
-        Err(Refusal::NotBuilt(features::PRIVATE.noun))
-    }
-
-    pub(super) fn apply(_: Option<&[u8; 32]>, _: usize, _: &mut [u8]) {}
 }

@@ -1,38 +1,29 @@
 //! The interface as the program uses it. The types that are defined here may grow, because no other crate sees them.
 //! They hide their namesakes of 0.2 among the other items of [`api`](super), which this module has, too.
 
-#[cfg(feature = "requests")]
 use std::sync::Arc;
 
 use async_channel::{Receiver, Sender};
 use libp2p::{Multiaddr, PeerId};
 
-#[cfg(feature = "pairing")]
-pub(crate) use super::contacts::{ContactCommand, Holder};
-#[cfg(feature = "pairing")]
-pub(crate) use super::pairing::{PairOutcome, PairWish};
-#[cfg(feature = "history")]
-pub(crate) use super::part::{Part, Upload};
-pub(crate) use super::transfers::obstacle;
-#[cfg(any(feature = "fleet", feature = "forward", feature = "requests"))]
-pub(crate) use super::tunnels::{Calls, Failure, Reason};
-#[cfg(feature = "history")]
-pub(crate) use super::{attachments::Chore, body::Pieces};
 pub(crate) use super::{
-    body::{Body, BodyCommand},
+    attachments::Chore,
+    body::{Body, BodyCommand, Pieces},
     broker::WholeEnvelope,
+    contacts::{ContactCommand, Holder},
     event_bus::Item,
     mainline::MainlineStatus,
     paging::Paging,
+    pairing::{PairOutcome, PairWish},
+    part::{Part, Upload},
     requests::{Line, Request},
-    transfers::UploadDetails,
+    transfers::{UploadDetails, obstacle},
+    tunnels::{Calls, Failure, Reason},
     values::line_id,
     *,
 };
-#[cfg(feature = "requests")]
-use crate::config::{Grantee, Service};
 use crate::{
-    config::OptionChanges,
+    config::{Grantee, OptionChanges, Service},
     faults::StandingFault,
     features, limits,
     model::{
@@ -53,14 +44,11 @@ pub(crate) enum Command {
     /// What a [`Handle`] makes of large values.
     Body(BodyCommand),
     /// A part of a large value, in JSON lines.
-    #[cfg(feature = "history")]
     Part(Part),
     /// What a [`Handle`] does with a file. The node never gets one.
-    #[cfg(feature = "history")]
     Chore(Chore),
     /// Return this answer, which a face has made itself, in the order of all answers.
-    #[cfg(any(feature = "history", feature = "qr"))]
-    Echo(Box<Answer>),
+    Echo(Arc<Answer>),
     /// Tell a room that the user is typing.
     Typing(Room),
     /// Join a room.
@@ -106,23 +94,18 @@ pub(crate) enum Command {
     /// Send, accept or list files.
     File(FileCommand, UploadDetails),
     /// List or change contacts and rights.
-    #[cfg(feature = "pairing")]
     Contact(ContactCommand),
     /// Use a service of a peer, or offer one.
     Tunnel(TunnelCommand),
     /// [`TunnelCommand::Open`] for a face in this process, which learns why its channel fails.
-    #[cfg(feature = "requests")]
     OpenStream(OpenChannel, Arc<Failure>),
     /// [`TunnelCommand::Serve`] for such a face.
-    #[cfg(feature = "requests")]
     ServeStreams { service: Service, from: Vec<Grantee>, calls: Arc<dyn Calls> },
     /// Return whether the node is in a private room whose owners have yet to list it, so that it has no rights there.
-    #[cfg(feature = "requests")]
     IsNewcomer,
     /// Return the peer that a name means, as it does for a direct message.
     WhoIs(PeerName),
     /// Open a pairing, or with `None` only end the one that this client has. [`Event::Pairing`] follows.
-    #[cfg(feature = "pairing")]
     Pair(Option<Box<PairWish>>),
     /// Change the nickname.
     Nick(Nick),
@@ -137,7 +120,6 @@ pub(crate) enum Command {
     /// `is_joined`: in JSON, the lines of an envelope may be one event.
     Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
     /// Return the next retained values and deletions of a walk, or without one the subjects of all.
-    #[cfg(feature = "mqtt")]
     Retained(Room, Option<Box<feed::Walk>>),
     /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
@@ -161,7 +143,6 @@ pub(crate) enum Command {
 
 impl Command {
     /// Whether it changes who is a contact or has a right. Operators never may do that.
-    #[cfg(feature = "pairing")]
     pub(crate) fn grants(&self) -> bool {
         match self {
             Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
@@ -172,17 +153,13 @@ impl Command {
 
     /// Whether the page and operators may give it. A command that is not listed is for the node's own machine alone.
     pub(crate) fn is_open(&self) -> bool {
-        #[cfg(feature = "pairing")]
         if let Command::Contact(_) = self {
             return !self.grants();
         }
-        #[cfg(any(feature = "history", feature = "qr"))]
-        if let Command::Echo(_) = self {
-            return true;
-        }
         matches!(
             self,
-            Command::Send { .. }
+            Command::Echo(_)
+                | Command::Send { .. }
                 | Command::SendLines { .. }
                 | Command::SendLarge { .. }
                 | Command::Body(_)
@@ -253,13 +230,10 @@ pub(crate) enum Answer {
     /// To [`Command::Body`].
     Body(Body),
     /// To [`Chore::Save`]: the path.
-    #[cfg(feature = "history")]
     Saved(String),
     /// To [`Chore::Download`].
-    #[cfg(feature = "history")]
     Bytes(Vec<u8>),
     /// The rows of a QR code, with `1` for a dark module.
-    #[cfg(feature = "qr")]
     Qr(Vec<String>),
     /// To [`Command::Peers`], with the bytes from and to each.
     Peers(Vec<PeerInfo>, Vec<[u64; 2]>),
@@ -270,10 +244,8 @@ pub(crate) enum Answer {
     /// To [`Command::Follow`]: the cursor from which the events go on.
     Following(Room, Cursor),
     /// To [`Command::Retained`]: the oldest first, and how far the walk has come.
-    #[cfg(feature = "mqtt")]
     Retained(Vec<Message>, Box<feed::Walk>),
     /// To the same without a walk: the hashes of the subjects, in ascending order.
-    #[cfg(feature = "mqtt")]
     Subjects(Vec<u64>),
     /// To [`Command::WhoAmI`].
     WhoAmI(WhoAmI),
@@ -315,17 +287,14 @@ pub(crate) enum Answer {
     /// To [`Command::IsFounded`].
     IsFounded(bool),
     /// To [`Command::IsNewcomer`].
-    #[cfg(feature = "requests")]
     IsNewcomer(bool),
     /// To [`TunnelCommand::Fleet`].
     Fleet(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Contact`].
-    #[cfg(feature = "pairing")]
     Holders(Vec<Holder>),
     /// To [`Command::Muted`].
     Muted(Vec<(PeerId, Option<Nick>)>),
     /// To [`Command::Pair`]: the number of its outcome, the code if this node has made it, and how long it waits.
-    #[cfg(feature = "pairing")]
     Pairing { number: u32, code: Option<crate::model::code::Code>, wait: Duration },
     /// To [`Command::Reload`].
     Reloaded(OptionChanges),
@@ -370,7 +339,6 @@ pub(crate) enum Refusal {
     #[error("{0}")]
     File(String),
     /// About a contact or a right.
-    #[cfg(feature = "pairing")]
     #[error("{0}")]
     Contact(String),
     #[error("the message could not be published: {0}")]
@@ -486,7 +454,6 @@ pub(crate) enum Event {
     /// A transfer is in a new state. `is_progress`: only its offset is new.
     Transfer { transfer: Box<Transfer>, is_progress: bool },
     /// A pairing has ended, unless its client ended it.
-    #[cfg(feature = "pairing")]
     Pairing(Box<PairOutcome>),
     /// The type of the node's NAT, as far as it is known now.
     Nat(NatSummary),
@@ -568,7 +535,6 @@ impl Handle {
                 }
             },
         };
-        #[cfg(feature = "pairing")]
         let is_remote = is_remote && !(self.may_grant && command.grants());
         self.requests.send(command, answer, is_remote).await?;
         Ok(receiver)

@@ -491,7 +491,6 @@ fn size(event: &Event) -> usize {
             size_of_val(&**transfer) + transfer.name.len() + transfer.path.len() + transfer.cause.len()
         }
         Event::Problem(text) => text.len(),
-        #[cfg(feature = "pairing")]
         Event::Pairing(outcome) => size_of_val(&**outcome) + outcome.message.len(),
         Event::At(event, _) => size(event),
         Event::Envelope(envelope) => size_of::<WholeEnvelope>() + envelope.message.content.size(),

@@ -26,7 +26,6 @@ pub enum FileCommand {
 
 /// What a client says beside [`FileCommand::SendCopy`] or [`FileCommand::Upload`].
 #[derive(Clone, Copy, Debug, Default)]
-#[cfg_attr(not(feature = "transfers"), allow(dead_code))]
 pub(crate) struct UploadDetails {
     pub(crate) traits: Traits,
     /// The size is not known: the upload ends with the first command that lacks this.

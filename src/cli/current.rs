@@ -1,7 +1,6 @@
 //! The command line as the program uses it. Its subcommands and their options may grow, because no other crate sees
 //! them. They hide their namesakes of 0.2 among the other items of [`cli`](super), which this module has, too.
 
-#[cfg(feature = "pairing")]
 pub(crate) use super::subcommands::Pair;
 pub(crate) use super::{
     completions::proposals,

@@ -212,12 +212,11 @@ arguments! {
     room: Option<String> = operand();
 }
 
-#[cfg(feature = "pairing")]
 arguments! {
     /// Pair with another machine by a short code. Each knows the other by a name from then on. Without a code, this prints one
     /// and waits; the other machine gives it to its 'warren pair'. If no node runs on this machine, this command runs one, and
     /// stays on as the node if it grants anything.
-    struct Pair = subcommand("pair").with_help_word();
+    struct Pair = subcommand("pair").needs(features::PAIRING).with_help_word();
 
     /// what to call the other machine (default: its nickname or host name)
     name: Option<String> = value("name");

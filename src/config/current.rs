@@ -8,6 +8,7 @@ use libp2p::{Multiaddr, PeerId};
 pub(crate) use super::*;
 use crate::{
     cli::current::NodeOptions,
+    features,
     logs::LogConfig,
     model::{Invitation, Keep, Nick, Room, Secret},
     net::scope::Prefix,
@@ -159,8 +160,10 @@ impl Config {
             ));
         }
         let has_no_room = all.room_file.is_some() && options.room.is_empty();
-        #[cfg(feature = "pairing")]
-        let options = names::with_stored(options).map_err(|e| file.blame(e, &given))?;
+        let options = match features::PAIRING.is_built {
+            true => names::with_stored(options).map_err(|e| file.blame(e, &given))?,
+            false => options,
+        };
         let mut config = check(options).map_err(|e| file.blame(e, &given))?;
         let is_in_default =
             !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());

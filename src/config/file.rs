@@ -126,8 +126,7 @@ fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(
 }
 
 fn check_alone(options: NodeOptions) -> Result<(), String> {
-    #[cfg(feature = "pairing")]
-    let options = super::names::without(options);
+    let options = if features::PAIRING.is_built { super::names::without(options) } else { options };
     match check(options) {
         // It needs other lines, and is checked with all of them.
         Ok(_) | Err(ConfigError::Mqtt(_)) => Ok(()),

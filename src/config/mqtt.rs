@@ -1,9 +1,6 @@
 //! Options of the MQTT server.
 
-#[cfg(feature = "mqtt")]
-mod access;
-#[cfg(not(feature = "mqtt"))]
-#[path = "mqtt/inert.rs"]
+#[cfg_attr(not(feature = "mqtt"), path = "mqtt/inert.rs")]
 mod access;
 
 use std::{net::SocketAddr, num::NonZeroU32};
@@ -36,7 +33,6 @@ pub struct MqttUser {
     pub hash: Vec<u8>,
 }
 
-#[cfg(feature = "mqtt")]
 impl MqttUser {
     /// The iterations that stand for `$6$`.
     pub(crate) const SALTED_SHA512: NonZeroU32 = NonZeroU32::MAX;

@@ -1,9 +1,6 @@
 //! The connection manager: dials the candidates, closes connections, and records what it learns from each.
 
-#[cfg(feature = "mainline")]
 mod cards;
-// The smallest builds have no room for it.
-#[cfg(feature = "stun")]
 mod comebacks;
 mod dialer;
 mod leases;
@@ -33,7 +30,7 @@ use super::{
 };
 use crate::{
     discovery::hearsay::Hearsay,
-    limits,
+    features, limits,
     model::Room,
     net::{
         Introduction, peer_of,
@@ -105,7 +102,6 @@ pub struct Connections {
     named_due: Option<Instant>,
     /// At most one for each connected relay.
     replacements: Vec<liveness::Replacement>,
-    #[cfg(feature = "stun")]
     comebacks: comebacks::Comebacks,
     talk: Talk,
     same_key: SameKey,
@@ -113,6 +109,9 @@ pub struct Connections {
     /// When to dial a leased peer.
     lease_due: Option<Instant>,
 }
+
+/// The smallest builds have no room for [`comebacks`].
+const HAS_COMEBACKS: bool = features::STUN.is_built;
 
 /// The messages of this node, as far as the checks of the connections that carry them depend on them.
 #[derive(Default)]
@@ -241,7 +240,6 @@ impl Connections {
             checked: None,
             named_due: None,
             replacements: Vec::new(),
-            #[cfg(feature = "stun")]
             comebacks: comebacks::Comebacks::default(),
             talk: Talk::default(),
             same_key: SameKey::new(streams),
@@ -279,9 +277,8 @@ impl Connections {
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
-        let others = [self.table.next_due(), self.check_due, self.talk.due, self.lease_due];
-        #[cfg(feature = "stun")]
-        let others = others.into_iter().chain([self.comebacks.next_timeout()]);
+        let comeback = if HAS_COMEBACKS { self.comebacks.next_timeout() } else { None };
+        let others = [self.table.next_due(), self.check_due, self.talk.due, self.lease_due, comeback];
         always.into_iter().chain(others).flatten().chain(self.due.filter(|_| !self.is_static)).min()
     }
 
@@ -292,8 +289,9 @@ impl Connections {
         if egress::IS_BUILT {
             self.poll_replacements(network, now);
         }
-        #[cfg(feature = "stun")]
-        self.poll_comebacks(network, now);
+        if HAS_COMEBACKS {
+            self.poll_comebacks(network, now);
+        }
         self.check_all(now);
         self.check_mesh(messages.0, network, now);
         self.checks.poll();
@@ -443,8 +441,7 @@ impl Connections {
 
     /// The last connection to a peer is closed.
     pub fn on_disconnected(&mut self, peer: PeerId, now: Instant) {
-        #[cfg(feature = "stun")]
-        if self.book.addresses(peer).any(|(addr, _)| scope::is_circuit(addr)) {
+        if HAS_COMEBACKS && self.book.addresses(peer).any(|(addr, _)| scope::is_circuit(addr)) {
             self.comebacks.on_lost(peer, now);
         }
         self.table.peers.remove(&peer);

@@ -14,7 +14,7 @@ use crate::{
         contacts::{self, Contact, ContactList},
     },
     connections::address_book::{Book, Source},
-    limits,
+    features, limits,
     model::{
         Nick,
         relation::{Relation, With},
@@ -38,8 +38,12 @@ pub(crate) struct Paired {
 impl Paired {
     /// Begins with the file of an earlier run.
     pub(crate) fn open(kept: Option<&Kept>) -> Self {
-        let (file, bytes) = StateFile::open(kept.map(Kept::contacts).as_deref(), limits::CONTACTS_FILE_BYTES);
-        let (list, is_damaged) = ContactList::parse(&bytes.unwrap_or_default());
+        let path = kept.filter(|_| features::PAIRING.is_built).map(Kept::contacts);
+        let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES);
+        let (list, is_damaged) = match features::PAIRING.is_built {
+            true => ContactList::parse(&bytes.unwrap_or_default()),
+            false => Default::default(),
+        };
         if is_damaged {
             file.set_damaged();
         }
@@ -170,6 +174,9 @@ impl Paired {
     /// Keeps the best addresses that the book has of a peer, if that is a contact. The book forgets peers, and contacts
     /// have to be found next month.
     pub(crate) fn note_addresses(&mut self, peer: PeerId, book: &Book, now: Instant) {
+        if !features::PAIRING.is_built {
+            return;
+        }
         let Some(contact) = self.list.contacts.iter_mut().find(|contact| contact.peer == peer) else {
             return;
         };

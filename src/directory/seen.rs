@@ -48,7 +48,6 @@ impl Seen {
     }
 
     /// The peer may not write without a common room any more, and its nickname is like any other.
-    #[cfg(feature = "pairing")]
     pub(crate) fn unaddress(&mut self, peer: &PeerId) {
         if let Some(entry) = self.all.iter_mut().find(|entry| entry.peer == *peer && entry.is_addressed) {
             (entry.is_addressed, entry.is_changed, self.is_unsaved) = (false, true, true);

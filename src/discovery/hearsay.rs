@@ -59,7 +59,6 @@ impl Hearsay {
 }
 
 /// The same budgets for single datagrams, each of which counts as a dial.
-#[cfg(feature = "mainline")]
 impl Hearsay {
     pub(crate) fn allows(&self, ip: IpAddr, now: Instant) -> bool {
         let dials = self.0.lock();

@@ -4,11 +4,8 @@
 //! gives it. An answer takes the way back: its JSON fills the row's template. Pure.
 
 pub(super) mod chat;
-#[cfg(feature = "pairing")]
 mod contacts;
-#[cfg(feature = "history")]
 mod large;
-#[cfg(feature = "pairing")]
 pub(super) mod pairing;
 mod row;
 mod table;

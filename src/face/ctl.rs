@@ -3,7 +3,6 @@
 //! This is a separate process with one thread and one socket, so it uses blocking I/O.
 
 mod client;
-#[cfg_attr(not(feature = "pairing"), path = "ctl/inert/contacts.rs")]
 mod contacts;
 mod cursor_file;
 mod escape;
@@ -15,7 +14,6 @@ mod mail;
 mod mainline;
 mod orders;
 mod page;
-#[cfg(feature = "pairing")]
 mod pairing;
 mod pubsub;
 mod requests;
@@ -23,7 +21,6 @@ mod room_guard;
 mod subscriber;
 mod transfers;
 
-#[cfg(feature = "pairing")]
 pub(crate) use self::pairing::{pair_own_node, pair_running_node};
 pub(crate) use self::{
     forward::{forward_port, ssh_arguments},

@@ -8,7 +8,7 @@ use super::{control, metrics};
 use crate::{
     api::current::{Call, Command, Handle, TunnelCommand},
     config::Service,
-    limits,
+    features, limits,
 };
 
 /// Runs until the node ends.
@@ -32,8 +32,9 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
                 log::info!("the operator {peer} controls this node");
                 let handle = handle.clone().limited(true);
                 Box::pin(async move {
-                    #[cfg(feature = "pairing")]
-                    let handle = handle.clone().limited(!may_download(&handle, peer).await);
+                    let has_files =
+                        features::run_if(|| features::PAIRING.is_built, may_download(&handle, peer)).await;
+                    let handle = handle.clone().limited(has_files != Some(true));
                     control::serve_operator(socket.into(), handle).await;
                 })
             }
@@ -44,7 +45,6 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 }
 
 /// In 0.2, `--operator` gave no access to files. Contacts and `warren allow` came later, together with that access.
-#[cfg(feature = "pairing")]
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
     use crate::{
         api::current::{Answer, ContactCommand},

@@ -2,9 +2,13 @@
 
 use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
+use libp2p::identity::Keypair;
 use smol::Executor;
 
-use crate::{api::Handle, config::MqttConfig};
+use crate::{
+    api::Handle,
+    config::{MqttConfig, MqttFiles, current::Config},
+};
 
 /// No value has this type.
 pub enum NoServer {}
@@ -22,6 +26,10 @@ impl NoServer {
         Self::bind(addr)
     }
 
+    pub(crate) fn guarded(self, _: MqttFiles, _: Vec<String>) -> Guarded {
+        Guarded
+    }
+
     pub async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
 
     pub async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
@@ -29,3 +37,28 @@ impl NoServer {
 
 /// An operator gets no metrics.
 pub async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}
+
+/// Unlike [`NoServer`] it has a value, so that the compiler does not warn of the code behind it.
+pub(crate) struct Guarded;
+
+impl Guarded {
+    pub(crate) fn storing(self, _: SessionFile) -> Self {
+        self
+    }
+
+    pub(crate) async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
+}
+
+pub(crate) struct SessionFile;
+
+impl SessionFile {
+    pub(crate) fn new(_: &Config, _: &Keypair) -> Self {
+        SessionFile
+    }
+}
+
+pub(super) mod losses {
+    pub(in crate::face) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
+        std::iter::empty()
+    }
+}

@@ -4,7 +4,6 @@
 //! A command is one object on one line, `{"cmd":"send","text":"hi","id":1}`, or one of the bare words
 //! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
 
-#[cfg(feature = "pairing")]
 mod contacts;
 mod fields;
 mod large;
@@ -119,7 +118,7 @@ pub(crate) fn event_line(event: &Event) -> String {
         }
         Event::Mail(event) if features::MAIL.is_built => mail::event(event),
         Event::Mail(_) | Event::Envelope(_) | Event::Broker(..) => String::new(),
-        #[cfg(feature = "pairing")]
+        Event::Pairing(_) if !features::PAIRING.is_built => String::new(),
         Event::Pairing(outcome) => {
             let contact = outcome.contact.as_ref();
             Object::event(if contact.is_some() { "paired" } else { "pairing_failed" })
@@ -151,19 +150,18 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
         Answer::Done | Answer::Body(_) | Answer::IsFounded(_) => ok,
-        #[cfg(feature = "mqtt")]
-        Answer::Retained(..) | Answer::Subjects(_) => ok,
+        Answer::Retained(..) | Answer::Subjects(_) | Answer::IsNewcomer(_) => ok,
+        Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
+        Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,
+        Answer::Qr(_) if !features::QR.is_built => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal } => {
             let ids: Vec<String> = ids.iter().map(|id| hex(id)).collect();
             let head = refusal.as_deref().map_or(ok, |why| Object::continued(refused(why)));
             head.show("room", room).raw("messageIds", &["\"", &ids.join(" "), "\""].concat())
         }
-        #[cfg(feature = "history")]
         Answer::Saved(path) => ok.text("path", path),
-        #[cfg(feature = "history")]
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
-        #[cfg(feature = "qr")]
         Answer::Qr(rows) => ok.array("rows", rows.iter().map(|row| string(row))),
         Answer::Peers(peers, bytes) => self::peers(ok, peers, bytes),
         Answer::Rooms(rooms, roles) => self::rooms(ok, rooms, roles),
@@ -191,10 +189,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Direct(_) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
         Answer::Direct(message) => mail::direct(ok, message),
         Answer::Inbox(messages) => mail::inbox(ok, messages),
-        #[cfg(feature = "requests")]
-        Answer::IsNewcomer(_) => ok,
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
-        #[cfg(feature = "pairing")]
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
         Answer::Invitation(invitation, is_local, is_old) => {
@@ -210,7 +205,6 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Removed(peer, others) => {
             ok.show("peerId", peer).array("others", others.iter().map(|peer| string(&peer.to_base58())))
         }
-        #[cfg(feature = "pairing")]
         Answer::Pairing { number, code, wait } => {
             ok.number("pairing", number).maybe("code", code.as_ref()).number("wait", wait.as_secs())
         }
@@ -357,7 +351,6 @@ fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>]) -> Object {
 fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object {
     let object = object.show("room", &invitation.room).show("invitation", invitation);
     let object = object.flag_if("localOnly", features::MAINLINE.is_built && is_local);
-    #[cfg(feature = "private")]
     if let Some(seconds @ 1..) = invitation.secret.as_ref().map(|secret| secret.expires()) {
         return object.number("expiresMs", u64::from(seconds) * 1000);
     }
@@ -525,7 +518,6 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Mute(_) => "mute",
         Refusal::Mail(_) => "direct",
         Refusal::File(_) => "file",
-        #[cfg(feature = "pairing")]
         Refusal::Contact(_) => "contact",
         Refusal::Publish(_) => "publish",
         Refusal::Undelivered(_) => "undelivered",

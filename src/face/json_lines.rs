@@ -1,6 +1,5 @@
 //! JSON lines: commands in, answers and events out, over any connection.
 
-#[cfg_attr(not(feature = "history"), path = "json_lines/inert/parts.rs")]
 mod parts;
 
 use std::{
@@ -62,7 +61,6 @@ enum Step {
     /// It is answered with this line.
     Answer(String),
     /// It is answered out of turn.
-    #[cfg(feature = "history")]
     Later,
 }
 
@@ -217,7 +215,6 @@ async fn give<'a>(
             }
         }
         Step::Answer(line) => QueuedAnswer::Ready(line),
-        #[cfg(feature = "history")]
         Step::Later => return true,
     };
     // While the channel is full, because the client does not read the answers, no more commands are read.

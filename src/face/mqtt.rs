@@ -48,7 +48,7 @@ use crate::{
     config::{MqttConfig, MqttFiles},
     delay::Delay,
     limits,
-    transport::readiness::PolledSocket,
+    transport::{ServerConfig, readiness::PolledSocket},
 };
 
 /// A socket at which clients can connect.
@@ -68,8 +68,7 @@ struct Server {
     listener: PolledSocket,
     files: MqttFiles,
     /// With it, clients connect by TLS only.
-    #[cfg(feature = "quic")]
-    tls: Option<Arc<rustls::ServerConfig>>,
+    tls: Option<Arc<ServerConfig>>,
     /// Sites whose pages may connect although there are no passwords.
     origins: Vec<String>,
     stored: Option<SessionFile>,
@@ -116,7 +115,6 @@ impl MqttServer {
             stored: self.stored,
             listener: self.listener,
             files: self.files,
-            #[cfg(feature = "quic")]
             tls: None,
             origins: self.origins,
             pause: None,
@@ -169,10 +167,7 @@ impl Server {
     /// Applies the files, at the start and after a reload. Whoever could not connect now is disconnected.
     fn follow_files(&mut self, cx: &mut Context<'_>) {
         let Some(access) = self.files.take(cx) else { return };
-        #[cfg(feature = "quic")]
-        {
-            self.tls = access.tls;
-        }
+        self.tls = access.tls;
         let before = self.broker.set_access(access.users, access.acl);
         for at in (0..self.clients.len()).rev() {
             if self.broker.is_revoked(&self.clients[at].connection, &before) {
@@ -190,9 +185,7 @@ impl Server {
         let accepted = self.listener.poll_read(cx, |listener| {
             let (socket, from) = listener.accept()?;
             let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
-            let link = Link::new(socket)?;
-            #[cfg(feature = "quic")]
-            let link = link.secured(self.tls.as_ref())?;
+            let link = Link::new(socket)?.secured(self.tls.as_ref())?;
             self.clients.push(Client { link, connection });
             Ok(0)
         });

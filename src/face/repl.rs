@@ -4,10 +4,7 @@
 //! without the line editor, each line is read as it comes.
 
 mod input;
-#[cfg(feature = "editor")]
-mod interactive;
-#[cfg(not(feature = "editor"))]
-#[path = "repl/inert.rs"]
+#[cfg_attr(not(feature = "terminal"), path = "repl/inert.rs")]
 mod interactive;
 mod parse;
 mod question;
@@ -48,10 +45,8 @@ enum Shown {
     /// Typed lines go to this room from now on.
     Room(Option<Room>),
     /// Whether the next line may answer a question.
-    #[cfg_attr(not(feature = "editor"), expect(dead_code))]
     Asking(bool),
     /// A typed line that the editor may keep in its file.
-    #[cfg_attr(not(feature = "editor"), expect(dead_code))]
     Keep(String),
 }
 
@@ -148,10 +143,11 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
         if sent.len() >= limits::SENDS || !input.is_ready() {
             await_sent(&mut sent, handle, &mut shown).await;
         }
-        // An `if` would leave the future in a build without the feature.
-        #[cfg(feature = "mainline")]
-        if let Some(order) = done.take() {
-            shown.extend(question.raise(order, handle).await);
+        if features::MAINLINE.is_built
+            && let Some(order) = done.take()
+        {
+            let raised = features::run_if(|| features::MAINLINE.is_built, question.raise(order, handle));
+            shown.extend(raised.await.flatten());
         }
         if features::MAINLINE.is_built && done.is_none() {
             question.news(&mut shown);
@@ -237,7 +233,6 @@ async fn await_sent(
 /// Whether a line may be written to a file: nothing that is typed in a private room, and no direct message. An invalid line
 /// may be a direct message with a slip in its command.
 fn is_kept(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
-    #[cfg(feature = "pairing")]
     if let ParsedLine::Order(Order { command: Command::Pair(_), .. }) = parsed {
         return false;
     }

@@ -33,7 +33,6 @@ pub(crate) fn sync_path(path: &Path) -> io::Result<()> {
 
 /// Writes out all files of the file system that has `file`: one call for each file of a folder would take far longer. A [`sync`]
 /// of any file there has to follow, since on FAT and through FUSE only that empties the cache of the device.
-#[cfg(feature = "transfers")]
 pub(crate) fn sync_file_system(file: &File) -> io::Result<()> {
     Ok(rustix::fs::syncfs(file)?)
 }
@@ -45,7 +44,6 @@ pub(crate) fn settle(file: &File, path: &Path) -> io::Result<()> {
 }
 
 /// The same for a task of the node's thread, which must not wait for a disk.
-#[cfg(feature = "history")]
 pub(crate) async fn settle_on_thread(file: &File, path: &Path) -> io::Result<()> {
     let owned = (file.try_clone()?, path.to_owned());
     match crate::on_thread::on_thread(move || settle(&owned.0, &owned.1)) {

@@ -22,7 +22,6 @@ pub(crate) fn safe(name: &str) -> String {
 }
 
 /// A short form of a [safe] name in ASCII, for a disk that refuses even the safe one.
-#[cfg(feature = "transfers")]
 pub(crate) fn plain(name: &str) -> String {
     let name = name.trim_end_matches('.').replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "_");
     let (stem, extension) = split(&name);

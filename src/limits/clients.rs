@@ -24,7 +24,6 @@ pub(crate) const PART_BYTES: usize = 4 * BODY_PIECE_BYTES;
 const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
 
 /// Commands `read` of one client that wait at once, each with at most one line. Further commands wait behind them.
-#[cfg(feature = "history")]
 pub(crate) const READS: usize = 8;
 
 /// How long `warren sub` waits for the next part of a value beyond its `--timeout`. A node that has it takes milliseconds.

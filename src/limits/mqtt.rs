@@ -100,7 +100,6 @@ pub const MQTT_CHUNK_BYTES: usize = 16 * 1024;
 pub(crate) const MQTT_EAGER: Duration = Duration::from_millis(20);
 
 /// Bytes of TLS without plain text, which a client makes the server hold: a handshake, and a whole record behind it.
-#[cfg(all(feature = "mqtt", feature = "quic"))]
 pub(crate) const MQTT_TLS_BYTES: usize = 28 * 1024;
 
 /// Bytes of incomplete packets of all connections. Beyond it, the connection with the most is closed.

@@ -347,11 +347,9 @@ pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The TTL of a packet that opens this node's NAT and must not arrive at the peer's. Unit: hops. It passes one NAT, and
 /// ends at the router behind that.
-#[cfg(feature = "stun")]
 pub(crate) const OPENER_HOPS: u8 = 2;
 
 /// How long the other peer needs for [`PUNCH_PROBES`]. Unit: time.
-#[cfg(feature = "stun")]
 pub(crate) const PUNCH_PROBING: Duration = Duration::from_secs(1);
 
 /// Punched sockets that wait for their dial. Unit: sockets.

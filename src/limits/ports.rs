@@ -55,13 +55,10 @@ pub(crate) const DNS_FLOW_IDLE: Duration = Duration::from_secs(10);
 pub(crate) const UDP_ALLOWANCE: u8 = 4;
 
 /// QUIC datagrams at which a connection is full until it has sent them all. Unit: bytes. Streams have their turn only then.
-#[cfg(feature = "quic")]
 pub(crate) const CARRIER_BATCH_BYTES: usize = 16 * 1024;
 
 /// QUIC datagrams that wait for a connection, or for a tunnel. Unit: bytes. The oldest are dropped.
-#[cfg(feature = "quic")]
 pub(crate) const CARRIER_QUEUE_BYTES: usize = 256 * 1024;
 
 /// What quinn-proto may hold of the datagrams of one packet, which are taken at once. Unit: bytes.
-#[cfg(feature = "quic")]
 pub(crate) const CARRIER_PACKET_BYTES: usize = 8 * 1024;

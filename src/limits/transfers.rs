@@ -20,21 +20,18 @@ pub const FILE_NAME_BYTES: usize = 240;
 pub(crate) const FILE_EXTENSION_BYTES: usize = 24;
 
 /// Bytes before the extension in the plainest form of a name. With all additions it fits in the 143 bytes of eCryptfs.
-#[cfg(feature = "transfers")]
 pub(crate) const PLAIN_STEM_BYTES: usize = 80;
 
 /// Bytes of text that name the exceptions of a folder: about 70 of them. Each listed transfer holds its text in memory.
 pub(crate) const EXCEPTIONS_BYTES: usize = 4096;
 
 /// Bytes of the list of a folder's entries that are held in memory if the state directory cannot take it: a million files.
-#[cfg(feature = "transfers")]
 pub(crate) const FOLDER_LIST_MEMORY_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Names in a path inside a folder. The sender has a descriptor open for each.
 pub(crate) const FOLDER_DEPTH: usize = 100;
 
 /// Inodes that a transfer leaves free, or a tenth of those of a smaller file system: more than one piece of a folder can take.
-#[cfg(feature = "transfers")]
 pub(crate) const FILE_SPARE_INODES: u64 = 20_000;
 
 /// Bytes of a file that `send-file` may bundle with others. A larger one takes the line longer than its round trips do.

@@ -27,7 +27,6 @@ impl BodyLoss {
     }
 
     /// Each kind's label and count.
-    #[cfg(feature = "metrics")]
     pub(crate) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
         Self::WORDS.iter().zip(&TOTALS).map(|(word, total)| ([*word], total.load(Relaxed).into()))
     }

@@ -5,10 +5,6 @@
 //!
 //! A node that can be found in the mainline DHT puts its *mark* first: `m=ADDR`, whose address is the peer ID alone.
 
-#[cfg(feature = "private")]
-pub(crate) mod secret;
-#[cfg(not(feature = "private"))]
-#[path = "invitation/inert.rs"]
 pub(crate) mod secret;
 mod url;
 mod wrapped;
@@ -79,8 +75,7 @@ impl Invitation {
     /// A text without the keys of private rooms, and without pairing codes: for errors, which quote what was typed, and for files.
     pub fn hide_secrets(text: &str) -> String {
         let text = wrapped::hide(text);
-        #[cfg(feature = "pairing")]
-        let text = super::code::Code::hide(&text);
+        let text = if features::PAIRING.is_built { super::code::Code::hide(&text) } else { text };
         let (mut hidden, mut rest) = (String::new(), text.as_str());
         while let Some(at) = rest.to_ascii_lowercase().find(SCHEME) {
             let (before, invitation) = rest.split_at(at);
@@ -173,7 +168,9 @@ impl fmt::Display for Invitation {
             let name = if marked(addr).is_some() { 'm' } else { 'a' };
             write!(f, "{separator}{name}={}", encode_url(addr.as_ref()))?;
         }
-        if let Some(secret) = &self.secret {
+        if features::PRIVATE.is_built
+            && let Some(secret) = &self.secret
+        {
             write!(f, "#{secret}")?;
         }
         Ok(())

@@ -20,7 +20,6 @@ pub(crate) enum With {
 }
 
 impl With {
-    #[cfg(feature = "mainline")]
     pub(crate) fn peer(self) -> Option<PeerId> {
         if let With::Peer(peer) = self { Some(peer) } else { None }
     }

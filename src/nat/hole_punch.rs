@@ -8,10 +8,7 @@
 //! Otherwise both would take the same role over TCP, where all four dials make one connection.
 
 pub mod dcutr;
-#[cfg(feature = "stun")]
-pub mod udp;
-#[cfg(not(feature = "stun"))]
-#[path = "inert/udp.rs"]
+#[cfg_attr(not(feature = "stun"), path = "inert/udp.rs")]
 pub mod udp;
 
 use std::time::Instant;
@@ -28,8 +25,7 @@ use libp2p::{
 use smol::future;
 
 use self::udp::UdpPunch;
-#[cfg(feature = "mainline")]
-pub(crate) use self::udp::approach::{Approach, Approaches, Stage};
+pub(crate) use self::udp::approach::*;
 use super::{Action, View};
 use crate::{
     flat::FlatMap,

@@ -48,7 +48,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     for key in [
         key(1),
         Keypair::generate_secp256k1(),
-        #[cfg(feature = "foreign-keys")]
+        #[cfg(feature = "web")]
         Keypair::generate_ecdsa(),
     ] {
         samples.push([key.public().encode_protobuf(), key.sign(b"signed").unwrap_or_default()].concat());

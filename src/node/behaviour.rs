@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-#[cfg(any(feature = "mdns", feature = "relay-server"))]
-use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::{
     Multiaddr, PeerId,
     identity::Keypair,
-    swarm::{ConnectionId, NetworkBehaviour},
+    swarm::{ConnectionId, NetworkBehaviour, behaviour::toggle::Toggle},
 };
 
 #[cfg(feature = "mdns")]

@@ -9,6 +9,7 @@ use crate::{
     api::current::{Answer, Body, BodyCommand, Refusal, Request},
     bodies::{Bodies, Event, View},
     config::current::Config,
+    features::{self, Optional},
     mesh,
     model::{Content, Room},
     protocols::Streams,
@@ -17,7 +18,7 @@ use crate::{
 
 /// The bodies, and what waits for them.
 pub(super) struct LargeValues {
-    bodies: Bodies,
+    bodies: Optional<Bodies, { features::HAS_LARGE as usize }>,
     /// The body of the message that waits for a slow peer: it is not evicted meanwhile.
     publishing: Option<Body>,
     /// The command to end, while neighbours are fetching what this node has published.
@@ -27,29 +28,29 @@ pub(super) struct LargeValues {
 impl LargeValues {
     pub(super) fn new(config: &Config, streams: &Streams, now: Instant) -> Self {
         let budget = if config.plain { 0 } else { config.keep.bytes };
-        let bodies = Bodies::new(budget, config.history.as_deref(), streams, now);
+        let bodies = Optional::new(|| Bodies::new(budget, config.history.as_deref(), streams, now));
         LargeValues { bodies, publishing: None, quit: None }
     }
 
     pub(super) fn largest(&self) -> usize {
-        self.bodies.largest()
+        self.bodies.get().map_or(0, Bodies::largest)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.bodies.next_timeout()
+        self.bodies.get()?.next_timeout()
     }
 
     pub(super) fn next(&mut self) -> impl Future<Output = Event> {
-        self.bodies.next()
+        self.bodies.next(Bodies::next)
     }
 
-    pub(super) fn end(&mut self) -> impl Future<Output = ()> {
-        self.bodies.end()
+    pub(super) async fn end(&mut self) {
+        self.bodies.run(Bodies::end).await;
     }
 
     /// The command to end, once it waits for no body.
     pub(super) fn take_quit(&mut self) -> Option<Request> {
-        self.quit.take_if(|_| !self.bodies.is_confirming())
+        self.quit.take_if(|_| !self.bodies.get().is_some_and(Bodies::is_confirming))
     }
 }
 
@@ -60,7 +61,7 @@ impl Node {
         client: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        let (bodies, view) = self.bodies();
+        let Some((bodies, view)) = self.bodies() else { return };
         match command {
             BodyCommand::Get(room, large) => bodies.get(room, large.id(), answer, &view),
             BodyCommand::Hold(room, body, subject) => bodies.hold(room, body, subject, answer, view.now),
@@ -85,7 +86,7 @@ impl Node {
         lines: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        let (bodies, view) = self.bodies();
+        let Some((bodies, view)) = self.bodies() else { return self.rooms.confirm(room, lines, answer) };
         match room.or_else(|| view.rooms.order().first().cloned()) {
             Some(room) => bodies.confirm(room, lines, Some(answer), &view),
             None => reply(&answer, Err(Refusal::NoRoom)),
@@ -94,39 +95,44 @@ impl Node {
 
     /// The node ends when [`LargeValues::take_quit`] returns the request.
     pub(super) fn on_quit(&mut self, request: Request) {
-        let (bodies, view) = self.bodies();
-        view.rooms.order().iter().for_each(|room| bodies.confirm(room.clone(), u32::MAX, None, &view));
+        if let Some((bodies, view)) = self.bodies() {
+            view.rooms.order().iter().for_each(|room| bodies.confirm(room.clone(), u32::MAX, None, &view));
+        }
         if let Some(earlier) = self.large.quit.replace(request) {
             reply(&earlier.answer, Ok(Answer::Done));
         }
     }
 
     pub(super) fn on_bodies(&mut self, event: Event) {
-        let (bodies, view) = self.bodies();
+        let Some((bodies, view)) = self.bodies() else { return };
         bodies.on_event(event, &view);
     }
 
     pub(super) fn bodies_on_mesh(&mut self, event: &mesh::Event) {
         if let mesh::Event::Subscribed { peer, topic } = event {
-            let (bodies, view) = self.bodies();
+            let Some((bodies, view)) = self.bodies() else { return };
             bodies.on_subscribed(peer, *topic, &view);
         }
     }
 
     pub(super) fn bodies_on_room(&mut self, event: &RoomEvent, now: Instant) {
+        let Some(bodies) = self.large.bodies.get_mut() else { return };
         match event {
-            RoomEvent::Joined(room) if self.large.bodies.has_disk() => self.rooms.note_retained(room),
-            RoomEvent::Left(room) => self.large.bodies.on_left(room, now),
+            RoomEvent::Joined(room) if bodies.has_disk() => self.rooms.note_retained(room),
+            RoomEvent::Left(room) => bodies.on_left(room, now),
             _ => {}
         }
     }
 
     pub(super) fn poll_bodies(&mut self) {
+        if !features::HAS_LARGE {
+            return;
+        }
         let references = self.rooms.take_references();
-        let (bodies, view) = self.bodies();
+        let Some((bodies, view)) = self.bodies() else { return };
         references.into_iter().for_each(|reference| bodies.on_reference(reference, &view));
         bodies.poll(&view);
-        while let (bodies, view) = self.bodies()
+        while let Some((bodies, view)) = self.bodies()
             && let Some((room, lines, answer)) = bodies.next_confirmed(&view)
         {
             self.rooms.confirm(Some(room), lines, answer);
@@ -136,8 +142,9 @@ impl Node {
         }
     }
 
-    fn bodies(&mut self) -> (&mut Bodies, View<'_>) {
+    fn bodies(&mut self) -> Option<(&mut Bodies, View<'_>)> {
+        let bodies = self.large.bodies.get_mut()?;
         let view = View { rooms: &self.rooms, mesh: &self.swarm.behaviour().mesh, now: Instant::now() };
-        (&mut self.large.bodies, view)
+        Some((bodies, view))
     }
 }

@@ -1,6 +1,9 @@
 //! What the node does for each command.
 
-use std::time::{Instant, SystemTime};
+use std::{
+    sync::Arc,
+    time::{Instant, SystemTime},
+};
 
 use libp2p::Multiaddr;
 
@@ -21,15 +24,26 @@ impl Node {
         }
         let result = match command {
             // The caller has given up, and would never learn of the effect.
-            Command::Found(_) | Command::TakeUnread if answer.is_closed() => return,
-            #[cfg(feature = "requests")]
-            Command::OpenStream(..) if answer.is_closed() => return,
+            Command::Found(_) | Command::TakeUnread | Command::OpenStream(..) if answer.is_closed() => return,
             Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
                 Err(Refusal::NotBuilt(features::MODERATION.noun))
             }
             Command::Mainline(_) | Command::MainlineChoice if !features::MAINLINE.is_built => {
                 Err(Refusal::NotBuilt(features::MAINLINE.noun))
             }
+            Command::Pair(_) | Command::Contact(_) if !features::PAIRING.is_built => {
+                Err(Refusal::NotBuilt(features::PAIRING.noun))
+            }
+            Command::Mail(_) | Command::Typing(_) if !features::MAIL.is_built => {
+                Err(Refusal::NotBuilt(features::MAIL.noun))
+            }
+            Command::File(..) if !features::TRANSFERS.is_built => {
+                Err(Refusal::NotBuilt(features::TRANSFERS.noun))
+            }
+            Command::Tunnel(_) | Command::OpenStream(..) | Command::IsNewcomer if !features::HAS_TUNNELS => {
+                Err(Refusal::NotBuilt(features::REQUESTS.noun))
+            }
+            Command::Retained(..) if !features::MQTT.is_built => Err(Refusal::NotBuilt(features::MQTT.noun)),
             Command::Mainline(is_on) => return self.choose_mainline(is_on, answer),
             Command::MainlineChoice => Ok(self.mainline_answer()),
             Command::Send { room, content } => {
@@ -50,11 +64,10 @@ impl Node {
                 return self.on_body_command(command, client, answer);
             }
             Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
-            #[cfg(feature = "history")]
-            Command::Part(_) | Command::Chore(_) => Err(Refusal::LocalOnly),
-            #[cfg(any(feature = "history", feature = "qr"))]
-            Command::Echo(answer) => Ok(*answer),
-            Command::Typing(_) if !features::MAIL.is_built => Err(Refusal::NotBuilt(features::MAIL.noun)),
+            Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => {
+                Ok(Arc::unwrap_or_clone(answer))
+            }
+            Command::Part(_) | Command::Chore(_) | Command::Echo(_) => Err(Refusal::LocalOnly),
             Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
             Command::Join(room) => self.join_named(room),
             Command::Accept(_)
@@ -73,10 +86,8 @@ impl Node {
                     .map(|()| Answer::Done)
             }
             Command::Listen { own, live, keep } => Ok(self.add_listener(client, own, live, keep)),
-            #[cfg(feature = "pairing")]
             Command::Pair(wish) => return self.pair(wish, client, answer),
             Command::Disconnected => {
-                #[cfg(feature = "pairing")]
                 self.withdraw_pairing(client);
                 self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
                 Ok(Answer::Done)
@@ -88,26 +99,28 @@ impl Node {
             },
             Command::Mail(command) => {
                 Account::Mail.switch();
-                return self.mail.on_command(command, answer, &mut self.rooms, &mut self.seen);
+                return self
+                    .mail
+                    .with(|mail| mail.on_command(command, answer, &mut self.rooms, &mut self.seen));
             }
-            #[cfg(feature = "pairing")]
             Command::Contact(command) => return self.on_contact_command(command, answer),
             Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Tunnel(command) => {
                 Account::Tunnels.switch();
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
-                return self.tunnels.on_command(command, &answer, directory);
+                return self.tunnels.with(|tunnels| tunnels.on_command(command, &answer, directory));
             }
-            #[cfg(feature = "requests")]
-            Command::OpenStream(open, failure) => return self.tunnels.open(open, Some(failure), &answer),
-            #[cfg(feature = "requests")]
-            Command::ServeStreams { service, from, calls } => {
-                self.tunnels.serve(service, from, calls, &self.rooms)
+            Command::OpenStream(open, failure) => {
+                return self.tunnels.with(|tunnels| tunnels.open(open, Some(failure), &answer));
             }
-            #[cfg(feature = "requests")]
+            Command::ServeStreams { service, from, calls } => match self.tunnels.get_mut() {
+                Some(tunnels) => tunnels.serve(service, from, calls, &self.rooms),
+                None => Err(Refusal::NotBuilt(features::REQUESTS.noun)),
+            },
             Command::IsNewcomer => Ok(Answer::IsNewcomer(self.rooms.is_newcomer())),
             Command::TakeUnread => {
-                let unread = self.mail.take_unread(&Directory::new(&self.rooms, &mut self.seen));
+                let directory = Directory::new(&self.rooms, &mut self.seen);
+                let unread = self.mail.get_mut().and_then(|mail| mail.take_unread(&directory));
                 Ok(Answer::Inbox(unread.into_iter().collect()))
             }
             Command::WhoIs(name) => {
@@ -125,7 +138,6 @@ impl Node {
                 self.rooms.list_history(room, before, limit, (&wanted, page))
             }
             Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
-            #[cfg(feature = "mqtt")]
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
             Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
             Command::Rooms => {
@@ -134,7 +146,9 @@ impl Node {
             Command::File(command, details) => {
                 Account::Transfers.switch();
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
-                return self.transfers.on_command(command, details, answer, directory);
+                return self
+                    .transfers
+                    .with(|transfers| transfers.on_command(command, details, answer, directory));
             }
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(Answer::Stats(

@@ -10,17 +10,22 @@ use crate::{
     api::current::{Answer, ContactCommand, Holder, Refusal},
     config::{FileRule, Grantee, Service, contacts},
     directory::Right,
-    limits,
+    features, limits,
 };
 
 impl Node {
     /// The contacts of earlier runs may be where they were.
     pub(super) fn begin_contacts(&mut self) {
-        self.paired.fill(&mut self.connections.book, Instant::now());
+        if features::PAIRING.is_built {
+            self.paired.fill(&mut self.connections.book, Instant::now());
+        }
         self.change_rights();
     }
 
     pub(super) fn poll_contacts(&mut self, now: Instant) {
+        if !features::PAIRING.is_built {
+            return;
+        }
         if std::mem::take(&mut self.paired.is_changed) {
             self.change_rights();
             // A new contact is the last one, and has introduced itself before it became one.
@@ -36,14 +41,19 @@ impl Node {
 
     /// Applies the names, and the rights of the configuration together with the stored ones.
     pub(super) fn change_rights(&mut self) {
+        if !(features::HAS_TUNNELS || features::TRANSFERS.is_built) {
+            return;
+        }
         let (list, config) = (self.paired.list(), &mut self.reloads.now);
-        let has_names = config.set_contacts(list);
-        self.rooms.set_contacts(&list.contacts);
-        let (mut tunnels, mut rules) = (config.tunnels.clone(), config.file_rules.clone());
+        let has_names = features::PAIRING.is_built && config.set_contacts(list);
+        if features::PAIRING.is_built {
+            self.rooms.set_contacts(&list.contacts);
+        }
+        let (mut ports, mut rules) = (config.tunnels.clone(), config.file_rules.clone());
         // The first rule that fits applies, and those of `--accept-files` have the user's directories.
         let at = rules.iter().filter(|rule| rule.is_automatic).count();
-        for (grantee, right) in &list.rights {
-            let mut grant = |service| tunnels.grants.push((service, grantee.clone()));
+        for (grantee, right) in list.rights.iter().filter(|_| features::PAIRING.is_built) {
+            let mut grant = |service| ports.grants.push((service, grantee.clone()));
             match right {
                 Right::Port(port) => grant(Service::Port(*port)),
                 Right::Operator => {
@@ -56,9 +66,11 @@ impl Node {
                 }
             }
         }
-        self.tunnels.set_config(&tunnels, config.source.ipv4_grants(), &self.rooms);
-        self.tunnels.set_forwards(&config.forwards);
-        self.transfers.configure(&rules, &self.rooms);
+        if let Some(tunnels) = self.tunnels.get_mut() {
+            tunnels.set_config(&ports, config.source.ipv4_grants(), &self.rooms);
+            tunnels.set_forwards(&config.forwards);
+        }
+        self.transfers.with(|transfers| transfers.configure(&rules, &self.rooms));
         if has_names {
             self.change_access();
         }
@@ -111,7 +123,7 @@ impl Node {
                 self.paired.withdraw(&grantee, &rights);
                 if had_files {
                     self.change_rights();
-                    self.transfers.cancel(&grantee, false, &self.rooms);
+                    self.transfers.with(|transfers| transfers.cancel(&grantee, false, &self.rooms));
                 }
                 grantee
             }
@@ -123,8 +135,8 @@ impl Node {
     fn remove_contact(&mut self, peer: PeerId) -> Vec<Holder> {
         self.paired.remove(peer, Instant::now());
         self.change_rights();
-        self.tunnels.forget(peer);
-        self.transfers.cancel(&Grantee::Peer(peer), true, &self.rooms);
+        self.tunnels.with(|tunnels| tunnels.forget(peer));
+        self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), true, &self.rooms));
         self.seen.unaddress(&peer);
         let holder = self.holder(Grantee::Peer(peer));
         if holder.configured.is_empty() { Vec::new() } else { vec![holder] }

@@ -193,7 +193,6 @@ impl Node {
             Event::Kademlia(kademlia::Event::Found(key, peers)) => {
                 let Some(room) = self.dht.rendezvous.room(&key).cloned() else { return };
                 log::debug!("the DHT has {} peers in room '{room}'", peers.len());
-                #[cfg(feature = "pairing")]
                 self.on_providers(&room, &peers, now);
                 self.connections.on_found(&room, peers, &self.rooms, &mut self.swarm, now);
             }

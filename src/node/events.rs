@@ -163,9 +163,11 @@ impl Node {
         let established = Established { peer, id, addr: addr.clone(), is_inbound };
         let change = self.connections.on_established(established, &self.rooms, &mut self.swarm, now);
         let is_relayed = scope::is_circuit(&addr);
-        let is_punched = was_relayed;
-        #[cfg(feature = "mainline")]
-        let is_punched = self.forget_punched(peer, &addr, is_punched);
+        let is_punched = if features::MAINLINE.is_built {
+            self.forget_punched(peer, &addr, was_relayed)
+        } else {
+            was_relayed
+        };
         // A peer that comes through a relay or a punched path could not dial this node.
         let is_unaided = is_inbound && !is_relayed && !is_punched && !is_requested;
         self.exposure.was_dialled |= is_inbound
@@ -181,7 +183,8 @@ impl Node {
         self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
         let behaviour = self.swarm.behaviour_mut();
         let is_bootstrap = self.connections.bootstraps.has(&peer);
-        let has_rights = self.tunnels.names(&Grantee::Peer(peer)) || self.rooms.contact_name(&peer).is_some();
+        let has_rights = self.tunnels.get().is_some_and(|tunnels| tunnels.names(&Grantee::Peer(peer)))
+            || self.rooms.contact_name(&peer).is_some();
         if is_bootstrap || has_rights || behaviour.relay_client.reservations().is_named(&peer) {
             behaviour.on_named(peer);
         }
@@ -204,7 +207,6 @@ impl Node {
 
     /// Ends an approach, and returns whether the connection took a punched path. The address book forgets such a path if
     /// the mainline DHT can find the peer again: a dial that it does not expect can make its gateway give the port away.
-    #[cfg(feature = "mainline")]
     fn forget_punched(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
         use crate::connections::address_book::Source;
         let is_punched =
@@ -261,7 +263,7 @@ impl Node {
     /// A peer introduces itself, and says which protocols it speaks.
     fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction, now: Instant) {
         if !self.connections.table.is_identified(&peer, id) {
-            self.mail.on_connected(peer, now);
+            self.mail.with(|mail| mail.on_connected(peer, now));
         }
         self.connections.on_introduced(peer, id, info, now);
         self.paired.note_addresses(peer, &self.connections.book, now);
@@ -308,7 +310,9 @@ impl Node {
                 }
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
-                    self.mail.on_card(Directory::new(&self.rooms, &mut self.seen).see(*peer), card, now);
+                    let mut directory = Directory::new(&self.rooms, &mut self.seen);
+                    let seen = directory.see(*peer);
+                    self.mail.with(|mail| mail.on_card(seen, card, now));
                 }
                 _ => {}
             }
@@ -440,10 +444,11 @@ impl Node {
     pub(super) fn poll_traversal(&mut self, now: Instant) {
         if self.traversal.is_due(now) {
             self.traverse(&mut |traversal, view, _, actions| traversal.poll(view, actions));
-            #[cfg(feature = "mainline")]
-            self.traverse(&mut |traversal, view, metrics, actions| {
-                traversal.poll_approaches(view.now, metrics, actions)
-            });
+            if features::MAINLINE.is_built {
+                self.traverse(&mut |traversal, view, metrics, actions| {
+                    traversal.poll_approaches(view.now, metrics, actions)
+                });
+            }
         }
         let reservations = if self.is_dialable() { 0 } else { limits::RESERVATIONS };
         self.swarm.behaviour_mut().relay_client.want(reservations);
@@ -499,9 +504,10 @@ impl Node {
 
     /// A peer asks where the other ends of its circuits through this relay are.
     pub(super) fn on_attestation(&mut self, caller: Caller, stream: Stream) {
+        let Some(attestor) = self.attestor.get_mut() else { return };
         let behaviour = self.swarm.behaviour();
         let seen = self.connections.table.ips(|peer| behaviour.joins(caller.peer, *peer)).collect();
-        self.attestor.answer(caller, stream, seen);
+        attestor.answer(caller, stream, seen);
     }
 
     pub(super) fn with_peer_id(&self, addr: Multiaddr) -> Multiaddr {

@@ -117,8 +117,9 @@ impl Node {
                 wishes.push(Wish { relation, is_open, want });
             }
         };
-        #[cfg(feature = "pairing")]
-        self.pairing.relations().for_each(|relation| add(relation, false, Want::Awaited));
+        if let Some(pairing) = self.pairing.get() {
+            pairing.relations().for_each(|relation| add(relation, false, Want::Awaited));
+        }
         for relation in self.paired.relations() {
             let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits(&peer));
             add(relation, false, if is_awaited { Want::Awaited } else { Want::No });

@@ -9,7 +9,7 @@ use super::{Node, nick_of, reply};
 use crate::{
     api::current::{Answer, Command, Event, PairOutcome, PairWish, Refusal},
     config::{Grantee, contacts::Right},
-    files, limits,
+    features, files, limits,
     model::{Invitation, Nick, Role, Room},
     pairing::{self, Open, Partner},
     rooms::Stored,
@@ -43,12 +43,15 @@ impl Node {
     }
 
     fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
-        let open = self.pairing.close(is_meant)?;
+        let open = self.pairing.get_mut()?.close(is_meant)?;
         self.dht.on_left(&open.meeting_point);
         Some(open)
     }
 
     pub(super) fn poll_pairing(&mut self, now: Instant) {
+        if !features::PAIRING.is_built {
+            return;
+        }
         while let Some(open) = self.close_pairing(&|open| open.has_expired(now)) {
             let seconds = open.wish.wait.as_secs();
             let message = match open.is_host() {
@@ -66,20 +69,24 @@ impl Node {
                 message,
             });
         }
-        if self.pairing.is_seeking() {
+        if let Some(pairing) = self.pairing.get_mut().filter(|pairing| pairing.is_seeking()) {
             for peer in self.connections.table.peers.keys().chain(self.connections.lan_peers()) {
-                self.pairing.suspect(*peer, None, now);
+                pairing.suspect(*peer, None, now);
             }
-            self.pairing.poll(now);
+            pairing.poll(now);
         }
     }
 
     /// Kademlia has these peers under a name, which may be the meeting point of a pairing.
     pub(super) fn on_providers(&mut self, name: &Room, peers: &[(PeerId, Vec<Multiaddr>)], now: Instant) {
-        peers.iter().for_each(|(peer, _)| self.pairing.suspect(*peer, Some(name), now));
+        let Some(pairing) = self.pairing.get_mut() else { return };
+        peers.iter().for_each(|(peer, _)| pairing.suspect(*peer, Some(name), now));
     }
 
     pub(super) fn on_pairing(&mut self, event: pairing::Event) {
+        if !features::PAIRING.is_built {
+            return;
+        }
         match event {
             pairing::Event::Met(number, partner) => {
                 let Some(open) = self.close_pairing(&|open| open.number == number) else { return };
@@ -96,7 +103,7 @@ impl Node {
                 }
                 let mut stored = vec![self.paired.file().written()];
                 stored.extend(outcome.room.as_ref().and_then(|_| self.rooms.keys_written()));
-                self.pairing.confirm(partner, open.is_host(), stored, outcome);
+                self.pairing.with(|pairing| pairing.confirm(partner, open.is_host(), stored, outcome));
             }
             pairing::Event::Ended(outcome) => self.tell(outcome),
             pairing::Event::Changed => {}
@@ -112,7 +119,10 @@ impl Node {
         let refusal = |why: &str| Refusal::Contact(why.into());
         let made = wish.code.is_none().then(pairing::new_code).flatten();
         let code = wish.code.clone().or(made.clone()).ok_or(refusal("the system has no random numbers"))?;
-        self.pairing.obstacle(&code, client).map_or(Ok(()), |why| Err(refusal(why)))?;
+        self.pairing
+            .get()
+            .and_then(|pairing| pairing.obstacle(&code, client))
+            .map_or(Ok(()), |why| Err(refusal(why)))?;
         if let Some(name) = &wish.name {
             // It may be the name of the same peer, which pairs again.
             self.paired.check_name(name, self.paired.list().called(name).map(|contact| &contact.peer))?;
@@ -130,7 +140,8 @@ impl Node {
         }
         let wait = wish.wait;
         self.withdraw_pairing(client);
-        let open = self.pairing.open(&code, wish, greeting, client);
+        let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
+        let open = pairing.open(&code, wish, greeting, client);
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         Ok(Answer::Pairing { number: open.number, code: made, wait })
     }

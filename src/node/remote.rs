@@ -24,7 +24,7 @@ impl Node {
             _ => return None,
         };
         let members = Grantee::Room(room.clone());
-        let has_rights = self.tunnels.names(&members)
+        let has_rights = self.tunnels.get().is_some_and(|tunnels| tunnels.names(&members))
             || self.reloads.now.file_rules.iter().any(|rule| rule.from == members)
             || self.paired.names(&members);
         has_rights.then(|| Refusal::GrantsRights(room.clone()))

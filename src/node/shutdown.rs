@@ -35,11 +35,9 @@ impl Node {
     pub(super) async fn end(mut self, quit: Option<Request>, was_held: bool) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
-        #[cfg(feature = "history")]
         self.large.end().await;
-        self.mail.end(&mut self.seen).await;
-        #[cfg(feature = "pairing")]
-        self.paired.end().await;
+        self.mail.run(|mail| mail.end(&mut self.seen)).await;
+        features::run_if(|| features::PAIRING.is_built, self.paired.end()).await;
         if features::MAINLINE.is_built || features::HISTORY.is_built {
             self.remembered.file.flush().await;
         }
@@ -66,7 +64,7 @@ impl Node {
     async fn say_goodbye(&mut self) {
         let deadline = Instant::now() + limits::GOODBYE;
         self.in_rooms(|rooms, cx| rooms.end(cx));
-        self.tunnels.end();
+        self.tunnels.with(|tunnels| tunnels.end());
         // Queued messages go out first: nothing reports when they have, so the network gets half of the time.
         self.drive(deadline - limits::GOODBYE / 2).await;
         let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();

@@ -19,8 +19,11 @@ use crate::{
     },
     connections::manager,
     mail, nat,
+    pairing::Pairing,
     protocols::Caller,
+    relay::Attestor,
     rooms, transfers,
+    tunnels::Tunnels,
 };
 
 /// One thing to handle.
@@ -32,16 +35,12 @@ pub(super) enum Task {
     Traversal(nat::Event),
     Transfers(transfers::Event),
     Rooms(rooms::StreamResult),
-    #[cfg(feature = "history")]
     Bodies(crate::bodies::Event),
     Mail(mail::Input),
     Attestation(Caller, Stream),
     Tunnel(Caller, Box<Stream>),
-    #[cfg(feature = "pairing")]
     Pairing(crate::pairing::Event),
-    #[cfg(feature = "mainline")]
     Meeting(crate::meeting::Event),
-    #[cfg(feature = "kad")]
     Dht(super::dht::Event),
     Snapshot(SnapshotRequest),
     Timer,
@@ -55,14 +54,10 @@ impl Task {
             Task::Traversal(_) | Task::Attestation(..) => Account::Nat,
             Task::Transfers(_) => Account::Transfers,
             Task::Rooms(_) => Account::Rooms,
-            #[cfg(feature = "history")]
             Task::Bodies(_) => Account::Bodies,
             Task::Mail(_) => Account::Mail,
             Task::Tunnel(..) => Account::Tunnels,
-            #[cfg(feature = "mainline")]
-            Task::Meeting(_) => Account::Discovery,
-            #[cfg(feature = "kad")]
-            Task::Dht(_) => Account::Discovery,
+            Task::Meeting(_) | Task::Dht(_) => Account::Discovery,
             _ => Account::Node,
         }
     }
@@ -86,27 +81,27 @@ impl Node {
             (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
             (Account::Node, pin!(self.reloads.read().map(Task::Reread))),
             (Account::Nat, pin!(self.traversal.next().map(Task::Traversal))),
-            (Account::Transfers, pin!(self.transfers.next().map(Task::Transfers))),
+            (Account::Transfers, pin!(self.transfers.next(transfers::Transfers::next).map(Task::Transfers))),
             (Account::Rooms, pin!(self.rooms.next().map(Task::Rooms))),
-            #[cfg(feature = "history")]
             (Account::Bodies, pin!(self.large.next().map(Task::Bodies))),
-            (Account::Mail, pin!(self.mail.next().map(Task::Mail))),
+            (Account::Mail, pin!(self.mail.next(mail::Mail::next).map(Task::Mail))),
             (
                 Account::Nat,
-                pin!(self.attestor.next().map(|(asker, stream)| Task::Attestation(asker, stream))),
+                pin!(
+                    self.attestor
+                        .next(Attestor::next)
+                        .map(|(asker, stream)| Task::Attestation(asker, stream))
+                ),
             ),
             (Account::Node, pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot))),
             (
                 Account::Tunnels,
-                pin!(self.tunnels.next().map(|(caller, stream)| Task::Tunnel(caller, stream))),
+                pin!(self.tunnels.next(Tunnels::next).map(|(caller, stream)| Task::Tunnel(caller, stream))),
             ),
-            #[cfg(feature = "pairing")]
-            (Account::Node, pin!(self.pairing.next().map(Task::Pairing))),
-            #[cfg(feature = "mainline")]
+            (Account::Node, pin!(self.pairing.next(Pairing::next).map(Task::Pairing))),
             (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
             (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
             // Last, since strangers can keep it busy.
-            #[cfg(feature = "kad")]
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
         ];
         let rest = future::poll_fn(|cx| {
@@ -128,16 +123,13 @@ impl Node {
             self.connections.next_timeout(),
             self.rooms.next_timeout(Instant::now()),
             self.large.next_timeout(),
-            self.mail.next_timeout(),
+            self.mail.get().and_then(mail::Mail::next_timeout),
             self.traversal.next_timeout(),
             self.dht.next_timeout(),
-            self.tunnels.next_timeout(),
-            #[cfg(feature = "mainline")]
+            self.tunnels.get().and_then(Tunnels::next_timeout),
             self.meeting.next_timeout(),
-            #[cfg(feature = "pairing")]
             self.paired.next_timeout(),
-            #[cfg(feature = "pairing")]
-            self.pairing.next_timeout(),
+            self.pairing.get().and_then(Pairing::next_timeout),
         ];
         all.into_iter().flatten().min()
     }

@@ -1,5 +1,8 @@
 //! The datagrams of a forwarded UDP port. A client drops an answer unless it comes from the address that it has asked.
 
+#[cfg_attr(not(feature = "quic"), path = "udp/inert.rs")]
+mod wildcard;
+
 use std::{
     io::{self, IoSlice},
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -8,6 +11,7 @@ use std::{
 use rustix::net::RecvFlags;
 use socket2::{MsgHdr, Socket};
 
+use self::wildcard::Wildcard;
 use crate::{limits, transport::egress::add_control};
 
 /// Receives them.
@@ -17,9 +21,8 @@ pub(super) struct UdpPort {
     pub(super) origin: Origin,
     /// The kernel may merge datagrams of one sender, of this size each.
     stride: usize,
-    /// Only at a wildcard address. Without the crate, the kernel chooses the address of an answer by its route.
-    #[cfg(feature = "quic")]
-    wildcard: Option<quinn_udp::UdpSocketState>,
+    /// Only at a wildcard address.
+    wildcard: Option<Wildcard>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,25 +33,21 @@ pub(super) struct Origin {
 }
 
 impl UdpPort {
-    pub(super) fn new(_socket: &Socket) -> Self {
+    pub(super) fn new(socket: &Socket) -> Self {
         UdpPort {
             buffer: vec![0; limits::TUNNEL_READ_BYTES],
             origin: Origin { sender: (Ipv4Addr::UNSPECIFIED, 0).into(), asked: None },
             stride: usize::MAX,
-            #[cfg(feature = "quic")]
-            wildcard: wildcard(_socket),
+            wildcard: Wildcard::new(socket),
         }
     }
 
     /// Returns the number of bytes.
     pub(super) fn receive(&mut self, socket: &Socket) -> io::Result<usize> {
-        #[cfg(feature = "quic")]
-        if let Some(state) = &self.wildcard {
-            let mut meta = [quinn_udp::RecvMeta::default()];
-            state.recv(socket.into(), &mut [io::IoSliceMut::new(&mut self.buffer)], &mut meta)?;
-            let [meta] = meta;
-            (self.origin, self.stride) = (Origin { sender: meta.addr, asked: meta.dst_ip }, meta.stride);
-            return Ok(meta.len);
+        if let Some(wildcard) = &self.wildcard {
+            let (length, stride, sender, asked) = wildcard.receive(socket, &mut self.buffer)?;
+            (self.origin, self.stride) = (Origin { sender, asked }, stride);
+            return Ok(length);
         }
         let (length, _, from) = rustix::net::recvfrom(socket, &mut *self.buffer, RecvFlags::empty())?;
         self.origin.sender = from.and_then(|from| from.try_into().ok()).ok_or(io::ErrorKind::InvalidData)?;
@@ -67,18 +66,6 @@ impl UdpPort {
             }
         }
     }
-}
-
-/// Makes the kernel report the address that was asked. Unlike those of QUIC, large datagrams are still sent in fragments.
-#[cfg(feature = "quic")]
-fn wildcard(socket: &Socket) -> Option<quinn_udp::UdpSocketState> {
-    use rustix::net::sockopt::{self, Ipv4PathMtuDiscovery, Ipv6PathMtuDiscovery};
-    socket.local_addr().ok()?.as_socket().filter(|addr| addr.ip().is_unspecified())?;
-    let state = quinn_udp::UdpSocketState::new(socket.into()).ok();
-    // A socket of IPv4 refuses the second one.
-    let _ = sockopt::set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::WANT);
-    let _ = sockopt::set_ipv6_mtu_discover(socket, Ipv6PathMtuDiscovery::WANT);
-    state
 }
 
 impl Origin {

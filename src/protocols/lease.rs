@@ -101,13 +101,11 @@ impl Lease {
     }
 
     /// When a relay cuts the connections with the peer.
-    #[cfg(feature = "transfers")]
     pub(crate) fn circuit_limit(&self) -> CircuitLimit {
         self.leases.lock().entry(self.peer).circuit_limit
     }
 
     /// The connection is of use, so the first dial after its end has no pause.
-    #[cfg(feature = "transfers")]
     pub(crate) fn on_progress(&self) {
         self.leases.lock().entry(self.peer).pause = Duration::ZERO;
     }

@@ -211,7 +211,6 @@ struct Content {
     card: Vec<u8>,
     #[prost(bytes = "vec", tag = "13")]
     place: Vec<u8>,
-    #[cfg(feature = "history")]
     #[prost(bytes = "vec", tag = "14")]
     large: Vec<u8>,
     #[prost(bytes = "vec", tag = "15")]
@@ -270,7 +269,6 @@ pub(crate) fn seal_at(
         card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
         place: if place.run == 0 { Vec::new() } else { place.encode() },
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
-        #[cfg(feature = "history")]
         large: Vec::new(),
     }
     .pack_large()

@@ -140,7 +140,6 @@ impl Transfers {
     }
 
     /// Reports the offers of earlier runs that wait to be accepted.
-    #[cfg(feature = "pairing")]
     pub(crate) fn repeat_offers(&mut self, rooms: &Rooms) {
         let is_waiting = |slot: &&mut Slot| slot.record.transfer.is_inbound && slot.state() == State::Offered;
         self.slots.iter_mut().filter(is_waiting).for_each(|slot| slot.shown = None);
@@ -149,7 +148,6 @@ impl Transfers {
 
     /// Ends the transfers from these peers that have begun without acceptance, and now would need it. `is_all`: also all
     /// others from and to them.
-    #[cfg(feature = "pairing")]
     pub(crate) fn cancel(&mut self, grantee: &Grantee, is_all: bool, rooms: &Rooms) {
         for slot in &mut self.slots {
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;

@@ -258,7 +258,6 @@ impl Exit {
 }
 
 /// Sends a datagram of no protocol that ends after `hops`. The TTL is that of this one datagram, not the socket's.
-#[cfg(feature = "stun")]
 pub(crate) fn send_opener(
     socket: &UdpSocket,
     exit: Option<Exit>,

@@ -7,7 +7,6 @@
 //! something changes.
 
 mod addresses;
-#[cfg(feature = "mdns")]
 mod links;
 mod message;
 pub(crate) mod routes;
@@ -17,7 +16,6 @@ mod values;
 pub(crate) mod without;
 
 pub use self::addresses::local_networks;
-#[cfg(feature = "mdns")]
 pub(crate) use self::links::{LinkUse, link_uses};
 pub(crate) use self::{
     addresses::{Event, Watch},

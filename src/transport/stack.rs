@@ -40,7 +40,6 @@ pub(super) enum Making {
     /// It needs Noise and yamux.
     Stream(BoxFuture<'static, io::Result<Unsecured>>),
     /// It has its own security, streams and timeouts.
-    #[cfg(feature = "quic")]
     Connection(Connecting),
 }
 
@@ -89,7 +88,6 @@ impl Stack {
                 let late = || Err(io::Error::other("Timeout has been reached"));
                 timeout_or(limits::HANDSHAKE_TIMEOUT, upgrade, late).boxed()
             }
-            #[cfg(feature = "quic")]
             Making::Connection(connecting) => connecting,
         };
         let Some(traffic) = self.traffic.clone().filter(|_| features::WEB.is_built) else {

@@ -8,7 +8,7 @@
 //! [libp2p]: https://github.com/libp2p/specs/blob/master/websockets/README.md
 
 mod frames;
-#[cfg(all(feature = "mqtt", any(test, feature = "fuzzing")))]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handshake;
 
@@ -118,7 +118,6 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
 }
 
 /// Answers the request of an MQTT client, and returns the stream in its frames. `origins`: as for [`handshake::answer`].
-#[cfg(feature = "mqtt")]
 pub(crate) fn for_mqtt(
     mut io: Unsecured,
     head: &[u8],

@@ -16,8 +16,9 @@ use super::{
 use crate::{features, limits};
 
 pub(super) use quic::Error;
-pub(crate) use quic::{Carrier, Carriers, Route};
+pub(crate) use quic::{Carrier, Carriers, Route, tls::operator::Chain};
 pub use quic::{Datagrams, WebTransport};
+pub(crate) use rustls::ServerConfig;
 
 /// Adds QUIC to `stack`, unless `transports` excludes it. Returns its driver, which has to run, and the datagrams
 /// beside it.

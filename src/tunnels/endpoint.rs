@@ -1,7 +1,7 @@
 //! The socket of a channel.
 
 mod datagrams;
-#[cfg(all(feature = "forward", any(test, feature = "fuzzing")))]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 
 use std::{

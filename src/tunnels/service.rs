@@ -193,7 +193,6 @@ impl Tunnels {
     }
 
     /// Ends the tunnels to and from a peer, and the rights that faces have given to it.
-    #[cfg(feature = "pairing")]
     pub(crate) fn forget(&mut self, peer: PeerId) {
         self.tunnels.retain(|tunnel| tunnel.peer != peer);
         for served in &mut self.served {

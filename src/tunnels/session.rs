@@ -25,7 +25,7 @@
 //! Frames of other kinds are ignored, and nothing follows them.
 
 mod express;
-#[cfg(all(feature = "forward", any(test, feature = "fuzzing")))]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod places;
 #[cfg(test)]

@@ -13,11 +13,13 @@ use std::{
 
 use futures::AsyncWrite;
 
-use crate::limits;
+use crate::{features, limits};
 
 /// Whether this build has protocols with such streams.
-pub(crate) const IS_BUILT: bool =
-    cfg!(any(feature = "control", feature = "history", feature = "relay-server", feature = "transfers"));
+pub(crate) const IS_BUILT: bool = features::CONTROL.is_built
+    || features::HISTORY.is_built
+    || features::RELAY_SERVER.is_built
+    || features::TRANSFERS.is_built;
 
 thread_local! {
     static IS_MARKING: Cell<bool> = const { Cell::new(false) };

@@ -66,7 +66,9 @@ fn an_import_from_a_higher_layer_is_named() {
         let fault = first_fault("src/model.rs", line);
         assert!(fault.starts_with("src/model.rs:1 imports rooms") && fault.contains("subsystems"), "{fault}");
     }
-    assert!(first_fault("src/inert/mail.rs", "use crate::node::Node;").starts_with("src/inert/mail.rs:1"));
+    assert!(
+        first_fault("src/inert/meeting.rs", "use crate::node::Node;").starts_with("src/inert/meeting.rs:1")
+    );
     for line in ["#[doc(hidden)]\npub use crate::rooms::Rooms;", "// use crate::rooms::Rooms;"] {
         assert_eq!(first_fault("src/model.rs", line), "");
     }
@@ -245,11 +247,9 @@ fn children(file: &str, source: &str, code: &str) -> Vec<(String, String)> {
             .clone()
             .any(|line| line.starts_with("#[cfg(test") || line.starts_with("#[cfg(all(test"))
         {
-            let path = attributes.find_map(|line| line.strip_prefix("#[path = \"")?.split('"').next());
-            children.push((
-                name.into(),
-                path.map_or(format!("{own_dir}/{name}.rs"), |path| format!("{dir}/{path}")),
-            ));
+            let stand_in = attributes.find_map(|line| line.split_once("path = \"")?.1.split('"').next());
+            children.extend(stand_in.map(|path| (name.into(), format!("{dir}/{path}"))));
+            children.push((name.into(), format!("{own_dir}/{name}.rs")));
         }
     }
     children

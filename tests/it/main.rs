@@ -1,6 +1,6 @@
 //! Drives the built program as people and other programs do, and keeps the house tidy.
 
-#[cfg(feature = "moderation")]
+#[cfg(feature = "terminal")]
 mod access;
 #[cfg(feature = "control")]
 mod acknowledged;
@@ -54,11 +54,11 @@ mod mainline;
 mod metrics;
 #[cfg(all(feature = "mqtt", feature = "private"))]
 mod mqtt;
-#[cfg(feature = "moderation")]
+#[cfg(feature = "terminal")]
 mod muting;
 #[cfg(all(feature = "control", feature = "metrics", feature = "relay-server"))]
 mod named;
-#[cfg(feature = "moderation")]
+#[cfg(feature = "terminal")]
 mod names;
 mod net;
 mod output;

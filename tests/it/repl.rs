@@ -238,7 +238,7 @@ fn a_terminal_gets_colours_unless_no_color_is_set() {
 /// However many lines arrive at once from a terminal that does not mark pastes, each is sent.
 #[test]
 #[ignore = "needs `script` of util-linux"]
-#[cfg(feature = "editor")]
+#[cfg(feature = "terminal")]
 fn a_long_paste_is_sent_line_by_line() {
     const LINES: usize = 300;
     let (dir, mut eve) = (Dir::new(), Node::start("eve", &[]));

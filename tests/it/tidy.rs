@@ -1,7 +1,7 @@
 //! The rules of the house, as far as a program can check them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
     process::Command,
@@ -12,6 +12,9 @@ const FILE_LINES: usize = 600;
 
 /// Lines of a function, its signature and braces included: a screen.
 const FUNCTION_LINES: usize = 80;
+
+/// Lines of `src/` that ask for a Cargo feature.
+const FEATURE_GATES: usize = 200;
 
 /// The options that the help of each subcommand must list, read from the source.
 pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
@@ -164,13 +167,78 @@ fn every_limit_has_a_reason_and_is_used() {
 fn every_feature_is_documented() {
     let manifest = read("Cargo.toml");
     let features = manifest.split("\n[features]\n").nth(1).expect("features");
-    let features: Vec<&str> = features.split("\n[").next().expect("their end").lines().collect();
+    let features: Vec<&str> = features.split("\n# Aliases").next().expect("their end").lines().collect();
     let header = manifest.lines().position(|line| line == "[features]").expect("features");
     let above = manifest.lines().nth(header - 1).unwrap_or_default();
     for (i, line) in features.iter().enumerate().filter(|(_, line)| line.contains(" = [")) {
         let before = if i == 0 { above } else { features[i - 1] };
         assert!(before.starts_with("# "), "Cargo.toml: nothing is said of the feature {line}");
     }
+}
+
+/// Code is left out by an `if` on a constant of `features`. `#[cfg]` is for the modules of a feature that brings a crate.
+#[test]
+fn features_are_gated_at_the_edges_of_modules() {
+    // The constants; the fields of a derived behaviour and their events; the allocator; a file that `build.rs` makes.
+    let exceptions = ["/features.rs", "/node/behaviour.rs", "/node/events.rs", "/heap.rs", "/peer_page.rs"];
+    let (features, mut count) = (cargo_features(), 0);
+    let brings_crate = |name: &&str| features[*name].iter().any(|part| part.contains([':', '/']));
+    for (path, _) in sources(&["src"]) {
+        let source = read(&path);
+        let lines: Vec<&str> = source.lines().map(str::trim).collect();
+        let mut is_exempt =
+            exceptions.iter().chain(&["/tests.rs", "/fuzzing.rs"]).any(|end| path.ends_with(end));
+        for (at, line) in lines.iter().enumerate() {
+            let names = gated_by(line);
+            count += usize::from(!names.is_empty());
+            is_exempt |= path.contains("/tests/") || *line == "mod tests {";
+            if is_exempt || names.is_empty() || names.contains(&"fuzzing") || !line.starts_with("#[") {
+                continue;
+            }
+            let item = lines[at..].iter().find(|line| !line.starts_with("#[")).expect("an item");
+            let is_edge = words(item).any(|word| word == "mod" || word == "use");
+            let is_needed = item.starts_with("mod tests") || names.iter().all(brings_crate);
+            assert!(is_edge && is_needed, "{path}:{}: use an `if` on a constant of `features`", at + 1);
+        }
+    }
+    assert!((50..=FEATURE_GATES).contains(&count), "src/ has {count} lines that ask for a feature");
+}
+
+/// The default features include no alias, so code or a test behind one would never be built.
+#[test]
+fn nothing_asks_for_an_alias() {
+    let mut known = cargo_features().remove("default").expect("a list");
+    known.extend(["default", "fuzzing", "libp2p-log", "member-page"].map(String::from));
+    for (path, _) in sources(&["src", "tests/it", "tests/library", "tests/nat", "tests/transport"]) {
+        for name in read(&path).lines().flat_map(gated_by) {
+            assert!(known.iter().any(|other| other == name), "{path} asks for '{name}'");
+        }
+    }
+}
+
+#[test]
+fn each_released_feature_gives_what_it_gave() {
+    // The name, and all features of today that it turns on. More would open ports or rights, or change stored files.
+    let released = "autonat; completions terminal; control; dns; editor terminal; fleet control; foreign-keys web; \
+        forward control; history; kad; mail private; mainline dns private quic stun; mdns; metrics; \
+        moderation terminal; mqtt history; pairing control private; portmap; private; qr terminal; quic; \
+        relay-server; requests control; stun quic; transfers; web; websocket web; webtransport web quic";
+    let others =
+        "fuzzing quic stun; libp2p-log; member-page; minimal; router autonat control dns private quic stun";
+    let features = cargo_features();
+    for row in released.split("; ").chain(others.split("; ")) {
+        let (mut on, mut rest) = (BTreeSet::new(), Vec::from_iter(row.split(' ').next()));
+        while let Some(name) = rest.pop() {
+            let parts = features.get(name).unwrap_or_else(|| panic!("Cargo.toml lacks '{name}'"));
+            rest.extend(parts.iter().map(String::as_str).filter(|part| !part.contains([':', '/'])));
+            on.insert(name);
+        }
+        assert_eq!(on, row.split(' ').collect());
+    }
+    let all = warren::features::ALL;
+    let names: Vec<&str> = released.split("; ").filter_map(|row| row.split(' ').next()).collect();
+    assert_eq!(all.iter().map(|part| part.name).collect::<Vec<_>>(), names);
+    assert!(!cfg!(feature = "default") || all.iter().all(|part| part.is_built), "{all:?}");
 }
 
 #[test]
@@ -266,6 +334,20 @@ fn tests() -> Vec<Test> {
     }
     assert!(tests.len() > 500, "this test has lost its way into the tests");
     tests
+}
+
+/// The features in `Cargo.toml`, each with what it turns on.
+fn cargo_features() -> BTreeMap<String, Vec<String>> {
+    let manifest = read("Cargo.toml");
+    let lines = manifest.lines().skip_while(|line| *line != "[features]").skip(1);
+    let rows = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once(" = ["));
+    rows.map(|(name, list)| (name.into(), list.split('"').skip(1).step_by(2).map(String::from).collect()))
+        .collect()
+}
+
+/// The features that a line of code asks for.
+fn gated_by(line: &str) -> Vec<&str> {
+    line.split("feature = \"").skip(1).filter_map(|rest| rest.split('"').next()).collect()
 }
 
 fn root() -> &'static Path {

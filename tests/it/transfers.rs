@@ -373,7 +373,7 @@ fn a_full_disk_keeps_what_has_arrived() {
 }
 
 #[test]
-#[cfg(feature = "moderation")]
+#[cfg(feature = "terminal")]
 fn offers_have_a_rate_and_muting_stops_them() {
     let dir = Arc::new(Dir::new());
     let (key, rule) = named(&dir);

@@ -306,7 +306,7 @@ fn the_version_is_that_of_the_package() {
 }
 
 #[test]
-#[cfg(all(feature = "completions", feature = "control"))]
+#[cfg(all(feature = "terminal", feature = "control"))]
 fn bash_completes_commands_options_and_values() {
     let dir = Dir::new();
     let script = dir.file("warren.bash", finish(&dir, &["completions", "bash"]).stdout, 0o600);

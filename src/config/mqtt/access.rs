@@ -5,8 +5,6 @@ use std::{num::NonZeroU32, sync::Arc, task::Context};
 use futures::task::AtomicWaker;
 
 use super::MqttUser;
-#[cfg(feature = "quic")]
-use crate::transport::quic::tls::operator::Chain;
 use crate::{
     base64,
     cli::current::NodeOptions,
@@ -16,6 +14,7 @@ use crate::{
     mutex::Mutex,
     standard_streams::print_error,
     text_input::{self, entries, without_comment},
+    transport::{Chain, ServerConfig},
 };
 
 /// What the files say.
@@ -26,11 +25,9 @@ pub(crate) struct MqttAccess {
     /// `None`: each client may read and write each topic.
     pub(crate) acl: Option<Vec<AclLine>>,
     /// The certificates, until their key is read.
-    #[cfg(feature = "quic")]
     chain: Chain,
     /// `None`: clients connect without TLS.
-    #[cfg(feature = "quic")]
-    pub(crate) tls: Option<Arc<rustls::ServerConfig>>,
+    pub(crate) tls: Option<Arc<ServerConfig>>,
 }
 
 /// A line `topic` or `pattern` of the ACL file.
@@ -72,9 +69,7 @@ impl MqttFiles {
         let kinds: &[(_, _, Parser)] = &[
             ("mqtt-users", &options.mqtt_users, users),
             ("mqtt-acl", &options.mqtt_acl, acl),
-            #[cfg(feature = "quic")]
             ("mqtt-cert", &options.mqtt_cert, certificates),
-            #[cfg(feature = "quic")]
             ("mqtt-key", &options.mqtt_key, key),
         ];
         for (option, path, parse) in kinds {
@@ -191,7 +186,6 @@ fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
     Some(AclLine { user, rights, filter: without_comment(filter).parse().ok()? })
 }
 
-#[cfg(feature = "quic")]
 fn certificates(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
     access.chain = Chain::read(text).ok_or(
         "it has no certificate in PEM whose key is on P-256; get one with certbot --key-type ecdsa, or make one: \
@@ -201,7 +195,6 @@ fn certificates(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), Stri
     Ok(())
 }
 
-#[cfg(feature = "quic")]
 fn key(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
     let tls = std::mem::take(&mut access.chain).with_key(text);
     access.tls = Some(tls.ok_or("it is not the key of --mqtt-cert, in PEM and without a passphrase")?);

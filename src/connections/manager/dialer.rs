@@ -16,6 +16,7 @@ use crate::{
         dial_error::{describe, host_error},
         table::ConnectionTable,
     },
+    features,
     flat::FlatSet,
     limits,
     net::scope,
@@ -86,8 +87,7 @@ impl Connections {
             }
             let opts = DialOpts::peer_id(peer).addresses(addrs.clone());
             // The dials of a hole punch outlive the relayed connection, and a new circuit must not wait for them.
-            #[cfg(feature = "stun")]
-            let opts = match addrs.iter().any(scope::is_circuit) {
+            let opts = match features::STUN.is_built && addrs.iter().any(scope::is_circuit) {
                 true => opts.condition(PeerCondition::Disconnected),
                 false => opts,
             };
@@ -155,8 +155,7 @@ impl Connections {
         now: Instant,
     ) -> Option<(Multiaddr, String)> {
         self.dialing.remove(&id);
-        #[cfg(feature = "stun")]
-        let peer = peer.filter(|_| !self.comebacks.has_dial(id));
+        let peer = peer.filter(|_| !(super::HAS_COMEBACKS && self.comebacks.has_dial(id)));
         if let Some(peer) = peer {
             self.note_failure(peer, error, rooms, now);
         }

@@ -133,6 +133,11 @@ impl Row {
         Row { shell, about, is_everyday, chat, arguments, missing: Some(feature.noun), ..bare }
     }
 
+    /// A build without the feature does not know the command at all. By that, clients tell what a node cannot do.
+    pub(super) const fn only_with(self, feature: Feature) -> Self {
+        if feature.is_built { self } else { variant_of("", |_| Ok(Command::WhoAmI)) }
+    }
+
     /// Its grammar behind `warren ctl`, or else at the top, if it is there.
     pub(super) fn grammar(&self, is_top: bool) -> Option<Grammar> {
         let grammar = cli::subcommand(self.shell).needs(CONTROL).described(

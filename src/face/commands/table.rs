@@ -5,16 +5,14 @@ use super::{
     chat,
     row::{Row, command, operand, option, switch, variant_of},
 };
-#[cfg(feature = "history")]
-use crate::api::current::Chore;
 use crate::{
-    api::current::{Command, Earlier, FileCommand, MailCommand, UploadDetails},
+    api::current::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails},
     cli::current::{Spec, Times},
     face::{
         display,
         json::{BadLine, Fields, Reading},
     },
-    features::{MAIL, MAINLINE, TRANSFERS},
+    features::{self, MAIL, MAINLINE, PAIRING, QR, TRANSFERS},
     limits,
     model::{Content, Role},
 };
@@ -113,19 +111,15 @@ pub(super) static TABLE: &[Row] = &[
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))
         .takes(&[TEXT])
         .chat("me", "send an action"),
-    #[cfg(feature = "history")]
-    command("send_large", super::large::begin),
-    #[cfg(feature = "history")]
-    command("append", super::large::append),
-    #[cfg(feature = "history")]
-    command("read", super::large::read),
-    #[cfg(feature = "history")]
+    command("send_large", super::large::begin).only_with(features::HISTORY),
+    command("append", super::large::append).only_with(features::HISTORY),
+    command("read", super::large::read).only_with(features::HISTORY),
     command("attach", |f| Ok(Command::Chore(Chore::Attach { room: f.room()?, path: f.path()? })))
         .takes(&[IN_ROOM, operand("file", "path of the file").fills("path")])
         .shell("attach", "Send a file to all members of a room, as it is.")
         .says("attached in {@room}")
-        .chat("attach", "send a file to the room"),
-    #[cfg(feature = "history")]
+        .chat("attach", "send a file to the room")
+        .only_with(features::HISTORY),
     command("save", super::large::save)
         .takes(&[
             IN_ROOM,
@@ -136,14 +130,14 @@ pub(super) static TABLE: &[Row] = &[
         ])
         .shell("save", "Save an attachment of a room. A name that is taken gets a number.")
         .says("saved as {path}")
-        .chat("save", "save an attachment"),
-    #[cfg(feature = "history")]
-    command("download", super::large::download).needs(TRANSFERS),
-    #[cfg(feature = "qr")]
+        .chat("save", "save an attachment")
+        .only_with(features::HISTORY),
+    command("download", super::large::download).needs(TRANSFERS).only_with(features::HISTORY),
     command("qr", |f| {
         let bad = || BadLine::new("bad_value", "'text' is too long for a QR code; pass it on as it is".into());
-        Ok(Command::Echo(Box::new(crate::api::current::Answer::Qr(crate::face::qr::rows(f.text("text")?).ok_or_else(bad)?))))
-    }),
+        Ok(Command::Echo(Answer::Qr(crate::face::qr::rows(f.text("text")?).ok_or_else(bad)?).into()))
+    })
+    .only_with(QR),
     command("listen", |f| {
         let keep = f.flag_if_any("keep") == Some(true);
         Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live"), keep })
@@ -178,13 +172,12 @@ pub(super) static TABLE: &[Row] = &[
         .lists(display::invitation)
         .chat("private", "make a private room, or invite to it")
         .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
-    #[cfg(feature = "pairing")]
-    command("pair", super::pairing::command),
-    #[cfg(feature = "pairing")]
+    command("pair", super::pairing::command).only_with(PAIRING),
     variant_of("pair", super::pairing::typed)
         .takes(&[operand("code", "").fills("words").times(Times::Optional)])
         .lists(super::pairing::lines)
-        .chat("pair", "make a contact; --name, --allow, --room"),
+        .chat("pair", "make a contact; --name, --allow, --room")
+        .only_with(PAIRING),
     command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? }))
         .chat("revoke", "end its open invitations")
         .tells("nobody can join by an earlier invitation now"),
@@ -271,14 +264,10 @@ pub(super) static TABLE: &[Row] = &[
         .chat("cancel", "decline a file, or end its transfer")
         .tells("")
         .needs(TRANSFERS),
-    #[cfg(feature = "pairing")]
-    super::contacts::CONTACTS,
-    #[cfg(feature = "pairing")]
-    super::contacts::ALLOW,
-    #[cfg(feature = "pairing")]
-    super::contacts::ALLOW_IN_CHAT,
-    #[cfg(feature = "pairing")]
-    super::contacts::DISALLOW,
+    super::contacts::CONTACTS.only_with(PAIRING),
+    super::contacts::ALLOW.only_with(PAIRING),
+    super::contacts::ALLOW_IN_CHAT.only_with(PAIRING),
+    super::contacts::DISALLOW.only_with(PAIRING),
     command("mute", |f| Ok(Command::Mute(f.peer()?)))
         .takes(&[switch("undo", "show them again"), PEER.times(Times::Optional)])
         .shell(

@@ -6,11 +6,15 @@ use super::connect;
 use crate::{
     config::contacts,
     face::json::{Object, Reading},
+    features,
     model::PeerName,
 };
 
 /// A contact in this user's state directory, by name or peer ID.
 pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
+    if !features::PAIRING.is_built {
+        return None;
+    }
     let list = crate::config::users_contacts();
     match name {
         PeerName::Id(peer) => list.get(peer),
@@ -21,6 +25,9 @@ pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
 
 /// The peer ID if the word names a contact of the node that runs, or else the word.
 pub(super) fn spelled_out(control: Option<String>, word: &str) -> String {
+    if !features::PAIRING.is_built {
+        return word.into();
+    }
     let asked = || {
         contacts::name(word).ok()?;
         let answer = connect(control).ok()?.ask(&Object::command("allow").text("peer", word)).ok()?;

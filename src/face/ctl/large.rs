@@ -36,7 +36,6 @@ pub(super) fn send(client: &mut ControlClient, room: &Room, data: &Data) -> Resu
 }
 
 /// The command for a file, with a path that the node finds from its own directory.
-#[cfg(feature = "history")]
 pub(super) fn for_node(
     chore: &crate::api::current::Chore,
     client: &mut ControlClient,

@@ -85,8 +85,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         // A node of 0.2 does not read an invitation that a mail program has wrapped.
         Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
         Command::History { .. } if features::HAS_LARGE => call = call.flag("attachments", true),
-        #[cfg(feature = "history")]
-        Command::Chore(chore) => call = super::large::for_node(chore, &mut client)?,
+        Command::Chore(chore) if features::HAS_LARGE => call = super::large::for_node(chore, &mut client)?,
         _ => {}
     }
     let wait = waiting(&"the node's answer");

@@ -3,3 +3,7 @@
 pub(super) fn code(_: &str) -> Option<String> {
     None
 }
+
+pub(super) fn rows(_: &str) -> Option<Vec<String>> {
+    None
+}

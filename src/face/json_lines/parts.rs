@@ -21,7 +21,7 @@ use crate::{
         commands::Parsed,
         json::{self, Object},
     },
-    limits,
+    features, limits,
 };
 
 #[derive(Default)]
@@ -40,6 +40,9 @@ impl<'a> Parts<'a> {
         answers: &Sender<QueuedAnswer>,
         is_paused: &'a AtomicBool,
     ) -> Step {
+        if !features::HAS_LARGE {
+            return Step::Give(parsed);
+        }
         let Parsed { command: Command::Part(part), name, id, .. } = parsed else { return Step::Give(parsed) };
         let result = match part {
             Part::Begin(upload) => self.begin(upload, handle.largest_value()),
@@ -82,7 +85,9 @@ impl<'a> Parts<'a> {
     /// Answers reads until at most so many are left; with `None` for ever.
     fn answer_reads(&mut self, most: Option<usize>) -> impl Future<Output = ()> {
         future::poll_fn(move |cx| {
-            self.reads.retain_mut(|read| read.as_mut().poll(cx).is_pending());
+            if features::HAS_LARGE {
+                self.reads.retain_mut(|read| read.as_mut().poll(cx).is_pending());
+            }
             if Some(self.reads.len()) <= most { Poll::Ready(()) } else { Poll::Pending }
         })
     }

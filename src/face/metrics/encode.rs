@@ -125,13 +125,14 @@ impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<Mainline
         messages(&mut encoder, snapshot)?;
         let lost = lost.iter().map(|(room, lines)| ([room.as_str()], *lines));
         encoder.counters("lost_messages", "Messages that did not arrive", ["room"], lost)?;
-        #[cfg(feature = "mqtt")]
-        encoder.counters(
-            "mqtt_lost_messages",
-            "Messages that the MQTT server has lost",
-            ["reason"],
-            crate::face::mqtt::losses::totals(),
-        )?;
+        if features::MQTT.is_built {
+            encoder.counters(
+                "mqtt_lost_messages",
+                "Messages that the MQTT server has lost",
+                ["reason"],
+                crate::face::mqtt::losses::totals(),
+            )?;
+        }
         if features::HAS_LARGE {
             let lost = crate::metrics::BodyLoss::totals();
             encoder.counters("lost_large_values", "Large values that this node lacks", ["reason"], lost)?;

@@ -1,7 +1,7 @@
 //! The bytes of a client, over TCP or WebSocket. The first byte tells them apart: a CONNECT does not begin as `GET` does.
 //! With a certificate, either one is inside TLS.
 
-#[cfg(feature = "quic")]
+#[cfg_attr(not(feature = "quic"), path = "link/inert.rs")]
 mod tls;
 
 use std::{
@@ -15,7 +15,7 @@ use socket2::Socket;
 
 use crate::{
     limits,
-    transport::{Unsecured, tcp, websocket},
+    transport::{ServerConfig, Unsecured, tcp, websocket},
 };
 
 pub(super) struct Link {
@@ -35,8 +35,7 @@ impl Link {
     }
 
     /// From now on all bytes are those of TLS, if the server has a certificate.
-    #[cfg(feature = "quic")]
-    pub(super) fn secured(self, config: Option<&std::sync::Arc<rustls::ServerConfig>>) -> io::Result<Self> {
+    pub(super) fn secured(self, config: Option<&std::sync::Arc<ServerConfig>>) -> io::Result<Self> {
         match (self.io, config) {
             (Some(io), Some(config)) => Ok(Link { io: Some(tls::accept(io, config)?), ..self }),
             (io, _) => Ok(Link { io, ..self }),

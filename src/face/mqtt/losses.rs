@@ -36,7 +36,6 @@ static TOTALS: [AtomicU32; KINDS.len()] = [const { AtomicU32::new(0) }; _];
 pub(super) struct Losses([(Tally<Uptime>, String); KINDS.len()]);
 
 /// Each kind's label and count.
-#[cfg(feature = "metrics")]
 pub(in crate::face) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
     KINDS.iter().zip(&TOTALS).map(|((label, _), total)| ([*label], total.load(Relaxed).into()))
 }

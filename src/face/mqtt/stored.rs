@@ -9,9 +9,7 @@ use std::path::PathBuf;
 use libp2p::identity::Keypair;
 
 use super::{broker::Broker, room::RoomLink};
-#[cfg(feature = "private")]
-use crate::rooms::private::sealed;
-use crate::{config::current::Config, files, limits, store::StateFile};
+use crate::{config::current::Config, features, files, limits, rooms::private::sealed, store::StateFile};
 
 const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
 
@@ -57,7 +55,7 @@ impl SessionFile {
         let bytes;
         (self.file, bytes) = StateFile::open(Some(&path), limits::MQTT_STORED_FILE_BYTES);
         let Some(bytes) = bytes.filter(|bytes| bytes != FIRST_LINE) else { return };
-        let record = bytes.strip_prefix(FIRST_LINE).and_then(|rest| sealed::open(&self.key, rest));
+        let record = bytes.strip_prefix(FIRST_LINE).and_then(|rest| self.unseal(rest));
         match record.map(|record| broker.restore(&room.client.room, &record)) {
             Some(Ok(cursor)) => room.cursor = cursor,
             _ => self.file.set_damaged(),
@@ -69,8 +67,7 @@ impl SessionFile {
         if self.is_on_disk()
             && let Some(cursor) = &room.cursor
             && let Some(record) = broker.sessions_record(&room.client.room, cursor, self.budget)
-            && let Some(own) = sealed::public_key(&self.key)
-            && let Some(sealed) = sealed::seal(&self.key, &own, &record)
+            && let Some(sealed) = self.seal(&record)
         {
             self.file.write_now([FIRST_LINE, &sealed].concat());
             if let (false, count @ 1..) = (self.has_bodies, broker.queued_references()) {
@@ -80,22 +77,16 @@ impl SessionFile {
             }
         }
     }
-}
 
-/// Without private rooms the history is not encrypted either.
-#[cfg(not(feature = "private"))]
-mod sealed {
-    use super::Keypair;
-
-    pub(super) fn public_key(_: &Keypair) -> Option<[u8; 0]> {
-        Some([])
+    /// A build without private rooms does not encrypt the file, as it does not encrypt the history.
+    fn seal(&self, record: &[u8]) -> Option<Vec<u8>> {
+        match features::PRIVATE.is_built {
+            true => sealed::seal(&self.key, &sealed::public_key(&self.key)?, record),
+            false => Some(record.to_vec()),
+        }
     }
 
-    pub(super) fn seal(_: &Keypair, _: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
-        Some(bytes.to_vec())
-    }
-
-    pub(super) fn open(_: &Keypair, bytes: &[u8]) -> Option<Vec<u8>> {
-        Some(bytes.to_vec())
+    fn unseal(&self, bytes: &[u8]) -> Option<Vec<u8>> {
+        if features::PRIVATE.is_built { sealed::open(&self.key, bytes) } else { Some(bytes.to_vec()) }
     }
 }

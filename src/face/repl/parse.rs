@@ -5,6 +5,7 @@ use std::time::Instant;
 use crate::{
     api::current::Command,
     face::commands::{Order, chat},
+    features,
     model::{Collector, Content, Invitation, InvitationError, Room, is_filler},
 };
 
@@ -22,7 +23,6 @@ pub(super) enum ParsedLine {
 const NO_WHOLE_INVITATION: &str = "this has a part of an invitation, and was not sent. To join, paste the whole invitation \
     alone, from 'warren:' to its end, and press Enter; to pass it on, use /msg";
 
-#[cfg(feature = "pairing")]
 const HAS_CODE: &str = "not sent: this looks like a pairing code. /pair CODE pairs; /msg passes it on";
 
 /// What to do with lines that arrived together, if they have an invitation or a part of one. The text around it is dropped.
@@ -60,8 +60,8 @@ pub(super) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> Parse
             content: Content::Text(text.into()),
         }))
     };
-    #[cfg(feature = "pairing")]
-    if is_typed
+    if features::PAIRING.is_built
+        && is_typed
         && !line.starts_with("/pair")
         && !line.starts_with("/msg")
         && crate::model::code::Code::is_in(line)

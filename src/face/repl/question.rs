@@ -37,13 +37,11 @@ impl Question {
 
     /// What to say at the start, or after an order that has succeeded.
     pub(super) async fn raise(&mut self, after: Option<Order>, node: &Handle) -> Option<Shown> {
-        #[cfg_attr(not(feature = "pairing"), expect(unused_mut))]
         let mut is_pairing = false;
         let is_invite = match after.as_ref().map(|order| &order.command) {
             _ if !(features::MAINLINE.is_built && features::EDITOR.is_built && self.has_user) => return None,
             Some(Command::Invite { .. }) => true,
             Some(Command::Accept(invitation)) if invitation.has_mark() => false,
-            #[cfg(feature = "pairing")]
             Some(Command::Pair(Some(_))) => {
                 is_pairing = true;
                 false

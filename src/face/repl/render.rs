@@ -66,24 +66,21 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             latest.drain(..latest.len().saturating_sub(limits::HISTORY_JOINED));
             style.answer(&Asked::history(), Answer::History(latest.first()?.room.clone(), latest))
         }
-        #[cfg(feature = "history")]
+        Event::Data(_) if !features::HAS_LARGE => return None,
         Event::Data(message) => {
             let large = message.content.attachment()?;
             let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
             let words = text::attachment(&large.name, large.size as u64, &message.handle());
             text::message(&style.room(&message.room), author, true, &words)
         }
-        #[cfg(not(feature = "history"))]
-        Event::Data(_) => return None,
         Event::Said(message) => said(message, Some("you".into()), style),
         Event::Gap { room, peer, nick, count } => {
             let author = peer.as_ref().map(|peer| label(peer, nick.as_ref(), style));
             format!("! {}", text::gap(&style.room(room), author, *count))
         }
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
-        Event::Mail(_) => return None,
-        #[cfg(feature = "pairing")]
-        Event::Pairing(outcome) => paired(outcome),
+        Event::Pairing(outcome) if features::PAIRING.is_built => paired(outcome),
+        Event::Mail(_) | Event::Pairing(_) => return None,
         Event::Problem(text) => format!("! {}", printable(text)),
         // These are for programs.
         Event::RoomTyping { .. }
@@ -97,7 +94,6 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     })
 }
 
-#[cfg(feature = "pairing")]
 fn paired(outcome: &crate::api::current::PairOutcome) -> String {
     let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
     let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));

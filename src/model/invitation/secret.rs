@@ -13,7 +13,7 @@
 use std::{fmt, str::FromStr};
 
 use super::InvitationError;
-use crate::{base64, hash::sha256, limits, model::Role};
+use crate::{base64, features, hash::sha256, limits, model::Role};
 
 const BYTES: usize = 54;
 const OWNER_BYTES: usize = 14;
@@ -97,6 +97,9 @@ impl FromStr for Secret {
     type Err = InvitationError;
 
     fn from_str(text: &str) -> Result<Self, InvitationError> {
+        if !features::PRIVATE.is_built {
+            return Err(InvitationError::NotBuilt);
+        }
         let bytes = base64::decode_url(text).and_then(|bytes| <[u8; BYTES]>::try_from(bytes).ok());
         let parse = |bytes: [u8; BYTES]| {
             let (all, sum) = bytes.split_last_chunk::<3>()?;

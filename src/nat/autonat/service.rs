@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     api::Reachability,
+    features,
     flat::FlatSet,
     limits,
     nat::{Action, Settings, View, portmap::PortMapping, stun::StunService},
@@ -136,7 +137,12 @@ impl AutoNat {
             client: Client::default(),
             pending: Vec::new(),
             inbound: Box::default(),
-            dial_backs: Protocol::new(streams, DIAL_BACK, limits::AUTONAT_DIAL_BACKS, true),
+            dial_backs: Protocol::new(
+                streams,
+                DIAL_BACK,
+                limits::AUTONAT_DIAL_BACKS,
+                features::AUTONAT.is_built,
+            ),
             mapped: heapless::Vec::new(),
             confirmed: Vec::new(),
             listening: FlatSet::default(),
@@ -155,12 +161,13 @@ impl AutoNat {
     pub async fn next(&mut self) -> Event {
         let Self { dial_backs, requests, .. } = self;
         let request = async { Event::Request(requests.next().await) };
-        future::or(request, async { Event::DialBack(dial_backs.next().await) }).await
+        let dial_back = async { Event::DialBack(dial_backs.next().await) };
+        features::next_if(|| features::AUTONAT.is_built, future::or(request, dial_back)).await
     }
 
     /// Whether peers can dial this node, as far as is known.
     pub fn verdict(&self) -> Reachability {
-        self.verdict
+        if features::AUTONAT.is_built { self.verdict } else { Reachability::Unknown }
     }
 
     /// Whether peers have been able to dial this node for long enough to do without relays.
@@ -170,12 +177,12 @@ impl AutoNat {
 
     /// Whether some or all peers cannot dial this node.
     pub fn is_private(&self) -> bool {
-        matches!(self.verdict, Reachability::Unreachable | Reachability::Partly)
+        matches!(self.verdict(), Reachability::Unreachable | Reachability::Partly)
     }
 
     /// Whether the servers could not reach this address.
     pub fn is_unreachable(&self, addr: &Multiaddr) -> bool {
-        self.client.is_reachable(addr) == Some(false)
+        features::AUTONAT.is_built && self.client.is_reachable(addr) == Some(false)
     }
 
     /// The addresses to test may have changed.
@@ -185,6 +192,9 @@ impl AutoNat {
 
     /// The router maps an address to this node.
     pub fn on_mapped(&mut self, addr: Multiaddr) {
+        if !features::AUTONAT.is_built {
+            return;
+        }
         if self.mapped.contains(&addr) {
             return;
         }
@@ -200,6 +210,9 @@ impl AutoNat {
 
     /// With other listen addresses the machine may be in another network.
     pub fn on_listeners_changed(&mut self, listeners: &[Multiaddr], now: Instant) {
+        if !features::AUTONAT.is_built {
+            return;
+        }
         let listening: FlatSet<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
         if self.listening != listening {
             self.listening = listening;
@@ -210,15 +223,24 @@ impl AutoNat {
 
     /// A peer that knows this node's addresses came through a relay.
     pub fn retest(&mut self, now: Instant) {
+        if !features::AUTONAT.is_built {
+            return;
+        }
         self.client.retest(now);
     }
 
     pub fn on_disconnected(&mut self, peer: &PeerId) {
+        if !features::AUTONAT.is_built {
+            return;
+        }
         self.client.remove_server(peer);
     }
 
     /// A peer dialled this node. Returns whether this node requested a test from it.
     pub fn on_inbound(&mut self, peer: PeerId, addr: &Multiaddr) -> bool {
+        if !features::AUTONAT.is_built {
+            return false;
+        }
         if let Some(carrier) = Carrier::of(addr).filter(|_| !self.pending.is_empty()) {
             self.inbound.write((peer, carrier));
         }
@@ -227,6 +249,9 @@ impl AutoNat {
 
     /// A peer may be a server.
     pub(crate) fn on_introduced(&mut self, peer: PeerId, info: &Introduction, view: &View<'_>) {
+        if !features::AUTONAT.is_built {
+            return;
+        }
         let ip = view.connections.ips(|other| *other == peer).next().map(|(_, ip)| ip);
         // Some peers list the protocol only on connections of one direction, and identify runs on each. So a missing
         // entry does not remove a server: if it has stopped serving, requests to it fail.
@@ -237,11 +262,17 @@ impl AutoNat {
 
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self) -> Option<Instant> {
+        if !features::AUTONAT.is_built {
+            return None;
+        }
         self.client.next_timeout().into_iter().chain(self.settles).min()
     }
 
     /// Whether [`Self::poll`] has something to do.
     pub fn is_due(&self, now: Instant) -> bool {
+        if !features::AUTONAT.is_built {
+            return false;
+        }
         self.is_stale || self.client.has_changed() || self.next_timeout().is_some_and(|due| due <= now)
     }
 
@@ -253,6 +284,9 @@ impl AutoNat {
         observed: impl Iterator<Item = &'a Multiaddr>,
         actions: &mut Vec<Action>,
     ) {
+        if !features::AUTONAT.is_built {
+            return;
+        }
         let now = view.now;
         if std::mem::take(&mut self.is_stale) {
             let candidates = self.candidates(view, observed);
@@ -274,6 +308,9 @@ impl AutoNat {
 
     /// `stun` knows the filtering of the NAT, which the dial of one server cannot reveal.
     pub fn on_event(&mut self, event: Event, view: &View<'_>, stun: &StunService, ports: &PortMapping) {
+        if !features::AUTONAT.is_built {
+            return;
+        }
         match event {
             Event::Request(StreamEvent::Inbound(caller, stream)) => self.on_request(caller, *stream, view),
             Event::Request(StreamEvent::Done(done)) => match done {

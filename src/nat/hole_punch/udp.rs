@@ -14,7 +14,6 @@
 //! ports, each peer sends to the ports that the other NAT assigns next. RFC 5128, section 3.5, describes prediction;
 //! guessing random ports uses the birthday paradox. If both NATs take random ports from blocks, both peers `search`.
 
-#[cfg(feature = "mainline")]
 pub(crate) mod approach;
 mod budget;
 mod coordinator;

@@ -20,6 +20,29 @@ pub struct UdpPunch;
 
 pub enum Punched {}
 
+pub(crate) mod approach {
+    use super::{Action, Instant, Metrics, Multiaddr, PeerId};
+
+    #[derive(Default)]
+    pub(crate) struct Approaches(());
+
+    impl Approaches {
+        pub(crate) fn next_timeout(&self) -> Option<Instant> {
+            None
+        }
+
+        pub(crate) fn on_connected(&mut self, _: PeerId, _: &Multiaddr, _: &mut Metrics) -> bool {
+            false
+        }
+
+        pub(crate) fn on_disconnected(&mut self, _: &PeerId) {}
+    }
+
+    impl crate::nat::Traversal {
+        pub(crate) fn poll_approaches(&mut self, _: Instant, _: &mut Metrics, _: &mut Vec<Action>) {}
+    }
+}
+
 impl HolePunch {
     pub(crate) fn on_stun(&mut self, event: &stun::Event, _: &View<'_>) {
         match *event {}

@@ -14,9 +14,15 @@ use crate::{
 
 pub(super) struct Dht;
 
+pub(super) enum Event {}
+
 impl Dht {
     pub(super) fn new(_: &Config, _: PeerId, _: &Streams) -> Self {
         Dht
+    }
+
+    pub(super) async fn next(&mut self) -> Event {
+        std::future::pending().await
     }
 
     pub(super) fn routes(&self) -> usize {
@@ -44,6 +50,8 @@ impl Dht {
 
 impl Node {
     pub(super) fn begin_dht(&mut self) {}
+
+    pub(super) fn on_dht(&mut self, _: Event) {}
 
     pub(super) fn poll_dht(&mut self, _: Instant) {}
 

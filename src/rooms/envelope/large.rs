@@ -5,8 +5,8 @@
 //! does not take it for an empty value of the subject.
 
 use super::Content;
+use crate::features;
 
-#[cfg(feature = "history")]
 impl Content {
     /// Moves a reference from the bytes to where it travels.
     pub(super) fn pack_large(mut self) -> Self {
@@ -21,7 +21,8 @@ impl Content {
 
     /// The inverse. A malformed reference is ignored, as 0.2 ignores all.
     pub(super) fn unpack_large(mut self) -> Self {
-        if self.kind == 5
+        if features::HAS_LARGE
+            && self.kind == 5
             && let Some(large) = crate::model::large::Large::decode(&self.large)
         {
             self.bytes = large.to_bytes();
@@ -29,17 +30,6 @@ impl Content {
                 self.subject = std::mem::take(&mut self.text);
             }
         }
-        self
-    }
-}
-
-#[cfg(not(feature = "history"))]
-impl Content {
-    pub(super) fn pack_large(self) -> Self {
-        self
-    }
-
-    pub(super) fn unpack_large(self) -> Self {
         self
     }
 }

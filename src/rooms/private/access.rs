@@ -2,7 +2,6 @@
 //! but for random keys.
 
 mod membership;
-#[cfg(feature = "mainline")]
 pub(super) mod relations;
 
 use std::{sync::Arc, time::Duration};

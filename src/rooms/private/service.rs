@@ -15,9 +15,9 @@ mod exchange;
 mod in_memory;
 mod leaving;
 mod questions;
-#[cfg(feature = "mainline")]
 mod relations;
 mod storing;
+mod updating;
 
 use std::{
     collections::VecDeque,
@@ -35,7 +35,7 @@ use self::{
     questions::{Outcome, Questions},
 };
 use super::{
-    Access, Admission, Change, Denied, Frame, FrameError, Identity, Opened, RoomId, Source, Update,
+    Access, Admission, Change, Frame, FrameError, Identity, Opened, RoomId, Source,
     access::seconds,
     known::{Entrance, Known, Lock},
     notice::Revision,
@@ -44,10 +44,10 @@ use super::{
 use crate::{
     api::current::Refusal,
     backoff::Backoff,
-    base64,
+    base64, features,
     flat::FlatMap,
     limits,
-    model::{Role, Room, Secret, Timestamp},
+    model::{InvitationError, Role, Room, Secret, Timestamp},
     protocols::{Protocol, StreamEvent, Streams},
     rate_limit::Bucket,
     rooms::Settings,
@@ -107,7 +107,12 @@ impl PrivateRooms {
         PrivateRooms {
             own,
             rooms,
-            protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, !settings.plain),
+            protocol: Protocol::new(
+                streams,
+                PROTOCOL,
+                limits::NOTICE_EXCHANGES,
+                features::PRIVATE.is_built && !settings.plain,
+            ),
             paces: FlatMap::default(),
             questions: Questions::default(),
             #[cfg(test)]
@@ -126,17 +131,23 @@ impl PrivateRooms {
 
     /// Whether a name is that of a private room.
     pub fn has(&self, room: &Room) -> bool {
-        self.rooms.contains_key(room)
+        self.known(room).is_some()
     }
 
     /// `None`: the room is public, or closed.
     pub fn get(&self, room: &Room) -> Option<&Access> {
-        self.rooms.get(room)?.access()
+        self.known(room)?.access()
+    }
+
+    /// A build without private rooms knows none, and so drops the code that needs one.
+    #[inline(always)]
+    fn known(&self, room: &Room) -> Option<&Known> {
+        if features::PRIVATE.is_built { self.rooms.get(room) } else { None }
     }
 
     /// The name of a room on the wire. `None`: it is closed.
     pub fn topic(&self, room: &Room) -> Option<Room> {
-        match self.rooms.get(room) {
+        match self.known(room) {
             Some(known) => known.access().map(|access| access.topic().clone()),
             None => Some(room.clone()),
         }
@@ -144,7 +155,7 @@ impl PrivateRooms {
 
     /// What members look for when they do not know the key yet. `None`: the room is public.
     pub fn meeting_point(&self, room: &Room) -> Option<Room> {
-        base64::encode_url(self.rooms.get(room)?.id()).parse().ok()
+        base64::encode_url(self.known(room)?.id()).parse().ok()
     }
 
     /// Decrypts a message of a private room.
@@ -181,7 +192,7 @@ impl PrivateRooms {
 
     /// Whether this node may send there: a peer has confirmed the key.
     pub fn is_confirmed(&self, room: &Room) -> bool {
-        self.rooms.get(room).is_none_or(|known| known.is_confirmed)
+        self.known(room).is_none_or(|known| known.is_confirmed)
     }
 
     /// Whether a peer may speak in a private room. If it was invited a moment ago, owners list it.
@@ -202,6 +213,9 @@ impl PrivateRooms {
 
     /// Takes an invitation. Returns the name under which this node knows the room.
     pub(crate) fn redeem(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
+        }
         let same = self.rooms.iter_mut().find(|(_, known)| *known.id() == secret.room);
         let is_expired = secret.expires() != 0 && secret.expires() <= seconds(time);
         if let Some((name, known)) = same {
@@ -234,6 +248,9 @@ impl PrivateRooms {
 
     /// Founds a room.
     pub(crate) fn found_room(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
+        }
         if let Some(why) = self.file.obstacle() {
             return Err(Refusal::NotStored(why.into()));
         }
@@ -255,14 +272,17 @@ impl PrivateRooms {
 
     /// Makes an invitation.
     pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::NotPrivate(name.clone()));
+        }
         let access = self.owned(name)?;
         if !access.may_invite() {
             return Err(Refusal::TooManyInvitations);
         }
-        #[cfg(feature = "mainline")]
-        let secret = access.lasting_invitation(&self.own, role, time);
-        #[cfg(not(feature = "mainline"))]
-        let secret = access.invitation(role, time);
+        let secret = match features::MAINLINE.is_built {
+            true => access.lasting_invitation(&self.own, role, time),
+            false => access.invitation(role, time),
+        };
         let secret = secret.map_err(|e| Refusal::Private(e.to_string()))?;
         self.amend(name, &Change::Invite(secret.clone()), time)?;
         Ok(secret)
@@ -274,6 +294,9 @@ impl PrivateRooms {
 
     /// Changes a room as an owner, unless there is nothing to change.
     pub(crate) fn amend(&mut self, name: &Room, change: &Change, time: Timestamp) -> Result<(), Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::NotPrivate(name.clone()));
+        }
         let changed = self.owned(name)?.change(change, &self.own, time);
         if let Some(notice) = changed.map_err(|e| Refusal::Private(e.to_string()))?
             && let Some(event) = self.update(name, &notice)
@@ -285,12 +308,15 @@ impl PrivateRooms {
 
     /// Why a room does not admit this node, for people. `None`: it does, or no member was reached yet.
     pub fn why_refused(&self, name: &Room) -> Option<String> {
-        let Entrance::Closed(lock) = &self.rooms.get(name)?.entrance else { return None };
+        let Entrance::Closed(lock) = &self.known(name)?.entrance else { return None };
         lock.is_refused().then(|| lock.why(name))
     }
 
     /// This node is in a room now.
     pub fn on_joined(&mut self, name: &Room, now: Instant) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
         self.is_unsaved |= std::mem::take(&mut known.is_given_up);
@@ -303,6 +329,9 @@ impl PrivateRooms {
 
     /// No member is a neighbour any more: the next one may have a later key.
     pub fn on_alone(&mut self, name: &Room, now: Instant) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined) else { return };
         (known.is_confirmed, known.settled) = (false, None);
         self.ask_all(name, None);
@@ -311,6 +340,9 @@ impl PrivateRooms {
 
     /// This machine has slept, or the program was stopped.
     pub fn on_wake(&mut self, now: Instant) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         self.names_of(&|known| known.is_joined).iter().for_each(|name| self.on_alone(name, now));
     }
 
@@ -320,6 +352,9 @@ impl PrivateRooms {
 
     /// A peer speaks the protocol.
     pub fn on_peer(&mut self, peer: PeerId) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         if self.questions.on_peer(peer) {
             self.pause = Duration::ZERO;
             let joined = self.rooms.iter().filter(|(_, known)| known.is_joined);
@@ -328,6 +363,9 @@ impl PrivateRooms {
     }
 
     pub fn on_disconnected(&mut self, peer: &PeerId) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         self.questions.on_disconnected(peer);
         #[cfg(test)]
         self.held.iter_mut().for_each(|held| held.retain(|question| question.peer != *peer));
@@ -349,12 +387,12 @@ impl PrivateRooms {
             *storing = None;
             StreamEvent::Done(Exchanged::Nothing)
         };
-        future::or(stored, protocol.next()).await
+        features::next_if(|| features::PRIVATE.is_built, future::or(stored, protocol.next())).await
     }
 
     /// What has happened, and to which room.
     pub fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
-        if self.has_event() { self.events.pop_front() } else { None }
+        if features::PRIVATE.is_built && self.has_event() { self.events.pop_front() } else { None }
     }
 
     fn has_event(&self) -> bool {
@@ -363,6 +401,9 @@ impl PrivateRooms {
 
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        if !features::PRIVATE.is_built {
+            return None;
+        }
         if self.is_unsaved || self.is_untidy || self.has_event() {
             return Some(now);
         }
@@ -373,6 +414,9 @@ impl PrivateRooms {
 
     /// Does what is due.
     pub fn poll(&mut self, time: Timestamp, now: Instant) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         if self.retry.take_if(|retry| *retry <= now).is_some() {
             self.ask_again(now);
         }
@@ -408,6 +452,9 @@ impl PrivateRooms {
     /// Has owners list newcomers and end what has expired, and asks some peer whether there is anything new. To be called now
     /// and then.
     pub fn tidy(&mut self, time: Timestamp) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         self.amend_untidy(time);
         self.names_of(&|known| known.is_joined).iter().for_each(|name| self.questions.ask_any(name));
     }
@@ -510,54 +557,6 @@ impl PrivateRooms {
         self.events.push_back((name.clone(), event));
         self.ask_all(name, source);
     }
-
-    /// Takes over a notice. `None`: it changes nothing.
-    fn update(&mut self, name: &Room, notice: &[u8]) -> Option<PrivateEvent> {
-        let known = self.rooms.get_mut(name)?;
-        Some(match &mut known.entrance {
-            Entrance::Open(access) => match access.update(notice, &self.own) {
-                Ok(Update::Nothing) => return None,
-                Ok(Update::State) => PrivateEvent::Changed,
-                Ok(Update::Key) => PrivateEvent::NewKey,
-                Err(Denied::NotInvited) => {
-                    let ticket = access.ticket().copied();
-                    let (role, seed) =
-                        ticket.map_or((Role::Member, [0; 16]), |ticket| (ticket.role, ticket.seed));
-                    let secret = Secret::new(role, 0, *access.id(), seed, access.owner());
-                    let refused = revision(notice, &secret).unwrap_or_default();
-                    let lock = Lock::new(secret, refused);
-                    let why = lock.why(name);
-                    known.entrance = Entrance::Closed(lock);
-                    (known.is_confirmed, known.settled) = (false, None);
-                    PrivateEvent::Closed(why)
-                }
-                Err(error) => {
-                    log::info!("a peer has sent no valid notice of '{name}': {error}");
-                    return None;
-                }
-            },
-            Entrance::Closed(lock) => {
-                let Some(revision) = revision(notice, &lock.secret).filter(|new| *new > lock.refused) else {
-                    log::info!("a peer has sent no valid notice of '{name}'");
-                    return None;
-                };
-                match Access::open(notice, &self.own, Some(lock.secret.ticket())) {
-                    Ok(access) => {
-                        known.entrance = Entrance::Open(Box::new(access));
-                        PrivateEvent::Opened
-                    }
-                    // The peer does not know yet that this node is invited.
-                    Err(_) if seconds(Timestamp::from_bits(revision.time)) < lock.secret.issued => {
-                        return None;
-                    }
-                    Err(_) => {
-                        lock.refused = revision;
-                        PrivateEvent::Closed(lock.why(name))
-                    }
-                }
-            }
-        })
-    }
 }
 
 impl From<FrameError> for OpenError {
@@ -569,10 +568,4 @@ impl From<FrameError> for OpenError {
             _ => OpenError::Unreadable,
         }
     }
-}
-
-/// The revision of a notice, if those have signed it that made an invitation.
-fn revision(notice: &[u8], secret: &Secret) -> Option<Revision> {
-    let notice = super::notice::Notice::read(notice)?;
-    (notice.room() == Some(secret.room) && secret.is_of(&notice.owner)).then(|| notice.revision())
 }

@@ -27,7 +27,6 @@ pub(super) struct Moderation {
     authors: Authors,
     muted: Muted,
     /// The names that the user gave to contacts, which are taken for all other peers.
-    #[cfg(feature = "pairing")]
     pub(super) contacts: Vec<(PeerId, Nick, Look)>,
 }
 
@@ -39,7 +38,6 @@ impl Moderation {
             own_look: 0,
             authors,
             muted: Muted::open(settings.muted_file),
-            #[cfg(feature = "pairing")]
             contacts: Vec::new(),
         };
         moderation.set_nick(nick);
@@ -108,10 +106,7 @@ impl Moderation {
     }
 
     pub(super) fn contacts(&self) -> &[(PeerId, Nick, Look)] {
-        #[cfg(feature = "pairing")]
-        return &self.contacts;
-        #[cfg(not(feature = "pairing"))]
-        &[]
+        if features::PAIRING.is_built { &self.contacts } else { &[] }
     }
 
     /// The contact whose name looks so.

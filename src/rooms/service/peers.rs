@@ -32,7 +32,6 @@ impl Rooms {
     }
 
     /// The private rooms.
-    #[cfg(feature = "mainline")]
     pub(crate) fn private(&self) -> &crate::rooms::private::PrivateRooms {
         &self.privacy.keys
     }
@@ -72,7 +71,6 @@ impl Rooms {
     }
 
     /// The names that the user has given from now on.
-    #[cfg(feature = "pairing")]
     pub(crate) fn set_contacts(&mut self, contacts: &[crate::config::contacts::Contact]) {
         self.moderation.contacts.clear();
         for contact in contacts {

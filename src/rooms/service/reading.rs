@@ -206,7 +206,6 @@ impl Rooms {
     }
 
     /// The next retained values and deletions of a walk, or without one the subjects of all.
-    #[cfg(feature = "mqtt")]
     pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Answer, Refusal> {
         let (room, mut messages) = (self.joined.named(Some(room))?, Vec::new());
         let Some(walk) = walk else { return Ok(Answer::Subjects(self.memory.history.subjects(&room))) };

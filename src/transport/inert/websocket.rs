@@ -9,7 +9,6 @@ pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
     stack.add(tcp, Making::stream);
 }
 
-#[cfg(feature = "mqtt")]
 pub(crate) fn for_mqtt(
     _: super::Unsecured,
     _: &[u8],

@@ -7,6 +7,7 @@ use libp2p::{Multiaddr, identity::Keypair};
 
 use super::{BuildError, Side, TransportSet, stack::Stack};
 
+#[derive(Clone)]
 pub enum Datagrams {}
 
 impl Datagrams {
@@ -41,6 +42,21 @@ impl Carrier {
 impl Route<'_> {
     pub(crate) fn send(&mut self, _: &[u8], _: &Context<'_>) -> bool {
         match *self.never {}
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Chain;
+
+pub(crate) enum ServerConfig {}
+
+impl Chain {
+    pub(crate) fn read(_: &str) -> Option<Self> {
+        None
+    }
+
+    pub(crate) fn with_key(self, _: &str) -> Option<Arc<ServerConfig>> {
+        None
     }
 }
 

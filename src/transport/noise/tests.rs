@@ -25,9 +25,9 @@ fn each_kind_of_key_is_proved_in_both_roles() {
     for key in &[
         Keypair::generate_ed25519(),
         Keypair::generate_secp256k1(),
-        #[cfg(feature = "foreign-keys")]
+        #[cfg(feature = "web")]
         Keypair::generate_ecdsa(),
-        #[cfg(feature = "foreign-keys")]
+        #[cfg(feature = "web")]
         Keypair::rsa_from_pkcs8(&mut crate::base64::decode(RSA).expect("base64")).expect("a key"),
     ] {
         for (initiator, responder) in [(key, &other), (&other, key)] {
@@ -69,7 +69,7 @@ fn a_peer_that_never_pauses_lets_other_tasks_run() {
 }
 
 /// A key of 2,048 bits that was made for this test, in PKCS #8.
-#[cfg(feature = "foreign-keys")]
+#[cfg(feature = "web")]
 const RSA: &str = "\
 MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQCiblUDUl3QPkGfEJOi3u1TaZ/22M5orUaX1UHJNgaryjezBQQhBj5MSi1r\
 q/SL96b44K02HPR/54aIZRXRokaE+GP3UpwWySolY0KPqzsYzeiUxTa+NjxfbqN/kPhqqh6cZ5Kv4ixspOESddyXlK9SGg/CwVw7xBb7gSHM\

@@ -73,7 +73,6 @@ impl Datagrams {
     }
 
     /// Opens this node's NAT towards `to`, for the same socket, with a datagram that ends after `hops`.
-    #[cfg(feature = "stun")]
     pub(crate) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
         self.sockets.of_family(to).ok_or(io::ErrorKind::AddrNotAvailable)?.send_opener(to, hops)
     }
@@ -106,7 +105,6 @@ impl Datagrams {
     }
 
     /// The messages of the mainline DHT that the sockets receive, until the result is dropped.
-    #[cfg(feature = "mainline")]
     pub(crate) fn krpc(&self) -> async_channel::Receiver<Datagram> {
         let (sender, queue) = async_channel::bounded(limits::DATAGRAM_QUEUE);
         self.sockets.table().krpc = Some(sender);
@@ -139,7 +137,6 @@ struct Table {
     sockets: Vec<Weak<Socket>>,
     stun: Option<async_channel::Sender<Datagram>>,
     punch: Option<async_channel::Sender<Datagram>>,
-    #[cfg(feature = "mainline")]
     krpc: Option<async_channel::Sender<Datagram>>,
     /// Sockets that have punched a path through two NATs, and its remote address.
     punched: heapless::Vec<(SocketAddr, UdpSocket), { limits::PUNCH_QUEUED_SOCKETS }>,
@@ -175,7 +172,6 @@ impl Sockets {
     ///
     /// Its first byte is also that of a QUIC packet. So it is recognised as a bencoded dictionary with the key `y`, which a
     /// QUIC packet resembles with a probability of less than 1 in 2^50.
-    #[cfg(feature = "mainline")]
     pub(super) fn deliver_krpc(&self, meta: Meta, to: SocketAddr, bytes: &[u8]) -> bool {
         if !matches!(bytes, [b'd', _, b':', .., b'e']) || !bytes.windows(5).any(|part| part == b"1:y1:") {
             return false;

@@ -15,7 +15,7 @@ use super::{
     endpoint::{Endpoint, EndpointState},
     socket::Receiver,
 };
-use crate::{delay::Delay, limits};
+use crate::{delay::Delay, features, limits};
 
 /// Has to run as long as the transport is used, as a task beside the swarm. Ends when the transport is dropped and the
 /// last connection has been closed and drained, which takes some round trips after its close.
@@ -87,8 +87,7 @@ impl EndpointDriver {
         for _ in 0..limits::QUIC_RECEIVE_CALLS {
             let polled = self.receiver.poll(socket, cx, |meta, bytes| match DatagramKind::of(bytes) {
                 Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
-                #[cfg(feature = "mainline")]
-                None if sockets.deliver_krpc(meta, socket.local, bytes) => {}
+                None if features::MAINLINE.is_built && sockets.deliver_krpc(meta, socket.local, bytes) => {}
                 None => state.core.handle_datagram(now, meta, bytes),
             });
             match polled {

@@ -130,7 +130,6 @@ impl Socket {
     }
 
     /// See [`egress::send_opener`]. It takes the way that QUIC takes.
-    #[cfg(feature = "stun")]
     pub(super) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
         let is_free = self.local.ip().is_unspecified();
         let (socket, exit, to) = match (egress::lookup(to.ip(), None), to.ip()) {

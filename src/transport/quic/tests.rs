@@ -3,5 +3,5 @@ mod core;
 mod hostile;
 mod pair;
 mod transport;
-#[cfg(feature = "webtransport")]
+#[cfg(feature = "web")]
 mod webtransport;

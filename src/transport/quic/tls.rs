@@ -36,11 +36,11 @@
 //!
 //! [specification]: https://github.com/libp2p/specs/blob/master/tls/tls.md
 
+#[cfg_attr(not(feature = "web"), path = "tls/inert.rs")]
 pub(super) mod browser;
 mod certificate;
 mod der;
 mod error;
-#[cfg(feature = "mqtt")]
 pub(crate) mod operator;
 mod own;
 mod provider;

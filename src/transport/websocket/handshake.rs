@@ -22,7 +22,6 @@ pub(super) const LIBP2P: Service = Service {
     hint: "this port is for libp2p over WebSocket; the page is at the port of --web",
 };
 
-#[cfg(feature = "mqtt")]
 pub(super) const MQTT: Service =
     Service { protocols: &["mqtt", "mqttv3.1"], hint: "this port is for MQTT, also over WebSocket" };
 

@@ -23,7 +23,6 @@ impl History {
     }
 
     /// The subjects of a room that have a last value or a deletion, in ascending order.
-    #[cfg(any(test, feature = "mqtt"))]
     pub(crate) fn subjects(&self, room: &Room) -> Vec<u64> {
         self.retained.get(room).map(|log| log.subjects.keys().copied().collect()).unwrap_or_default()
     }

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Access, Known, PrivateRooms};
 use crate::{
-    limits,
+    features, limits,
     model::Room,
     protocols::{Caller, StreamEvent, frame},
     rate_limit::Rate,
@@ -130,6 +130,9 @@ impl PrivateRooms {
 
     /// Handles an event of [`Self::next`].
     pub(crate) fn on_stream(&mut self, event: Incoming, now: Instant) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         match event {
             StreamEvent::Inbound(caller, mut stream) => {
                 if !self.may_ask(caller.peer, now) {

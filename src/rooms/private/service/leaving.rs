@@ -1,17 +1,23 @@
 //! What a node keeps of a private room that it leaves.
 
 use super::{Entrance, Known, PrivateRooms};
-use crate::model::Room;
+use crate::{features, model::Room};
 
 impl PrivateRooms {
     /// This node has left a room. It can come back without an invitation.
     pub fn on_left(&mut self, name: &Room) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         let Some(known) = self.rooms.get_mut(name) else { return };
         (known.is_joined, known.is_confirmed, known.settled) = (false, false, None);
     }
 
     /// The user leaves a room for good: one that refuses this node, or that was left before. Returns whether it is forgotten.
     pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
+        if !features::PRIVATE.is_built {
+            return false;
+        }
         let may_go = |known: &Known| match &known.entrance {
             Entrance::Open(access) => !was_joined && !access.is_owner(),
             // Another identity may own it.
@@ -34,6 +40,6 @@ impl PrivateRooms {
 
     /// Whether the user has tried to get rid of a room, and so expects a new one under its name.
     pub(crate) fn is_given_up(&self, name: &Room) -> bool {
-        self.rooms.get(name).is_some_and(|known| known.is_given_up)
+        self.known(name).is_some_and(|known| known.is_given_up)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Identity, Known, PrivateRooms, stored};
 use crate::{
-    files,
+    features, files,
     flat::FlatMap,
     model::Room,
     rooms::Settings,
@@ -20,7 +20,7 @@ pub(super) struct Damage {
 
 pub(super) fn open(settings: &Settings<'_>, own: &Identity) -> (FlatMap<Room, Known>, StateFile, Damage) {
     // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
-    let Some(path) = settings.private_file.filter(|_| !settings.plain) else {
+    let Some(path) = settings.private_file.filter(|_| features::PRIVATE.is_built && !settings.plain) else {
         return Default::default();
     };
     let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES);
@@ -53,7 +53,7 @@ pub(super) fn open(settings: &Settings<'_>, own: &Identity) -> (FlatMap<Room, Kn
 impl PrivateRooms {
     /// Why the user may have private rooms that this node does not know, and what to do.
     pub(crate) fn doubt(&self) -> Option<&str> {
-        self.damage.doubt.as_deref()
+        self.damage.doubt.as_deref().filter(|_| features::PRIVATE.is_built)
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &Room> {
@@ -62,6 +62,9 @@ impl PrivateRooms {
 
     /// Begins to write what has changed, and returns the file.
     pub(crate) fn store(&mut self) -> Option<&StateFile> {
+        if !features::PRIVATE.is_built {
+            return None;
+        }
         if std::mem::take(&mut self.is_unsaved) {
             self.file.write(stored::encode(&self.rooms));
         }
@@ -70,6 +73,9 @@ impl PrivateRooms {
 
     /// A client waits until its invitation is stored. It gets that answer before it hears that the room has opened.
     pub(crate) fn open_when_stored(&mut self) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
         self.storing = Some(self.file.written());
     }
 

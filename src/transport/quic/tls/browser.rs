@@ -1,5 +1,6 @@
 //! Certificates for WebTransport, which a browser accepts by their hash: on P-256, of version 3, valid for 14 days at most.
 
+use libp2p::identity::ecdsa::{Keypair, SecretKey};
 use rustls::{
     pki_types::alg_id,
     sign::{CertifiedKey, public_key_to_spki},
@@ -18,28 +19,13 @@ pub(in crate::transport::quic) fn certificate(
     from: u64,
     until: u64,
 ) -> Option<CertifiedKey> {
-    let (public, sign) = deterministic(secret)?;
+    // It signs by RFC 6979. The signatures of ring are random, and would change the hash at each start.
+    let key = Keypair::from(SecretKey::try_from_bytes(secret).ok()?);
+    let public = key.public().to_bytes();
     let spki = public_key_to_spki(&alg_id::ECDSA_P256, &public);
     let body = own::body(&[1], [&midnight(from), &midnight(until)], &spki, EXTENSION);
-    Some(own::signed(&body, &sign(&body), own::P256::from_parts(secret, &public)?))
+    Some(own::signed(&body, &key.sign(&body), own::P256::from_parts(secret, &public)?))
 }
-
-/// The public key, and signatures by RFC 6979. Those of ring are random, and would change the hash at each start.
-#[cfg(feature = "webtransport")]
-fn deterministic(secret: &[u8; 32]) -> Option<(Vec<u8>, impl Sign)> {
-    use libp2p::identity::ecdsa::{Keypair, SecretKey};
-    let key = Keypair::from(SecretKey::try_from_bytes(secret).ok()?);
-    Some((key.public().to_bytes(), move |body: &[u8]| key.sign(body)))
-}
-
-#[cfg(not(feature = "webtransport"))]
-fn deterministic(_: &[u8; 32]) -> Option<(Vec<u8>, impl Sign)> {
-    None::<(_, fn(&[u8]) -> Vec<u8>)>
-}
-
-trait Sign: Fn(&[u8]) -> Vec<u8> {}
-
-impl<F: Fn(&[u8]) -> Vec<u8>> Sign for F {}
 
 /// RFC 5280, section 4.1.2.5.
 fn midnight(days: u64) -> Vec<u8> {

@@ -112,7 +112,7 @@ fn a_host_key_that_did_not_sign_is_refused() {
 
 #[test]
 fn a_host_key_that_cannot_be_read_is_refused() {
-    let is_known = cfg!(feature = "foreign-keys");
+    let is_known = cfg!(feature = "web");
     let foreign =
         |name| if is_known { CertificateError::HostKey } else { CertificateError::HostKeyType(name) };
     for (key, reason) in [

@@ -18,7 +18,7 @@ fn ours(host: &Keypair) -> Vec<u8> {
 fn valid() -> Vec<Vec<u8>> {
     let mut valid: Vec<_> = hosts().iter().map(ours).collect();
     valid.extend([from_hex(ED25519), from_hex(SECP256K1)]);
-    #[cfg(feature = "foreign-keys")]
+    #[cfg(feature = "web")]
     valid.extend([from_hex(ECDSA), from_hex(super::vectors::RSA)]);
     for certificate in &valid {
         verify(certificate, today()).expect("a valid certificate");

@@ -76,7 +76,7 @@ fn a_secp256k1_host_is_authenticated() {
     assert_eq!(peer.to_string(), "16Uiu2HAm2dSCBFxuge46aEt7U1oejtYuBUZXxASHqmcfVmk4gsbx");
 }
 
-#[cfg(feature = "foreign-keys")]
+#[cfg(feature = "web")]
 #[test]
 fn ecdsa_and_rsa_hosts_are_authenticated() {
     let peer = verify(&from_hex(ECDSA), today()).expect("a valid certificate");
@@ -85,7 +85,7 @@ fn ecdsa_and_rsa_hosts_are_authenticated() {
     assert_eq!(peer.to_string(), "QmT73Sjo1HQTt1zeGS6j4N8LBcwX3kMWGxfr4AE6fyt8mM");
 }
 
-#[cfg(not(feature = "foreign-keys"))]
+#[cfg(not(feature = "web"))]
 #[test]
 fn ecdsa_and_rsa_hosts_are_refused_by_name() {
     assert_eq!(verify(&from_hex(ECDSA), today()), Err(CertificateError::HostKeyType("ECDSA")));
