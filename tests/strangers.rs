@@ -7,6 +7,8 @@
 //!   45.10.N.1        newcomer N, in a network of its own
 //!   192.0.2.7        a third party
 //! ```
+//!
+//! They are a test program of their own, since smol's one executor stays in the namespace of the test that starts it.
 
 use std::{
     cell::Cell,
@@ -14,7 +16,6 @@ use std::{
     future::{Ready, poll_fn},
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream},
-    path::Path,
     pin::Pin,
     task::{Context, Poll},
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -49,7 +50,7 @@ use warren::{
         envelope::{Body, seal},
     },
 };
-use warren_lab::{Lab, Scratch, node::Node};
+use warren_lab::{Lab, program::Program};
 
 const NODE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1)), 4001);
 
@@ -176,7 +177,7 @@ fn besiege(
 /// Runs `act` beside a node, in its namespace.
 fn with_node(act: impl FnOnce() -> io::Result<()> + Send) -> Result<(), Box<dyn Error>> {
     assert_eq!(Lab::obstacle(), None);
-    let (lab, scratch) = (Lab::new()?, Scratch::new()?);
+    let lab = Lab::new()?;
     let host = lab.host("siege")?;
     lab.shell(
         &host,
@@ -185,13 +186,11 @@ fn with_node(act: impl FnOnce() -> io::Result<()> + Send) -> Result<(), Box<dyn 
          ip route add local 45.10.0.0/16 dev lo
          ip route add local 192.0.2.0/24 dev lo",
     )?;
-    let mut command = lab.command(&host, Path::new(env!("CARGO_BIN_EXE_warren")));
-    command.args(["run", "--json", "--no-mdns", "--no-portmap", "--room", ROOM]);
-    command.args(["--listen", "/ip4/198.51.100.1/tcp/4001", "--state-dir"]);
-    command.arg(scratch.state_dir("node")?);
-    let mut node = Node::start("the node", command, None)?;
+    let words = ["run", "--room", ROOM, "--listen", "/ip4/198.51.100.1/tcp/4001"];
+    let mut node =
+        Program::warren(env!("CARGO_BIN_EXE_warren")).launch("the node", &words).on(&host).start()?;
     node.listening()?;
-    Ok(lab.on(&host, || Ok(act()?))?)
+    Ok(host.on(|| Ok(act()?))?)
 }
 
 /// Holds something again and again.

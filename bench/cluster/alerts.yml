@@ -1,4 +1,4 @@
-# What an operator of warrens has to act on. `warren-bench metrics` evaluates each rule against live nodes.
+# What an operator of warrens has to act on. `warren-check metrics` evaluates each rule against live nodes.
 groups:
   - name: warren
     rules:

@@ -7,5 +7,7 @@ pub(crate) mod history;
 pub(crate) mod lines;
 pub(crate) mod link;
 pub(crate) mod memory;
+pub(crate) mod mqtt;
 pub(crate) mod relay_load;
 pub(crate) mod transport;
+pub(crate) mod tunnels;

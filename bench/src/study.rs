@@ -30,6 +30,7 @@ mod figures;
 mod files;
 mod hops;
 mod mqtt;
+mod nodes;
 mod observer;
 mod plan;
 mod plots;
@@ -40,25 +41,24 @@ mod soak;
 mod trial;
 mod verify;
 mod words;
-mod world;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use argh::FromArgs;
-use warren_lab::home;
+use argh::{FromArgValue, FromArgs};
 use warren_lab::impairment::Impairment;
+use warren_lab::program::{self, Carrier, Data, Profile};
+use warren_lab::{Lab, home, verdict};
 
 use self::figures::Figures;
+use self::nodes::{Emulation, Nodes, Programs};
 use self::plan::{Cell, Subject, Sweep, Transport, Workload};
 use self::progress::Progress;
 use self::trial::{Record, Times};
 use self::verify::Seen;
 use self::words::{Share, Span};
-use self::world::{Emulation, Programs, World};
-use crate::program::{self, Carrier, Data, Profile};
 
 /// Of measured messages, at least these shares must arrive without impairment and with it.
 const DELIVERED_CLEAN: f64 = 1.0;
@@ -147,7 +147,7 @@ enum Transports {
     All,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, FromArgValue)]
 enum Topology {
     Flat,
     Nat,
@@ -164,18 +164,6 @@ impl std::str::FromStr for Transports {
             "both" => Ok(Transports::One(Transport::Both)),
             "all" => Ok(Transports::All),
             other => Err(format!("`{other}` is no transport: use tcp, quic, mixed, both or all")),
-        }
-    }
-}
-
-impl std::str::FromStr for Topology {
-    type Err = String;
-
-    fn from_str(word: &str) -> Result<Self, String> {
-        match word {
-            "flat" => Ok(Topology::Flat),
-            "nat" => Ok(Topology::Nat),
-            other => Err(format!("`{other}` is no topology: use flat or nat")),
         }
     }
 }
@@ -205,10 +193,7 @@ struct Setting {
 pub(crate) fn run(args: Args) -> Result<()> {
     let work = args.workload()?;
     let is_nat = args.topology == Topology::Nat;
-    if let Some(obstacle) = world::obstacle(is_nat) {
-        println!("skipped: {obstacle}");
-        return Ok(());
-    }
+    verdict::require(if is_nat { home::obstacle() } else { Lab::obstacle() })?;
     let mut setting = args.setting(work);
     let cells = args.cells(&mut setting.remarks);
     let programs = args.programs(&cells)?;
@@ -225,11 +210,11 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let progress = Progress::new(cells.len());
     let mut done = Vec::new();
     if !flat.is_empty() {
-        args.run_world(&flat, work, &mut setting, &programs, &progress, &mut done)?;
+        args.run_cells(&flat, work, &mut setting, &programs, &progress, &mut done)?;
     }
     if with_homes {
         let nodes = if is_nat { work.nodes } else { work.nodes.min(HOMES) };
-        args.run_world(&homes, Workload { nodes, ..work }, &mut setting, &programs, &progress, &mut done)?;
+        args.run_cells(&homes, Workload { nodes, ..work }, &mut setting, &programs, &progress, &mut done)?;
     }
     if !args.quick {
         plots::draw(&args.out, &done).context("the plots cannot be drawn")?;
@@ -368,7 +353,7 @@ impl Args {
     }
 
     /// Has cells run in a network of their own, and writes what each recorded.
-    fn run_world(
+    fn run_cells(
         &self,
         cells: &[Cell],
         work: Workload,
@@ -383,15 +368,15 @@ impl Args {
             work.nodes,
             if is_nat { "behind NATs" } else { "on the Internet" }
         ));
-        let mut world = World::new(&work, setting.impairment, is_nat)?;
+        let mut nodes = Nodes::new(&programs.warren, &work, setting.impairment, is_nat)?;
         if !is_nat || setting.seen.is_none() {
             progress.say("looking at the network");
-            setting.is_kernel = matches!(world.emulation, Emulation::Kernel);
+            setting.is_kernel = matches!(nodes.emulation, Emulation::Kernel);
             setting.seen =
-                Some(verify::verify(&world, &setting.impairment, if self.quick { 1000 } else { 4000 })?);
+                Some(verify::verify(&nodes, &setting.impairment, if self.quick { 1000 } else { 4000 })?);
         }
         for cell in cells {
-            let record = trial::run(&mut world, *cell, &work, &setting.times, programs, progress);
+            let record = trial::run(&mut nodes, *cell, &work, &setting.times, programs, progress);
             let record = record.with_context(|| format!("{} cells are done", done.len()))?;
             let figures = Figures::new(&record, setting.impairment.delay.as_secs_f64() * 1000.0);
             if !self.no_raw {
@@ -399,7 +384,7 @@ impl Args {
                 files::record(
                     &self.out.join(cell.to_string()),
                     &record,
-                    &world.kinds(),
+                    &nodes.kinds(),
                     self.soak.is_none(),
                 )?;
             }

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use warren_lab::{Scratch, node::Node};
+use warren_lab::{Launch, node::Node, program::Program};
 
 use crate::{
     alone::ip,
@@ -49,28 +49,22 @@ const V4: &str = "11.0.0.1:4001";
 const V6: &str = "[2001:db8:1::2]:4001";
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// A node, and the directory of its state.
-struct Running(Node, #[allow(dead_code, reason = "removed when it is dropped")] Scratch);
-
 fn program() -> PathBuf {
     env::var_os("WARREN").map_or(env!("CARGO_BIN_EXE_warren").into(), PathBuf::from)
 }
 
-fn start(mut command: Command, arguments: &str) -> Running {
-    let state = Scratch::new().expect("a directory");
-    command
-        .args(arguments.split_whitespace())
-        .args(["--json", "--no-mdns", "--no-discovery", "--state-dir"])
-        .arg(state.path("state"));
-    Running(Node::start(arguments, command, None).expect("a node"), state)
+fn launch(arguments: &str) -> Launch {
+    let words: Vec<&str> = arguments.split_whitespace().collect();
+    Program::warren(program()).launch(arguments, &words).arg("--no-discovery")
 }
 
-fn inside(more: &str) -> Running {
-    start(Command::new(program()), &format!("run -l /ip4/0.0.0.0/tcp/4001 -l /ip6/::/tcp/4001 {more}"))
+fn inside(more: &str) -> Node {
+    let launch = launch(&format!("run -l /ip4/0.0.0.0/tcp/4001 -l /ip6/::/tcp/4001 {more}"));
+    launch.with_portmap().start().expect("a node")
 }
 
-fn outside(home: &Home, arguments: &str) -> Running {
-    start(home.lab.command(&home.outside, &program()), &format!("{arguments} --no-portmap"))
+fn outside(home: &Home, arguments: &str) -> Node {
+    launch(arguments).on(&home.outside).start().expect("a node")
 }
 
 fn is_open(home: &Home, addr: &str) -> bool {
@@ -106,11 +100,9 @@ fn opens_a_pinhole(home: &mut Home, pcp: bool) {
     let mut node = inside("");
     wait_until("open", || is_open(home, V6));
     wait_until("published", || {
-        node.0.command([("cmd", "whoami")].into_iter().collect()).expect("a reply").body["external"]
-            .to_string()
-            .contains("/ip6/2001:db8:1::2/tcp/4001")
+        node.ask("whoami").expect("a reply")["external"].to_string().contains("/ip6/2001:db8:1::2/tcp/4001")
     });
-    node.0.stop().expect("an end");
+    node.stop().expect("an end");
     wait_until("released", || !home.rules().contains("4001"));
     assert_report(&[], "the router opens pinholes");
     home.kill_daemon();
@@ -120,7 +112,7 @@ fn opens_a_pinhole(home: &mut Home, pcp: bool) {
 fn opens_no_pinhole(home: &mut Home) {
     home.start_daemon(true);
     let _other_program = TcpListener::bind(V6).expect("a port");
-    let _node = start(Command::new(program()), "run -l /ip4/0.0.0.0/tcp/4001");
+    let _node = launch("run -l /ip4/0.0.0.0/tcp/4001").with_portmap().start().expect("a node");
     wait_until("open", || is_open(home, V4));
     assert!((0..10).all(|_| !is_open(home, V6)), "another program is exposed");
 }
@@ -161,7 +153,7 @@ fn outlasts_ignored_renewals(home: &mut Home) {
         was_open = is_open;
     }
     assert!(ignored.try_iter().count() >= 3);
-    node.0.stop().expect("an end");
+    node.stop().expect("an end");
     assert_report(&[], "ends mappings early");
 }
 
@@ -203,16 +195,11 @@ fn restores(home: &mut Home, pcp: bool) {
     ip("-6 route del default");
     home.start_daemon(pcp);
     let mut relay = outside(home, "relay -l /ip4/11.0.0.2/tcp/4001");
-    let mut node = inside(&format!("--relay {}", relay.0.listening().expect("an address")));
-    let circuit = node
-        .0
-        .wait("a reservation", PATIENCE, |event| {
-            event.is("listening") && event.str("addr").contains("p2p-circuit")
-        })
-        .expect("a reservation");
+    let mut node = inside(&format!("--relay {}", relay.listening().expect("an address")));
+    let circuit = node.reservation(PATIENCE).expect("a reservation");
     wait_until("open", || is_open(home, V4));
     sweep(home);
-    let peer = outside(home, &format!("run -b {}", circuit.str("addr")));
+    let peer = outside(home, &format!("run -b {circuit}"));
     wait_until("open after a relayed peer", || is_open(home, V4));
     // Only UPnP tells that a mapping was missing.
     if !pcp {
@@ -241,5 +228,5 @@ fn has_two_addresses_outside(home: &mut Home) {
     let mut relay = outside(home, "relay -l /ip4/11.0.0.2/udp/4001/quic-v1");
     let _node = inside("");
     wait_until("open", || is_open(home, V4));
-    assert_report(&["--relay", &relay.0.listening().expect("an address")], "sends from another");
+    assert_report(&["--relay", &relay.listening().expect("an address")], "sends from another");
 }

@@ -12,12 +12,10 @@
 use std::{
     fs,
     net::{IpAddr, SocketAddr, TcpStream, UdpSocket},
-    path::Path,
-    process::Child,
     time::{Duration, Instant},
 };
 
-use warren_lab::{Host, Lab, Scratch, miniupnpd};
+use warren_lab::{Host, Lab, Scratch, miniupnpd, running::Running};
 
 pub(crate) const WAN: [u8; 4] = [11, 0, 0, 1];
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -42,7 +40,7 @@ const FIREWALL: &str = "
     }";
 
 pub(crate) struct Home {
-    daemon: Option<Child>,
+    daemon: Option<Running>,
     files: Scratch,
     /// The port of UPnP at the next start of the daemon.
     pub(crate) http_port: u16,
@@ -103,9 +101,8 @@ impl Home {
         self.lab.nft(&self.gateway, &rules).expect("a firewall");
         let natpmp = if pcp { "yes" } else { "no" };
         let settings = format!("http_port={}\nenable_natpmp={natpmp}\nenable_upnp=yes", self.http_port);
-        self.daemon = Some(
-            miniupnpd::start(&self.lab, &self.gateway, "home", &self.files, &settings).expect("miniupnpd"),
-        );
+        self.daemon =
+            Some(miniupnpd::start(&self.gateway, "home", &self.files, &settings).expect("miniupnpd"));
         // Its HTTP port, and that of PCP and NAT-PMP, which it may open later.
         let begun = Instant::now();
         while TcpStream::connect(("192.168.1.1", self.http_port)).is_err() || (pcp && !answers_natpmp()) {
@@ -123,8 +120,8 @@ impl Home {
     /// It has no time to say goodbye, and the firewall forgets what it had let in: as after a loss of power.
     pub(crate) fn kill_daemon(&mut self) {
         let mut daemon = self.daemon.take().expect("it was started");
-        daemon.kill().expect("it runs");
-        daemon.wait().expect("it ends");
+        daemon.0.kill().expect("it runs");
+        daemon.0.wait().expect("it ends");
         let rules = "flush chain inet filter miniupnpd
             flush chain inet filter prerouting_miniupnpd
             flush chain inet filter postrouting_miniupnpd";
@@ -137,7 +134,7 @@ impl Home {
     }
 
     pub(crate) fn rules(&self) -> String {
-        let mut nft = self.lab.command(&self.gateway, Path::new("nft"));
+        let mut nft = self.gateway.command("nft");
         let output = nft.args(["list", "table", "inet", "filter"]).output().expect("nft");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
@@ -166,11 +163,6 @@ impl Home {
 
 impl Drop for Home {
     fn drop(&mut self) {
-        if let Some(mut daemon) = self.daemon.take() {
-            // Nothing to do about it if it has ended already.
-            let _ = daemon.kill();
-            let _ = daemon.wait();
-        }
         if std::thread::panicking() {
             println!("{}\n{}", self.rules(), self.log());
         }

@@ -1,5 +1,4 @@
 use std::{
-    fs::{self, File},
     io::Write,
     net::{IpAddr, SocketAddr, UdpSocket},
     process::{Command, Stdio},
@@ -13,7 +12,7 @@ use warren::{
     api::{Forwarding, RouterReport, Support},
     nat::portmap::{Config, Event, Method, PortMapper, Protocol, RequestedMapping},
 };
-use warren_lab::{Lab, Scratch, node::Node};
+use warren_lab::{Lab, Scratch};
 
 use crate::{
     alone::{ip, run_alone},
@@ -159,14 +158,15 @@ async fn maps_after_a_crash(home: &mut Home) {
     home.start_daemon(true);
     let files = Scratch::new().expect("a directory");
     let start = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_warren"));
-        command.args(["run", "--json", "--no-mdns", "-l", "/ip4/0.0.0.0/tcp/4001", "--state-dir"]);
-        command.arg(files.path("state")).env("RUST_LOG", "warren::nat::portmap=debug");
-        let log = File::create(files.path("log")).expect("a file");
-        let node = Node::start_logged("node", command, None, Some(log)).expect("a node");
+        let launch = crate::warren().launch("node", &["run", "-l", "/ip4/0.0.0.0/tcp/4001"]).with_portmap();
+        let node = launch
+            .state(files.path("state"))
+            .log_filter("warren::nat::portmap=debug")
+            .start()
+            .expect("a node");
         let begun = Instant::now();
         loop {
-            let log = fs::read_to_string(files.path("log")).expect("a log");
+            let log = node.log().expect("a log");
             if log.contains("to this node (PCP)") {
                 return node;
             }

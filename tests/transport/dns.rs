@@ -3,7 +3,6 @@
 use std::{
     fs,
     net::{IpAddr, TcpListener},
-    path::Path,
     process::{Child, Stdio},
     thread,
     time::{Duration, Instant},
@@ -39,7 +38,7 @@ fn dnsmasq_resolves_a_short_name_and_six_records_without_tcp() {
     let (lab, files) = (Lab::new().expect("a lab"), Scratch::new().expect("a directory"));
     let host = lab.host("router").expect("a network namespace");
     lab.nft(&host, NO_TCP).expect("a firewall");
-    let mut command = lab.command(&host, Path::new("dnsmasq"));
+    let mut command = host.command("dnsmasq");
     command.args(["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--log-facility=-"]);
     command.args(["--local=/lan/", "--local=/example/", "--host-record=relay.lan,127.0.0.1"]);
     let peers = [(); 6].map(|()| PeerId::random());

@@ -12,12 +12,13 @@ use anyhow::{Result, ensure};
 use argh::FromArgs;
 use warren_lab::kind::Kind::{self, PortRestricted, SymmetricRandom, SymmetricSequential};
 use warren_lab::process::Usage;
+use warren_lab::program::{self, Data, Key, Profile, Program};
 use warren_lab::table::{Table, median};
-use warren_lab::{Scratch, home};
+use warren_lab::wait::at_once;
+use warren_lab::{Scratch, home, verdict};
 
 use self::direct::Site;
 use super::{footprint, gossip};
-use crate::program::{self, Data, Key, Profile, Program};
 
 const HOMES: [[Kind; 2]; 3] =
     [[PortRestricted; 2], [PortRestricted, SymmetricRandom], [SymmetricSequential; 2]];
@@ -50,10 +51,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: Args) -> Result<()> {
-    if let Some(obstacle) = home::obstacle() {
-        println!("skipped: {obstacle}");
-        return Ok(());
-    }
+    verdict::require(home::obstacle())?;
     ensure!(args.runs >= 1 && args.count >= 1, "--runs and --count must be 1 at least");
     ensure!(
         args.nebula.is_file(),
@@ -74,13 +72,13 @@ pub(crate) fn run(args: Args) -> Result<()> {
     table.row(&row("xz -9e, kB", sizes.iter().map(|(_, packed)| packed / 1e3)));
 
     let mut idle: Vec<Usage> =
-        footprint::idle(&programs, 5, &scratch)?.iter().map(|[_, with_peer]| with_peer.after).collect();
+        footprint::idle(&programs, 5)?.iter().map(|[_, with_peer]| with_peer.after).collect();
     idle.push(Site::new(HOMES[0])?.idle_nebula(&args.nebula)?);
     table.row(&row("idle, resident KiB", idle.iter().map(|usage| usage.rss_kb as f64)));
     table.row(&row("idle, anonymous KiB", idle.iter().map(|usage| usage.anonymous_kb as f64)));
 
     let (runs, failures) = gossip::alternate(&programs, args.runs, "messages", |program| {
-        let run = gossip::pair(program, [1, 2].map(Key::Seed), args.count, SIZE, false, &scratch)?;
+        let run = gossip::pair(program, [1, 2].map(Key::Seed), args.count, SIZE, false)?;
         let micros = run.cpu * 1e6 / gossip::QUOTA;
         Ok((format!("{micros:.0} us each"), micros))
     });
@@ -114,10 +112,8 @@ fn times_to_direct(
     let all = |index| -> Result<Vec<f64>> {
         (0..runs).filter_map(|_| once(index).transpose()).map(|time| Ok(time?.as_secs_f64() * 1e3)).collect()
     };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..=programs.len()).map(|index| scope.spawn(move || all(index))).collect();
-        threads.into_iter().map(|thread| thread.join().expect("a meeting does not panic")).collect()
-    })
+    let indices: Vec<usize> = (0..=programs.len()).collect();
+    at_once(&indices, indices.len(), |index, _| all(*index)).into_iter().collect()
 }
 
 /// The values, each but the first with the ratio of the first one to it.

@@ -15,9 +15,9 @@ use argh::FromArgs;
 use warren_lab::Scratch;
 use warren_lab::node::Node;
 use warren_lab::process::Usage;
-use warren_lab::table::{Limit, Table, aim, median, range};
-
-use crate::program::{self, Carrier, Data, Key, Profile, Program, Setup};
+use warren_lab::program::{self, Carrier, Data, Profile, Program};
+use warren_lab::table::{Limit, Table, aim, median, number, range};
+use warren_lab::tally::clique;
 
 /// Between the last event of starting and connecting and the first look.
 const SETTLE: Duration = Duration::from_secs(5);
@@ -61,20 +61,19 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let scratch = Scratch::new()?;
     let sizes: Vec<(f64, f64)> =
         programs.iter().map(|program| sizes(&program.path, &scratch)).collect::<Result<_>>()?;
-    let starts = start_times(&programs, args.starts, &scratch)?;
-    let idle = idle(&programs, args.seconds, &scratch)?;
+    let starts = start_times(&programs, args.starts)?;
+    let idle = idle(&programs, args.seconds)?;
     report(&programs, &sizes, &starts, &idle, args.seconds);
     Ok(())
 }
 
 /// Milliseconds from exec until the `listening` line was read, alternating between the programs.
-fn start_times(programs: &[Program], starts: usize, scratch: &Scratch) -> Result<Vec<Vec<f64>>> {
+fn start_times(programs: &[Program], starts: usize) -> Result<Vec<Vec<f64>>> {
     let mut times: Vec<Vec<f64>> = programs.iter().map(|_| Vec::new()).collect();
     // One more than asked: the first start of each also reads its binary from the disk.
     for number in 0..=starts {
         for (program, times) in programs.iter().zip(&mut times) {
-            let setup = Setup { carrier: Carrier::Tcp, key: Key::Seed(1), bootstrap: &[], scratch };
-            let mut node = program.start("starting", &setup, None)?;
+            let mut node = program.local("starting", Carrier::Tcp, 1).start()?;
             let listening = node.wait_for("listening")?;
             if number > 0 {
                 times.push(listening.at.duration_since(node.started_at()).as_secs_f64() * 1000.0);
@@ -86,36 +85,23 @@ fn start_times(programs: &[Program], starts: usize, scratch: &Scratch) -> Result
 }
 
 /// For each program a node without peers and one with one peer, all watched over the same seconds.
-pub(super) fn idle(programs: &[Program], seconds: u64, scratch: &Scratch) -> Result<Vec<[Idle; 2]>> {
-    let mut alone = Vec::new();
-    let mut pairs = Vec::new();
+pub(super) fn idle(programs: &[Program], seconds: u64) -> Result<Vec<[Idle; 2]>> {
+    let mut nodes = Vec::new();
     for program in programs {
-        let setup = Setup { carrier: Carrier::Tcp, key: Key::Seed(1), bootstrap: &[], scratch };
-        let mut node = program.start("alone", &setup, None)?;
-        node.listening()?;
-        alone.push(node);
-        let setup = Setup { carrier: Carrier::Tcp, key: Key::Seed(2), bootstrap: &[], scratch };
-        let mut listener = program.start("with a peer", &setup, None)?;
-        let bootstrap = [listener.listening()?];
-        let setup = Setup { carrier: Carrier::Tcp, key: Key::Seed(3), bootstrap: &bootstrap, scratch };
-        let mut dialer = program.start("the peer", &setup, None)?;
-        listener.members(1)?;
-        dialer.members(1)?;
-        pairs.push((listener, dialer));
+        let local = |seed| program.local(&format!("node {seed}"), Carrier::Tcp, seed);
+        // One alone, and a pair.
+        nodes.extend(clique([local(1)])?.0);
+        nodes.extend(clique([local(2), local(3)])?.0);
     }
     eprintln!("  watching {} idle nodes for {seconds} s", programs.len() * 3);
     std::thread::sleep(SETTLE);
     let look = || -> Result<Vec<[Usage; 2]>> {
-        alone
-            .iter()
-            .zip(&pairs)
-            .map(|(alone, (listener, _))| Ok([alone.usage()?, listener.usage()?]))
-            .collect()
+        nodes.chunks(3).map(|nodes| Ok([nodes[0].usage()?, nodes[1].usage()?])).collect()
     };
     let before = look()?;
     std::thread::sleep(Duration::from_secs(seconds));
     let after = look()?;
-    alone.into_iter().chain(pairs.into_iter().flat_map(<[Node; 2]>::from)).try_for_each(Node::stop)?;
+    nodes.into_iter().try_for_each(Node::stop)?;
     let over = |before: Usage, after: Usage| Idle {
         after,
         // A thread that ended in between takes its switches along.
@@ -147,10 +133,7 @@ fn report(programs: &[Program], sizes: &[(f64, f64)], starts: &[Vec<f64>], idle:
     let mut row = |name: &str, values: Vec<f64>, digits: usize| {
         let mut cells = vec![name.to_owned()];
         cells.extend(values.iter().map(|value| format!("{value:.digits$}")));
-        // No ratio to nothing.
-        let ratio =
-            |value: &f64| if values[0] > 0.0 { format!("{:.2}", value / values[0]) } else { "-".to_owned() };
-        cells.extend(values.get(1).map(ratio));
+        cells.extend(values.get(1).map(|value| number(value / values[0], 2)));
         table.row(&cells);
     };
     row("exec to listening, ms, median", starts.iter().map(|times| median(times)).collect(), 1);

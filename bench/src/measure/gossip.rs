@@ -14,26 +14,21 @@
 //!   cost: CPU per delivery is the time of all nodes, divided by messages times receivers.
 
 mod mesh;
-pub(crate) mod tally;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use warren_lab::Scratch;
-use warren_lab::node::{Handled, Node, Tap};
+use warren_lab::node::{Handled, Tap};
+use warren_lab::program::{self, Carrier, Data, Key, KeyType, Profile, Program};
 use warren_lab::table::{Limit, Table, aim, median, range};
-
-use self::tally::{DIGITS, Tally, text};
-use crate::program::{self, Carrier, Data, Key, KeyType, Kind, Profile, Program, Setup};
+use warren_lab::tally::{DIGITS, Tally, WARM_UP, fence, text, warm_up};
 
 /// CPU time is quoted per this many messages.
 pub(super) const QUOTA: f64 = 100_000.0;
-
-/// How long two nodes may take from joining to the first message that gets through.
-const WARM_UP: Duration = Duration::from_secs(15);
 
 /// Messages per second and CPU seconds per 100,000 of them, of warren beside upstream libp2p on tokio.
 #[derive(FromArgs)]
@@ -97,7 +92,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let mut programs = vec![reference.clone()];
     if !args.reference_only {
         let plain = program::warren(args.warren.clone(), Data::Plain, Profile::Measured)?;
-        let envelope = Program { kind: Kind::Warren(Data::Envelope), path: plain.path.clone() };
+        let envelope = Program::warren(&plain.path);
         programs.push(plain);
         programs.extend((!args.plain_only).then_some(envelope));
     }
@@ -115,27 +110,31 @@ pub(crate) fn run(args: Args) -> Result<()> {
     for key_type in key_types {
         // In files, as no program but the reference takes an Ed25519 seed.
         let files = [1, 2].map(|seed| (seed, scratch.path(&format!("{key_type}-{seed}.key"))));
-        files.iter().try_for_each(|(seed, path)| reference.write_key(key_type, *seed, path))?;
+        files.iter().try_for_each(|(seed, path)| write_key(&reference, key_type, *seed, path))?;
         let keys = files.each_ref().map(|(seed, path)| Key::File(path, key_type, *seed));
         let (runs, failed) = alternate(&programs, args.runs, &key_type.to_string(), |program| {
-            let run = pair(program, keys, args.count, args.size, args.flood, &scratch)?;
+            let run = pair(program, keys, args.count, args.size, args.flood)?;
             Ok((format!("{:.0} msg/s, {:.2} CPU s per {QUOTA}", run.rate, run.cpu), run))
         });
         failures += failed;
         report(key_type, &programs, &runs);
     }
     if args.mesh > 0 {
-        let plan = mesh::Plan {
-            nodes: args.mesh,
-            rate: args.mesh_rate,
-            seconds: args.mesh_seconds,
-            size: args.size,
-            runs: args.runs,
-        };
-        failures += mesh::run(&programs, &plan, &scratch);
+        failures += mesh::run(&programs, &args);
     }
     ensure!(failures == 0, "{failures} runs failed: see above");
     Ok(())
+}
+
+/// Has the reference peer write the key file of this seed.
+fn write_key(reference: &Program, key_type: KeyType, seed: u64, path: &Path) -> Result<()> {
+    let launch = reference.at("writing a key", &Carrier::Tcp.any_port(), Key::File(path, key_type, seed));
+    let mut node = launch.option("--identity-out", path).start()?;
+    node.peer()?;
+    node.stop()?;
+    // A careful program refuses or reports a key that others can read.
+    let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
+    std::fs::set_permissions(path, private).with_context(|| format!("cannot protect {}", path.display()))
 }
 
 /// Runs each program in turn, `rounds` times over. A run that fails (messages lost, or shown twice) is reported
@@ -173,18 +172,16 @@ pub(super) fn pair(
     count: usize,
     size: usize,
     is_flood: bool,
-    scratch: &Scratch,
 ) -> Result<Run> {
     let tally = Tally::new(count);
     let (shown, turns) = mpsc::channel();
-    let setup = Setup { carrier: Carrier::Tcp, key: keys[0], bootstrap: &[], scratch };
-    let mut subscriber = program.start("subscriber", &setup, Some(telling(tally.tap(), shown)))?;
-    let bootstrap = [subscriber.listening()?];
-    let setup = Setup { carrier: Carrier::Tcp, key: keys[1], bootstrap: &bootstrap, scratch };
-    let mut publisher = program.start("publisher", &setup, Some(tally.tap()))?;
+    let launch = |name, key| program.at(name, &Carrier::Tcp.any_port(), key);
+    let mut subscriber = launch("subscriber", keys[0]).tap(telling(tally.tap(), shown)).start()?;
+    let mut publisher =
+        launch("publisher", keys[1]).bootstrap([subscriber.listening()?]).tap(tally.tap()).start()?;
     publisher.members(1)?;
     subscriber.members(1)?;
-    warm_up(&mut publisher, &mut [&mut subscriber])?;
+    warm_up(&mut publisher, std::slice::from_mut(&mut subscriber))?;
 
     let before = publisher.usage()?.cpu + subscriber.usage()?.cpu;
     let start = Instant::now();
@@ -219,43 +216,6 @@ fn telling(mut tap: Tap, shown: mpsc::Sender<()>) -> Tap {
         }
         handled
     })
-}
-
-/// Sends words until each subscriber has heard one: only then is the way through known to be open.
-pub(crate) fn warm_up(publisher: &mut Node, subscribers: &mut [&mut Node]) -> Result<()> {
-    let deadline = Instant::now() + WARM_UP;
-    let mut deaf: Vec<usize> = (0..subscribers.len()).collect();
-    for number in 1.. {
-        let word = format!("warm-up {number}");
-        let sent = publisher.send(&word);
-        deaf.retain(|index| {
-            let heard = subscribers[*index].wait("a warm-up message", Duration::from_millis(500), |event| {
-                event.is("message") && event.str("text").starts_with("warm-up")
-            });
-            sent.is_err() || heard.is_err()
-        });
-        if deaf.is_empty() {
-            return Ok(());
-        }
-        if Instant::now() > deadline {
-            sent.context("the publisher could not send at all")?;
-            let names: Vec<&str> = deaf.iter().map(|index| subscribers[*index].name()).collect();
-            anyhow::bail!(
-                publisher.complaint(&format!("was not heard by {} within {WARM_UP:?}", names.join(", ")))
-            );
-        }
-    }
-    Ok(())
-}
-
-/// Sends a last word and waits for it: what was sent before has then been shown, twice if it came twice.
-pub(crate) fn fence(publisher: &mut Node, subscriber: &mut Node) -> Result<()> {
-    let word = format!("fence for {}", subscriber.name());
-    publisher.send(&word)?;
-    subscriber.wait("the last message", WARM_UP, |event| {
-        event.is("message") && event.str("text").trim_end() == word
-    })?;
-    Ok(())
 }
 
 fn report(key_type: KeyType, programs: &[Program], runs: &[Vec<Run>]) {

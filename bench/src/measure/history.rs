@@ -12,7 +12,6 @@
 mod naive;
 
 use std::fs::{self, File};
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -21,13 +20,13 @@ use argh::FromArgs;
 use serde_json::json;
 use warren_lab::home::Home;
 use warren_lab::kind::Kind;
-use warren_lab::node::{Event, Node};
-use warren_lab::table::{Limit, Table, aim, median};
-use warren_lab::{Counters, Lab, Scratch};
+use warren_lab::memory_of::{self, Comparison};
+use warren_lab::node::Node;
+use warren_lab::program::{self, Data, Profile};
+use warren_lab::table::{Limit, Table, aim, median, number};
+use warren_lab::{Counters, Lab, World, verdict};
 
 use self::naive::Sets;
-use crate::memory_of::{self, Comparison};
-use crate::program::{self, Data, Profile, Program};
 
 const ROOM: &str = "den";
 
@@ -65,9 +64,7 @@ pub(crate) struct Args {
 
 /// Where it all happens.
 struct Stage<'a> {
-    warren: &'a Program,
-    lab: &'a Lab,
-    scratch: &'a Scratch,
+    world: &'a World,
     /// Those of `full` and `behind`.
     homes: [Home; 2],
     /// A directory with all messages, the last text, and the mean size of an envelope.
@@ -93,18 +90,15 @@ pub(crate) fn run(args: Args) -> Result<()> {
         (10..=5000).contains(&args.entries) && args.runs >= 1,
         "--entries is 10 to 5000, --runs 1 at least"
     );
-    if let Some(obstacle) = Lab::obstacle() {
-        println!("skipped: {obstacle}");
-        return Ok(());
-    }
+    verdict::require(Lab::obstacle())?;
     let warren = program::warren(args.warren.clone(), Data::Envelope, Profile::Measured)?;
-    let (scratch, lab) = (Scratch::new()?, Lab::new()?);
-    let homes = [Home::new(&lab, Kind::Public, "full", 1)?, Home::new(&lab, Kind::Public, "behind", 2)?];
-    let full = scratch.path("full");
+    let world = World::new(&warren, None)?;
+    let homes = [world.home(Kind::Public, "full", 1)?, world.home(Kind::Public, "behind", 2)?];
+    let full = world.scratch.path("full");
     let last = format!("line {:04}", args.entries);
-    let mut stage = Stage { warren: &warren, lab: &lab, scratch: &scratch, homes, full, last, envelope: 0 };
+    let mut stage = Stage { world: &world, homes, full, last, envelope: 0 };
     stage.fill(args.entries)?;
-    lab.slow_down(Duration::from_millis(args.delay))?;
+    world.lab.slow_down(Duration::from_millis(args.delay))?;
     println!("history: {} messages, {} ms each way, medians of {} runs", args.entries, args.delay, args.runs);
     let mut table =
         Table::new(&["missing", "way", "seconds", "kB on the wire", "round trips", "kB of the protocol"]);
@@ -136,27 +130,23 @@ pub(crate) fn run(args: Args) -> Result<()> {
 impl Stage<'_> {
     /// A node with the history in this directory. Its log is there, too.
     fn start(&self, index: usize, room: &str, dir: &Path) -> Result<Node> {
-        let mut command = self.lab.command(&self.homes[index].host, &self.warren.path);
-        self.warren.member(&mut command, room, 1 + index as u64, dir, true);
-        command.args(["--no-mdns", "--no-portmap", "--no-discovery"]).env("RUST_LOG", memory_of::LOG);
-        command.arg("--history").arg(dir.join("history"));
-        let log = File::create(dir.join("log"))?;
-        Node::start_logged(["full", "behind"][index], command, None, Some(log))
+        let member =
+            self.world.member(&self.homes[index].host, ["full", "behind"][index], room, 1 + index as u64);
+        let member = member.state(dir).logs(Some(dir)).log_filter(memory_of::LOG);
+        member.arg("--no-discovery").option("--history", dir.join("history")).start()
     }
 
     /// Has one node say all messages to the other, and keeps its directory.
     fn fill(&mut self, entries: usize) -> Result<()> {
-        fs::create_dir_all(&self.full)?;
         let mut author = self.start(0, ROOM, &self.full)?;
-        let mut listener = self.start(1, ROOM, &self.scratch.state_dir("listener")?)?;
-        connect(&mut listener, &mut author, self.homes[0].public[0])?;
+        let mut listener = self.start(1, ROOM, &self.world.scratch.state_dir("listener")?)?;
+        connect(&mut listener, &mut author)?;
         author.members(1)?;
         let lines = (1..=entries).map(|number| format!("send line {number:04}"));
         let feed = author.feed(lines, None)?;
         author.fed(feed)?;
-        let last = |event: &Event| event.is("message") && event.str("text") == self.last;
-        listener.wait("the last line", PATIENCE, last)?;
-        let known = memory_of::ids(&mut author, ROOM)?.len();
+        listener.hear(&self.last, PATIENCE)?;
+        let known = memory_of::texts(&mut author, ROOM)?.len();
         ensure!(known == entries, "the author remembers {known} messages of {entries}");
         [author, listener].into_iter().try_for_each(Node::stop)?;
         let sizes =
@@ -167,7 +157,7 @@ impl Stage<'_> {
 
     /// One lacks so many messages, and joins the room.
     fn catch_up(&self, missing: usize, run: usize, figures: &mut Figures) -> Result<()> {
-        let dirs = ["full", "behind"].map(|name| self.scratch.path(&format!("{name}-{missing}-{run}")));
+        let dirs = ["full", "behind"].map(|name| self.world.scratch.path(&format!("{name}-{missing}-{run}")));
         for dir in &dirs {
             fs::create_dir_all(dir.join("history"))?;
         }
@@ -186,21 +176,20 @@ impl Stage<'_> {
         }
         let mut full = self.start(0, ROOM, &dirs[0])?;
         let mut behind = self.start(1, "elsewhere", &dirs[1])?;
-        connect(&mut behind, &mut full, self.homes[0].public[0])?;
+        connect(&mut behind, &mut full)?;
         std::thread::sleep(REST);
         let before = self.traffic()?;
         let start = Instant::now();
         behind.command(json!({"cmd": "join", "room": ROOM}))?;
-        let last = |event: &Event| event.is("message") && event.str("text") == self.last;
-        let seen = behind.wait("the last line", PATIENCE, last)?;
+        let seen = behind.hear(&self.last, PATIENCE)?;
         ensure!(seen.body["history"] == true, "it is no history: {seen}");
         figures.seconds.push((seen.at - start).as_secs_f64());
         std::thread::sleep(REST);
         figures.kb.push(self.traffic()?.since(before).ip_bytes() as f64 / 1000.0);
-        let sets = [memory_of::ids(&mut full, ROOM)?, memory_of::ids(&mut behind, ROOM)?];
+        let sets = [memory_of::texts(&mut full, ROOM)?, memory_of::texts(&mut behind, ROOM)?];
         ensure!(sets[0] == sets[1], "one remembers {}, the other {} messages", sets[0].len(), sets[1].len());
         [full, behind].into_iter().try_for_each(Node::stop)?;
-        let sum = Comparison::read(&dirs[0].join("log"))?.and(Comparison::read(&dirs[1].join("log"))?);
+        let sum = Comparison::read([dirs[0].join("full.log"), dirs[1].join("behind.log")])?;
         if sum.steps > 0 {
             // Each step of one side is answered by the other.
             figures.trips.push(sum.steps as f64 / 2.0);
@@ -216,23 +205,20 @@ impl Stage<'_> {
             before = self.traffic()?;
             Ok(())
         };
-        let took = naive::compare(self.lab, server, &self.homes[1].host, &sets, begin)?;
+        let took = naive::compare(server, &self.homes[1].host, &sets, begin)?;
         figures.seconds.push(took.as_secs_f64());
         figures.kb.push(self.traffic()?.since(before).ip_bytes() as f64 / 1000.0);
         Ok(())
     }
 
     fn traffic(&self) -> Result<Counters> {
-        Ok(self.lab.counters(&[&self.homes[0].uplink])?[0])
+        Ok(self.world.lab.counters(&[&self.homes[0].uplink])?[0])
     }
 }
 
 impl Figures {
     fn row(&self, missing: usize, way: &str) -> Vec<String> {
-        let figure = |values: &[f64], digits: usize| match values {
-            [] => "-".to_owned(),
-            _ => format!("{:.digits$}", median(values)),
-        };
+        let figure = |values: &[f64], digits: usize| number(median(values), digits);
         vec![
             missing.to_string(),
             way.to_owned(),
@@ -250,11 +236,10 @@ impl Figures {
     }
 }
 
-/// Connects one node to the other, which listens at this address.
-fn connect(from: &mut Node, to: &mut Node, ip: IpAddr) -> Result<()> {
-    let start = format!("/ip4/{ip}/udp/");
-    let is_public = |event: &Event| event.is("listening") && event.str("addr").starts_with(&start);
-    let addr = to.wait("its address", PATIENCE, is_public)?;
+/// Connects one node to the other.
+fn connect(from: &mut Node, to: &mut Node) -> Result<()> {
+    let addr =
+        to.listens("its address", PATIENCE, |addr| addr.starts_with("/ip4/11.") && addr.contains("/udp/"))?;
     from.command(json!({"cmd": "connect", "addr": addr.str("addr")}))?;
     from.wait_for("peer_connected").map(drop)
 }

@@ -18,14 +18,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
+use warren_lab::choice::chosen;
 use warren_lab::line::Line;
-use warren_lab::table::{Limit, Table, aim, median};
-use warren_lab::{Lab, process};
+use warren_lab::program::{self, Data, Profile};
+use warren_lab::table::{Limit, Table, aim, number};
+use warren_lab::wait::beside;
+use warren_lab::{Lab, process, verdict};
 
 use self::hosts::Hosts;
 use self::traffic::Stream;
 use self::ways::{Programs, Way};
-use crate::program::{self, Data, Profile};
 
 /// Ports and files on lines with delay, loss and a rate, beside OpenSSH, WireGuard and dumbpipe.
 #[derive(FromArgs)]
@@ -80,38 +82,21 @@ const SCENES: [(&str, Scene); 4] =
     [("ports", ports), ("fairness", fairness), ("files", files::run), ("memory", memory)];
 
 pub(crate) fn run(args: Args) -> Result<()> {
-    are_known("--only", &args.only, &SCENES)?;
-    are_known("--line", &args.line, &LINES)?;
-    are_known("--way", &args.way, &Way::ALL)?;
+    let scenes = chosen("scene", &args.only, &SCENES)?;
+    chosen("line", &args.line, &LINES)?;
+    chosen("way", &args.way, &Way::ALL)?;
     ensure!(args.runs > 0 && args.seconds >= 3, "it takes a run and three seconds at least");
-    if let Some(obstacle) = Lab::obstacle() {
-        println!("skipped: {obstacle}");
-        return Ok(());
-    }
+    verdict::require(Lab::obstacle())?;
     let warren = program::warren(args.warren.clone(), Data::Envelope, Profile::Measured)?.path;
     let programs = Programs { warren, dumbpipe: args.dumbpipe.clone() };
     let control = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control")?;
     println!("lines: medians of {} runs; the kernel's TCP has {}", args.runs, control.trim());
-    chosen(&args.only, SCENES).try_for_each(|(name, scene)| scene(&args, &programs).context(name))
-}
-
-fn are_known<T>(option: &str, words: &[String], known: &[(&str, T)]) -> Result<()> {
-    let unknown = words.iter().find(|word| known.iter().all(|(name, _)| name != word));
-    ensure!(unknown.is_none(), "{option} '{}' is not known; see --help", unknown.map_or("", String::as_str));
-    Ok(())
-}
-
-fn chosen<T, const N: usize>(
-    words: &[String],
-    all: [(&'static str, T); N],
-) -> impl Iterator<Item = (&'static str, T)> {
-    all.into_iter().filter(|(name, _)| words.is_empty() || words.iter().any(|word| word == name))
+    scenes.into_iter().try_for_each(|(name, scene)| scene(&args, &programs).context(name))
 }
 
 /// The median of each figure, over runs that get their number.
 fn medians<const N: usize>(runs: u64, run: impl FnMut(u64) -> Result<[f64; N]>) -> Result<[f64; N]> {
-    let runs = (0..runs).map(run).collect::<Result<Vec<_>>>()?;
-    Ok(std::array::from_fn(|at| median(&runs.iter().map(|run| run[at]).collect::<Vec<_>>())))
+    Ok(warren_lab::table::medians(&(0..runs).map(run).collect::<Result<Vec<_>>>()?))
 }
 
 #[derive(Clone, Copy)]
@@ -123,18 +108,13 @@ struct Figures {
 
 fn ports(args: &Args, programs: &Programs) -> Result<()> {
     let time = Duration::from_secs(args.seconds.into());
-    for (name, line) in chosen(&args.line, LINES) {
+    for (name, line) in chosen("line", &args.line, &LINES)? {
         let mut table = Table::new(&[name, "Mbit/s", "echo, ms", "CPU s/GB"]);
         let mut measured = Vec::new();
-        for (name, way) in chosen(&args.way, Way::ALL) {
+        for (name, way) in chosen("way", &args.way, &Way::ALL)? {
             let run = |seed| port(&Hosts::new(line, seed)?, way, programs, time);
             let [mbit, echo_ms, cpu_per_gb] = medians(args.runs, run).context(name)?;
-            table.row(&[
-                name.into(),
-                format!("{mbit:.1}"),
-                format!("{echo_ms:.1}"),
-                format!("{cpu_per_gb:.1}"),
-            ]);
+            table.row(&[name.into(), number(mbit, 1), number(echo_ms, 1), number(cpu_per_gb, 1)]);
             measured.push((way, Figures { mbit, echo_ms, cpu_per_gb }));
         }
         if let Some(Line { bits_per_second, delay, loss }) = line {
@@ -151,17 +131,11 @@ fn port(hosts: &Hosts, way: Way, programs: &Programs, time: Duration) -> Result<
     let passage = way.open(hosts, programs)?;
     let mut typist = Stream::open(hosts, passage.ip, ways::ECHO_PORT)?;
     let (bulk, before) = (Stream::open(hosts, passage.ip, ways::BULK_PORT)?, passage.cpu()?);
-    let (bytes, echo_ms) = std::thread::scope(|scope| {
-        let second = Duration::from_secs(1);
-        let echo = scope.spawn(move || typist.echo_ms(2 * second, time - second / 2));
-        (bulk.fill(Duration::ZERO, time), echo.join())
-    });
+    let second = Duration::from_secs(1);
+    let (echo_ms, bytes) =
+        beside(|_| typist.echo_ms(2 * second, time - second / 2), || bulk.fill(Duration::ZERO, time));
     let (bytes, cpu) = (bytes? as f64, (passage.cpu()? - before).as_secs_f64());
-    Ok([
-        8e-6 * bytes / time.as_secs_f64(),
-        echo_ms.ok().context("a thread has panicked")??,
-        cpu * 1e9 / bytes,
-    ])
+    Ok([8e-6 * bytes / time.as_secs_f64(), echo_ms?, cpu * 1e9 / bytes])
 }
 
 /// Prints the aims for which both ways were measured.
@@ -194,11 +168,8 @@ fn fairness(args: &Args, programs: &Programs) -> Result<()> {
                 std::thread::sleep(wait);
                 stream.fill(time / 2 - wait, time - wait)
             };
-            let (ours, theirs) = std::thread::scope(|scope| {
-                let theirs = scope.spawn(|| fill(theirs, waits[1]));
-                (fill(ours, waits[0]), theirs.join())
-            });
-            let bytes = [ours?, theirs.ok().context("a thread has panicked")??];
+            let (theirs, ours) = beside(|_| fill(theirs, waits[1]), || fill(ours, waits[0]));
+            let bytes = [ours?, theirs?];
             Ok(bytes.map(|bytes| 8.0 * bytes as f64 / (time / 2).as_secs_f64() / NARROW.bits_per_second))
         })?;
         println!("shares of a line of 10 Mbit/s, {order}");

@@ -1,7 +1,7 @@
-//! `link`: what distance costs, QUIC beside TCP, through a slow and lossy link in user space.
+//! `link`: what distance costs, QUIC beside TCP, through a slow and lossy link.
 //!
 //! ```text
-//!   dialler ──▶ proxy: 45 ms each way, give or take 10, 1 % lost ──▶ listener
+//!   dialler ──▶ the lab's Internet: 45 ms each way, give or take 10, 1 % lost ──▶ listener
 //! ```
 //! First over a link that has the delay and nothing else, where a duration is a count of round trips; then over
 //! the lossy one.
@@ -10,22 +10,21 @@
 //! message takes at least 2 more: gossipsub's stream, the subscription, and the message. Latency counts from the `send`
 //! command to the other node's `message` event.
 
-mod proxy;
-
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use serde_json::json;
-use warren_lab::Scratch;
-use warren_lab::node::{Node, PROMPTLY};
-use warren_lab::table::{Limit, Table, aim, median, range};
+use warren_lab::home::Home;
+use warren_lab::impairment::Impairment;
+use warren_lab::kind::Kind;
+use warren_lab::node::Node;
+use warren_lab::program::{self, Carrier, Data, Profile, Program, ROOM};
+use warren_lab::table::{Limit, Table, aim, median};
+use warren_lab::{Lab, verdict};
 
-use self::proxy::{Link, Proxy};
 use super::transport::{self, Streams};
-use crate::program::{self, Carrier, Data, Profile, Program};
 
 /// Between two messages of the conversation.
 const PACE: Duration = Duration::from_millis(100);
@@ -33,14 +32,14 @@ const PACE: Duration = Duration::from_millis(100);
 /// A message that has not come by then is lost.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Round trips to connect and to greet, message latency and CPU time of QUIC beside TCP, over a slow link.
+/// Round trips to connect and to greet, message latency and CPU time of QUIC beside TCP, over a slow link (needs root).
 #[derive(FromArgs)]
 #[argh(subcommand, name = "link")]
 pub(crate) struct Args {
     /// delay of the link, each way, ms (default 45)
     #[argh(option, default = "45")]
     delay: u64,
-    /// greatest deviation from the delay, ms (default 10)
+    /// standard deviation of the delay, ms (default 10)
     #[argh(option, default = "10")]
     jitter: u64,
     /// loss, per cent (default 1)
@@ -80,19 +79,23 @@ pub(crate) fn run(args: Args) -> Result<()> {
     ensure!(args.runs >= 1 && args.messages >= 1, "--runs and --messages must be 1 at least");
     ensure!(args.jitter <= args.delay && args.delay <= 2000, "--jitter is --delay at most, and that is 2000");
     ensure!((0.0..=50.0).contains(&args.loss), "--loss is 0 to 50");
+    verdict::require(Lab::obstacle())?;
     let warren = program::warren(args.warren.clone(), Data::Envelope, Profile::Measured)?;
     let streams = transport::streams(args.streams.clone(), Streams::Warren)?;
-    let scratch = Scratch::new()?;
-    let delay = Duration::from_millis(args.delay);
-    let exact = Link { delay, jitter: Duration::ZERO, loss: 0.0 };
-    let lossy = Link { delay, jitter: Duration::from_millis(args.jitter), loss: args.loss / 100.0 };
+    let exact = Impairment { delay: Duration::from_millis(args.delay), ..Impairment::default() };
+    let lossy = Impairment { jitter: Duration::from_millis(args.jitter), loss: args.loss / 100.0, ..exact };
     for link in [exact, lossy] {
+        let lab = Lab::new()?;
+        lab.emulate(link)?;
+        lab.detour(true)?;
+        let homes =
+            [Home::new(&lab, Kind::Public, "listener", 1)?, Home::new(&lab, Kind::Public, "dialler", 2)?];
         let mut figures = [Figures::default(), Figures::default()];
         for round in 1..=args.runs {
             for (carrier, figures) in [Carrier::Quic, Carrier::Tcp].into_iter().zip(&mut figures) {
                 let what = || format!("{carrier}, run {round}");
-                greet(&streams, carrier, link, figures).with_context(what)?;
-                chat(&warren, carrier, link, args.messages, &scratch, figures).with_context(what)?;
+                greet(&streams, carrier, &homes, figures).with_context(what)?;
+                chat(&warren, carrier, &homes, args.messages, figures).with_context(what)?;
                 eprintln!("  {}", what());
             }
         }
@@ -102,18 +105,19 @@ pub(crate) fn run(args: Args) -> Result<()> {
 }
 
 /// The transport alone.
-fn greet(path: &PathBuf, carrier: Carrier, link: Link, figures: &mut Figures) -> Result<()> {
-    let (listener, addr) = transport::start(path, carrier.word(), "listener")?;
-    let (proxy, addr) = proxy(carrier, &addr, link)?;
-    let (mut dialler, _) = transport::start(path, carrier.word(), "dialler")?;
-    dialler.line(&format!("hello {addr}"))?;
+fn greet(path: &Path, carrier: Carrier, homes: &[Home; 2], figures: &mut Figures) -> Result<()> {
+    let start = |name, home: &Home| {
+        transport::launch(path, carrier, name).arg(carrier.listen(home.ip(), 0)).on(&home.host).start()
+    };
+    let (mut listener, mut dialler) = (start("listener", &homes[0])?, start("dialler", &homes[1])?);
+    dialler.listening()?;
+    dialler.line(&format!("hello {}", listener.listening()?))?;
     let greeted = dialler.wait("greeted", PATIENCE, |event| event.is("greeted"))?;
     let seconds = |field: &str| greeted.body[field].as_f64().context("no time was given");
     figures.bare_connected.push(seconds("connected")?);
     figures.bare_greeted.push(seconds("seconds")?);
     dialler.stop()?;
     listener.stop()?;
-    drop(proxy);
     Ok(())
 }
 
@@ -121,26 +125,26 @@ fn greet(path: &PathBuf, carrier: Carrier, link: Link, figures: &mut Figures) ->
 fn chat(
     warren: &Program,
     carrier: Carrier,
-    link: Link,
+    homes: &[Home; 2],
     messages: usize,
-    scratch: &Scratch,
     figures: &mut Figures,
 ) -> Result<()> {
-    let mut listener = warren.start_warren("listener", 1, carrier, None, scratch)?;
-    let (proxy, addr) = proxy(carrier, &listener.listening()?, link)?;
-    let mut dialler = warren.start_warren("dialler", 2, carrier, Some("first"), scratch)?;
+    let launch = |name, home: &Home| {
+        let words = ["run", "--room", ROOM, &carrier.only(), "--listen", &carrier.listen(home.ip(), 0)];
+        warren.launch(name, &words).on(&home.host)
+    };
+    let mut listener = launch("listener", &homes[0]).seed(1).start()?;
+    let addr = listener.listening()?;
+    let mut dialler = launch("dialler", &homes[1]).seed(2).option("--publish", "first").start()?;
     dialler.listening()?;
     let cpu = |a: &Node, b: &Node| -> Result<f64> { Ok((a.usage()?.cpu + b.usage()?.cpu).as_secs_f64()) };
     let before = cpu(&dialler, &listener)?;
     let start = Instant::now();
     dialler.line(&json!({"cmd": "connect", "addr": addr}).to_string())?;
     let connected = dialler.wait_for("peer_connected")?;
-    ensure!(
-        connected.str("addr").contains(&format!("/{}", proxy.addr.port())),
-        "not over the link: {connected}"
-    );
+    ensure!(connected.str("addr").contains(&homes[0].ip().to_string()), "not over the link: {connected}");
     figures.connected.push((connected.at - start).as_secs_f64());
-    let first = message(&mut listener, "first")?;
+    let first = listener.hear("first", PATIENCE)?.at;
     figures.first_message.push((first - start).as_secs_f64());
     let mut sent = Vec::new();
     for number in 0..messages {
@@ -149,59 +153,32 @@ fn chat(
         dialler.line(&json!({"cmd": "send", "text": format!("number {number}")}).to_string())?;
     }
     for (number, sent) in sent.into_iter().enumerate() {
-        let shown = message(&mut listener, &format!("number {number}"))?;
+        let shown = listener.hear(&format!("number {number}"), PATIENCE)?.at;
         figures.latency.push((shown - sent).as_secs_f64());
     }
     figures.cpu.push(cpu(&dialler, &listener)? - before);
     dialler.stop()?;
     listener.stop()?;
-    drop(proxy);
     Ok(())
 }
 
-/// When a node showed the message of this text.
-fn message(node: &mut Node, text: &str) -> Result<Instant> {
-    let patience = PATIENCE.max(PROMPTLY);
-    let what = format!("message '{text}'");
-    Ok(node.wait(&what, patience, |event| event.is("message") && event.str("text") == text)?.at)
-}
-
-/// A link to the listener at this address, and the address on this side of it.
-fn proxy(carrier: Carrier, addr: &str, link: Link) -> Result<(Proxy, String)> {
-    // "/ip4/127.0.0.1/udp/4001/quic-v1/p2p/12D3..."
-    let mut parts: Vec<&str> = addr.split('/').collect();
-    let port: u16 = parts.get(4).and_then(|port| port.parse().ok()).with_context(|| addr.to_owned())?;
-    let to = SocketAddr::from(([127, 0, 0, 1], port));
-    let proxy = match carrier {
-        Carrier::Quic => Proxy::udp(to, link)?,
-        Carrier::Tcp => Proxy::tcp(to, link)?,
-    };
-    let port = proxy.addr.port().to_string();
-    parts[4] = &port;
-    let addr = parts.join("/");
-    Ok((proxy, addr))
-}
-
-fn report(args: &Args, link: Link, figures: &[Figures; 2]) {
-    let Link { delay, jitter, loss } = link;
+fn report(args: &Args, link: Impairment, figures: &[Figures; 2]) {
+    let Impairment { delay, jitter, loss, .. } = link;
     println!(
         "link: {delay:?} +- {jitter:?} each way, {} % lost; {} runs, {} messages each",
         loss * 100.0,
         args.runs,
         args.messages
     );
-    let trip = link.round_trip().as_secs_f64();
+    let trip = 2.0 * delay.as_secs_f64();
     let mut table = Table::new(&["figure", "QUIC", "", "", "TCP", "", ""]);
     table.row(&["", "median", "least", "greatest", "median", "least", "greatest"].map(str::to_owned));
     let mut row = |name: &str, unit: f64, digits: usize, of: fn(&Figures) -> &Vec<f64>| -> [f64; 2] {
-        let mut cells = vec![name.to_owned()];
-        for figures in figures {
-            let values = of(figures);
-            let (least, greatest) = range(values);
-            cells.extend([median(values), least, greatest].map(|value| format!("{:.digits$}", value / unit)));
-        }
-        table.row(&cells);
-        [0, 1].map(|index| median(of(&figures[index])) / unit)
+        let [quic, tcp] = figures
+            .each_ref()
+            .map(|figures| of(figures).iter().map(|value| value / unit).collect::<Vec<_>>());
+        table.spread(name, digits, &[&quic, &tcp]);
+        [median(&quic), median(&tcp)]
     };
     row("transport: dial to connected, round trips", trip, 2, |f| &f.bare_connected);
     let greeted = row("transport: dial to first byte and back, round trips", trip, 2, |f| &f.bare_greeted);

@@ -19,13 +19,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use argh::FromArgs;
-use warren_lab::Scratch;
 use warren_lab::memory_limit::{Cgroup, MemoryLimit};
-use warren_lab::table::{Limit, Table, aim};
+use warren_lab::program::{self, Data, Kind, Profile, Program};
+use warren_lab::table::{Limit, Table, aim, number};
+use warren_lab::{Scratch, relay_peers, verdict};
 
 use self::load::{Growth, Outcome, Plan, SmallMachine};
-use crate::program::{self, Data, Kind, Profile, Program};
-use crate::relay_peers;
 
 /// Growth of resident memory under load, of warren beside upstream libp2p on tokio, and life in 24 MB.
 #[derive(FromArgs)]
@@ -62,14 +61,7 @@ enum Case {
     Rlimit,
 }
 
-const CASES: [(Case, &str); 6] = [
-    (Case::Small, "small"),
-    (Case::Large, "large"),
-    (Case::Steady, "steady"),
-    (Case::Flood, "flood"),
-    (Case::Cgroup, "cgroup"),
-    (Case::Rlimit, "rlimit"),
-];
+const CASES: [Case; 6] = [Case::Small, Case::Large, Case::Steady, Case::Flood, Case::Cgroup, Case::Rlimit];
 
 /// The small machine's memory. Unit: kB. What OpenWrt's service gives on a router of 64 MB (`read_memory` in
 /// `openwrt/warren/files/warren.init`).
@@ -87,15 +79,13 @@ impl FromStr for Case {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Self, String> {
-        let case = CASES.iter().find(|(_, name)| *name == word);
-        let names = CASES.map(|(_, name)| name).join(", ");
-        case.map(|(case, _)| *case).ok_or_else(|| format!("`{word}` is no case: there are {names}"))
+        warren_lab::choice::named("case", word, CASES)
     }
 }
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(CASES.iter().find(|(case, _)| case == self).map_or("", |(_, name)| name))
+        f.write_str(&format!("{self:?}").to_lowercase())
     }
 }
 
@@ -150,20 +140,20 @@ pub(crate) fn run(args: Args) -> Result<()> {
         programs.push(program::warren(path, Data::Envelope, Profile::Measured)?);
     }
     let scratch = Scratch::new()?;
-    let all = CASES.map(|(case, _)| case).into_iter();
+    let all = CASES.into_iter();
     let cases: Vec<Case> = all.filter(|case| args.only.is_empty() || args.only.contains(case)).collect();
     let peers = match cases.iter().any(|case| case.is_small_machine()) {
         true => relay_peers::program(args.peers.clone(), Profile::Measured)?,
         false => PathBuf::new(),
     };
-    let mut report = Report::new();
+    let mut report = Report::default();
     for case in cases {
         let mut reference = None;
         for program in &programs {
             let plan = match case.plan(args.quick, &peers) {
                 Ok(plan) => plan,
                 Err(obstacle) => {
-                    println!("skipped: {case}: {obstacle:#}");
+                    verdict::skip(format!("{case}: {obstacle:#}"));
                     break;
                 }
             };
@@ -188,6 +178,7 @@ fn name(program: &Program, warrens: &[PathBuf]) -> String {
     }
 }
 
+#[derive(Default)]
 struct Report {
     table: Table,
     /// What is compared with an aim: what it is, the figure, its unit, and the aim.
@@ -196,22 +187,6 @@ struct Report {
 }
 
 impl Report {
-    fn new() -> Self {
-        let heading = [
-            "case",
-            "program",
-            "node",
-            "idle MB",
-            "growth MB",
-            "ratio",
-            "msg/s",
-            "shown %",
-            "twice",
-            "status ms",
-        ];
-        Report { table: Table::new(&heading), aims: Vec::new(), failures: 0 }
-    }
-
     /// `reference` is what the reference peer's nodes grew by in this case, once it has had its turn.
     fn enter(
         &mut self,
@@ -225,17 +200,17 @@ impl Report {
         let megabytes: Vec<f64> = growths.iter().map(|(_, growth)| growth.megabytes()).collect();
         let base = reference.get_or_insert_with(|| megabytes.clone());
         for (at, (node, growth)) in growths.iter().enumerate() {
-            self.table.row(&[
-                case.to_string(),
-                name.to_owned(),
-                (*node).to_owned(),
-                format!("{:.1}", growth.idle_kb as f64 / 1024.0),
-                format!("{:.1}", megabytes[at]),
-                format!("{:.2}", megabytes[at] / base[at]),
-                format!("{:.0}", outcome.rate),
-                format!("{:.2}", 100.0 * outcome.shown),
-                outcome.doubled().to_string(),
-                outcome.status.map_or(String::new(), |slowest| slowest.as_millis().to_string()),
+            self.table.add(&[
+                ("case", &case),
+                ("program", &name),
+                ("node", node),
+                ("idle MB", &number(growth.idle_kb as f64 / 1024.0, 1)),
+                ("growth MB", &number(megabytes[at], 1)),
+                ("ratio", &number(megabytes[at] / base[at], 2)),
+                ("msg/s", &number(outcome.rate, 0)),
+                ("shown %", &number(100.0 * outcome.shown, 2)),
+                ("twice", &outcome.doubled()),
+                ("status ms", &number(outcome.status.map(|slowest| slowest.as_secs_f64() * 1e3), 0)),
             ]);
             if name != Kind::Reference.to_string() {
                 self.aims.push((format!("{case}, {name}, {node}"), megabytes[at], " MB", MOST_GROWTH));

@@ -7,19 +7,17 @@
 //! if a reservation is lost.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use serde_json::Value;
-use warren_lab::Scratch;
+use warren_lab::Launch;
 use warren_lab::node::{Event, Node};
 use warren_lab::process::Usage;
+use warren_lab::program::{Data, Profile, warren};
+use warren_lab::relay_peers::{self, tell, tell_all};
 use warren_lab::table::{Limit, Table, aim, median};
-
-use crate::program::{Data, Profile, Program, warren};
-use crate::relay_peers::{self, tell, tell_all};
 
 /// Load a relay, warren's and upstream's in turns: memory, CPU time, latency and fairness.
 #[derive(FromArgs)]
@@ -72,40 +70,23 @@ pub(crate) fn run(args: Args) -> Result<()> {
     ensure!(2 * args.circuits <= args.reservations, "each circuit takes two of the peers with a reservation");
     let warren = warren(args.warren.clone(), Data::Envelope, Profile::Measured)?;
     let peers = relay_peers::program(args.peers.clone(), Profile::Measured)?;
-    let scratch = Scratch::new()?;
+    let words = ["relay", "--listen", "/ip4/127.0.0.1/tcp/0"];
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for run in 1..=args.runs {
         eprintln!("run {run} of {}: warren", args.runs);
-        ours.push(load(start_warren(&warren, &scratch, run)?, &peers, &args)?);
+        // What is measured is not to end with the bytes of a circuit.
+        let relay = warren.launch("warren relay", &words).option("--circuit-mib", "1048576");
+        ours.push(load(relay.start()?, &peers, &args)?);
         eprintln!("run {run} of {}: upstream", args.runs);
-        theirs.push(load(start_upstream(&peers)?, &peers, &args)?);
+        theirs.push(load(Launch::new("upstream's relay", &peers).args(words).start()?, &peers, &args)?);
     }
     report(&args, &ours, &theirs);
     Ok(())
 }
 
-fn start_warren(warren: &Program, scratch: &Scratch, run: usize) -> Result<Node> {
-    let mut command = Command::new(&warren.path);
-    command.args(["relay", "--json", "--no-mdns", "--no-portmap", "--listen", "/ip4/127.0.0.1/tcp/0"]);
-    // What is measured is not to end with the bytes of a circuit.
-    command
-        .args(["--circuit-mib", "1048576", "--state-dir"])
-        .arg(scratch.state_dir(&format!("relay-{run}"))?);
-    command.env_remove("RUST_LOG");
-    Node::start("warren relay", command, None)
-}
-
-fn start_upstream(peers: &PathBuf) -> Result<Node> {
-    let mut command = Command::new(peers);
-    command.args(["relay", "--listen", "/ip4/127.0.0.1/tcp/0"]);
-    Node::start("upstream's relay", command, None)
-}
-
 fn load(mut relay: Node, peers: &PathBuf, args: &Args) -> Result<Load> {
     let addr = relay.listening()?;
-    let mut command = Command::new(peers);
-    command.args(["crowd", "--relay", &addr]);
-    let mut crowd = Node::start("the crowd", command, None)?;
+    let mut crowd = Launch::new("the crowd", peers).args(["crowd", "--relay", &addr]).start()?;
     let mut load = Load::default();
     load.rss[0] = relay.usage()?.rss_kb as f64;
     tell_all(&mut crowd, &format!("reserve 0 {}", args.reservations))?;

@@ -9,17 +9,16 @@
 //! of both processes. The cost of an idle connection is the growth of anonymous memory after the first five
 //! connections, with no stream open. A whole node adds what gossipsub, identify and the swarm keep about a peer.
 
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
+use warren_lab::Launch;
 use warren_lab::node::Node;
 use warren_lab::process::Usage;
+use warren_lab::program::{self, Carrier, Profile};
 use warren_lab::table::{Limit, Table, aim, median, range};
-
-use crate::program::{self, Profile};
 
 /// A transfer or a series of dials that takes longer has failed.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -56,7 +55,7 @@ pub(crate) struct Args {
 struct Subject {
     name: &'static str,
     path: PathBuf,
-    carrier: &'static str,
+    carrier: Carrier,
 }
 
 /// What one transfer gave.
@@ -82,11 +81,13 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let warren = streams(args.warren.clone(), Streams::Warren)?;
     let reference = streams(args.reference.clone(), Streams::Reference)?;
     let subject = |name, path: &PathBuf, carrier| Subject { name, path: path.clone(), carrier };
-    let mut subjects =
-        vec![subject("upstream QUIC", &reference, "quic"), subject("warren QUIC", &warren, "quic")];
+    let mut subjects = vec![
+        subject("upstream QUIC", &reference, Carrier::Quic),
+        subject("warren QUIC", &warren, Carrier::Quic),
+    ];
     if !args.quic_only {
-        subjects.push(subject("upstream TCP", &reference, "tcp"));
-        subjects.push(subject("warren TCP", &warren, "tcp"));
+        subjects.push(subject("upstream TCP", &reference, Carrier::Tcp));
+        subjects.push(subject("warren TCP", &warren, Carrier::Tcp));
     }
     let mut figures: Vec<Figures> = subjects.iter().map(|_| Figures::default()).collect();
     for round in 1..=args.runs {
@@ -112,18 +113,14 @@ pub(crate) enum Streams {
 pub(crate) fn streams(path: Option<PathBuf>, which: Streams) -> Result<PathBuf> {
     let (manifest, name) = match which {
         Streams::Warren => ("Cargo.toml", "warren-streams"),
-        Streams::Reference => ("tests/system/peers/streams-reference/Cargo.toml", "streams-reference"),
+        Streams::Reference => (program::PEERS, "streams-reference"),
     };
-    path.map_or_else(|| program::build(manifest, name, Profile::Measured), Ok)
+    program::find(path, manifest, name, Profile::Measured)
 }
 
-/// Starts a program that carries streams; it listens at once.
-pub(crate) fn start(path: &PathBuf, carrier: &str, name: &str) -> Result<(Node, String)> {
-    let mut command = Command::new(path);
-    command.arg(carrier).env_remove("RUST_LOG");
-    let mut node = Node::start(name, command, None)?;
-    let addr = node.listening()?;
-    Ok((node, addr))
+/// A program that carries streams; it listens at once.
+pub(crate) fn launch(path: &Path, carrier: Carrier, name: &str) -> Launch {
+    Launch::new(name, path).arg(carrier.to_string().to_lowercase())
 }
 
 impl Subject {
@@ -166,7 +163,9 @@ impl Subject {
     }
 
     fn start(&self, role: &str) -> Result<(Node, String)> {
-        start(&self.path, self.carrier, &format!("{} {role}", self.name))
+        let mut node = launch(&self.path, self.carrier, &format!("{} {role}", self.name)).start()?;
+        let addr = node.listening()?;
+        Ok((node, addr))
     }
 }
 

@@ -3,12 +3,12 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;
 
-use warren_lab::table::median;
+use warren_lab::program::Carrier;
+use warren_lab::table::{mean, median, percentile};
 
 use super::hops::{self, Graph};
 use super::plan::{Cell, Subject, Transport};
 use super::trial::Record;
-use crate::program::Carrier;
 
 /// One delivery: who said what, who heard it, and how late.
 pub(super) struct Delivery {
@@ -19,6 +19,7 @@ pub(super) struct Delivery {
 }
 
 /// A cell in numbers. What cannot be known of a program is NaN.
+#[derive(Default)]
 pub(super) struct Figures {
     pub(super) cell: Cell,
     pub(super) nodes: usize,
@@ -93,15 +94,6 @@ pub(super) fn deliveries(record: &Record) -> (Vec<Delivery>, usize) {
 
 fn stays(record: &Record, node: usize) -> bool {
     !record.absent.contains(&node)
-}
-
-/// This share of sorted values is not greater.
-pub(super) fn percentile(sorted: &[f64], share: f64) -> f64 {
-    let last = sorted.len().wrapping_sub(1);
-    sorted
-        .get(((sorted.len() as f64 * share).ceil() as usize).saturating_sub(1).min(last))
-        .copied()
-        .unwrap_or(f64::NAN)
 }
 
 /// Who is connected with whom at the end, by what the nodes said. A connection counts if either end tells of it.
@@ -269,48 +261,6 @@ impl Figures {
     }
 }
 
-#[cfg(test)]
-impl Figures {
-    /// A cell of which only deliveries, their latency and the CPU time for them are known.
-    pub(super) fn blank(cell: Cell, latencies: Vec<f64>, cpu_s: f64) -> Self {
-        Figures {
-            cell,
-            nodes: 16,
-            seconds: 10.0,
-            said: latencies.len(),
-            expected: latencies.len(),
-            delivered: latencies.len(),
-            repeated: 0,
-            latencies,
-            graph_hops: f64::NAN,
-            mesh_hops: f64::NAN,
-            path_hops: f64::NAN,
-            mesh_ratio: f64::NAN,
-            path_ratio: f64::NAN,
-            duplicates: f64::NAN,
-            ip_bytes: 0.0,
-            packets: 0.0,
-            cpu_s,
-            rss_mb: f64::NAN,
-            anonymous_mb: f64::NAN,
-            processes: 16,
-            heard_all_s: f64::NAN,
-            members_all_s: f64::NAN,
-            connections: f64::NAN,
-            rtt_ms: f64::NAN,
-            quic: f64::NAN,
-            direct: f64::NAN,
-            busy: 0.5,
-            others: 0.0,
-            own_cores: 0.0,
-            link_cores: 0.0,
-            link_late_ms: 0.0,
-            link_loss: 0.0,
-            link_overflowed: 0.0,
-        }
-    }
-}
-
 /// When the last node knew of all others, if each has.
 fn members_all(record: &Record) -> f64 {
     let others = record.accounts.len() - 1;
@@ -337,7 +287,6 @@ fn duplicates(record: &Record) -> f64 {
 /// Mean links of the shortest way and of the one that arrivals tell of, and the latter's median of latency over (links
 /// times delay).
 fn hop_figures(record: &Record, graph: &Graph, deliveries: &[Delivery], delay_ms: f64) -> [f64; 3] {
-    let mean = |hops: &[f64]| hops.iter().sum::<f64>() / hops.len() as f64;
     let is_impaired = record.cell.impaired && delay_ms > 0.0;
     if record.cell.subject == Subject::Broker {
         let ratios: Vec<f64> = deliveries.iter().map(|delivery| delivery.ms / (2.0 * delay_ms)).collect();
@@ -381,17 +330,5 @@ impl Cell {
             _ => return None,
         };
         Some(Cell { subject: Subject::Reference(carrier), ..*self })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn percentiles_are_values_that_were_measured() {
-        let values = [1.0, 2.0, 3.0, 4.0];
-        assert_eq!([0.5, 0.95, 1.0].map(|share| percentile(&values, share)), [2.0, 4.0, 4.0]);
-        assert!(percentile(&[], 0.5).is_nan());
     }
 }

@@ -104,7 +104,7 @@ fn nodes(dir: &Path, record: &Record, kinds: &[Kind]) -> Result<()> {
         let (usage, earlier) = (after.usage, before.usage);
         let peers = record.peers.get(node).map_or(&[][..], Vec::as_slice);
         let direct = peers.iter().filter(|peer| peer.is_direct).count();
-        let quic = peers.iter().filter(|peer| crate::program::Carrier::Quic.carries(&peer.addr)).count();
+        let quic = peers.iter().filter(|peer| warren_lab::program::Carrier::Quic.carries(&peer.addr)).count();
         let rtts: Vec<f64> = peers.iter().filter_map(|peer| peer.rtt_ms).collect();
         let cpu = usage.cpu.checked_sub(earlier.cpu).unwrap_or(usage.cpu).as_secs_f64();
         lines.line(&format!(

@@ -3,12 +3,14 @@
 
 use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use warren_lab::mqtt::{packet, read_body, text as word};
+use warren_lab::observer::Observer;
+use warren_lab::wait::precede;
 
-use super::observer::Observer;
-use super::verify::precede;
+use super::observer::Account;
 
 const TOPIC: &str = "study";
 
@@ -30,16 +32,18 @@ pub(super) struct Client(TcpStream);
 
 impl Client {
     /// Connects, in the namespace that this thread is in, and returns when the subscription is there.
-    pub(super) fn new(broker: SocketAddr, name: &str, observer: Observer) -> Result<Self> {
+    pub(super) fn new(broker: SocketAddr, name: &str, observer: Observer<Account>) -> Result<Self> {
         let mut stream = TcpStream::connect_timeout(&broker, PROMPTLY).context("no broker")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PROMPTLY))?;
-        stream.write_all(&packet(CONNECT, &connect(name)))?;
+        // Section 3.1: protocol name and version, a clean start, no keep-alive, no properties, the client's name.
+        stream.write_all(&packet(CONNECT, &[&word("MQTT"), &[5, 2, 0, 0, 0], &word(name)]))?;
         let mut input = BufReader::new(stream.try_clone()?);
         let (kind, body) = read(&mut input).context("no CONNACK")?;
         // Flags, then the reason (section 3.2.2).
         ensure!(kind == CONNACK && body.get(1) == Some(&0), "the broker refuses {name}: {body:?}");
-        stream.write_all(&packet(SUBSCRIBE, &subscribe()))?;
+        // Section 3.8: an identifier, no properties, the topic, and QoS 0 with No Local.
+        stream.write_all(&packet(SUBSCRIBE, &[&[0, 1, 0], &word(TOPIC), &[4]]))?;
         let (kind, body) = read(&mut input).context("no SUBACK")?;
         // Its identifier, no properties, then the reason (section 3.9).
         ensure!(
@@ -53,7 +57,8 @@ impl Client {
                 if kind == PUBLISH
                     && let Some(text) = payload(&body)
                 {
-                    observer.hear(text);
+                    let at = Instant::now();
+                    observer.account().hear(text, at);
                 }
             }
         });
@@ -62,7 +67,7 @@ impl Client {
 
     pub(super) fn publish(&mut self, text: &str) -> Result<()> {
         let body = [&word(TOPIC)[..], &[0], text.as_bytes()].concat();
-        self.0.write_all(&packet(PUBLISH, &body)).context("the broker takes no message")
+        self.0.write_all(&packet(PUBLISH, &[&body])).context("the broker takes no message")
     }
 }
 
@@ -71,16 +76,6 @@ impl Drop for Client {
         // So that the reading thread ends, too. It fails when the broker has gone already.
         let _ = self.0.shutdown(std::net::Shutdown::Both);
     }
-}
-
-/// Section 3.1: protocol name and version, a clean start, no keep-alive, no properties, the client's name.
-fn connect(name: &str) -> Vec<u8> {
-    [&word("MQTT")[..], &[5, 2, 0, 0, 0], &word(name)].concat()
-}
-
-/// Section 3.8: an identifier, no properties, the topic, and QoS 0 with No Local.
-fn subscribe() -> Vec<u8> {
-    [&[0, 1, 0][..], &word(TOPIC), &[4]].concat()
 }
 
 /// Section 3.3 at QoS 0: the topic, properties, and the rest.
@@ -92,46 +87,11 @@ fn payload(body: &[u8]) -> Option<&str> {
     str::from_utf8(rest.get(1 + properties..)?).ok()
 }
 
-/// A string with its length (section 1.5.4).
-fn word(text: &str) -> Vec<u8> {
-    // Names here are short.
-    let length = u16::try_from(text.len()).unwrap_or(u16::MAX);
-    [&length.to_be_bytes()[..], &text.as_bytes()[..usize::from(length)]].concat()
-}
-
-/// A whole packet: type, remaining length (section 1.5.5), body.
-fn packet(kind: u8, body: &[u8]) -> Vec<u8> {
-    let mut packet = vec![kind];
-    let mut left = body.len();
-    loop {
-        let more = if left > 127 { 128 } else { 0 };
-        packet.push((left % 128) as u8 | more);
-        left /= 128;
-        if left == 0 {
-            break;
-        }
-    }
-    packet.extend_from_slice(body);
-    packet
-}
-
 /// The next packet's type, without flags of a PUBLISH, and its body.
 fn read(input: &mut impl Read) -> Result<(u8, Vec<u8>)> {
     let mut byte = [0];
     input.read_exact(&mut byte)?;
-    let kind = byte[0] & 0xf0;
-    let mut length = 0;
-    for shift in [0, 7, 14, 21] {
-        input.read_exact(&mut byte)?;
-        length |= usize::from(byte[0] & 127) << shift;
-        if byte[0] < 128 {
-            ensure!(length <= LONGEST, "a packet of {length} bytes");
-            let mut body = vec![0; length];
-            input.read_exact(&mut body)?;
-            return Ok((kind, body));
-        }
-    }
-    bail!("a length without an end")
+    Ok((byte[0] & 0xf0, read_body(input, LONGEST)?))
 }
 
 #[cfg(test)]
@@ -142,7 +102,7 @@ mod tests {
     fn packets_are_read_as_they_are_written() -> Result<()> {
         for length in [0, 127, 128, 300, 16_384] {
             let body = vec![7; length];
-            assert_eq!(read(&mut &packet(PUBLISH, &body)[..])?, (PUBLISH, body));
+            assert_eq!(read(&mut &packet(PUBLISH, &[&body])[..])?, (PUBLISH, body));
         }
         assert!(read(&mut &[PUBLISH, 0xff, 0xff, 0xff, 0xff, 1][..]).is_err());
         Ok(())

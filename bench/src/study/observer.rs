@@ -1,25 +1,20 @@
 //! What a node has shown of the others, with the times at which it was read.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use serde::Deserialize;
-use warren_lab::node::{Handled, Tap};
+use serde_json::Value;
+use warren_lab::node::Handled;
+use warren_lab::observer::{Ledger, Output};
+use warren_lab::wait::precede;
 
 use super::plan;
-use super::verify::precede;
 
 /// The phase of which every message counts.
 pub(super) const MEASURED: char = 'm';
 
 /// The phase before it.
 pub(super) const WARM: char = 'w';
-
-/// Shared by the thread that reads the node's output and the one that measures.
-#[derive(Clone, Default)]
-pub(super) struct Observer(Arc<Mutex<Account>>);
 
 /// What was heard so far.
 #[derive(Clone, Default)]
@@ -46,127 +41,70 @@ pub(super) struct Account {
     pub(super) refusal: Option<String>,
 }
 
-/// The parts of a line of output that count here.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Output<'a> {
-    #[serde(borrow)]
-    event: Cow<'a, str>,
-    #[serde(borrow, default)]
-    text: Cow<'a, str>,
-    #[serde(borrow, default)]
-    peer_id: Cow<'a, str>,
-    #[serde(borrow, default)]
-    family: Cow<'a, str>,
-    #[serde(default)]
-    external: Vec<String>,
-    #[serde(borrow, default)]
-    cmd: Cow<'a, str>,
-    #[serde(default)]
-    missed: u64,
-    id: Option<u64>,
-}
-
-impl Observer {
-    /// Takes in everything but answers to numbered commands and what tells where the node is.
-    pub(super) fn tap(&self) -> Tap {
-        let (observer, mut is_first) = (self.clone(), true);
-        Box::new(move |line| {
-            let at = Instant::now();
-            if std::mem::take(&mut is_first) {
-                // The reading thread's.
-                precede();
-            }
-            match serde_json::from_slice::<Output<'_>>(line) {
-                Ok(output) => observer.account().take(&output, line, at),
-                Err(_) => Handled::No,
-            }
-        })
-    }
-
-    /// A message that came by another way than a line of output.
-    pub(super) fn hear(&self, text: &str) {
+impl Ledger for Account {
+    fn take(&mut self, output: &Output<'_>) -> Handled {
         let at = Instant::now();
-        self.account().hear(text, at);
-    }
-
-    /// The node is another process from now on, which knows nobody yet.
-    pub(super) fn forget(&self) {
-        let (at, mut account) = (Instant::now(), self.account());
-        account.peers.clear();
-        account.room.clear();
-        account.members.push((at, 0));
-        account.connections.push((at, 0));
-    }
-
-    /// How many measured messages it has shown.
-    pub(super) fn count(&self) -> usize {
-        self.account().heard.len()
-    }
-
-    /// How many others it has heard.
-    pub(super) fn acquaintances(&self) -> usize {
-        self.account().first.len()
-    }
-
-    pub(super) fn account(&self) -> MutexGuard<'_, Account> {
-        // Whoever panicked did so between two entries; the account is whole.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        let change = |set: &mut BTreeSet<String>, is_in: bool| {
+            if is_in {
+                set.insert(output.peer_id.into())
+            } else {
+                set.remove(output.peer_id)
+            };
+            (at, set.len())
+        };
+        match output.event {
+            "message" => self.hear(&output.text, at),
+            "member_joined" => self.members.push(change(&mut self.room, true)),
+            "member_left" => self.members.push(change(&mut self.room, false)),
+            "peer_connected" => self.connections.push(change(&mut self.peers, true)),
+            "peer_disconnected" => self.connections.push(change(&mut self.peers, false)),
+            "nat" => {
+                let nat: Value = serde_json::from_str(output.line).unwrap_or_default();
+                let family = nat["family"].as_str().filter(|_| nat["external"][0].is_string());
+                self.external.extend(family.map(str::to_owned));
+            }
+            "lagged" => self.lagged += output.missed,
+            "started" => {
+                // This is the thread that reads the node's output.
+                precede();
+                self.id = output.peer_id.into();
+            }
+            "error" if output.cmd == "send" && output.id.is_none() => {
+                self.refusal.get_or_insert_with(|| output.line.into());
+            }
+            _ => {}
+        }
+        output.unless_awaited()
     }
 }
 
 impl Account {
-    fn take(&mut self, output: &Output<'_>, line: &[u8], at: Instant) -> Handled {
-        match &*output.event {
-            "message" => self.hear(&output.text, at),
-            "member_joined" | "member_left" => {
-                match &*output.event == "member_joined" {
-                    true => self.room.insert(output.peer_id.clone().into_owned()),
-                    false => self.room.remove(&*output.peer_id),
-                };
-                self.members.push((at, self.room.len()));
-            }
-            "peer_connected" | "peer_disconnected" => {
-                match &*output.event == "peer_connected" {
-                    true => self.peers.insert(output.peer_id.clone().into_owned()),
-                    false => self.peers.remove(&*output.peer_id),
-                };
-                self.connections.push((at, self.peers.len()));
-            }
-            "nat" if !output.external.is_empty() => {
-                self.external.insert(output.family.clone().into_owned());
-            }
-            "lagged" => self.lagged += output.missed,
-            "started" => {
-                self.id = output.peer_id.clone().into_owned();
-                return Handled::No;
-            }
-            "listening" => return Handled::No,
-            "error" if output.cmd == "send" && output.id.is_none() => {
-                self.refusal.get_or_insert_with(|| String::from_utf8_lossy(line).trim_end().to_owned());
-            }
-            _ if output.id.is_some() => return Handled::No,
-            _ => {}
-        }
-        Handled::Yes
-    }
-
-    fn hear(&mut self, text: &str, at: Instant) {
+    pub(super) fn hear(&mut self, text: &str, at: Instant) {
         let Some((phase, author, number)) = plan::read(text) else { return };
         self.first.entry(author).or_insert(at);
         if phase == MEASURED {
             self.heard.push((author, number, at));
         }
     }
+
+    /// The node is another process from now on, which knows nobody yet.
+    pub(super) fn forget(&mut self) {
+        self.peers.clear();
+        self.room.clear();
+        self.members.push((Instant::now(), 0));
+        self.connections.push((Instant::now(), 0));
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use warren_lab::observer::Observer;
+
     use super::*;
 
     #[test]
     fn events_become_counts() {
-        let observer = Observer::default();
+        let observer = Observer::<Account>::default();
         let mut tap = observer.tap();
         let mut says = |line: &str| matches!(tap(line.as_bytes()), Handled::Yes);
         assert!(!says(r#"{"event":"started","peerId":"me"}"#));
@@ -177,17 +115,17 @@ mod tests {
         assert!(says(r#"{"event":"nat","family":"IPv4","external":["11.0.0.1:5"]}"#));
         assert!(says(r#"{"event":"ok","cmd":"send"}"#) && !says(r#"{"event":"ok","cmd":"peers","id":3}"#));
         assert!(says(r#"{"event":"error","cmd":"send","error":"no_peers"}"#));
-        assert_eq!((observer.count(), observer.acquaintances()), (1, 2));
         let account = observer.account();
+        assert_eq!((account.heard.len(), account.first.len()), (1, 2));
         assert_eq!((account.id.as_str(), account.peers.len(), account.members.len()), ("me", 1, 1));
         assert!(account.external.contains("IPv4") && account.refusal.is_some());
     }
 
     #[test]
     fn who_starts_anew_knows_nobody() {
-        let observer = Observer::default();
+        let observer = Observer::<Account>::default();
         observer.tap()(br#"{"event":"peer_connected","peerId":"a"}"#);
-        observer.forget();
+        observer.account().forget();
         assert_eq!(observer.account().connections.last().map(|(_, count)| *count), Some(0));
     }
 }

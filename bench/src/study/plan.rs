@@ -4,10 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use anyhow::Result;
 use fastrand::Rng;
 use warren_lab::kind::Kind;
-
-use crate::program::Carrier;
+use warren_lab::program::Carrier;
 
 /// The transports that warrens are given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(super) enum Transport {
 }
 
 /// Who carries the messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Subject {
     Warren(Transport),
     /// Upstream libp2p on tokio.
@@ -29,6 +29,7 @@ pub(super) enum Subject {
     /// The same with one setting of a sweep.
     Tuned(Carrier, Tuning),
     /// mosquitto, a central broker, with a client in each namespace.
+    #[default]
     Broker,
 }
 
@@ -100,7 +101,7 @@ impl FromStr for Sweep {
 }
 
 /// One run with one kind of node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cell {
     pub(super) subject: Subject,
     pub(super) impaired: bool,

@@ -7,6 +7,7 @@ use epaint_default_fonts::UBUNTU_LIGHT;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 use plotters::style::register_font;
+use warren_lab::table::percentile;
 
 use super::Done;
 use super::figures::deliveries;
@@ -66,7 +67,7 @@ fn name_of(done: &Done) -> String {
 fn cdf(sorted: &[f64]) -> Vec<(f64, f64)> {
     (0..=400)
         .map(|step| f64::from(step) / 400.0 * 0.999)
-        .map(|share| (super::figures::percentile(sorted, share), share))
+        .map(|share| (percentile(sorted, share), share))
         .filter(|point| point.0.is_finite())
         .collect()
 }
@@ -156,7 +157,7 @@ fn draw_lines<B: DrawingBackend>(
         .map_err(failed)?;
     chart.configure_mesh().x_desc(x_name).y_desc(y_name).light_line_style(WHITE).draw().map_err(failed)?;
     for (number, (name, points)) in curves.iter().enumerate() {
-        let style = ShapeStyle { color: colour(number), filled: false, stroke_width: 2 };
+        let style = ShapeStyle { color: Palette99::pick(number).to_rgba(), filled: false, stroke_width: 2 };
         chart
             .draw_series(LineSeries::new(points.iter().copied(), style))
             .map_err(failed)?
@@ -202,7 +203,7 @@ fn draw_bars<B: DrawingBackend>(
         .map_err(failed)?;
     for (number, (_, value)) in bars.iter().rev().enumerate() {
         let y = number as f64;
-        let style = colour(bars.len() - 1 - number).filled();
+        let style = Palette99::pick(bars.len() - 1 - number).filled();
         chart.draw_series([Rectangle::new([(0.0, y + 0.15), (*value, y + 0.85)], style)]).map_err(failed)?;
         let font = ("sans-serif", 14).into_font();
         let digits = if value.fract() == 0.0 { 0 } else { 2 };
@@ -214,23 +215,4 @@ fn draw_bars<B: DrawingBackend>(
         area.draw(&Text::new(name(&y), (16, at.1 - base.1), font)).map_err(failed)?;
     }
     Ok(())
-}
-
-/// Twelve that can be told apart.
-fn colour(number: usize) -> RGBAColor {
-    const COLOURS: [RGBColor; 12] = [
-        RGBColor(31, 119, 180),
-        RGBColor(255, 127, 14),
-        RGBColor(44, 160, 44),
-        RGBColor(214, 39, 40),
-        RGBColor(148, 103, 189),
-        RGBColor(140, 86, 75),
-        RGBColor(227, 119, 194),
-        RGBColor(127, 127, 127),
-        RGBColor(188, 189, 34),
-        RGBColor(23, 190, 207),
-        RGBColor(0, 0, 0),
-        RGBColor(150, 200, 120),
-    ];
-    COLOURS[number % COLOURS.len()].to_rgba()
 }

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use warren_lab::table::{median, range};
+use warren_lab::table::{Table, median, number, range};
 
 use super::figures::Figures;
 use super::plan::{Cell, Subject};
@@ -126,69 +126,49 @@ fn conditions(text: &mut String, setting: &Setting, cells: &[&Figures]) -> std::
 }
 
 fn deliveries(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
-    let columns = [
-        "cell",
-        "delivered, %",
-        "missing",
-        "p50 ms",
-        "p95 ms",
-        "p99 ms",
-        "duplicates per delivery",
-        "IP bytes per delivery",
-        "all heard all, s",
-        "all know all, s",
-        "connections",
-        "RTT seen, ms",
-    ];
-    table(text, "What arrived", &columns, cells, |cell| {
-        vec![
-            format!("{:.4}", 100.0 * cell.delivery()),
-            format!("{} of {}", cell.expected - cell.delivered.min(cell.expected), cell.expected),
-            number(cell.percentile(0.5), 1),
-            number(cell.percentile(0.95), 1),
-            number(cell.percentile(0.99), 1),
-            number(cell.duplicates, 2),
-            number(cell.bytes_per_delivery(), 0),
-            number(cell.heard_all_s, 1),
-            number(cell.members_all_s, 1),
-            number(cell.connections, 1),
-            number(cell.rtt_ms, 0),
-        ]
-    })
+    let mut table = Table::default();
+    for cell in cells {
+        table.add(&[
+            ("cell", &cell.cell),
+            ("delivered, %", &format!("{:.4}", 100.0 * cell.delivery())),
+            (
+                "missing",
+                &format!("{} of {}", cell.expected - cell.delivered.min(cell.expected), cell.expected),
+            ),
+            ("p50 ms", &number(cell.percentile(0.5), 1)),
+            ("p95 ms", &number(cell.percentile(0.95), 1)),
+            ("p99 ms", &number(cell.percentile(0.99), 1)),
+            ("duplicates per delivery", &number(cell.duplicates, 2)),
+            ("IP bytes per delivery", &number(cell.bytes_per_delivery(), 0)),
+            ("all heard all, s", &number(cell.heard_all_s, 1)),
+            ("all know all, s", &number(cell.members_all_s, 1)),
+            ("connections", &number(cell.connections, 1)),
+            ("RTT seen, ms", &number(cell.rtt_ms, 0)),
+        ]);
+    }
+    writeln!(text, "## What arrived\n\n{}", table.markdown())
 }
 
 fn costs(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
-    let columns = [
-        "cell",
-        "CPU s per process",
-        "CPU ms/s",
-        "CPU us per delivery",
-        "RSS MB",
-        "anonymous MB",
-        "processes",
-        "machine busy, %",
-        "others, cores",
-        "bench, cores",
-        "of it the link",
-        "link late p99, ms",
-        "link loss, %",
-    ];
-    table(text, "What it cost", &columns, cells, |cell| {
-        vec![
-            number(cell.cpu_s / cell.processes as f64, 2),
-            number(cell.cpu_ms_per_second(), 2),
-            number(cell.cpu_s * 1e6 / cell.delivered as f64, 0),
-            number(cell.rss_mb, 1),
-            number(cell.anonymous_mb, 1),
-            cell.processes.to_string(),
-            number(100.0 * cell.busy, 0),
-            number(cell.others, 2),
-            number(cell.own_cores, 2),
-            number(cell.link_cores, 2),
-            number(cell.link_late_ms, 1),
-            number(100.0 * cell.link_loss, 2),
-        ]
-    })?;
+    let mut table = Table::default();
+    for cell in cells {
+        table.add(&[
+            ("cell", &cell.cell),
+            ("CPU s per process", &number(cell.cpu_s / cell.processes as f64, 2)),
+            ("CPU ms/s", &number(cell.cpu_ms_per_second(), 2)),
+            ("CPU us per delivery", &number(cell.cpu_s * 1e6 / cell.delivered as f64, 0)),
+            ("RSS MB", &number(cell.rss_mb, 1)),
+            ("anonymous MB", &number(cell.anonymous_mb, 1)),
+            ("processes", &cell.processes.to_string()),
+            ("machine busy, %", &number(100.0 * cell.busy, 0)),
+            ("others, cores", &number(cell.others, 2)),
+            ("bench, cores", &number(cell.own_cores, 2)),
+            ("of it the link", &number(cell.link_cores, 2)),
+            ("link late p99, ms", &number(cell.link_late_ms, 1)),
+            ("link loss, %", &number(100.0 * cell.link_loss, 2)),
+        ]);
+    }
+    writeln!(text, "## What it cost\n\n{}", table.markdown())?;
     if cells.iter().any(|cell| cell.cell.subject == Subject::Broker) {
         writeln!(
             text,
@@ -398,23 +378,4 @@ fn left_out(text: &mut String, setting: &Setting, done: &[Done]) -> std::fmt::Re
     }
     writeln!(text, "## Remarks\n")?;
     lines.iter().try_for_each(|line| writeln!(text, "- {line}"))
-}
-
-fn table(
-    text: &mut String,
-    title: &str,
-    columns: &[&str],
-    cells: &[&Figures],
-    row: impl Fn(&Figures) -> Vec<String>,
-) -> std::fmt::Result {
-    writeln!(text, "## {title}\n\n| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()))?;
-    for cell in cells {
-        writeln!(text, "| {} | {} |", cell.cell, row(cell).join(" | "))?;
-    }
-    writeln!(text)
-}
-
-/// A number, or a dash where there is none.
-fn number(value: f64, digits: usize) -> String {
-    if value.is_finite() { format!("{value:.digits$}") } else { "-".to_owned() }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use warren_lab::{http, process};
 
-use super::world::{METRICS, Spot};
+use super::nodes::{METRICS, Spot};
 
 /// Between two looks at whether it is over.
 const LOOK: Duration = Duration::from_millis(50);

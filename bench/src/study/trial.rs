@@ -1,16 +1,16 @@
 //! One cell: everybody starts, gets to know each other, and is measured.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use warren_lab::impairment;
+use warren_lab::wait::{beside, sleep_until};
 
+use super::nodes::{Load, Nodes, Programs};
 use super::observer::{Account, MEASURED, WARM};
 use super::plan::{Cell, Line, Subject, Workload};
 use super::progress::Progress;
 use super::samples::{self, Samples};
-use super::world::{Load, Programs, World};
 
 /// Who has not been heard by everybody by then is not waited for any more.
 const STRANGERS: Duration = Duration::from_secs(60);
@@ -77,7 +77,7 @@ pub(super) struct Record {
 
 /// Has a cell run. Everybody has ended when it returns.
 pub(super) fn run(
-    world: &mut World,
+    nodes: &mut Nodes,
     cell: Cell,
     work: &Workload,
     times: &Times,
@@ -85,12 +85,12 @@ pub(super) fn run(
     progress: &Progress,
 ) -> Result<Record> {
     if cell.impaired {
-        world.impair(true)?;
+        nodes.impair(true)?;
     }
-    let done = Trial { cell, work, times, programs, progress }.measure(world);
-    world.stop();
+    let done = Trial { cell, work, times, programs, progress }.measure(nodes);
+    nodes.stop();
     if cell.impaired {
-        world.impair(false)?;
+        nodes.impair(false)?;
     }
     done.with_context(|| format!("{cell}"))
 }
@@ -107,38 +107,41 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    fn measure(&self, world: &mut World) -> Result<Record> {
+    fn measure(&self, nodes: &mut Nodes) -> Result<Record> {
         let start = Instant::now();
         self.progress.say(&format!("{}: starting", self.cell));
-        world.start(&self.cell, self.work, self.programs)?;
-        let heard_all = self.warm_up(world, start)?;
+        nodes.start(&self.cell, self.work, self.programs)?;
+        let heard_all = self.warm_up(nodes, start)?;
 
-        for observer in &world.observers {
+        for observer in &nodes.observers {
             // Before that a node may have had nobody to say anything to.
             observer.account().refusal = None;
         }
         let lines = self.work.lines(self.times.measure);
-        let copies_before = self.copies(world)?;
-        let (before, line) = (world.loads()?, world.line());
+        let copies_before = self.copies(nodes)?;
+        let (before, line) = (nodes.loads()?, nodes.line());
         let (idle_before, own_before) = (cpu_of_machine()?, own_cpu()?);
         let measured_from = Instant::now();
-        let (sent, samples, absent) = self.talk_and_watch(world, &lines, measured_from)?;
-        self.drain(world, &sent, &absent);
+        let (spots, scrapes, every) = (nodes.spots(), self.cell.is_warren(), self.times.scrape);
+        let watch = |is_over: &_| samples::watch(&spots, scrapes, every, measured_from, is_over);
+        let (samples, talked) = beside(watch, || self.talk(nodes, &lines, measured_from));
+        let (sent, absent) = talked?;
+        self.drain(nodes, &sent, &absent);
         let seconds = measured_from.elapsed().as_secs_f64();
-        let after = world.loads()?;
+        let after = nodes.loads()?;
         let (idle, own) = (cpu_of_machine()?, own_cpu()?);
 
-        let spent = world.line().zip(line).map(|(after, before)| after.since(&before));
+        let spent = nodes.line().zip(line).map(|(after, before)| after.since(&before));
         let (mut all_peers, mut meshes) = (Vec::new(), Vec::new());
         if matches!(self.cell.subject, Subject::Warren(_)) {
             for node in 0..self.nodes() {
-                all_peers.push(peers(world, node)?);
-                let mesh = &world.ask(node, "rooms")?["rooms"][0]["mesh"];
+                all_peers.push(peers(nodes, node)?);
+                let mesh = &nodes.ask(node, "rooms")?["rooms"][0]["mesh"];
                 meshes.push(mesh.as_u64().context("no mesh in the answer")? as usize);
             }
         }
         let accounts: Vec<Account> =
-            world.observers.iter().map(|observer| observer.account().clone()).collect();
+            nodes.observers.iter().map(|observer| observer.account().clone()).collect();
         let mut troubles = troubles(&accounts, &samples, &absent);
         if heard_all.is_none() {
             troubles.push(format!("not everybody had heard everybody within {} s", STRANGERS.as_secs()));
@@ -163,7 +166,7 @@ impl Trial<'_> {
             samples,
             peers: all_peers,
             meshes,
-            copies: self.copies(world)? - copies_before,
+            copies: self.copies(nodes)? - copies_before,
             absent,
             line: spent.filter(|_| self.cell.impaired),
             busy: 1.0 - (idle.0 - idle_before.0) / (idle.1 - idle_before.1),
@@ -175,24 +178,24 @@ impl Trial<'_> {
         usize::from(self.work.nodes)
     }
 
-    fn copies(&self, world: &mut World) -> Result<f64> {
+    fn copies(&self, nodes: &mut Nodes) -> Result<f64> {
         if matches!(self.cell.subject, Subject::Warren(_) | Subject::Broker) {
             return Ok(f64::NAN);
         }
-        let copies = |node| world.ask(node, "copies")?["copies"].as_f64().context("no copies in the answer");
+        let copies = |node| nodes.ask(node, "copies")?["copies"].as_f64().context("no copies in the answer");
         (0..self.nodes()).map(copies).sum()
     }
 
     /// Everybody talks until everybody has heard everybody, and for a while after that. Returns when that was.
-    fn warm_up(&self, world: &mut World, start: Instant) -> Result<Option<f64>> {
+    fn warm_up(&self, nodes: &mut Nodes, start: Instant) -> Result<Option<f64>> {
         let mut heard_all = None;
         let mut end = start + STRANGERS;
         let begin = Instant::now();
         let lines = self.work.lines(STRANGERS + self.times.settle + Duration::from_secs(5));
         for line in &lines {
             loop {
-                if heard_all.is_none() && self.has_everybody_heard(world) {
-                    let accounts = world
+                if heard_all.is_none() && self.has_everybody_heard(nodes) {
+                    let accounts = nodes
                         .observers
                         .iter()
                         .flat_map(|observer| observer.account().first.values().max().copied());
@@ -210,36 +213,17 @@ impl Trial<'_> {
             if Instant::now() > end {
                 break;
             }
-            world.say(line.author.into(), &self.work.text(WARM, line))?;
+            nodes.say(line.author.into(), &self.work.text(WARM, line))?;
         }
         Ok(heard_all)
     }
 
-    fn has_everybody_heard(&self, world: &World) -> bool {
-        world.observers.iter().all(|observer| observer.acquaintances() >= self.nodes() - 1)
+    fn has_everybody_heard(&self, nodes: &Nodes) -> bool {
+        nodes.observers.iter().all(|observer| observer.account().first.len() >= self.nodes() - 1)
     }
 
-    /// Everybody says what is to be measured, while a second thread looks at the processes. Who was to be away was.
-    fn talk_and_watch(
-        &self,
-        world: &mut World,
-        lines: &[Line],
-        start: Instant,
-    ) -> Result<(Sent, Samples, Vec<usize>)> {
-        let (spots, over) = (world.spots(), AtomicBool::new(false));
-        let scrapes = matches!(self.cell.subject, Subject::Warren(_));
-        let every = self.times.scrape;
-        std::thread::scope(|scope| {
-            let watcher = scope.spawn(|| samples::watch(&spots, scrapes, every, start, &over));
-            let talked = self.talk(world, lines, start);
-            over.store(true, Ordering::Relaxed);
-            let samples = watcher.join().map_err(|_| anyhow::anyhow!("the watching thread panicked"))?;
-            let (sent, absent) = talked?;
-            Ok((sent, samples, absent))
-        })
-    }
-
-    fn talk(&self, world: &mut World, lines: &[Line], start: Instant) -> Result<(Sent, Vec<usize>)> {
+    /// Everybody says what is to be measured. Also returns who was away meanwhile.
+    fn talk(&self, nodes: &mut Nodes, lines: &[Line], start: Instant) -> Result<(Sent, Vec<usize>)> {
         let mut sent = vec![Vec::new(); self.nodes()];
         let absences = match self.times.churn > 0.0 {
             true => self.work.absences(self.times.churn, self.times.measure),
@@ -253,16 +237,16 @@ impl Trial<'_> {
         for line in lines {
             while let Some((_, node, comes)) = turns.pop_if(|turn| turn.0 <= line.at) {
                 match comes {
-                    true => world.restart(node, &self.cell, self.programs)?,
-                    false => world.kill(node),
+                    true => nodes.start_warren(node, &self.cell)?,
+                    false => nodes.kill(node),
                 }
             }
-            std::thread::sleep((start + line.at).saturating_duration_since(Instant::now()));
+            sleep_until(start + line.at);
             let now = Instant::now();
             if now > start + line.at + BEHIND {
                 break;
             }
-            let said = world.say(line.author.into(), &self.work.text(MEASURED, line))?;
+            let said = nodes.say(line.author.into(), &self.work.text(MEASURED, line))?;
             sent[usize::from(line.author)].push(said.then_some(now));
             self.progress.measured(&self.cell, line.at.as_secs_f64() / self.times.measure.as_secs_f64());
         }
@@ -270,20 +254,20 @@ impl Trial<'_> {
     }
 
     /// Waits until everything has arrived that those who stayed have said, or nothing more can.
-    fn drain(&self, world: &World, sent: &[Vec<Option<Instant>>], absent: &[usize]) {
+    fn drain(&self, nodes: &Nodes, sent: &[Vec<Option<Instant>>], absent: &[usize]) {
         let stays = |node: &usize| !absent.contains(node);
         let said: Vec<usize> = sent.iter().map(|lines| lines.iter().flatten().count()).collect();
         let all: usize = said.iter().sum();
         let deadline = Instant::now() + DRAIN;
-        let misses = |node: usize| world.observers[node].count() < all - said[node];
+        let misses = |node: usize| nodes.observers[node].account().heard.len() < all - said[node];
         while (0..self.nodes()).filter(stays).any(misses) && Instant::now() < deadline {
             std::thread::sleep(LOOK);
         }
     }
 }
 
-fn peers(world: &mut World, node: usize) -> Result<Vec<Peer>> {
-    let answer = world.ask(node, "peers")?;
+fn peers(nodes: &mut Nodes, node: usize) -> Result<Vec<Peer>> {
+    let answer = nodes.ask(node, "peers")?;
     let peers = answer["peers"].as_array().into_iter().flatten().map(|peer| Peer {
         id: peer["peerId"].as_str().unwrap_or_default().to_owned(),
         addr: peer["addrs"][0].as_str().unwrap_or_default().to_owned(),

@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use warren_lab::impairment::Impairment;
-use warren_lab::table::median;
+use warren_lab::table::{mean, median};
+use warren_lab::wait::{precede, sleep_until};
 
-use super::world::World;
+use super::nodes::Nodes;
 
 /// Between two probes.
 const PACE: Duration = Duration::from_millis(1);
@@ -37,10 +38,10 @@ pub(super) struct Seen {
 ///
 /// # Errors
 /// It is not what it shall be.
-pub(super) fn verify(world: &World, impairment: &Impairment, probes: usize) -> Result<[Seen; 2]> {
+pub(super) fn verify(nodes: &Nodes, impairment: &Impairment, probes: usize) -> Result<[Seen; 2]> {
     let mut last = Err(anyhow!("nobody has looked"));
     for _ in 0..TRIES {
-        last = look(world, impairment, probes);
+        last = look(nodes, impairment, probes);
         if last.is_ok() {
             break;
         }
@@ -48,12 +49,12 @@ pub(super) fn verify(world: &World, impairment: &Impairment, probes: usize) -> R
     last
 }
 
-fn look(world: &World, impairment: &Impairment, probes: usize) -> Result<[Seen; 2]> {
-    let clean = probe(world, probes / 4)?;
+fn look(nodes: &Nodes, impairment: &Impairment, probes: usize) -> Result<[Seen; 2]> {
+    let clean = probe(nodes, probes / 4)?;
     ensure!(clean.loss == 0.0, "the network loses {:.2} % of packets by itself", 100.0 * clean.loss);
-    world.impair(true)?;
-    let impaired = probe(world, probes);
-    world.impair(false)?;
+    nodes.impair(true)?;
+    let impaired = probe(nodes, probes);
+    nodes.impair(false)?;
     let impaired = impaired?;
     let ms = |span: Duration| span.as_secs_f64() * 1000.0;
     let (wanted, spread) = (ms(impairment.delay), ms(impairment.jitter));
@@ -79,8 +80,8 @@ fn look(world: &World, impairment: &Impairment, probes: usize) -> Result<[Seen; 
     Ok([clean, impaired])
 }
 
-fn probe(world: &World, probes: usize) -> Result<Seen> {
-    let (near, far, ip) = world.ends();
+fn probe(nodes: &Nodes, probes: usize) -> Result<Seen> {
+    let (near, far, ip) = nodes.ends();
     let socket = |host: &warren_lab::Host, bind: &str| {
         let bind = bind.to_owned();
         host.on(move || {
@@ -115,7 +116,7 @@ fn probe(world: &World, probes: usize) -> Result<Seen> {
             precede();
             let (start, mut sent) = (Instant::now(), Vec::new());
             for number in 0..probes as u64 {
-                std::thread::sleep((start + PACE * number as u32).saturating_duration_since(Instant::now()));
+                sleep_until(start + PACE * number as u32);
                 sent.push((number.to_be_bytes(), Instant::now()));
                 near.send_to(&number.to_be_bytes(), to).context("a probe cannot be sent")?;
             }
@@ -128,12 +129,6 @@ fn probe(world: &World, probes: usize) -> Result<Seen> {
     })
 }
 
-/// This thread goes before others: that it is late would count as delay. Without the right to that, delays are what the
-/// machine makes of them.
-pub(super) fn precede() {
-    let _ = rustix::process::setpriority_process(None, -15);
-}
-
 type Times = HashMap<[u8; 8], Instant>;
 
 fn summary(sent: &[([u8; 8], Instant)], there: &Times, back: &Times) -> Seen {
@@ -142,7 +137,7 @@ fn summary(sent: &[([u8; 8], Instant)], there: &Times, back: &Times) -> Seen {
         pairs.map(|span| span.as_secs_f64() * 1000.0).collect()
     };
     let (one_way, rtt) = (spans(there), spans(back));
-    let mean = one_way.iter().sum::<f64>() / one_way.len() as f64;
+    let mean = mean(&one_way);
     let variance = one_way.iter().map(|ms| (ms - mean).powi(2)).sum::<f64>() / one_way.len() as f64;
     let packets = sent.len() + there.len();
     Seen {

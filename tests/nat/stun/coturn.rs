@@ -2,7 +2,7 @@
 
 use std::{
     net::UdpSocket,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::Duration,
 };
 
@@ -11,6 +11,7 @@ use warren::nat::stun::{
     driver::{Config, Event, Serve},
     verdict::{Filtering, Mapping},
 };
+use warren_lab::{Scratch, running::Running};
 
 use super::{Node, asking, free_ports, helper, loopback, nothing_was_dropped, run};
 
@@ -21,26 +22,24 @@ fn require(program: &str) {
 
 /// coturn's server on two addresses with two ports each.
 struct Turnserver {
-    process: Child,
-    /// Of its files.
-    dir: std::path::PathBuf,
+    _process: Running,
+    _files: Scratch,
     port: u16,
 }
 
 impl Turnserver {
     fn start() -> Self {
         let [port, other] = free_ports();
-        let dir = std::env::temp_dir().join(format!("warren-coturn-{}-{port}", std::process::id()));
-        std::fs::create_dir_all(&dir).expect("a directory");
+        let files = Scratch::new().expect("a directory");
         let mut command = Command::new("turnserver");
         // No file of its own, no relaying, no other address.
         command.args(["-n", "--stun-only", "--no-auth", "--no-tcp", "--no-tls", "--no-dtls", "--no-cli"]);
         command.args(["--listening-ip", "127.0.0.1", "--listening-ip", "127.0.0.2"]);
         command.args(["--relay-ip", "127.0.0.1", "--relay-threads", "1", "--log-file", "stdout"]);
         command.args(["--listening-port", &port.to_string(), "--alt-listening-port", &other.to_string()]);
-        command.arg("--pidfile").arg(dir.join("pid")).arg("--db").arg(dir.join("db"));
+        command.arg("--pidfile").arg(files.path("pid")).arg("--db").arg(files.path("db"));
         let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("turnserver starts");
-        let server = Turnserver { process, dir, port };
+        let server = Turnserver { _process: Running(process), _files: files, port };
         server.until_it_answers();
         server
     }
@@ -56,15 +55,6 @@ impl Turnserver {
             }
         }
         panic!("turnserver does not answer");
-    }
-}
-
-impl Drop for Turnserver {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 

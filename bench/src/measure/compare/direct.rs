@@ -1,22 +1,21 @@
 //! The time from the wish to reach a peer in another home to a direct connection. Both already know their relay or lighthouse.
 
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use serde_json::json;
+use warren_lab::circuit::{self, reserved};
 use warren_lab::home::Home;
 use warren_lab::kind::Kind;
-use warren_lab::node::{Event, Node};
+use warren_lab::node::Event;
 use warren_lab::process::{self, Usage};
+use warren_lab::program::{Carrier, PORT, Program};
+use warren_lab::running::{Running, output};
 use warren_lab::{Lab, Scratch};
-
-use crate::checks::interop::circuits::{relay_address, reserved};
-use crate::program::{Carrier, Program};
-use crate::running::{Running, output};
 
 /// One way, between any two machines.
 const DELAY: Duration = Duration::from_millis(30);
@@ -27,14 +26,11 @@ const SETTLE: Duration = Duration::from_secs(3);
 /// A connection that takes longer counts as none.
 const PATIENCE: Duration = Duration::from_secs(12);
 
-const PORT: u16 = 4001;
-
 /// A public server, and two homes.
 pub(super) struct Site {
     homes: [Home; 3],
-    server: Ipv4Addr,
     scratch: Scratch,
-    lab: Lab,
+    _lab: Lab,
 }
 
 impl Site {
@@ -46,20 +42,16 @@ impl Site {
             Home::new(&lab, a, "a", 2)?,
             Home::new(&lab, b, "b", 3)?,
         ];
-        let IpAddr::V4(server) = homes[0].public[0] else { bail!("the server has no IPv4 address") };
-        Ok(Site { homes, server, scratch: Scratch::new()?, lab })
+        Ok(Site { homes, scratch: Scratch::new()?, _lab: lab })
     }
 
     /// From the command `connect` until both ends call the connection direct.
     pub(super) fn connect_libp2p(&self, program: &Program) -> Result<Option<Duration>> {
-        let state = || self.scratch.state_dir("node");
-        let command = program.relay(&self.lab, &self.homes[0].host, (self.server, PORT), &state()?, false);
-        let mut relay = Node::start("the relay", command, None)?;
-        let at = relay_address(&mut relay, self.server, Carrier::Quic)?;
+        let mut relay = circuit::relay(program, "the relay", &self.homes[0]).start()?;
+        let at = relay.address("11.", Carrier::Quic)?;
         let start = |index: usize| {
-            let (host, key) = (&self.homes[index].host, (Carrier::Quic, index as u64));
-            let mut node =
-                Node::start("a home", program.behind(&self.lab, host, &at, key, &state()?, false), None)?;
+            let client = circuit::client(program, "a home", &at, Carrier::Quic);
+            let mut node = client.seed(index as u64).on(&self.homes[index].host).start()?;
             reserved(&mut node, program, &at).map(|circuit| (node, circuit))
         };
         let [(mut dialler, _), (target, circuit)] = [start(1)?, start(2)?];
@@ -115,7 +107,7 @@ impl Site {
             let all = json!([{"port": "any", "proto": "any", "host": "any"}]);
             let config = json!({
                 "pki": {"ca": "ca.crt", "cert": format!("{name}.crt"), "key": format!("{name}.key")},
-                "static_host_map": {&lighthouse: [format!("{}:{PORT}", self.server)]},
+                "static_host_map": {&lighthouse: [format!("{}:{PORT}", self.homes[0].ip())]},
                 "lighthouse": if index == 0 { json!({"am_lighthouse": true}) } else { json!({"hosts": [lighthouse]}) },
                 "listen": {"port": PORT + index as u16},
                 "punchy": {"punch": true, "respond": true},
@@ -125,9 +117,7 @@ impl Site {
             // JSON is YAML.
             let path = dir.join(format!("{name}.yml"));
             fs::write(&path, config.to_string())?;
-            Running::start(
-                self.lab.command(&self.homes[index].host, nebula).arg("-config").arg(path).current_dir(&dir),
-            )
+            Running::start(self.homes[index].host.command(nebula).arg("-config").arg(path).current_dir(&dir))
         };
         let running = [start(0)?, start(1)?, start(2)?];
         thread::sleep(SETTLE);

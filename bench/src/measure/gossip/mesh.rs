@@ -4,56 +4,26 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use warren_lab::Scratch;
 use warren_lab::node::Node;
+use warren_lab::process;
+use warren_lab::program::{Carrier, Program};
 use warren_lab::table::{Table, median};
+use warren_lab::tally::{Tally, clique, fence, text, warm_up};
 
-use super::tally::{Tally, text};
-use super::{alternate, fence, warm_up};
-use crate::program::{Carrier, Key, Program, Setup};
+use super::{Args, alternate};
 
 /// Before the first message: a few of gossipsub's heartbeats, in which grafts and prunes come to rest. The
 /// warm-up has shown that messages get through; this keeps the cost of joining out of the figures.
 const SETTLE: Duration = Duration::from_secs(3);
 
-pub(super) struct Plan {
-    pub(super) nodes: usize,
-    /// Messages per second.
-    pub(super) rate: u32,
-    pub(super) seconds: u32,
-    /// Bytes of text per message.
-    pub(super) size: usize,
-    pub(super) runs: usize,
-}
-
-struct Run {
-    /// CPU time of all nodes together.
-    cpu: Duration,
-    /// From the first line written until the last message was read.
-    elapsed: Duration,
-}
-
-impl Plan {
-    fn messages(&self) -> usize {
-        self.rate as usize * self.seconds as usize
-    }
-
-    fn deliveries(&self) -> usize {
-        self.messages() * (self.nodes - 1)
-    }
-}
-
 /// Prints the figures and returns how many runs failed.
-pub(super) fn run(programs: &[Program], plan: &Plan, scratch: &Scratch) -> usize {
+pub(super) fn run(programs: &[Program], args: &Args) -> usize {
     println!(
         "\nmesh: {} nodes, each connected to each, 1 publisher, {} msg/s for {} s, secp256k1, {} runs",
-        plan.nodes, plan.rate, plan.seconds, plan.runs
+        args.mesh, args.mesh_rate, args.mesh_seconds, args.runs
     );
-    let (runs, failures) = alternate(programs, plan.runs, "mesh", |program| {
-        let run = once(program, plan, scratch)?;
-        let (cpu, elapsed) = (run.cpu.as_secs_f64(), run.elapsed.as_secs_f64());
-        Ok((format!("{cpu:.2} CPU s in {elapsed:.1} s"), cpu))
-    });
+    let count = args.mesh_rate as usize * args.mesh_seconds as usize;
+    let (runs, failures) = alternate(programs, args.runs, "mesh", |program| once(program, args, count));
     let base = median(&runs[0]);
     let mut table = Table::new(&["program", "CPU s, all nodes", "CPU µs per delivery", "ratio"]);
     for (program, cpus) in programs.iter().zip(&runs) {
@@ -63,7 +33,7 @@ pub(super) fn run(programs: &[Program], plan: &Plan, scratch: &Scratch) -> usize
             _ => vec![
                 program.kind.to_string(),
                 format!("{cpu:.2}"),
-                format!("{:.1}", cpu * 1e6 / plan.deliveries() as f64),
+                format!("{:.1}", cpu * 1e6 / (count * (args.mesh - 1)) as f64),
                 format!("{:.2}", cpu / base),
             ],
         });
@@ -72,45 +42,30 @@ pub(super) fn run(programs: &[Program], plan: &Plan, scratch: &Scratch) -> usize
     failures
 }
 
-fn once(program: &Program, plan: &Plan, scratch: &Scratch) -> Result<Run> {
-    let mut addrs = Vec::new();
-    let mut nodes = Vec::new();
-    for number in 0..plan.nodes {
-        let tally = Tally::new(plan.messages());
-        let setup =
-            Setup { carrier: Carrier::Tcp, key: Key::Seed(number as u64 + 1), bootstrap: &addrs, scratch };
-        let mut node = program.start(&format!("node {number}"), &setup, Some(tally.tap()))?;
-        addrs.push(node.listening()?);
-        nodes.push((node, tally));
-    }
-    for (node, _) in &mut nodes {
-        node.members(plan.nodes - 1)?;
-    }
-    let ((publisher, published), subscribers) = nodes.split_first_mut().context("a mesh of no nodes")?;
-    warm_up(publisher, &mut subscribers.iter_mut().map(|(node, _)| node).collect::<Vec<_>>())?;
+/// A note on the run, and the CPU seconds of all nodes together for `count` messages.
+fn once(program: &Program, args: &Args, count: usize) -> Result<(String, f64)> {
+    let tallies: Vec<Tally> = (0..args.mesh).map(|_| Tally::new(count)).collect();
+    let local = |seed| program.local(&format!("node {seed}"), Carrier::Tcp, seed);
+    let (mut nodes, _) = clique((1..).zip(&tallies).map(|(seed, tally)| local(seed).tap(tally.tap())))?;
+    let pids: Vec<u32> = nodes.iter().map(Node::pid).collect();
+    let (publisher, subscribers) = nodes.split_first_mut().context("a mesh of no nodes")?;
+    warm_up(publisher, subscribers)?;
     std::thread::sleep(SETTLE);
 
-    let before = total_cpu(publisher, subscribers)?;
-    let start = Instant::now();
-    let size = plan.size;
-    let lines = (0..plan.messages()).map(move |number| format!("send {}", text(number, size)));
-    let feed = publisher.feed(lines, Some(Duration::from_secs(1) / plan.rate))?;
+    let (before, start, size) = (process::total_cpu(pids.clone())?, Instant::now(), args.size);
+    let lines = (0..count).map(move |number| format!("send {}", text(number, size)));
+    let feed = publisher.feed(lines, Some(Duration::from_secs(1) / args.mesh_rate))?;
     let mut end = start;
-    for (node, tally) in subscribers.iter() {
-        end = end.max(tally.complete(node, published)?);
+    for (node, tally) in subscribers.iter().zip(&tallies[1..]) {
+        end = end.max(tally.complete(node, &tallies[0])?);
     }
-    let cpu = total_cpu(publisher, subscribers)? - before;
+    let cpu = (process::total_cpu(pids)? - before).as_secs_f64();
+
     publisher.fed(feed)?;
-    for (node, tally) in subscribers.iter_mut() {
+    for (node, tally) in subscribers.iter_mut().zip(&tallies[1..]) {
         fence(publisher, node)?;
         tally.verify(node)?;
     }
-    for (node, _) in nodes {
-        node.stop()?;
-    }
-    Ok(Run { cpu, elapsed: end.duration_since(start) })
-}
-
-fn total_cpu(publisher: &Node, subscribers: &[(Node, Tally)]) -> Result<Duration> {
-    subscribers.iter().map(|(node, _)| node).chain([publisher]).map(|node| Ok(node.usage()?.cpu)).sum()
+    nodes.into_iter().try_for_each(Node::stop)?;
+    Ok((format!("{cpu:.2} CPU s in {:.1?}", end - start), cpu))
 }

@@ -6,7 +6,7 @@ use std::net::{IpAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use warren_lab::{Host, Lab};
+use warren_lab::Host;
 
 /// An ID, and the time of the message.
 const ENTRY: usize = 32 + 8;
@@ -25,19 +25,18 @@ pub(super) struct Sets {
 /// Connects, then compares. Returns how long it took from the question to the last missing message. `begin` is called
 /// before the question.
 pub(super) fn compare(
-    lab: &Lab,
     (server, ip): (&Host, IpAddr),
     client: &Host,
     sets: &Sets,
     begin: impl FnOnce() -> Result<()>,
 ) -> Result<Duration> {
-    let listener = lab.on(server, || Ok(TcpListener::bind((ip, 0))?))?;
+    let listener = server.on(|| Ok(TcpListener::bind((ip, 0))?))?;
     let to = listener.local_addr()?;
     let mut random = fastrand::Rng::with_seed(1);
     let all: Vec<[u8; ENTRY]> = (0..sets.entries).map(|_| std::array::from_fn(|_| random.u8(..))).collect();
     std::thread::scope(|scope| {
         let serving = scope.spawn(|| serve(&listener, &all, sets.envelope));
-        let stream = lab.on(client, || Ok(TcpStream::connect(to)?))?;
+        let stream = client.on(|| Ok(TcpStream::connect(to)?))?;
         begin()?;
         let start = Instant::now();
         ask(&stream, &all[..sets.entries - sets.missing], sets)?;

@@ -1,20 +1,19 @@
 //! The time from the start of `warren send-file` or `scp -r` to its end. Every copy is compared with the original.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
 use anyhow::Result;
-use warren_lab::Scratch;
+use warren_lab::program::Carrier;
+use warren_lab::running::output;
 use warren_lab::table::{Limit, aim};
+use warren_lab::{Scratch, ssh, write_random};
 
 use super::hosts::{Hosts, SERVER};
-use super::ways::{Nodes, Programs, sshd};
+use super::ways::{Nodes, Programs};
 use super::{Args, NEAR, medians};
-use crate::program::Carrier;
-use crate::running::output;
 
 const SMALL_FILES: u64 = 2000;
 
@@ -33,7 +32,10 @@ pub(super) fn run(args: &Args, programs: &Programs) -> Result<()> {
         let original = originals.path(name);
         let [warren, scp] = medians(args.runs, |seed| {
             let hosts = Hosts::new(Some(NEAR), seed)?;
-            let (nodes, (_sshd, config)) = (Nodes::start(&hosts, programs, Carrier::Quic)?, sshd(&hosts)?);
+            let (nodes, (_sshd, config)) = (
+                Nodes::start(&hosts, programs, Carrier::Quic)?,
+                ssh::serve(&hosts.server.host, SERVER, &hosts.scratch, "")?,
+            );
             let (mut warren, mut scp) =
                 (hosts.command(&hosts.client, &programs.warren), hosts.command(&hosts.client, "scp"));
             let inbox = hosts.server.home.join("inbox");
@@ -45,11 +47,6 @@ pub(super) fn run(args: &Args, programs: &Programs) -> Result<()> {
         println!("{what} at 100 Mbit/s and 40 ms: warren {warren:.1} s, scp {scp:.1} s");
         aim("time beside scp", warren / scp, "x", Limit::AtMost(1.1));
     }
-    Ok(())
-}
-
-fn write_random(path: &Path, bytes: u64) -> Result<()> {
-    io::copy(&mut File::open("/dev/urandom")?.take(bytes), &mut File::create(path)?)?;
     Ok(())
 }
 

@@ -1,8 +1,9 @@
 //! A client and a server with a line between them, and no way out.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
@@ -43,10 +44,16 @@ impl Hosts {
         Ok(Hosts { client, server, lab, scratch })
     }
 
-    pub(super) fn command(&self, machine: &Machine, program: impl AsRef<Path>) -> Command {
-        let mut command = self.lab.command(&machine.host, program.as_ref());
-        command.current_dir(&machine.home).env("WARREN_CONTROL", machine.home.join("control"));
-        command.envs(["HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, &machine.home)));
+    pub(super) fn command(&self, machine: &Machine, program: impl AsRef<OsStr>) -> Command {
+        let mut command = machine.host.command(program);
+        machine.at_home(&mut command);
         command
+    }
+}
+
+impl Machine {
+    pub(super) fn at_home(&self, command: &mut Command) {
+        command.current_dir(&self.home).env("WARREN_CONTROL", self.home.join("control"));
+        command.envs(["HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, &self.home)));
     }
 }

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use warren_lab::table::median;
+use warren_lab::wait::eventually;
 
 use super::hosts::Hosts;
 
 const CHUNK: usize = 128 * 1024;
 const KEYSTROKES: Duration = Duration::from_millis(30);
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Between two looks at the clock while a socket blocks.
 const LOOK: Duration = Duration::from_millis(50);
@@ -29,10 +30,11 @@ impl Stream {
         listener.set_nonblocking(true)?;
         let connect =
             || hosts.client.host.on(|| Ok(TcpStream::connect_timeout(&(ip, port).into(), PATIENCE)?));
-        let mut near = eventually(connect).context("nothing listens at the client")?;
+        let mut near = eventually(PATIENCE, connect).context("nothing listens at the client")?;
         // Some ways connect to the server only at the first byte.
         near.write_all(b"!")?;
-        let mut far = eventually(|| Ok(listener.accept()?.0)).context("nothing connects to the server")?;
+        let mut far =
+            eventually(PATIENCE, || Ok(listener.accept()?.0)).context("nothing connects to the server")?;
         for end in [&near, &far] {
             end.set_nodelay(true)?;
             end.set_read_timeout(Some(PATIENCE))?;
@@ -98,16 +100,5 @@ impl Stream {
             std::thread::sleep(KEYSTROKES);
         }
         Ok(median(&times))
-    }
-}
-
-/// The first success, or the last error.
-pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let began = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if began.elapsed() < PATIENCE => std::thread::sleep(LOOK),
-            result => return result,
-        }
     }
 }

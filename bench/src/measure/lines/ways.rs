@@ -3,17 +3,17 @@
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use warren_lab::node::Node;
 use warren_lab::process;
+use warren_lab::program::{Carrier, Program};
+use warren_lab::running::{Running, output};
+use warren_lab::wait::eventually;
 
-use super::hosts::{CLIENT, Hosts, SERVER};
-use super::traffic::eventually;
-use crate::program::Carrier;
-use crate::running::{Running, output};
+use super::hosts::{CLIENT, Hosts, Machine, SERVER};
+use super::traffic::PATIENCE;
 
 pub(super) const BULK_PORT: u16 = 4501;
 pub(super) const ECHO_PORT: u16 = 4502;
@@ -96,33 +96,20 @@ impl Nodes {
         let [client_id, server_id] = [&hosts.client, &hosts.server]
             .map(|machine| output(hosts.command(machine, &programs.warren).args(["id", "--short"])));
         let (client_id, server_id) = (client_id?.trim().to_owned(), server_id?.trim().to_owned());
-        let run = |machine, ip| {
-            let mut command = hosts.command(machine, &programs.warren);
-            command.args([
-                "run",
-                "--json",
-                "--no-mdns",
-                "--no-portmap",
-                "--room",
-                "line",
-                "--keep-bytes",
-                "4M",
-            ]);
-            command
-                .args(["--listen", &carrier.listen(ip, 4001), "--control"])
-                .arg(machine.home.join("control"));
-            command
+        let run = |name, machine: &Machine, ip| {
+            let words =
+                ["run", "--room", "line", "--keep-bytes", "4M", "--listen", &carrier.listen(ip, 4001)];
+            let launch = Program::warren(&programs.warren).launch(name, &words).on(&machine.host);
+            let launch = launch.change(|command| machine.at_home(command)).state(machine.home.join("warren"));
+            launch.option("--control", machine.home.join("control"))
         };
-        let (mut command, inbox) = (run(&hosts.server, SERVER), hosts.server.home.join("inbox"));
-        for port in PORTS {
-            command.args(["--allow-forward", &format!("{port} from {client_id}")]);
-        }
+        let inbox = hosts.server.home.join("inbox");
         fs::create_dir(&inbox)?;
-        command.args(["--accept-files", &format!("from {client_id} to {}", inbox.display())]);
-        let mut server = Node::start("server", command, None)?;
-        let mut command = run(&hosts.client, CLIENT);
-        command.args(["--bootstrap", &server.listening()?]);
-        let mut client = Node::start("client", command, None)?;
+        let mut server = run("server", &hosts.server, SERVER)
+            .each("--allow-forward", PORTS.map(|port| format!("{port} from {client_id}")))
+            .option("--accept-files", format!("from {client_id} to {}", inbox.display()))
+            .start()?;
+        let mut client = run("client", &hosts.client, CLIENT).bootstrap([server.listening()?]).start()?;
         client.members(1)?;
         server.members(1)?;
         Ok(Nodes { client, server, server_id })
@@ -141,31 +128,8 @@ fn warren(hosts: &Hosts, programs: &Programs, carrier: Carrier) -> Result<Passag
     Ok(Passage { measured: vec![nodes.client.pid(), nodes.server.pid()], _nodes: Some(nodes), ..passage })
 }
 
-/// Starts `sshd` on the server. Returns it, and the configuration for `ssh -F`.
-pub(super) fn sshd(hosts: &Hosts) -> Result<(Running, PathBuf)> {
-    let [key, log, config, known] = ["key", "sshd.log", "ssh", "known"].map(|name| hosts.scratch.path(name));
-    output(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key))?;
-    // Debian's sshd needs it, and only its service makes it.
-    fs::create_dir_all("/run/sshd")?;
-    let (key, known) = (key.display(), known.display());
-    let mut command = hosts.command(&hosts.server, "/usr/sbin/sshd");
-    command.args(["-D", "-f", "/dev/null", "-E"]).arg(&log);
-    command.args([format!("-oHostKey={key}"), format!("-oAuthorizedKeysFile={key}.pub")]);
-    let sshd = Running::start(command.args([
-        "-oStrictModes=no",
-        "-oPidFile=none",
-        "-oSubsystem=sftp internal-sftp",
-    ]))?;
-    let options = "StrictHostKeyChecking accept-new\nBatchMode yes\nLogLevel error";
-    fs::write(&config, format!("IdentityFile {key}\nUserKnownHostsFile {known}\n{options}\n"))?;
-    eventually(|| {
-        fs::read_to_string(&log)?.contains("listening").then_some(()).context("sshd does not listen")
-    })?;
-    Ok((sshd, config))
-}
-
 fn ssh(hosts: &Hosts) -> Result<Passage> {
-    let (server, config) = sshd(hosts)?;
+    let (server, config) = warren_lab::ssh::serve(&hosts.server.host, SERVER, &hosts.scratch, "")?;
     let mut client = hosts.command(&hosts.client, "ssh");
     client.args(["-N", "-F"]).arg(config).args(PORTS.map(|port| format!("-L{port}:127.0.0.1:{port}")));
     Ok(Passage::new(Ipv4Addr::LOCALHOST, vec![Running::start(client.arg(SERVER.to_string()))?, server]))
@@ -192,7 +156,7 @@ fn wireguard(hosts: &Hosts) -> Result<Passage> {
         let peer =
             format!("peer $(cat {}) endpoint {there}:51820 allowed-ips 10.46.0.0/24", public.display());
         let set = format!("wg set {name} listen-port 51820 private-key secret {peer}");
-        eventually(|| output(hosts.command(machine, "sh").args(["-c", &set])))?;
+        eventually(PATIENCE, || output(hosts.command(machine, "sh").args(["-c", &set])))?;
         hosts.lab.ip(
             &machine.host,
             &[&format!("addr add 10.46.0.{number}/24 dev {name}"), &format!("link set {name} up")],
@@ -210,7 +174,7 @@ fn dumbpipe(hosts: &Hosts, programs: &Programs) -> Result<Passage> {
         running.push(Running::start(listen.stderr(File::create(hosts.scratch.path(&port.to_string()))?))?);
     }
     for port in PORTS {
-        let ticket = eventually(|| {
+        let ticket = eventually(PATIENCE, || {
             let said = fs::read_to_string(hosts.scratch.path(&port.to_string()))?;
             let ticket = said.split_once("connect-tcp ").and_then(|(_, rest)| rest.split_once('\n'));
             ensure!(ticket.is_some(), "dumbpipe prints no ticket, but: {said}");

@@ -2,19 +2,18 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use warren_lab::Scratch;
 use warren_lab::memory_limit::MemoryLimit;
 use warren_lab::node::{Feed, Node};
 use warren_lab::process::{peak_kb, reset_peak};
+use warren_lab::program::{Carrier, Program, ROOM};
+use warren_lab::tally::{Faults, Tally, clique, text, wait_for_all, warm_up};
+use warren_lab::wait::beside;
+use warren_lab::{Launch, Scratch};
 
-use super::status::Watch;
-use crate::measure::gossip::tally::{Faults, Tally, text, wait_for_all};
-use crate::measure::gossip::warm_up;
-use crate::program::{Carrier, Key, Kind, Program, ROOM, Setup};
+use super::status;
 
 /// Before the first message: a few of gossipsub's heartbeats, in which grafts and prunes come to rest.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -54,9 +53,8 @@ pub(super) struct SmallMachine {
 
 impl SmallMachine {
     fn add_readers(&self, addr: &str) -> Result<Node> {
-        let mut command = Command::new(&self.program);
-        command.args(["readers", "--node", addr, "--room", ROOM, "--count", &self.readers.to_string()]);
-        let mut readers = Node::start("the readers", command, None)?;
+        let words = ["readers", "--node", addr, "--room", ROOM, "--count", &self.readers.to_string()];
+        let mut readers = Launch::new("the readers", &self.program).args(words).start()?;
         readers.wait_for("joined")?;
         Ok(readers)
     }
@@ -76,7 +74,7 @@ impl Plan {
 
     /// Whether the small machine is asked for its status, which only warren tells.
     fn is_watched(&self, program: &Program) -> bool {
-        self.small.is_some() && matches!(program.kind, Kind::Warren(_))
+        self.small.is_some() && program.is_warren()
     }
 
     /// The numbers that a node says.
@@ -155,17 +153,18 @@ fn numbers(all: &[usize]) -> String {
 
 pub(super) fn run(program: &Program, plan: &Plan, scratch: &Scratch) -> Result<Outcome> {
     let control = scratch.path("control");
-    let (mut nodes, tallies, readers) = start(program, plan, &control, scratch)?;
+    let (mut nodes, tallies, readers) = start(program, plan, &control)?;
     std::thread::sleep(SETTLE);
     let mut growths = Vec::new();
     for node in &nodes {
         reset_peak(node.pid())?;
         growths.push(Growth { idle_kb: peak_kb(node.pid())?, peak_kb: 0 });
     }
-    let watch = plan.is_watched(program).then(|| Watch::start(&program.path, &control));
+    let watch =
+        |is_over: &_| plan.is_watched(program).then(|| status::watch(&program.path, &control, is_over));
     let start = Instant::now();
-    let (end, feeds) = talk(&mut nodes, &tallies, plan)?;
-    let status = watch.map(Watch::end).transpose()?;
+    let (status, talked) = beside(watch, || talk(&mut nodes, &tallies, plan));
+    let ((end, feeds), status) = (talked?, status.transpose()?);
     for (growth, node) in growths.iter_mut().zip(&nodes) {
         growth.peak_kb = peak_kb(node.pid())?;
     }
@@ -181,39 +180,22 @@ pub(super) fn run(program: &Program, plan: &Plan, scratch: &Scratch) -> Result<O
 }
 
 /// Starts the nodes, connected each to each; and the readers of a small machine.
-fn start(
-    program: &Program,
-    plan: &Plan,
-    control: &Path,
-    scratch: &Scratch,
-) -> Result<(Vec<Node>, Vec<Tally>, Option<Node>)> {
-    let mut addrs = Vec::new();
-    let (mut nodes, mut tallies) = (Vec::new(), Vec::new());
-    for number in 0..plan.nodes {
-        let tally = Tally::beside(plan.messages(), plan.own(number));
-        let (name, key) = (format!("node {number}"), Key::Seed(number as u64 + 1));
-        let setup = Setup { carrier: Carrier::Tcp, key, bootstrap: &addrs, scratch };
-        let mut command = program.command(&name, &setup)?;
-        // Growth is measured with a router's history. The small machine has to find that by itself.
-        if plan.small.is_none() && matches!(program.kind, Kind::Warren(_)) {
-            command.args(["--keep-bytes", "4M"]);
+fn start(program: &Program, plan: &Plan, control: &Path) -> Result<(Vec<Node>, Vec<Tally>, Option<Node>)> {
+    let tallies: Vec<Tally> =
+        (0..plan.nodes).map(|number| Tally::beside(plan.messages(), plan.own(number))).collect();
+    let (mut nodes, addrs) = clique((0..).zip(&tallies).map(|(number, tally)| {
+        let launch = program.local(&format!("node {number}"), Carrier::Tcp, number + 1).tap(tally.tap());
+        match &plan.small {
+            // Growth is measured with a router's history. The small machine has to find that by itself.
+            None if program.is_warren() => launch.option("--keep-bytes", "4M"),
+            Some(small) if number == 0 => launch
+                .each("--control", plan.is_watched(program).then_some(control))
+                .change(|command| *command = small.memory.hold(command)),
+            _ => launch,
         }
-        if let (0, Some(small)) = (number, &plan.small) {
-            if plan.is_watched(program) {
-                command.arg("--control").arg(control);
-            }
-            command = small.memory.hold(&command);
-        }
-        let mut node = Node::start(&name, command, Some(tally.tap()))?;
-        addrs.push(node.listening()?);
-        nodes.push(node);
-        tallies.push(tally);
-    }
-    for node in &mut nodes {
-        node.members(plan.nodes - 1)?;
-    }
+    }))?;
     let (publisher, others) = nodes.split_last_mut().context("no nodes")?;
-    warm_up(publisher, &mut others.iter_mut().collect::<Vec<_>>())?;
+    warm_up(publisher, others)?;
     let readers = plan.small.as_ref().map(|small| small.add_readers(&addrs[0])).transpose()?;
     Ok((nodes, tallies, readers))
 }

@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-use super::number;
+use warren_lab::table::number;
+
 use crate::study::figures::Figures;
 use crate::study::plan::{Subject, Sweep, Tuning};
 
@@ -133,11 +134,12 @@ fn difference(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::program::Carrier;
     use crate::study::plan::{Cell, Transport};
+    use warren_lab::program::Carrier;
 
     fn cell(subject: Subject, ms: f64, cpu_s: f64) -> Figures {
-        Figures::blank(Cell { subject, impaired: true, nat: false }, vec![ms; 1000], cpu_s)
+        let (cell, latencies) = (Cell { subject, impaired: true, nat: false }, vec![ms; 1000]);
+        Figures { cell, latencies, cpu_s, expected: 1000, delivered: 1000, ..Figures::default() }
     }
 
     fn tuned(tuning: Tuning, ms: f64, cpu_s: f64) -> Figures {

@@ -1,7 +1,7 @@
 //! What a node has said so far, with times.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use serde_json::Value;
@@ -93,6 +93,6 @@ impl EventLog {
     }
 
     fn events(&self) -> MutexGuard<'_, Vec<(Instant, Value)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::observer::lock(&self.0)
     }
 }

@@ -1,11 +1,12 @@
 //! A home: a node's host, and the gateways between it and the Internet.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 
 use crate::kind::Kind;
+use crate::running::Running;
 use crate::sites::{self, Router, Translation};
 use crate::{Cable, Host, Lab, Scratch, miniupnpd};
 
@@ -35,7 +36,7 @@ struct Extras {
     spare: Option<Host>,
     /// The files of the gateway's daemons.
     files: Option<Scratch>,
-    miniupnpd: Option<Child>,
+    miniupnpd: Option<Running>,
 }
 
 /// Why there can be no homes on this machine.
@@ -102,10 +103,16 @@ impl Home {
         } else if kind == Kind::Ipv6Pinhole {
             let files = extras.files.insert(Scratch::new()?);
             extras.miniupnpd =
-                Some(miniupnpd::start(lab, &gateways[0], "lan", files, "enable_natpmp=yes\nenable_upnp=no")?);
+                Some(miniupnpd::start(&gateways[0], "lan", files, "enable_natpmp=yes\nenable_upnp=no")?);
             lab.shell(&gateways[0], AWAIT_PCP)?;
         }
         Ok(Home { kind, host, gateways, uplink, public, extras })
+    }
+
+    /// The IPv4 address at which it is seen from the outside.
+    pub fn ip(&self) -> Ipv4Addr {
+        let IpAddr::V4(ip) = self.public[0] else { unreachable!("an uplink names IPv4 first") };
+        ip
     }
 
     /// Whether its firewall has a pinhole now.
@@ -159,9 +166,9 @@ impl Home {
     }
 
     /// The UDP mappings in the table of its outermost gateway, and the packets of all mappings that went to `peer`.
-    pub fn mappings(&self, lab: &Lab, peer: IpAddr) -> Result<(u64, u64)> {
+    pub fn mappings(&self, peer: IpAddr) -> Result<(u64, u64)> {
         let Some(gateway) = self.gateways.last() else { return Ok((0, 0)) };
-        let table = lab.on(gateway, || Ok(std::fs::read_to_string("/proc/thread-self/net/nf_conntrack")?))?;
+        let table = gateway.on(|| Ok(std::fs::read_to_string("/proc/thread-self/net/nf_conntrack")?))?;
         let to_peer = format!(" dst={peer} ");
         let packets = |line: &str| -> Option<u64> {
             line.split_once(&to_peer)?.1.split_once("packets=")?.1.split(' ').next()?.parse().ok()
@@ -175,9 +182,7 @@ impl Home {
         if self.extras.files.is_some() {
             self.gateways.iter().try_for_each(|gateway| lab.end_programs(gateway))?;
         }
-        if let Some(mut daemon) = self.extras.miniupnpd {
-            daemon.wait()?;
-        }
+        drop(self.extras.miniupnpd);
         self.gateways.iter().chain(&self.extras.spare).try_for_each(|gateway| lab.remove(gateway))
     }
 }

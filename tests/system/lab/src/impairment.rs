@@ -12,26 +12,19 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
-use std::fs::File;
-use std::io::{ErrorKind, Read, Write};
-use std::num::NonZeroU64;
-use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use fastrand::Rng;
-use rustix::event::{PollFd, PollFlags, poll};
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::observer::lock;
 use crate::{Host, Lab, tun};
 
 /// Packets on their way at once, as in a router's buffer; more are lost. 64 nodes that send 500 packets a second each
 /// have 1,500 under way in 45 ms. Unit: packets.
 const PACKETS: usize = 32 * 1024;
-
-/// An IP packet, as long as they get on Ethernet. Unit: bytes.
-const PACKET: usize = 1500;
 
 /// Between two looks at the device and the clock while packets are under way. At the same time what a packet can be
 /// late by, twice: when it comes and when it goes.
@@ -70,8 +63,7 @@ pub struct Stats {
 /// A handle to the thread. It ends with the lab.
 #[derive(Clone)]
 pub struct LinkEmulator {
-    /// What it does, and how often that was changed.
-    impairment: Arc<Mutex<(Impairment, u64)>>,
+    fates: Arc<Mutex<Fates>>,
     stats: Arc<Mutex<Stats>>,
 }
 
@@ -80,8 +72,7 @@ impl LinkEmulator {
     pub(crate) fn new(lab: &Lab, hub: &Host, impairment: Impairment) -> Result<Self> {
         // The source of a packet is not behind the interface that it comes from.
         lab.shell(hub, "for kind in default all; do echo 0 >/proc/sys/net/ipv4/conf/$kind/rp_filter; done")?;
-        let device = lab.on(hub, || tun::create("slow").context("this machine has no TUN devices"))?;
-        lab.ip(hub, &[&format!("link set slow mtu {PACKET} txqueuelen 10000 up")])?;
+        let device = tun::open(lab, hub, "slow")?;
         for family in ["-4", "-6"] {
             // What comes back, and what the router itself has to say, goes where it is for.
             lab.ip(
@@ -93,67 +84,19 @@ impl LinkEmulator {
                 ],
             )?;
         }
-        let emulator =
-            LinkEmulator { impairment: Arc::new(Mutex::new((impairment, 0))), stats: Arc::default() };
-        let ours = emulator.clone();
-        std::thread::spawn(move || ours.run(&device));
+        let fates = Arc::new(Mutex::new(Fates::new(impairment)));
+        let emulator = LinkEmulator { fates, stats: Arc::default() };
+        tun::carry([device], Detour { emulator: emulator.clone(), waiting: BinaryHeap::new() });
         Ok(emulator)
     }
 
     /// From here on it does this, and begins anew: the next packet of each flow is its first.
     pub fn set(&self, impairment: Impairment) {
-        let mut current = lock(&self.impairment);
-        *current = (impairment, current.1 + 1);
+        *lock(&self.fates) = Fates::new(impairment);
     }
 
     pub fn stats(&self) -> Stats {
         lock(&self.stats).clone()
-    }
-
-    /// Works until the lab is taken down, and the device with it.
-    fn run(&self, mut device: &File) {
-        // Both make delays exact. Without them they are what the machine makes of them, and [`Stats`] shows it.
-        let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1000));
-        let _ = rustix::process::setpriority_process(None, -15);
-        let (mut line, mut packet) = (Line::default(), vec![0; PACKET]);
-        let (mut fates, mut change) = (Fates::new(Impairment::default()), u64::MAX);
-        loop {
-            let (impairment, current) = *lock(&self.impairment);
-            if current != change {
-                (fates, change) = (Fates::new(impairment), current);
-            }
-            let mut turn = Stats::default();
-            loop {
-                match device.read(&mut packet) {
-                    Ok(length) => line.take(&packet[..length], &mut fates, &mut turn),
-                    Err(e) if e.kind() == ErrorKind::WouldBlock => break,
-                    Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                    // The lab is gone.
-                    Err(_) => return,
-                }
-            }
-            line.give(device, &mut turn);
-            self.enter(turn);
-            if line.waiting.is_empty() {
-                // A signal is as good a reason to look as a packet.
-                let _ = poll(&mut [PollFd::from_borrowed_fd(device.as_fd(), PollFlags::IN)], None);
-            } else {
-                std::thread::sleep(TICK);
-            }
-        }
-    }
-
-    fn enter(&self, turn: Stats) {
-        let mut stats = lock(&self.stats);
-        stats.packets += turn.packets;
-        stats.lost += turn.lost;
-        stats.overflowed += turn.overflowed;
-        let cpu = clock_gettime(ClockId::ThreadCPUTime);
-        stats.cpu = Duration::new(cpu.tv_sec as u64, cpu.tv_nsec as u32);
-        if stats.late.len() < turn.late.len() {
-            stats.late.resize(turn.late.len(), 0);
-        }
-        stats.late.iter_mut().zip(turn.late).for_each(|(sum, count)| *sum += count);
     }
 }
 
@@ -244,65 +187,57 @@ fn normal(lots: &mut Rng) -> f64 {
 }
 
 /// Packets under way.
-#[derive(Default)]
-struct Line {
-    /// When each is due, its number, which decides between those due at once, and where its bytes are.
-    waiting: BinaryHeap<Reverse<(Instant, u64, usize)>>,
-    number: u64,
-    bytes: Vec<Vec<u8>>,
-    free: Vec<usize>,
+struct Detour {
+    emulator: LinkEmulator,
+    /// When each is due, its number, which decides between those due at once, and its bytes.
+    waiting: BinaryHeap<Reverse<(Instant, u64, Vec<u8>)>>,
 }
 
-impl Line {
-    fn take(&mut self, packet: &[u8], fates: &mut Fates, turn: &mut Stats) {
-        turn.packets += 1;
-        let Some(delay) = fates.next(packet) else {
-            turn.lost += 1;
-            return;
-        };
-        if self.waiting.len() == PACKETS {
-            turn.overflowed += 1;
-            return;
-        }
-        let place = self.free.pop().unwrap_or(self.bytes.len());
-        match self.bytes.get_mut(place) {
-            Some(bytes) => {
-                bytes.clear();
-                bytes.extend_from_slice(packet);
+impl tun::Medium for Detour {
+    fn take(&mut self, _: usize, packet: &[u8]) {
+        let mut stats = lock(&self.emulator.stats);
+        stats.packets += 1;
+        match lock(&self.emulator.fates).next(packet) {
+            None => stats.lost += 1,
+            Some(_) if self.waiting.len() == PACKETS => stats.overflowed += 1,
+            Some(delay) => {
+                self.waiting.push(Reverse((Instant::now() + delay, stats.packets, packet.to_vec())))
             }
-            None => self.bytes.push(packet.to_vec()),
         }
-        self.number += 1;
-        self.waiting.push(Reverse((Instant::now() + delay, self.number, place)));
     }
 
-    fn give(&mut self, mut device: &File, turn: &mut Stats) {
-        let mut now = Instant::now();
-        while let Some(Reverse((due, _, place))) = self.waiting.peek().copied()
-            && due <= now
-        {
-            self.waiting.pop();
-            // A packet that the kernel does not want is lost, as packets are.
-            let _ = device.write(&self.bytes[place]);
-            self.free.push(place);
-            let step = ((now - due).as_micros() / STEP.as_micros()).min(20_000) as usize;
-            if turn.late.len() <= step {
-                turn.late.resize(step + 1, 0);
-            }
-            turn.late[step] += 1;
-            now = Instant::now();
+    fn give(&mut self) -> Option<(usize, Vec<u8>)> {
+        let Reverse((due, ..)) = self.waiting.peek()?;
+        let late = Instant::now().checked_duration_since(*due)?;
+        let step = (late.as_micros() / STEP.as_micros()).min(20_000) as usize;
+        let mut stats = lock(&self.emulator.stats);
+        if stats.late.len() <= step {
+            stats.late.resize(step + 1, 0);
         }
+        stats.late[step] += 1;
+        self.waiting.pop().map(|Reverse((.., packet))| (0, packet))
     }
-}
 
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Whoever panicked did so between two entries.
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+    fn rest(&mut self) -> Option<Duration> {
+        let cpu = clock_gettime(ClockId::ThreadCPUTime);
+        lock(&self.emulator.stats).cpu = Duration::new(cpu.tv_sec as u64, cpu.tv_nsec as u32);
+        if self.waiting.is_empty() {
+            return None;
+        }
+        // No packet wakes the thread within a tick.
+        std::thread::sleep(TICK);
+        Some(Duration::ZERO)
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream, UdpSocket};
+
     use super::*;
+    use crate::home::Home;
+    use crate::kind::Kind;
 
     /// An IPv4 packet from one host to another.
     fn packet(from: u8, to: u8) -> Vec<u8> {
@@ -315,6 +250,47 @@ mod tests {
 
     fn impairment(seed: u64) -> Impairment {
         Impairment { delay: Duration::from_millis(45), jitter: Duration::from_millis(10), loss: 0.01, seed }
+    }
+
+    const DELAY: Duration = Duration::from_millis(20);
+
+    fn far_apart() -> Result<(Lab, [Home; 2])> {
+        let lab = Lab::new()?;
+        lab.slow_down(DELAY)?;
+        let homes = [Home::new(&lab, Kind::Public, "near", 1)?, Home::new(&lab, Kind::Public, "far", 2)?];
+        Ok((lab, homes))
+    }
+
+    #[test]
+    #[ignore = "needs root and iproute2"]
+    fn a_datagram_and_its_answer_take_a_round_trip() -> Result<()> {
+        let (_lab, homes) = far_apart()?;
+        let [dialler, echo] = homes.map(|home| home.host.on(|| Ok(UdpSocket::bind((home.ip(), 0))?)));
+        let (dialler, echo, start) = (dialler?, echo?, Instant::now());
+        for (from, to) in [(&dialler, &echo), (&echo, &dialler)] {
+            from.send_to(b"there", to.local_addr()?)?;
+            to.set_read_timeout(Some(crate::node::PROMPTLY))?;
+            to.recv(&mut [0; 5])?;
+        }
+        assert!(start.elapsed() >= 2 * DELAY, "{:?}", start.elapsed());
+        Ok(())
+    }
+
+    #[test]
+    #[ignore = "needs root and iproute2"]
+    fn tcp_says_something_after_a_round_trip_and_hears_of_it_after_two() -> Result<()> {
+        let (_lab, [near, far]) = far_apart()?;
+        let (listener, start) = (far.host.on(|| Ok(TcpListener::bind((far.ip(), 0))?))?, Instant::now());
+        let mut dialler = near.host.on(|| Ok(TcpStream::connect(listener.local_addr()?)?))?;
+        dialler.write_all(b"there")?;
+        let (mut inbound, _) = listener.accept()?;
+        assert!(start.elapsed() >= DELAY);
+        inbound.read_exact(&mut [0; 5])?;
+        assert!(start.elapsed() >= 3 * DELAY);
+        inbound.write_all(b"there")?;
+        dialler.read_exact(&mut [0; 5])?;
+        assert!(start.elapsed() >= 4 * DELAY);
+        Ok(())
     }
 
     #[test]

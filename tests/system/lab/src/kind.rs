@@ -3,12 +3,17 @@
 use std::fmt;
 use std::str::FromStr;
 
+use Kind::*;
+use anyhow::Result;
+use serde::Serialize;
+
 use crate::block;
 
 /// What a node lives behind. Mapping and filtering as in RFC 4787.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Nothing: a public address of each family.
+    #[default]
     Public,
     /// Endpoint-independent mapping and filtering.
     FullCone,
@@ -39,8 +44,6 @@ pub enum Kind {
     /// As [`Kind::Ipv6Firewall`], and the firewall opens pinholes by PCP. Needs miniupnpd.
     Ipv6Pinhole,
 }
-
-use Kind::*;
 
 /// The kinds of which each two meet, in the order of the table.
 pub const KINDS: [Kind; 9] = [
@@ -100,11 +103,13 @@ impl FromStr for Kind {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Self, String> {
-        let found = all().find(|kind| kind.to_string() == word);
-        found.ok_or_else(|| {
-            let all = all().map(|kind| kind.to_string()).collect::<Vec<_>>().join(", ");
-            format!("`{word}` is no kind of home: use one of {all}")
-        })
+        crate::choice::named("kind of home", word, all())
+    }
+}
+
+impl Serialize for Kind {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

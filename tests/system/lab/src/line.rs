@@ -7,19 +7,13 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{ErrorKind, Read, Write};
 use std::net::Ipv4Addr;
-use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use fastrand::Rng;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::{Host, Lab, tun};
-
-/// An IP packet, as long as they get on Ethernet. Unit: bytes.
-const PACKET: usize = 1500;
 
 /// What the queue holds at least, however short the line is. Unit: bytes.
 const QUEUE_LEAST: usize = 64 * 1024;
@@ -38,42 +32,13 @@ impl Line {
     /// Joins two hosts, which get these addresses in one /24. A thread carries the packets until a host is taken down.
     pub fn join(self, lab: &Lab, ends: [(&Host, Ipv4Addr); 2], seed: u64) -> Result<()> {
         let [one, other] = ends.map(|(host, ip)| -> Result<File> {
-            let device = host.on(|| tun::create("line").context("this machine has no TUN devices"))?;
-            let up = format!("link set line mtu {PACKET} txqueuelen 10000 up");
-            lab.ip(host, &[&format!("addr add {ip}/24 dev line"), &up])?;
+            let device = tun::open(lab, host, "line")?;
+            host.add_address("line", ip.into(), 24)?;
             Ok(device)
         });
-        let devices = [one?, other?];
-        std::thread::spawn(move || self.carry(&devices, seed));
+        let directions = [0, 1].map(|number| Direction::new(self, 2 * seed + number, Instant::now()));
+        tun::carry([one?, other?], directions);
         Ok(())
-    }
-
-    fn carry(self, devices: &[File; 2], seed: u64) {
-        // Both make delays exact; without them the bare line is measured with the same error.
-        let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1000));
-        let _ = rustix::process::setpriority_process(None, -15);
-        let mut directions = [0, 1].map(|number| Direction::new(self, 2 * seed + number, Instant::now()));
-        let mut packet = [0; PACKET];
-        loop {
-            for (from, direction) in directions.iter_mut().enumerate() {
-                loop {
-                    match (&devices[from]).read(&mut packet) {
-                        Ok(length) => direction.enter(&packet[..length], Instant::now()),
-                        Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-                        Err(_) => return,
-                    }
-                }
-                while let Some(packet) = direction.leave(Instant::now()) {
-                    // A device that is down loses the packet.
-                    let _ = (&devices[1 - from]).write(&packet);
-                }
-            }
-            let due = directions.iter().filter_map(|direction| Some(direction.packets.front()?.0)).min();
-            let wait = due.and_then(|due| Timespec::try_from(due.duration_since(Instant::now())).ok());
-            // After an interruption the loop looks again.
-            let _ =
-                poll(&mut devices.each_ref().map(|device| PollFd::new(device, PollFlags::IN)), wait.as_ref());
-        }
     }
 
     fn time_to_send(&self, bytes: usize) -> Duration {
@@ -106,6 +71,21 @@ impl Direction {
 
     fn leave(&mut self, now: Instant) -> Option<Vec<u8>> {
         self.packets.pop_front_if(|(due, _)| *due <= now).map(|(_, packet)| packet)
+    }
+}
+
+impl tun::Medium for [Direction; 2] {
+    fn take(&mut self, from: usize, packet: &[u8]) {
+        self[from].enter(packet, Instant::now());
+    }
+
+    fn give(&mut self) -> Option<(usize, Vec<u8>)> {
+        (0..2).find_map(|from| Some((1 - from, self[from].leave(Instant::now())?)))
+    }
+
+    fn rest(&mut self) -> Option<Duration> {
+        let due = self.iter().filter_map(|direction| Some(direction.packets.front()?.0)).min()?;
+        Some(due.duration_since(Instant::now()))
     }
 }
 

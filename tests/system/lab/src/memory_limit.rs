@@ -63,14 +63,8 @@ impl MemoryLimit {
             MemoryLimit::Data(kb) => (r#"ulimit -d "$0" && exec "$@""#, kb.to_string().into()),
         };
         let mut held = Command::new("sh");
-        held.arg("-c").arg(script).arg(value).arg(command.get_program()).args(command.get_args());
-        for (name, value) in command.get_envs() {
-            match value {
-                Some(value) => held.env(name, value),
-                None => held.env_remove(name),
-            };
-        }
-        held
+        held.arg("-c").arg(script).arg(value);
+        crate::running::wrap(held, command)
     }
 }
 

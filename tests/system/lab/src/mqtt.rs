@@ -1,14 +1,24 @@
-//! A client of MQTT 3.1.1 that costs little beside the broker that it measures, and can send any bytes.
+//! A client of MQTT 3.1.1 that costs little beside the broker that it measures, and can send any bytes; and brokers for it.
 
+use std::fs;
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::node::PROMPTLY;
+use crate::running::Running;
+use crate::wait::eventually;
+use crate::{Host, World};
 
 /// Flags of a PUBLISH.
 pub const RETAIN: u8 = 1;
 pub const QOS_1: u8 = 2;
+
+/// The room of warren's broker, and the words that start that.
+pub const ROOM: &str = "homes";
+pub const BROKER: [&str; 5] = ["run", "--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM];
 
 /// Each read and write fails after 30 s.
 pub struct Client(BufReader<TcpStream>);
@@ -24,6 +34,22 @@ pub fn packet(first: u8, parts: &[&[u8]]) -> Vec<u8> {
     packet.push(length as u8);
     packet.extend(body);
     packet
+}
+
+/// The body of a packet whose first byte was read. It may have `most` bytes.
+pub fn read_body(input: &mut impl Read, most: usize) -> Result<Vec<u8>> {
+    let (mut byte, mut length) = ([0], 0);
+    for shift in [0, 7, 14, 21] {
+        input.read_exact(&mut byte)?;
+        length |= usize::from(byte[0] & 0x7f) << shift;
+        if byte[0] < 0x80 {
+            ensure!(length <= most, "a packet of {length} bytes");
+            let mut body = vec![0; length];
+            input.read_exact(&mut body)?;
+            return Ok(body);
+        }
+    }
+    bail!("a length without an end")
 }
 
 /// A string behind its length.
@@ -80,17 +106,7 @@ impl Client {
 
     /// The body of the packet whose first byte was read.
     pub fn rest(&mut self) -> Result<Vec<u8>> {
-        let (mut byte, mut length) = ([0], 0);
-        for shift in [0, 7, 14, 21] {
-            self.read(&mut byte)?;
-            length |= usize::from(byte[0] & 0x7f) << shift;
-            if byte[0] < 0x80 {
-                break;
-            }
-        }
-        let mut body = vec![0; length];
-        self.0.read_exact(&mut body)?;
-        Ok(body)
+        read_body(&mut self.0, usize::MAX)
     }
 
     /// Subscribes at QoS 1, and waits for the answer.
@@ -116,4 +132,18 @@ impl Client {
         self.send(&packet(0x40, &[id]))?;
         Ok(String::from_utf8([topic, b" ", payload].concat())?)
     }
+}
+
+/// A client of the broker at port 1883 of a host, as soon as that listens.
+pub fn client(host: &Host) -> Result<Client> {
+    let socket = eventually(3 * PROMPTLY, || host.on(|| Ok(TcpStream::connect("127.0.0.1:1883")?)))?;
+    Client::connect(socket, None)
+}
+
+/// Starts a mosquitto that drops nothing, with `more` lines of configuration.
+pub fn mosquitto(world: &World, host: &Host, in_flight: usize, more: &str) -> Result<Running> {
+    let path = world.scratch.state_dir("mosquitto")?.join("config");
+    let usual = "listener 1883\nallow_anonymous true\nlog_dest none\nmax_queued_messages 0";
+    fs::write(&path, format!("{usual}\nmax_inflight_messages {in_flight}\n{more}"))?;
+    Running::start(host.command("mosquitto").arg("-c").arg(path))
 }

@@ -19,6 +19,7 @@
 //! Whatever becomes of the bench, the lab is taken down: by a janitor, a shell that reads a pipe of which the bench
 //! holds the other end, and acts when that closes.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -35,6 +36,7 @@ use serde_json::Value;
 
 use crate::conntrack;
 use crate::impairment::{self, Impairment, LinkEmulator};
+use crate::running::output;
 
 /// How long the kernel may take for what it does at once: a cable that comes up.
 const PROMPTLY: Duration = Duration::from_secs(5);
@@ -155,43 +157,23 @@ impl Lab {
         v4: Ipv4Addr,
         v6: Ipv6Addr,
     ) -> Result<(Cable, [IpAddr; 2])> {
-        let nets = [(IpAddr::V4(v4), 24), (IpAddr::V6(v6), 48)];
-        let [ours, routers] = [1, 254].map(|last| nets.map(|(net, len)| (nth(net, last), len)));
-        let cable = self.cable(host, interface, None, &ours)?;
-        let (hub, port, space) = (self.hub().space, &cable.port, &host.space);
-        for (router, len) in routers {
-            let nodad = if router.is_ipv6() { " nodad" } else { "" };
-            ip(&[
-                &format!("-n {hub} addr add {router}/{len} dev {port}{nodad}"),
-                // From the hub no way leads on.
-                &format!("-n {space} route add default via {router} dev {interface}"),
-            ])?;
-        }
-        Ok((cable, ours.map(|(ip, _)| ip)))
+        let cable = self.cable(host, interface, None, &[])?;
+        let public = cable.number(v4, v6)?;
+        Ok((cable, public))
     }
 
     /// Both ends of an uplink get other addresses, in other networks: those of [`Lab::uplink`]. The old ones are
     /// gone at once, and what is sent to them is lost.
     pub(crate) fn renumber(&self, cable: &Cable, v4: Ipv4Addr, v6: Ipv6Addr) -> Result<[IpAddr; 2]> {
-        let nets = [(IpAddr::V4(v4), 24), (IpAddr::V6(v6), 48)];
-        let ends = [(&cable.hub.space, &cable.port, 254), (&cable.host.space, &cable.interface, 1)];
-        for (space, interface, last) in ends {
-            ip(&[&format!("-n {space} addr flush dev {interface} scope global")])?;
-            for (net, len) in nets {
-                let nodad = if net.is_ipv6() { " nodad" } else { "" };
-                ip(&[&format!("-n {space} addr add {}/{len} dev {interface}{nodad}", nth(net, last))])?;
-            }
+        for (host, interface) in [(&cable.hub, &cable.port), (&cable.host, &cable.interface)] {
+            self.ip(host, &[&format!("addr flush dev {interface} scope global")])?;
         }
-        for (net, _) in nets {
-            let (space, router) = (&cable.host.space, nth(net, 254));
-            ip(&[&format!("-n {space} route replace default via {router} dev {}", cable.interface)])?;
-        }
-        Ok(nets.map(|(net, _)| nth(net, 1)))
+        cable.number(v4, v6)
     }
 
     /// A NAT forgets all connections, and with them all mappings.
     pub(crate) fn forget_connections(&self, host: &Host) -> Result<()> {
-        self.on(host, conntrack::flush)
+        host.on(conntrack::flush)
     }
 
     /// A new segment: whoever is plugged in hears all of the others.
@@ -224,22 +206,8 @@ impl Lab {
         addrs: &[(IpAddr, u8)],
     ) -> Result<Cable> {
         let number = self.cables.fetch_add(1, Ordering::Relaxed);
-        let (hub, port) = (self.hub().space, format!("p{number}"));
-        let space = &host.space;
-        let mut steps = vec![
-            format!("link add {port} netns {hub} type veth peer name {interface} netns {space}"),
-            format!("-n {hub} link set {port} up"),
-        ];
-        if let Some(bridge) = bridge {
-            steps.push(format!("-n {hub} link set {port} master {bridge}"));
-        }
-        for (addr, len) in addrs {
-            // Nobody else has it: there is nothing to wait for.
-            let nodad = if addr.is_ipv6() { " nodad" } else { "" };
-            steps.push(format!("-n {space} addr add {addr}/{len} dev {interface}{nodad}"));
-        }
-        steps.push(format!("-n {space} link set {interface} up"));
-        ip(&steps.iter().map(String::as_str).collect::<Vec<_>>())?;
+        let port = format!("p{number}");
+        self.join([(&self.hub(), &port, &[]), (host, interface, addrs)], bridge)?;
         let cable = Cable { host: host.clone(), interface: interface.to_owned(), hub: self.hub(), port };
         cable.wait_until(true)?;
         Ok(cable)
@@ -247,18 +215,25 @@ impl Lab {
 
     /// A cable between two hosts, which bypasses the hub. It is up, and the addresses can be used, when this returns.
     pub fn wire(&self, ends: [End<'_>; 2]) -> Result<()> {
-        let [(a, a_name, _), (b, b_name, _)] = ends;
-        let (a, b) = (&a.space, &b.space);
-        ip(&[&format!("link add {a_name} netns {a} type veth peer name {b_name} netns {b}")])?;
-        for (host, interface, addrs) in ends {
-            let space = &host.space;
-            for (addr, len) in addrs {
-                let nodad = if addr.is_ipv6() { " nodad" } else { "" };
-                ip(&[&format!("-n {space} addr add {addr}/{len} dev {interface}{nodad}")])?;
-            }
-            ip(&[&format!("-n {space} link set {interface} up")])?;
-        }
+        self.join(ends, None)?;
         ends.iter().try_for_each(|(host, interface, _)| wait_until(host, interface, true))
+    }
+
+    /// Makes a cable and sets it up. Its first end is a port of `bridge`, if there is one.
+    fn join(&self, ends: [End<'_>; 2], bridge: Option<&str>) -> Result<()> {
+        let [(a, a_name, _), (b, b_name, _)] = ends;
+        ip(&[&format!(
+            "link add {a_name} netns {} type veth peer name {b_name} netns {}",
+            a.space, b.space
+        )])?;
+        if let Some(bridge) = bridge {
+            self.ip(a, &[&format!("link set {a_name} master {bridge}")])?;
+        }
+        for (host, interface, addrs) in ends {
+            addrs.iter().try_for_each(|(addr, len)| host.add_address(interface, *addr, *len))?;
+            self.ip(host, &[&format!("link set {interface} up")])?;
+        }
+        Ok(())
     }
 
     /// Runs `ip` on a host with each of these lines.
@@ -284,7 +259,7 @@ impl Lab {
 
     /// Loads a set of nftables rules on a host.
     pub fn nft(&self, host: &Host, rules: &str) -> Result<()> {
-        let mut nft = self.command(host, Path::new("nft"));
+        let mut nft = host.command("nft");
         let nft = nft.args(["-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped());
         let mut nft = nft.spawn().context("cannot run nft")?;
         let mut stdin = nft.stdin.take().context("nft takes no input")?;
@@ -293,11 +268,6 @@ impl Lab {
         let done = nft.wait_with_output()?;
         ensure!(done.status.success(), "nft: {}\n{rules}", String::from_utf8_lossy(&done.stderr).trim());
         Ok(())
-    }
-
-    /// What `make` makes while its thread is on `host`: sockets stay there, whoever uses them.
-    pub fn on<T: Send>(&self, host: &Host, make: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-        host.on(make)
     }
 
     /// Ends the daemons that were started on a host.
@@ -341,13 +311,6 @@ impl Lab {
         impairment::detour(self, &self.hub(), on)
     }
 
-    /// A command that runs `program` on `host`. Its process is the program's: `ip` becomes it.
-    pub fn command(&self, host: &Host, program: &Path) -> Command {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &host.space]).arg(program);
-        command
-    }
-
     /// What went over each of `cables` since it was plugged in.
     pub fn counters(&self, cables: &[&Cable]) -> Result<Vec<Counters>> {
         let links = links(&self.hub())?;
@@ -383,9 +346,7 @@ impl Lab {
 
     /// Runs a few lines of shell on a host.
     pub fn shell(&self, host: &Host, lines: &str) -> Result<()> {
-        let done = self.command(host, Path::new("sh")).args(["-ec", lines]).output()?;
-        ensure!(done.status.success(), "{}: {}", host.space, String::from_utf8_lossy(&done.stderr).trim());
-        Ok(())
+        output(host.command("sh").args(["-ec", lines])).map(drop)
     }
 }
 
@@ -398,7 +359,25 @@ impl Drop for Lab {
 }
 
 impl Host {
-    /// See [`Lab::on`].
+    /// A command that runs `program` on this host. Its process is the program's: `ip` becomes it.
+    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        crate::running::wrap(self.entry(), &Command::new(program))
+    }
+
+    /// The words that come before the program.
+    pub(crate) fn entry(&self) -> Command {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.space]);
+        command
+    }
+
+    pub(crate) fn add_address(&self, interface: &str, addr: IpAddr, len: u8) -> Result<()> {
+        // Nobody else has it: there is nothing to wait for.
+        let nodad = if addr.is_ipv6() { " nodad" } else { "" };
+        ip(&[&format!("-n {} addr add {addr}/{len} dev {interface}{nodad}", self.space)])
+    }
+
+    /// What `make` makes while its thread is on this host: sockets stay there, whoever uses them.
     pub fn on<T: Send>(&self, make: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let space = Path::new("/run/netns").join(&self.space);
         let inside = || {
@@ -445,12 +424,20 @@ impl Cable {
     }
 
     fn tc(&self, line: &str) -> Result<()> {
-        let mut tc = Command::new("tc");
-        let done =
-            tc.args(["-n", &self.host.space]).args(line.split(' ')).output().context("cannot run tc")?;
-        let why = String::from_utf8_lossy(&done.stderr);
-        ensure!(done.status.success(), "tc {line}: {}", why.trim());
-        Ok(())
+        output(Command::new("tc").args(["-n", &self.host.space]).args(line.split(' '))).map(drop)
+    }
+
+    /// Gives both ends of an uplink their addresses, and the host its routes. Returns the host's addresses.
+    fn number(&self, v4: Ipv4Addr, v6: Ipv6Addr) -> Result<[IpAddr; 2]> {
+        let nets = [(IpAddr::V4(v4), 24), (IpAddr::V6(v6), 48)];
+        for (net, len) in nets {
+            let (space, router) = (&self.host.space, nth(net, 254));
+            self.hub.add_address(&self.port, router, len)?;
+            self.host.add_address(&self.interface, nth(net, 1), len)?;
+            // From the hub no way leads on.
+            ip(&[&format!("-n {space} route replace default via {router} dev {}", self.interface)])?;
+        }
+        Ok(nets.map(|(net, _)| nth(net, 1)))
     }
 
     fn set(&self, state: &str) -> Result<()> {
@@ -478,7 +465,7 @@ fn wait_until(host: &Host, interface: &str, up: bool) -> Result<()> {
 }
 
 /// The `last`-th address of a network.
-fn nth(net: IpAddr, last: u8) -> IpAddr {
+pub(crate) fn nth(net: IpAddr, last: u8) -> IpAddr {
     match net {
         IpAddr::V4(net) => Ipv4Addr::from_bits(net.to_bits() + u32::from(last)).into(),
         IpAddr::V6(net) => Ipv6Addr::from_bits(net.to_bits() + u128::from(last)).into(),
@@ -487,18 +474,13 @@ fn nth(net: IpAddr, last: u8) -> IpAddr {
 
 /// The interfaces of a host as `ip -json` tells of them.
 fn links(host: &Host) -> Result<Vec<Value>> {
-    let done = Command::new("ip").args(["-n", &host.space, "-stats", "-json", "link"]).output()?;
-    ensure!(done.status.success(), "ip link: {}", String::from_utf8_lossy(&done.stderr).trim());
-    serde_json::from_slice(&done.stdout).context("`ip -json` speaks another language")
+    let links = output(Command::new("ip").args(["-n", &host.space, "-stats", "-json", "link"]))?;
+    serde_json::from_str(&links).context("`ip -json` speaks another language")
 }
 
 /// Runs `ip` with each of these lines, and stops at the first that fails.
 fn ip(lines: &[&str]) -> Result<()> {
-    for line in lines {
-        let done = Command::new("ip").args(line.split(' ')).output().context("cannot run ip")?;
-        ensure!(done.status.success(), "ip {line}: {}", String::from_utf8_lossy(&done.stderr).trim());
-    }
-    Ok(())
+    lines.iter().try_for_each(|line| output(Command::new("ip").args(line.split(' '))).map(drop))
 }
 
 #[cfg(test)]
@@ -530,7 +512,7 @@ mod tests {
         // A shell is all that is there for certain: the kernel refuses a connection at once where it gets through.
         let reaches = |addr: &str| -> Result<bool> {
             let connect = format!("exec 3<>/dev/tcp/{addr}/9");
-            let done = lab.command(&a, Path::new("timeout")).args(["2", "bash", "-c", &connect]).output()?;
+            let done = a.command("timeout").args(["2", "bash", "-c", &connect]).output()?;
             Ok(String::from_utf8_lossy(&done.stderr).contains("refused"))
         };
         let before = lab.counters(&[&cable])?;
@@ -552,7 +534,7 @@ mod tests {
         let prefix = lab.prefix.clone();
         assert_eq!(spaces(&prefix), 3);
         // Somebody who would stay.
-        let mut sleeper = lab.command(&a, Path::new("sh"));
+        let mut sleeper = a.command("sh");
         let mut sleeper = sleeper.args(["-c", "echo; exec sleep 1000"]).stdout(Stdio::piped()).spawn()?;
         sleeper.stdout.take().expect("piped").read_exact(&mut [0])?;
         drop(lab);

@@ -1,16 +1,16 @@
-//! One program under measurement: started, spoken to in JSON lines, watched in `/proc`, and ended.
+//! One program in the lab: started, spoken to in JSON lines, watched in `/proc`, and ended.
 //!
 //! A [`Node`] owns its process. Three threads serve it, so that neither side can block the other: one reads its
-//! standard output, one its standard error (the tail is kept for error messages), and one writes what
+//! standard output, one its standard error (its tail goes into error messages), and one writes what
 //! [`Node::feed`] hands over. Whatever becomes of the driver, the process ends: on drop it is killed by its own
 //! handle, and if the driver itself dies, it reads the end of its input.
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, Write};
-use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::path::PathBuf;
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -19,16 +19,24 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use serde_json::{Value, json};
 
+use crate::Scratch;
+use crate::observer::lock;
 use crate::process::{self, Usage};
+use crate::program::Carrier;
+use crate::running::Running;
+use crate::wait::{sleep_until, until};
 
 /// How long a node may take for anything it does at once: start, listen, answer.
 pub const PROMPTLY: Duration = Duration::from_secs(10);
+
+/// How long a node may take to say who it is: Node.js reads a thousand files first, on a machine that may be busy.
+const TO_START: Duration = Duration::from_secs(60);
 
 /// How long a node may take to end after the end of its input. It waits until peers have its last messages, and for a dead
 /// one up to 8 s.
 const FAREWELL: Duration = Duration::from_secs(12);
 
-/// Lines of standard error kept for an error message.
+/// Lines of standard error in an error message.
 const STDERR_TAIL: usize = 12;
 
 /// Sees every line of output before it is parsed and says whether it has dealt with it. This is how 100,000
@@ -69,7 +77,7 @@ impl fmt::Display for Event {
 pub struct Node {
     /// What error messages call it.
     name: String,
-    child: Child,
+    process: Running,
     /// When the process was about to be executed.
     started_at: Instant,
     /// Closed by [`Node::stop`], lent out by [`Node::feed`].
@@ -79,29 +87,27 @@ pub struct Node {
     passed_over: VecDeque<Event>,
     stderr: Arc<Mutex<VecDeque<String>>>,
     next_id: u64,
+    /// Its peer ID, once somebody has asked for it.
+    peer: Option<String>,
+    /// The file of its log. Without one, all of the log is in `stderr`.
+    log: Option<PathBuf>,
+    /// Removed after the process has ended.
+    _files: Scratch,
 }
 
 impl Node {
-    /// Starts `command`. It has until the first wait for `listening` to fail.
-    pub fn start(name: &str, command: Command, tap: Option<Tap>) -> Result<Self> {
-        Self::start_logged(name, command, tap, None)
-    }
-
-    /// As [`Node::start`]; all of its standard error goes to `log`, too, each line with its time in seconds.
-    pub fn start_logged(
-        name: &str,
+    /// All of its standard error is added to `log`, each line with its time in seconds.
+    pub(crate) fn spawn(
+        name: String,
         mut command: Command,
         tap: Option<Tap>,
-        log: Option<File>,
+        log: Option<PathBuf>,
+        files: Scratch,
     ) -> Result<Self> {
+        let file = log.as_deref().map(crate::scratch::append_to).transpose()?;
         let started_at = Instant::now();
-        let mut child =
-            command
-                .stdin(Stdio::piped())
-                .stdout(Stdio::piped())
-                .stderr(Stdio::piped())
-                .spawn()
-                .with_context(|| format!("cannot start {}", Path::new(command.get_program()).display()))?;
+        let mut process = Running::start(command.stderr(Stdio::piped()))?;
+        let child = &mut process.0;
         let stdout = child.stdout.take().context("no standard output")?;
         let stderr = child.stderr.take().context("no standard error")?;
         let stdin = child.stdin.take();
@@ -109,16 +115,19 @@ impl Node {
         std::thread::spawn(move || read_events(BufReader::with_capacity(64 * 1024, stdout), &sender, tap));
         let tail = Arc::new(Mutex::new(VecDeque::new()));
         let kept = Arc::clone(&tail);
-        std::thread::spawn(move || keep_tail(BufReader::new(stderr), &kept, started_at, log));
+        std::thread::spawn(move || keep_log(BufReader::new(stderr), &kept, started_at, file));
         Ok(Node {
-            name: name.to_owned(),
-            child,
+            name,
+            process,
             started_at,
             stdin,
             events,
             passed_over: VecDeque::new(),
             stderr: tail,
             next_id: 1,
+            peer: None,
+            log,
+            _files: files,
         })
     }
 
@@ -127,7 +136,7 @@ impl Node {
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.0.id()
     }
 
     pub fn started_at(&self) -> Instant {
@@ -180,6 +189,58 @@ impl Node {
         Ok(self.wait_for("listening")?.str("addr").to_owned())
     }
 
+    /// The next address at which it listens by this carrier, and whose IPv4 address begins with `ip`.
+    pub fn address(&mut self, ip: &str, carrier: Carrier) -> Result<String> {
+        let start = format!("/ip4/{ip}");
+        let fits = |addr: &str| addr.starts_with(&start) && carrier.carries(addr);
+        Ok(self.listens(&format!("{start} by {carrier}"), PROMPTLY, fits)?.str("addr").to_owned())
+    }
+
+    /// Waits for its address at a relay.
+    pub fn reservation(&mut self, limit: Duration) -> Result<String> {
+        Ok(self.listens("a relay", limit, |addr| addr.contains("/p2p-circuit"))?.str("addr").to_owned())
+    }
+
+    /// Waits until it listens at an address that fits; `place` names that for the message.
+    pub fn listens(&mut self, place: &str, limit: Duration, fits: impl Fn(&str) -> bool) -> Result<Event> {
+        let what = format!("that it listens at {place}");
+        self.wait(&what, limit, |event| event.is("listening") && fits(event.str("addr")))
+    }
+
+    /// Its peer ID, as soon as it has started.
+    pub fn peer(&mut self) -> Result<String> {
+        let peer = match self.peer.take() {
+            Some(peer) => peer,
+            None => self.wait("started", TO_START, |event| event.is("started"))?.str("peerId").to_owned(),
+        };
+        Ok(self.peer.insert(peer).clone())
+    }
+
+    /// Waits for an event of this name about a peer.
+    pub fn about(&mut self, name: &str, peer: &str, limit: Duration) -> Result<Event> {
+        self.wait(&format!("{name} {peer}"), limit, |event| event.is(name) && event.str("peerId") == peer)
+    }
+
+    /// Waits for a message with this text.
+    pub fn hear(&mut self, text: &str, limit: Duration) -> Result<Event> {
+        self.wait(&format!("'{text:.60}'"), limit, |event| event.is("message") && event.str("text") == text)
+    }
+
+    /// What it has logged so far.
+    pub fn log(&self) -> Result<String> {
+        match &self.log {
+            Some(path) => fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display())),
+            None => Ok(lock(&self.stderr).iter().map(|line| format!("{line}\n")).collect()),
+        }
+    }
+
+    /// Waits until it has logged this.
+    pub fn logs(&self, part: &str, limit: Duration) -> Result<()> {
+        let logged =
+            until(&format!("{} has logged '{part}'", self.name), limit, || Ok(self.log()?.contains(part)));
+        logged.with_context(|| self.log().unwrap_or_default())
+    }
+
     /// Waits until this many others have been seen to join the room.
     pub fn members(&mut self, count: usize) -> Result<()> {
         for _ in 0..count {
@@ -219,6 +280,11 @@ impl Node {
         Ok(reply)
     }
 
+    /// The reply to a command without fields.
+    pub fn ask(&mut self, cmd: &str) -> Result<Value> {
+        Ok(self.command(json!({ "cmd": cmd }))?.body)
+    }
+
     pub fn send(&mut self, text: &str) -> Result<Event> {
         self.command(json!({"cmd": "send", "text": text}))
     }
@@ -250,7 +316,7 @@ impl Node {
     /// Whether the process has ended by itself.
     pub fn has_ended(&mut self) -> bool {
         // A process that cannot be waited for is none.
-        !matches!(self.child.try_wait(), Ok(None))
+        !matches!(self.process.0.try_wait(), Ok(None))
     }
 
     /// Ends it by the end of its input, as a person would.
@@ -263,7 +329,7 @@ impl Node {
         self.stdin = None;
         let deadline = Instant::now() + limit;
         loop {
-            match self.child.try_wait()? {
+            match self.process.0.try_wait()? {
                 Some(status) if status.success() => return Ok(()),
                 Some(status) => bail!(self.complaint(&format!("ended with {status}"))),
                 None if Instant::now() > deadline => {
@@ -276,32 +342,21 @@ impl Node {
 
     /// Ends it at once, without a word to anybody.
     pub fn kill(&mut self) -> Result<()> {
-        self.child.kill().with_context(|| format!("cannot end {}", self.name))?;
-        self.child.wait()?;
+        self.process.0.kill().with_context(|| format!("cannot end {}", self.name))?;
+        self.process.0.wait()?;
         Ok(())
     }
 
     /// An error message with what the node itself had to say.
     pub fn complaint(&self, what: &str) -> String {
         let mut text = format!("{} (process {}) {what}", self.name, self.pid());
-        if let Ok(tail) = self.stderr.lock() {
-            for line in tail.iter() {
-                text.push_str("\n    ");
-                text.push_str(line);
-            }
+        for line in lock(&self.stderr).iter().rev().take(STDERR_TAIL).rev() {
+            text.push_str(&format!("\n    {line}"));
         }
         for event in self.passed_over.iter().filter(|event| event.is("error")).take(STDERR_TAIL) {
             text.push_str(&format!("\n    {event}"));
         }
         text
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Both fail only when it has ended already, and then there is nothing to do.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -331,17 +386,17 @@ fn read_events(mut stdout: impl BufRead, events: &Sender<Event>, mut tap: Option
     }
 }
 
-fn keep_tail(stderr: impl BufRead, tail: &Mutex<VecDeque<String>>, start: Instant, mut log: Option<File>) {
+fn keep_log(stderr: impl BufRead, lines: &Mutex<VecDeque<String>>, start: Instant, mut file: Option<File>) {
     for line in stderr.lines().map_while(Result::ok) {
-        if let Some(log) = &mut log {
+        if let Some(file) = &mut file {
             // Without a log the experiment is as good as with one.
-            let _ = writeln!(log, "{:8.3} {line}", start.elapsed().as_secs_f64());
+            let _ = writeln!(file, "{:8.3} {line}", start.elapsed().as_secs_f64());
         }
-        let Ok(mut tail) = tail.lock() else { return };
-        if tail.len() == STDERR_TAIL {
-            tail.pop_front();
+        let mut lines = lock(lines);
+        if file.is_some() && lines.len() == STDERR_TAIL {
+            lines.pop_front();
         }
-        tail.push_back(line);
+        lines.push_back(line);
     }
 }
 
@@ -355,7 +410,7 @@ fn write_lines(
     let mut out = BufWriter::with_capacity(16 * 1024, stdin);
     for line in lines {
         if let Some(pace) = pace {
-            std::thread::sleep(due.saturating_duration_since(Instant::now()));
+            sleep_until(due);
             due += pace;
         }
         writeln!(out, "{line}")?;

@@ -41,6 +41,11 @@ pub fn usage(pid: u32) -> Result<Usage> {
     })
 }
 
+/// The CPU time of these processes together.
+pub fn total_cpu(pids: impl IntoIterator<Item = u32>) -> Result<Duration> {
+    pids.into_iter().map(|pid| Ok(usage(pid)?.cpu)).sum()
+}
+
 /// Has the kernel count anew what [`peak_kb`] tells: from now on, it is at least what is resident now.
 pub fn reset_peak(pid: u32) -> Result<()> {
     let path = format!("/proc/{pid}/clear_refs");

@@ -9,10 +9,11 @@
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 
-use crate::home::{self, Home, INTERFACE};
+use crate::home::{Home, INTERFACE};
 use crate::kind::Kind;
+use crate::wait::at_once;
 use crate::{Host, Lab};
 
 /// A packet that has not come after so long does not come: several times the way there. Unit: time.
@@ -61,55 +62,39 @@ const VERIFIED: u16 = 60_000;
 /// Makes a home of each of these kinds, and fails if one is not what its name says. `reboots`: also after its NATs
 /// have been started again, when nothing of before may get in.
 pub fn verify(lab: &Lab, kinds: &[Kind], reboots: bool) -> Result<()> {
-    let host = lab.host("reflector")?;
-    let (v4, v6) = home::networks(VERIFIED);
-    let (_, [first_v4, first_v6]) = lab.uplink(&host, INTERFACE, v4, v6)?;
-    let second = |first: IpAddr| match first {
-        IpAddr::V4(ip) => IpAddr::from((ip.to_bits() + 10).to_be_bytes()),
-        IpAddr::V6(ip) => IpAddr::from((ip.to_bits() + 10).to_be_bytes()),
-    };
-    let addrs = [first_v4, first_v6].map(|first| [first, second(first)]);
-    let lines = addrs.map(|[_, second]| {
-        let rest = if second.is_ipv6() { "/48 dev eth0 nodad" } else { "/24 dev eth0" };
-        format!("addr add {second}{rest}")
-    });
-    lab.ip(&host, &[&lines[0], &lines[1]])?;
+    let Home { host, public, .. } = Home::new(lab, Kind::Public, "reflector", VERIFIED)?;
+    let addrs = public.map(|first| [first, crate::network::nth(first, 10)]);
+    host.add_address(INTERFACE, addrs[0][1], 24)?;
+    host.add_address(INTERFACE, addrs[1][1], 48)?;
     let check = |kind: Kind, number: u16| -> Result<()> {
         let home = Home::new(lab, kind, &format!("v{number}"), VERIFIED + number)?;
-        compare(lab, &home, &host, addrs)?;
+        compare(&home, &host, addrs)?;
         if reboots && kind != Kind::Public {
-            Reflector::new(lab, &host, addrs[0])?.watch_reboot(lab, &home)?;
-            compare(lab, &home, &host, addrs)?;
+            Reflector::new(&host, addrs[0])?.watch_reboot(lab, &home)?;
+            compare(&home, &host, addrs)?;
         }
         home.remove(lab)
     };
-    let check = &check;
-    std::thread::scope(|scope| {
-        let checks: Vec<_> =
-            kinds.iter().zip(1..).map(|(kind, number)| scope.spawn(move || check(*kind, number))).collect();
-        let count = checks.len();
-        for check in checks {
-            check.join().map_err(|_| anyhow!("a check panicked"))??;
-        }
-        println!("{count} kinds of homes behave as their names say");
-        lab.remove(&host)
-    })
+    let checks = at_once(kinds, kinds.len(), |kind, number| check(*kind, 1 + number as u16));
+    checks.into_iter().collect::<Result<()>>()?;
+    println!("{} kinds of homes behave as their names say", kinds.len());
+    lab.remove(&host)
 }
 
 /// Compares a home with its name.
-fn compare(lab: &Lab, home: &Home, reflector: &Host, addrs: [[IpAddr; 2]; 2]) -> Result<()> {
+fn compare(home: &Home, reflector: &Host, addrs: [[IpAddr; 2]; 2]) -> Result<()> {
     let [v4, v6] = addrs;
     if home.kind == Kind::Nat64 {
         // The reflector does not translate addresses, so it cannot examine this NAT.
-        let sent = lab.on(&home.host, || Ok(bind(IpAddr::from([0, 0, 0, 0]))?.connect((v4[0], 1))))?;
+        let sent = home.host.on(|| Ok(bind(IpAddr::from([0, 0, 0, 0]))?.connect((v4[0], 1))))?;
         ensure!(sent.is_err(), "{} has a route for IPv4", home.kind);
         return Ok(());
     }
-    let found = Reflector::new(lab, reflector, v4)?.look(lab, home)?;
+    let found = Reflector::new(reflector, v4)?.look(home)?;
     let wanted = wanted(home.kind);
     ensure!(found == wanted, "{}: wanted {wanted:?}, found {found:?}", home.kind);
     if matches!(home.kind, Kind::Ipv6Firewall | Kind::Ipv6Pinhole) {
-        let found = Reflector::new(lab, reflector, v6)?.look(lab, home)?;
+        let found = Reflector::new(reflector, v6)?.look(home)?;
         let wanted = Found { mapping: Mapping::None, filtering: Filtering::AddressAndPortDependent };
         ensure!(found == wanted, "{} over IPv6: wanted {wanted:?}, found {found:?}", home.kind);
     }
@@ -135,25 +120,25 @@ fn wanted(kind: Kind) -> Found {
 }
 
 impl Reflector {
-    fn new(lab: &Lab, host: &Host, addrs: [IpAddr; 2]) -> Result<Self> {
+    fn new(host: &Host, addrs: [IpAddr; 2]) -> Result<Self> {
         let bind = |addr: IpAddr| -> Result<[UdpSocket; 2]> { Ok([bind(addr)?, bind(addr)?]) };
-        let sockets = lab.on(host, || Ok([bind(addrs[0])?, bind(addrs[1])?]))?;
+        let sockets = host.on(|| Ok([bind(addrs[0])?, bind(addrs[1])?]))?;
         Ok(Reflector { sockets })
     }
 
-    fn look(&self, lab: &Lab, home: &Home) -> Result<Found> {
+    fn look(&self, home: &Home) -> Result<Found> {
         let any = match self.sockets[0][0].local_addr()?.ip() {
             IpAddr::V4(_) => IpAddr::from([0, 0, 0, 0]),
             IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
-        let [first, second] = lab.on(&home.host, || Ok([bind(any)?, bind(any)?]))?;
+        let [first, second] = home.host.on(|| Ok([bind(any)?, bind(any)?]))?;
         Ok(Found { mapping: self.mapping(home, &first)?, filtering: self.filtering(&second)? })
     }
 
     /// Reboots the NATs of a home: the way in must be closed then, and the next one another.
     fn watch_reboot(&self, lab: &Lab, home: &Home) -> Result<()> {
         let [[reflector, _], _] = &self.sockets;
-        let socket = lab.on(&home.host, || bind(IpAddr::from([0, 0, 0, 0])))?;
+        let socket = home.host.on(|| bind(IpAddr::from([0, 0, 0, 0])))?;
         let call = || -> Result<SocketAddr> {
             socket.send_to(b"here I am", reflector.local_addr()?)?;
             heard(reflector)?.context("nothing gets out")

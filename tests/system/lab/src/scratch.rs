@@ -1,6 +1,8 @@
 //! A directory for the files of one run, gone when the run is.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result};
@@ -35,4 +37,17 @@ impl Drop for Scratch {
         // Left behind it does no harm but take space.
         let _ = std::fs::remove_dir_all(&self.0);
     }
+}
+
+/// Makes a file of so many random bytes.
+pub fn write_random(path: &Path, bytes: u64) -> Result<()> {
+    io::copy(&mut File::open("/dev/urandom")?.take(bytes), &mut File::create(path)?)?;
+    Ok(())
+}
+
+/// Opens a file at its end. The file and its directory are made if they are missing.
+pub(crate) fn append_to(path: &Path) -> Result<File> {
+    let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+    let opened = made.and_then(|()| File::options().append(true).create(true).open(path));
+    opened.with_context(|| format!("cannot write {}", path.display()))
 }

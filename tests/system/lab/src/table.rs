@@ -1,6 +1,6 @@
 //! Figures: medians, and columns that line up.
 
-use std::fmt::Write;
+use std::fmt::Display;
 
 /// The median; of an even number of values the mean of the middle two. NaN of none.
 pub fn median(values: &[f64]) -> f64 {
@@ -20,8 +20,39 @@ pub fn range(values: &[f64]) -> (f64, f64) {
         .fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), value| (low.min(*value), high.max(*value)))
 }
 
+/// This share of sorted values is not greater.
+pub fn percentile(sorted: &[f64], share: f64) -> f64 {
+    let last = sorted.len().wrapping_sub(1);
+    sorted
+        .get(((sorted.len() as f64 * share).ceil() as usize).saturating_sub(1).min(last))
+        .copied()
+        .unwrap_or(f64::NAN)
+}
+
+pub fn mean(values: &[f64]) -> f64 {
+    values.iter().sum::<f64>() / values.len() as f64
+}
+
+/// The median of each figure over several runs.
+pub fn medians<const N: usize>(runs: &[[f64; N]]) -> [f64; N] {
+    std::array::from_fn(|at| median(&runs.iter().map(|run| run[at]).collect::<Vec<_>>()))
+}
+
+/// A number with so many decimals, or a dash where there is none.
+pub fn number(value: impl Into<Option<f64>>, digits: usize) -> String {
+    let value = value.into().filter(|value| value.is_finite());
+    value.map_or_else(|| "-".to_owned(), |value| format!("{value:.digits$}"))
+}
+
 /// Rows of words under a heading. The first column is aligned left, the others right.
 pub struct Table(Vec<Vec<String>>);
+
+/// A table that gets its heading from [`Table::add`].
+impl Default for Table {
+    fn default() -> Self {
+        Table::new(&[])
+    }
+}
 
 impl Table {
     pub fn new(heading: &[&str]) -> Self {
@@ -32,37 +63,37 @@ impl Table {
         self.0.push(cells.to_vec());
     }
 
+    /// Adds a row whose cells come with the names of their columns.
+    pub fn add(&mut self, cells: &[(&str, &dyn Display)]) {
+        self.0[0] = cells.iter().map(|(name, _)| (*name).to_owned()).collect();
+        self.0.push(cells.iter().map(|(_, cell)| cell.to_string()).collect());
+    }
+
+    /// Adds a row with the median, the least and the greatest value of each series.
+    pub fn spread(&mut self, name: &str, digits: usize, series: &[&[f64]]) {
+        let figures = series.iter().flat_map(|values| [median(values), range(values).0, range(values).1]);
+        self.0
+            .push([name.to_owned()].into_iter().chain(figures.map(|value| number(value, digits))).collect());
+    }
+
+    pub fn markdown(&self) -> String {
+        let mut lines: Vec<String> = self.0.iter().map(|row| format!("| {} |\n", row.join(" | "))).collect();
+        lines.insert(1, format!("|{}\n", "---|".repeat(self.0[0].len())));
+        lines.concat()
+    }
+
     pub fn print(&self) {
         print!("{}", self.render());
     }
 
     fn render(&self) -> String {
-        let columns = self.0.iter().map(Vec::len).max().unwrap_or(0);
-        let width = |column| {
-            self.0
-                .iter()
-                .filter_map(|row| row.get(column))
-                .map(|cell: &String| cell.chars().count())
-                .max()
-                .unwrap_or(0)
+        let aligned = |(column, cell): (usize, &String)| {
+            let cells = self.0.iter().filter_map(|row| row.get(column));
+            let width = cells.map(|cell| cell.chars().count()).max().unwrap_or(0);
+            if column == 0 { format!("{cell:<width$}") } else { format!("  {cell:>width$}") }
         };
-        let widths: Vec<usize> = (0..columns).map(width).collect();
-        let mut text = String::new();
-        for row in &self.0 {
-            let mut line = String::new();
-            for (column, cell) in row.iter().enumerate() {
-                let width = widths[column];
-                // Writing to a String cannot fail.
-                let _ = if column == 0 {
-                    write!(line, "{cell:<width$}")
-                } else {
-                    write!(line, "  {cell:>width$}")
-                };
-            }
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
-        text
+        let lines = self.0.iter().map(|row| row.iter().enumerate().map(aligned).collect::<String>());
+        lines.map(|line| format!("{}\n", line.trim_end())).collect()
     }
 }
 
@@ -97,5 +128,12 @@ mod tests {
         let mut table = Table::new(&["what", "n"]);
         table.row(&["a".to_owned(), "100".to_owned()]);
         assert_eq!(table.render(), "what    n\na     100\n");
+    }
+
+    #[test]
+    fn percentiles_are_values_that_were_measured() {
+        let values = [1.0, 2.0, 3.0, 4.0];
+        assert_eq!([0.5, 0.95, 1.0].map(|share| percentile(&values, share)), [2.0, 4.0, 4.0]);
+        assert!(percentile(&[], 0.5).is_nan());
     }
 }
