@@ -1,40 +1,25 @@
 //! `warren pub` exits with 0 only if a member that stays or reads has what it has sent.
 
-use std::sync::Arc;
-
 use rustix::process::Signal;
 
-use crate::net::{Dir, LOOPBACK, Node, PATIENCE, Program, finish, until};
+use crate::net::{Node, PATIENCE, Program, finish, until};
 
-/// A node that is not in the den. It visits the den for its clients, as the temporary node of a command does.
-struct Home {
-    dir: Arc<Dir>,
-    node: Node,
-}
-
-impl Home {
-    fn new(options: &[&str]) -> Self {
-        let dir = Arc::new(Dir::new());
-        let words = [&["run", "--listen", LOOPBACK, "--no-discovery"], options].concat();
-        Home { node: Node::start_in(dir.clone(), "home", &words), dir }
-    }
-
-    /// Starts a command, and waits until the node is in the den with so many others.
-    fn visit(&mut self, words: &[&str], members: usize) -> Program {
-        let program = Program::start(words[0], &self.dir, words);
-        until("the members of the den", || {
-            let rooms = self.node.done("rooms", &[]).list("rooms");
-            rooms.into_iter().find(|room| room.text("room") == "den" && room.list("members").len() == members)
-        });
-        program
-    }
+/// Starts a command, and waits until the node is in the den with so many others. The node visits the den for its
+/// clients, as the temporary node of a command does.
+fn visit(node: &mut Node, words: &[&str], members: usize) -> Program {
+    let program = Program::start(words[0], &node.dir, words);
+    until("the members of the den", || {
+        let rooms = node.done("rooms", &[]).list("rooms");
+        rooms.into_iter().find(|room| room.text("room") == "den" && room.list("members").len() == members)
+    });
+    program
 }
 
 /// Two homes in whose den there is nothing but a `warren pub` each, which waits for its input.
-fn publishers() -> ([Home; 2], [Program; 2]) {
-    let mut ada = Home::new(&[]);
-    let mut bob = Home::new(&["--bootstrap", &ada.node.addr]);
-    let pipes = [ada.visit(&["pub", "den"], 0), bob.visit(&["pub", "den"], 1)];
+fn publishers() -> ([Node; 2], [Program; 2]) {
+    let mut ada = Node::start("home", &[]);
+    let mut bob = Node::start("home", &["--bootstrap", &ada.addr]);
+    let pipes = [visit(&mut ada, &["pub", "den"], 0), visit(&mut bob, &["pub", "den"], 1)];
     ([ada, bob], pipes)
 }
 
@@ -52,10 +37,10 @@ fn another_publisher_is_no_receiver() {
 
 #[test]
 fn a_node_among_publishers_refuses_its_lines_as_if_it_were_alone() {
-    let mut ada = Home::new(&[]);
-    let _pipe = ada.visit(&["pub", "den"], 0);
-    let mut bob = Node::beside(&ada.node, "bob", &["--room", "den", "--publish", "first"]);
-    bob.meets(&ada.node);
+    let mut ada = Node::start("home", &[]);
+    let _pipe = visit(&mut ada, &["pub", "den"], 0);
+    let mut bob = Node::beside(&ada, "bob", &["--room", "den", "--publish", "first"]);
+    bob.meets(&ada);
     assert_eq!(bob.ask("send", &[("text", "hi")]).text("error"), "no_peers");
     assert_eq!(bob.stat("sent"), 0.0);
     let read = finish(&ada.dir, &["sub", "den", "--since", "1h", "-n", "1"]);
@@ -69,8 +54,7 @@ fn publishers_wait_for_the_member_that_stays() {
         pipe.write(lines);
         pipe.close_input();
     }
-    let mut collector =
-        Node::beside(&ada.node, "collector", &["--room", "den", "--bootstrap", &bob.node.addr]);
+    let mut collector = Node::beside(&ada, "collector", &["--room", "den", "--bootstrap", &bob.addr]);
     assert_eq!(pipes.map(|mut pipe| pipe.ends_within(PATIENCE)), [Some(0); 2]);
     for line in ["a", "b", "c", "d"] {
         collector.hear(line);
@@ -88,8 +72,8 @@ fn a_reader_that_leaves_at_once_has_confirmed_its_line() {
 #[test]
 fn a_line_that_only_a_socket_has_taken_is_not_confirmed() {
     let mut collector = Node::start("collector", &["--room", "den"]);
-    let mut ada = Home::new(&["--bootstrap", &collector.addr]);
-    let mut pipe = ada.visit(&["pub", "den"], 1);
+    let mut ada = Node::start("home", &["--bootstrap", &collector.addr]);
+    let mut pipe = visit(&mut ada, &["pub", "den"], 1);
     pipe.write("first\n");
     collector.hear("first");
     collector.program.signal(Signal::STOP);

@@ -10,17 +10,11 @@ fn ask(node: &mut Node, cmd: &str, fields: &str) -> Json {
     node.wait(cmd, |event| event.text("cmd") == cmd)
 }
 
-fn home(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Node {
-    let (state, control) = (dir.path(name), dir.path(&format!("{name}.socket")));
-    let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--nick", name, "--state-dir", &state];
-    Node::start_in(dir.clone(), name, &[&words[..], &["--control", &control], options].concat())
-}
-
 #[test]
 fn an_attachment_outlasts_its_sender_and_is_saved_under_a_safe_new_name() {
     let dir = Arc::new(Dir::new());
-    let mut ada = home(&dir, "ada", &[]);
-    let mut bob = home(&dir, "bob", &["--bootstrap", &ada.addr]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
+    let mut bob = Node::lasting(&dir, "bob", &["--bootstrap", &ada.addr]);
     ada.meets(&bob);
     ada.say("before");
     let fields = r#""subject":"attachment","size":2,"name":"../.a\u001b[2J\n.txt""#;
@@ -83,7 +77,7 @@ fn members_see_who_types_and_owners_what_flows() {
 #[test]
 fn an_invitation_has_an_end_and_a_code_and_a_member_a_role() {
     let dir = Arc::new(Dir::new());
-    let (mut ada, mut bob) = (home(&dir, "ada", &[]), home(&dir, "bob", &[]));
+    let (mut ada, mut bob) = (Node::lasting(&dir, "ada", &[]), Node::lasting(&dir, "bob", &[]));
     let invited = ada.done("invite", &[("room", "den"), ("role", "member")]);
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs_f64();
     assert_eq!(((invited.number("expiresMs") / 1000.0 - now) / 86_400.0).round(), 7.0);
@@ -103,8 +97,8 @@ fn an_invitation_has_an_end_and_a_code_and_a_member_a_role() {
 #[test]
 fn only_a_file_that_was_received_is_downloaded() {
     let dir = Arc::new(Dir::new());
-    let mut ada = home(&dir, "ada", &[]);
-    let mut bob = home(&dir, "bob", &["--bootstrap", &ada.addr]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
+    let mut bob = Node::lasting(&dir, "bob", &["--bootstrap", &ada.addr]);
     ada.meets(&bob);
     bob.meets(&ada);
     let file = dir.file("note", "a".repeat(65_536) + "abc", 0o600);

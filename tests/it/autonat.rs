@@ -5,7 +5,7 @@
 
 use std::{
     net::{TcpListener, UdpSocket},
-    sync::{Arc, mpsc},
+    sync::mpsc,
     thread::{self, JoinHandle},
     time::Duration,
 };
@@ -24,12 +24,7 @@ use warren::{
     transport::{self, TransportSet},
 };
 
-use crate::net::{Dir, LOOPBACK, Node, PATIENCE, until};
-
-fn relay(options: &[&str]) -> Node {
-    let words = [&["relay", "--listen", LOOPBACK], options].concat();
-    Node::start_in(Arc::new(Dir::new()), "relay", &words)
-}
+use crate::net::{LOOPBACK, Node, PATIENCE, until};
 
 fn reachable_at(node: &mut Node) -> Vec<String> {
     let is_reachable = |event: &crate::net::Json| {
@@ -45,7 +40,7 @@ fn socket_of(addr: &str) -> String {
 
 #[test]
 fn a_reachable_node_reports_its_addresses() {
-    let mut relay = relay(&[]);
+    let mut relay = Node::relay(&[]);
     let mut ada = Node::beside(&relay, "ada", &[]);
     let here = socket_of(&ada.addr);
     assert_eq!(reachable_at(&mut ada), [here.as_str()]);
@@ -65,7 +60,7 @@ fn a_node_uses_an_upstream_server() {
 
 #[test]
 fn an_upstream_client_is_dialled_back() {
-    let relay = relay(&[]);
+    let relay = Node::relay(&[]);
     let client = Stranger::start(Role::Client, Some(&relay.addr));
     assert_eq!(client.says(), format!("confirmed {}", socket_of(&client.addr)));
 }
@@ -83,7 +78,7 @@ fn an_unconfirmed_result_is_ignored() {
 #[test]
 fn the_server_dials_from_a_new_port() {
     let listen = ["--listen", "/ip4/127.0.0.1/udp/0/quic-v1"];
-    let mut relay = relay(if cfg!(feature = "quic") { &listen } else { &[] });
+    let mut relay = Node::relay(if cfg!(feature = "quic") { &listen } else { &[] });
     let ours: Vec<String> = relay.ask("whoami", &[]).texts("listening");
     let tcp = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
     let udp = UdpSocket::bind(("127.0.0.1", 0)).expect("a port");
@@ -113,7 +108,7 @@ fn the_server_dials_from_a_new_port() {
 
 #[test]
 fn the_server_limits_targets_and_rate_of_dials() {
-    let mut relay = relay(&["-v"]);
+    let mut relay = Node::relay(&["-v"]);
     let private = [
         "/ip4/10.0.0.1/tcp/80",
         "/ip4/192.168.1.1/tcp/80",
@@ -137,7 +132,7 @@ fn the_server_limits_targets_and_rate_of_dials() {
 
 #[test]
 fn a_client_that_sends_no_data_is_dropped() {
-    let relay = relay(&["-v"]);
+    let relay = Node::relay(&["-v"]);
     let miser = Stranger::start(Role::DoesNotPay, Some(&relay.addr));
     assert_eq!(miser.says(), "asked");
     assert_eq!(miser.says(), "turned out");

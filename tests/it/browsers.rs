@@ -219,7 +219,7 @@ fn certificates_follow_the_clock_and_outlast_a_restart() {
 
 #[test]
 fn the_client_gets_the_addresses_and_only_a_saved_one_an_invitation() {
-    let mut relay = Node::start_in(Arc::new(Dir::new()), "relay", &["relay", "--listen", QUIC]);
+    let mut relay = Node::with_words("relay", &["relay", "--listen", QUIC]);
     let (dir, web) = (Arc::new(Dir::new()), free_port().to_string());
     let (file, control, at) = (dir.path("peer.html"), dir.path("socket"), format!("127.0.0.1:{web}"));
     let words = ["run", "--listen", LOOPBACK, "--relay", &relay.addr, "--web", &at, "--control", &control];

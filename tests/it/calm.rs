@@ -3,18 +3,13 @@
 use std::fs;
 
 use crate::{
-    net::{Dir, LOOPBACK, Node, finish, quiet, warren},
-    pty::Pty,
+    home::RUN,
+    net::{Dir, Node, finish},
+    pty::{Pty, terminal},
 };
 
-fn terminal(dir: &Dir, words: &[&str]) -> Pty {
-    let mut command = warren(dir);
-    command.args(quiet(words));
-    Pty::start(command)
-}
-
 fn chat(dir: &Dir, options: &[&str]) -> Pty {
-    terminal(dir, &[&["run", "--listen", LOOPBACK, "--no-discovery"], options].concat())
+    terminal(dir, &[&RUN, options].concat())
 }
 
 #[test]

@@ -1,20 +1,18 @@
 //! What is said arrives: once, whole, in order, and at those who are in the room.
 
-use std::{
-    collections::BTreeSet,
-    io::Write,
-    thread,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeSet, io::Write, thread};
 
 use warren::limits;
 
-use crate::net::{Dir, Node, finish, line, object, pair};
+use crate::{
+    home::now_ms,
+    net::{Dir, Node, finish, line, object, pair},
+};
 
 #[test]
 fn two_nodes_exchange_messages() {
     let (mut ada, mut bob) = pair();
-    let before = now_ms();
+    let before = now_ms() as f64;
     let id = ada.say("hi, bob");
     let heard = bob.hear("hi, bob");
     assert_eq!(heard.text("room"), "lobby");
@@ -23,7 +21,7 @@ fn two_nodes_exchange_messages() {
     assert_eq!(heard.text("kind"), "text");
     assert_eq!(heard.text("messageId"), id);
     assert_eq!(id.len(), 64, "SHA-256 in hexadecimal");
-    assert!(heard.number("timeMs") >= before && heard.number("timeMs") <= now_ms(), "{heard:?}");
+    assert!(heard.number("timeMs") >= before && heard.number("timeMs") <= (now_ms() as f64), "{heard:?}");
 
     bob.say("hi, ada");
     assert_eq!(ada.hear("hi, ada").text("peerId"), bob.peer);
@@ -301,10 +299,6 @@ fn a_slow_reader_reads_on_in_the_history_and_blocks_no_peer() {
     left.say("welcome back");
     middle.hear("welcome back");
     assert_eq!(middle.stat("delivered"), (count + 2) as f64);
-}
-
-fn now_ms() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as f64
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The user's choice of the mainline DHT. A node for which it is on has either a host of the test, or no network.
 
+use crate::pty::terminal;
 use std::{fs, net::UdpSocket, process::Command};
 
 use crate::{
@@ -15,7 +16,7 @@ fn words<'a>(more: &[&'a str]) -> Vec<&'a str> {
 }
 
 fn node(more: &[&str]) -> Node {
-    Node::start_in(Dir::new().into(), "node", &words(more))
+    Node::with_words("node", &words(more))
 }
 
 /// A node in a DHT that consists of a silent socket, and its invitation.
@@ -25,12 +26,6 @@ fn inviter(fields: &[(&str, &str)]) -> (Node, String, UdpSocket) {
     let answer = ada.done("invite", fields);
     assert!(!answer.has("localOnly") && answer.text("invitation").contains("m="));
     (ada, answer.text("invitation").into(), host)
-}
-
-fn terminal(dir: &Dir, words: &[&str]) -> Pty {
-    let mut command = warren(dir);
-    command.args(quiet(words));
-    Pty::start(command)
 }
 
 /// The same in a network namespace that has only loopback.

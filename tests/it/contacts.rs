@@ -1,17 +1,10 @@
 //! Contacts, and rights that are given to a running node. The contacts here come from a state file, as after a pairing.
 
-use std::{
-    fs,
-    io::{self, Read, Write},
-    net::{TcpListener, TcpStream},
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    sync::Arc,
-    thread,
-};
+use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
 use crate::{
-    net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, until, warren},
+    home::{echo, is_echoed, reaches, stop},
+    net::{Dir, Ended, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, until, warren},
     pty::Pty,
 };
 
@@ -26,8 +19,7 @@ struct Home {
 impl Home {
     fn new() -> Self {
         let dir = Arc::new(Dir::new());
-        fs::create_dir_all(dir.path(".config/warren")).expect("a directory");
-        dir.file(".config/warren/warren.conf", format!("listen {LOOPBACK}\nno-mdns\nno-portmap\n"), 0o600);
+        dir.configure(format!("listen {LOOPBACK}\nno-mdns\nno-portmap\n"));
         let peer = finish(&dir, &["id", "--short"]).stdout.trim().to_owned();
         Home { dir, peer }
     }
@@ -85,34 +77,9 @@ fn contacts(config: &str) -> (Home, Home, Node) {
     (laptop, pi, node)
 }
 
-/// A TCP server that returns what it receives.
-fn echo() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("binds");
-    let port = listener.local_addr().expect("bound").port();
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            thread::spawn(move || io::copy(&mut &stream, &mut &stream));
-        }
-    });
-    port
-}
-
-fn is_echoed(mut stream: &TcpStream) -> bool {
-    stream.write_all(b"x").and_then(|()| stream.read_exact(&mut [0])).is_ok()
-}
-
 /// The command that a refusal names, without the name of the program.
 fn named_command(refusal: &str) -> &str {
     refusal.split("'warren ").nth(1).and_then(|rest| rest.split('\'').next()).expect("a command")
-}
-
-fn reaches(node: &mut Node, number: u32, state: &str) -> Json {
-    node.wait(state, |event| event.number("transfer") == f64::from(number) && event.text("state") == state)
-}
-
-fn stop(mut node: Node) {
-    node.done("quit", &[]);
-    assert_eq!(node.program.ends_within(PATIENCE), Some(0));
 }
 
 #[test]

@@ -9,15 +9,17 @@ use std::{
         net::UnixStream,
     },
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::Arc,
 };
 
 use rustix::process::Signal;
 use warren::limits;
+use warren_lab::running::Running;
 
-use crate::net::{
-    Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, nested, until, warren,
+use crate::{
+    home::ctl,
+    net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, nested, until, warren},
 };
 
 /// A node with a control socket, whose path is returned.
@@ -26,11 +28,6 @@ pub(crate) fn steered(name: &str, options: &[&str]) -> (Node, String) {
     let path = dir.path("control");
     let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--control", &path];
     (Node::start_in(dir, name, &[&words[..], options].concat()), path)
-}
-
-/// `warren ctl` with these words, to its end.
-fn ctl(path: &str, words: &[&str]) -> Ended {
-    finish(&Dir::new(), &[&["ctl", "--control", path], words].concat())
 }
 
 /// The same, and it must succeed. Returns what it printed.
@@ -136,7 +133,7 @@ fn the_end_of_a_client_is_not_the_end_of_the_node() {
 fn a_path_belongs_to_one_running_node() {
     let (mut first, path) = steered("first", &[]);
     let words = ["run", "--listen", LOOPBACK, "--control", &path];
-    let second = Node::start_in(Arc::new(Dir::new()), "second", &words);
+    let second = Node::with_words("second", &words);
     second.program.until_logged("another warren listens at the control socket");
     assert!(done(&path, &["status"]).contains(&first.peer));
 
@@ -169,7 +166,7 @@ fn ctl_finds_the_socket_of_a_systemd_service() {
     let mut command = warren(&dir);
     command.args(["run", "--no-mdns", "--no-portmap", "--listen", LOOPBACK, "--no-stdin"]);
     command.env("RUNTIME_DIRECTORY", format!("{runtime}:/elsewhere")).stdout(Stdio::null());
-    let mut node = Reaped(command.stderr(Stdio::null()).spawn().expect("it starts"));
+    let mut node = Running(command.stderr(Stdio::null()).spawn().expect("it starts"));
     until("the socket", || Path::new(&runtime).join("control").exists().then_some(()));
     for (name, value) in
         [("RUNTIME_DIRECTORY", runtime.clone()), ("WARREN_CONTROL", format!("{runtime}/control"))]
@@ -257,17 +254,6 @@ fn ctl_controls_a_node() {
     assert_eq!(done(&path, &["quit"]), "the node ends\n");
 }
 
-/// A program that is killed when the test is over.
-struct Reaped(Child);
-
-impl Drop for Reaped {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// A running `warren ctl` with pipes, and the directory of its log.
 struct Ctl(Program, #[expect(dead_code)] Dir);
 
@@ -331,7 +317,7 @@ fn a_listener_ends_with_its_reader_and_with_its_node() {
     let (reader, writer) = io::pipe().expect("a pipe");
     let mut command = warren(&Dir::new());
     command.args(["ctl", "--control", &path, "listen"]).stdout(writer).stderr(Stdio::piped());
-    let mut child = Reaped(command.spawn().expect("it starts"));
+    let mut child = Running(command.spawn().expect("it starts"));
     // The command has a copy of the pipe.
     drop(command);
     drop(reader);

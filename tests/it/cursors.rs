@@ -5,61 +5,36 @@ use std::{
     io::{BufRead, BufReader, Write},
     ops::Range,
     os::unix::net::{UnixListener, UnixStream},
-    sync::Arc,
     thread,
 };
 
 use rustix::process::Signal;
 
-use crate::net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, until};
+use crate::net::{Dir, Ended, Json, Node, PATIENCE, Program, finish, until};
 
 /// Characters of lines of which 2,000 fill every pipe and queue between a node and its reader.
 const WIDE: usize = 500;
 
-/// A node in the lobby, whose clients find it by their shared directory. It is a receiver for `warren pub`.
-struct Home {
-    dir: Arc<Dir>,
-    node: Node,
+fn publish(node: &Node, numbers: Range<usize>, width: usize) {
+    let mut publish = Program::start("pub", &node.dir, &["pub", "lobby"]);
+    publish.write(lines(numbers, width));
+    publish.close_input();
+    assert_eq!(publish.ends_within(PATIENCE), Some(0));
 }
 
-impl Home {
-    fn new(name: &str, options: &[&str]) -> Self {
-        Self::start_in(Arc::new(Dir::new()), name, options)
-    }
+fn start_sub(node: &Node, options: &[&str]) -> Program {
+    Program::start("sub", &node.dir, &[&["sub", "lobby"], options].concat())
+}
 
-    fn start_in(dir: Arc<Dir>, name: &str, options: &[&str]) -> Self {
-        let words = [&["run", "--listen", LOOPBACK, "--no-discovery", "--nick", name], options].concat();
-        Home { node: Node::start_in(dir.clone(), name, &words), dir }
-    }
+fn read_lobby(node: &Node, options: &[&str]) -> Ended {
+    finish(&node.dir, &[&["sub", "lobby"], options].concat())
+}
 
-    fn beside(other: &mut Home, name: &str, options: &[&str]) -> Self {
-        let mut home = Self::new(name, &[&["--bootstrap", &other.node.addr], options].concat());
-        home.node.meets(&other.node);
-        other.node.meets(&home.node);
-        home
-    }
-
-    fn publish(&self, numbers: Range<usize>, width: usize) {
-        let mut publish = Program::start("pub", &self.dir, &["pub", "lobby"]);
-        publish.write(lines(numbers, width));
-        publish.close_input();
-        assert_eq!(publish.ends_within(PATIENCE), Some(0));
-    }
-
-    fn sub(&self, options: &[&str]) -> Program {
-        Program::start("sub", &self.dir, &[&["sub", "lobby"], options].concat())
-    }
-
-    fn read(&self, options: &[&str]) -> Ended {
-        finish(&self.dir, &[&["sub", "lobby"], options].concat())
-    }
-
-    /// The path of a cursor file that begins now.
-    fn cursor(&self) -> String {
-        let path = self.dir.path("cursor");
-        assert_eq!(self.read(&["--cursor", &path, "--timeout", "0"]).code, Some(0));
-        path
-    }
+/// The path of a cursor file that begins now.
+fn new_cursor(node: &Node) -> String {
+    let path = node.dir.path("cursor");
+    assert_eq!(read_lobby(node, &["--cursor", &path, "--timeout", "0"]).code, Some(0));
+    path
 }
 
 fn lines(numbers: Range<usize>, width: usize) -> String {
@@ -83,33 +58,33 @@ fn assert_run(found: &[usize], expected: Range<usize>) {
 
 #[test]
 fn since_has_no_most_lines() {
-    let ada = Home::new("ada", &[]);
-    ada.publish(0..2000, 1);
+    let ada = Node::called("ada", &[]);
+    publish(&ada, 0..2000, 1);
     let words = ["sub", "lobby", "--since", "1h", "-n", "2000"];
     assert_run(&numbers(&finish(&ada.dir, &words).stdout), 0..2000);
-    let own = finish(&Dir::new(), &[&words[..], &["--bootstrap", &ada.node.addr]].concat());
+    let own = finish(&Dir::new(), &[&words[..], &["--bootstrap", &ada.addr]].concat());
     assert_run(&numbers(&own.stdout), 0..2000);
 }
 
 #[test]
 fn a_newcomer_reads_in_order() {
-    let mut ada = Home::new("ada", &[]);
-    let bob = Home::beside(&mut ada, "bob", &[]);
-    ada.publish(0..400, 1);
-    let mut eve = Node::beside(&ada.node, "eve", &["--bootstrap", &bob.node.addr]);
+    let mut ada = Node::called("ada", &[]);
+    let bob = ada.joined_by(Node::called, "bob", &[]);
+    publish(&ada, 0..400, 1);
+    let mut eve = Node::beside(&ada, "eve", &["--bootstrap", &bob.addr]);
     let read: Vec<usize> = (0..400).flat_map(|_| numbers(eve.event("message").text("text"))).collect();
     assert_run(&read, 0..400);
 }
 
 #[test]
 fn a_slow_reader_loses_nothing() {
-    let mut ada = Home::new("ada", &[]);
-    let bob = Home::beside(&mut ada, "bob", &[]);
-    let mut sub = bob.sub(&["--since", "1h", "-n", "2000"]);
-    ada.publish(0..1, WIDE);
+    let mut ada = Node::called("ada", &[]);
+    let bob = ada.joined_by(Node::called, "bob", &[]);
+    let mut sub = start_sub(&bob, &["--since", "1h", "-n", "2000"]);
+    publish(&ada, 0..1, WIDE);
     assert_eq!(take(&mut sub, 1), [0]);
     sub.pause(true);
-    ada.publish(1..2000, WIDE);
+    publish(&ada, 1..2000, WIDE);
     sub.pause(false);
     assert_run(&take(&mut sub, 2000), 1..2000);
     assert_eq!((sub.ends_within(PATIENCE), sub.log().as_str()), (Some(0), ""));
@@ -117,25 +92,25 @@ fn a_slow_reader_loses_nothing() {
 
 #[test]
 fn a_reader_goes_on_where_it_ended() {
-    let ada = Home::new("ada", &[]);
-    ada.publish(9000..9001, 1);
-    let cursor = ada.cursor();
-    ada.publish(0..3000, WIDE);
-    let mut read = numbers(&ada.read(&["--cursor", &cursor, "--since", "1h", "-n", "7"]).stdout);
+    let ada = Node::called("ada", &[]);
+    publish(&ada, 9000..9001, 1);
+    let cursor = new_cursor(&ada);
+    publish(&ada, 0..3000, WIDE);
+    let mut read = numbers(&read_lobby(&ada, &["--cursor", &cursor, "--since", "1h", "-n", "7"]).stdout);
     for signal in [Signal::TERM, Signal::INT, Signal::HUP, Signal::KILL] {
-        let mut sub = ada.sub(&["--cursor", &cursor]);
+        let mut sub = start_sub(&ada, &["--cursor", &cursor]);
         let first = take(&mut sub, 1);
         // The signal has to end it even if nobody reads.
         sub.pause(true);
-        let second = ada.read(&["--cursor", &cursor]);
+        let second = read_lobby(&ada, &["--cursor", &cursor]);
         assert!(second.code == Some(1) && second.stderr.contains("another 'warren sub'"), "{second:?}");
         sub.signal(signal);
         assert_eq!(sub.ends_within(PATIENCE), (signal != Signal::KILL).then_some(0));
         sub.pause(false);
         read.extend(first.into_iter().chain(take(&mut sub, 3000)));
     }
-    ada.publish(3000..3001, 1);
-    let mut sub = ada.sub(&["--cursor", &cursor]);
+    publish(&ada, 3000..3001, 1);
+    let mut sub = start_sub(&ada, &["--cursor", &cursor]);
     let next = take(&mut sub, 1)[0];
     // What `kill -9` may cost.
     read.pop_if(|last| *last == next);
@@ -146,13 +121,13 @@ fn a_reader_goes_on_where_it_ended() {
 
 #[test]
 fn lines_that_are_not_wanted_move_the_cursor() {
-    let ada = Home::new("ada", &[]);
-    let cursor = ada.cursor();
-    ada.publish(0..3, 1);
+    let ada = Node::called("ada", &[]);
+    let cursor = new_cursor(&ada);
+    publish(&ada, 0..3, 1);
     finish(&ada.dir, &["pub", "lobby/door", "open"]);
-    ada.publish(3..4, 1);
+    publish(&ada, 3..4, 1);
     assert_eq!(finish(&ada.dir, &["sub", "lobby/#", "--cursor", &cursor, "-n", "1"]).stdout, "open\n");
-    assert_eq!(ada.read(&["--cursor", &cursor, "-n", "1"]).stdout, "3\n");
+    assert_eq!(read_lobby(&ada, &["--cursor", &cursor, "-n", "1"]).stdout, "3\n");
     let before = fs::read(&cursor).expect("there");
     let other = finish(&ada.dir, &["sub", "attic", "--cursor", &cursor]);
     assert!(other.code == Some(1) && other.stderr.contains("'warren cursor 1 lobby'"), "{other:?}");
@@ -161,48 +136,49 @@ fn lines_that_are_not_wanted_move_the_cursor() {
 
 #[test]
 fn a_link_to_a_cursor_moves_that_cursor() {
-    let ada = Home::new("ada", &[]);
-    let (cursor, link) = (ada.cursor(), ada.dir.path("link"));
+    let ada = Node::called("ada", &[]);
+    let (cursor, link) = (new_cursor(&ada), ada.dir.path("link"));
     std::os::unix::fs::symlink(&cursor, &link).expect("a link");
-    ada.publish(0..3, 1);
-    let read = [&link, &cursor, &link].map(|path| ada.read(&["--cursor", path, "-n", "1"]).stdout);
+    publish(&ada, 0..3, 1);
+    let read = [&link, &cursor, &link].map(|path| read_lobby(&ada, &["--cursor", path, "-n", "1"]).stdout);
     assert_eq!(read, ["0\n", "1\n", "2\n"]);
 }
 
 #[test]
 fn a_cursor_outlasts_its_node() {
-    let mut ada = Home::new("ada", &[]);
-    let Home { dir, mut node } = Home::beside(&mut ada, "bob", &[]);
+    let mut ada = Node::called("ada", &[]);
+    let mut node = ada.joined_by(Node::called, "bob", &[]);
+    let dir = node.dir.clone();
     let cursor = dir.path("cursor");
     let mut sub = Program::start("sub", &dir, &["sub", "lobby", "--since", "1h", "--cursor", &cursor]);
-    ada.publish(0..100, 1);
+    publish(&ada, 0..100, 1);
     assert_run(&take(&mut sub, 100), 0..100);
     node.program.signal(Signal::KILL);
     node.program.ends_within(PATIENCE);
     assert_eq!(sub.ends_within(PATIENCE), Some(3));
-    ada.node.event_of("peer_disconnected", &node.peer);
-    ada.publish(100..200, 1);
-    let bob = Home::start_in(dir, "bob", &["--bootstrap", &ada.node.addr]);
-    let mut sub = bob.sub(&["--cursor", &cursor]);
-    ada.publish(200..300, 1);
+    ada.event_of("peer_disconnected", &node.peer);
+    publish(&ada, 100..200, 1);
+    let bob = Node::at_home(&dir, "bob", &["--nick", "bob", "--bootstrap", &ada.addr]);
+    let mut sub = start_sub(&bob, &["--cursor", &cursor]);
+    publish(&ada, 200..300, 1);
     assert_run(&take(&mut sub, 200), 100..300);
 }
 
 #[test]
 fn gaps_add_up_to_what_is_missing() {
-    let mut ada = Home::new("ada", &["--keep-bytes", "64K"]);
-    let bob = Home::beside(&mut ada, "bob", &["--keep-bytes", "64K"]);
-    let (cursor, copy) = (bob.cursor(), bob.dir.path("copy"));
+    let mut ada = Node::called("ada", &["--keep-bytes", "64K"]);
+    let bob = ada.joined_by(Node::called, "bob", &["--keep-bytes", "64K"]);
+    let (cursor, copy) = (new_cursor(&bob), bob.dir.path("copy"));
     fs::copy(&cursor, &copy).expect("copies");
-    ada.publish(0..1000, WIDE);
+    publish(&ada, 0..1000, WIDE);
     // A reader that starts before the last lines are there gets more than the history ever holds at once.
     let last = format!("{:0WIDE$}", 999);
     until("the last line", || finish(&bob.dir, &["ctl", "history"]).stdout.contains(&last).then_some(()));
-    let mut sub = bob.sub(&["--cursor", &cursor, "--json"]);
+    let mut sub = start_sub(&bob, &["--cursor", &cursor, "--json"]);
     let (mut next, mut missing) = (0, 0);
     while next < 1000 {
         let event = Json::parse(&sub.next_line().expect("a line"));
-        assert_eq!(event.text("peerId"), ada.node.peer);
+        assert_eq!(event.text("peerId"), ada.peer);
         if event.text("event") == "gap" {
             missing += event.number("count") as usize;
             next += event.number("count") as usize;
@@ -218,7 +194,7 @@ fn gaps_add_up_to_what_is_missing() {
     assert!(reach.number("wholeSinceMs") <= reach.number("oldestMs"), "{reach:?}");
     let status = finish(&bob.dir, &["ctl", "status"]).stdout;
     assert!(status.contains(" of 65536 bytes") && status.contains(" did not fit"), "{status}");
-    let plain = bob.read(&["--cursor", &copy, "-n", "1"]);
+    let plain = read_lobby(&bob, &["--cursor", &copy, "-n", "1"]);
     assert_eq!(numbers(&plain.stdout), [missing]);
     assert!(plain.stderr.contains(&format!("[lobby] {missing} messages from ada")), "{plain:?}");
 }
@@ -286,17 +262,17 @@ fn what_did_not_arrive_has_its_own_exit_code() {
 
 #[test]
 fn a_publisher_is_told_of_a_member_that_stands_still_and_that_catches_up() {
-    let mut ada = Home::new("ada", &[]);
-    let (bob, _eve) = (Home::beside(&mut ada, "bob", &[]), Home::beside(&mut ada, "eve", &[]));
-    let cursor = bob.cursor();
-    bob.node.program.signal(Signal::STOP);
+    let mut ada = Node::called("ada", &[]);
+    let (bob, _eve) = (ada.joined_by(Node::called, "bob", &[]), ada.joined_by(Node::called, "eve", &[]));
+    let cursor = new_cursor(&bob);
+    bob.program.signal(Signal::STOP);
     let mut publish = Program::start("pub", &ada.dir, &["pub", "lobby"]);
     publish.write(lines(0..300, 10_000));
     publish.close_input();
     let code = publish.ends_within(2 * PATIENCE);
-    bob.node.program.signal(Signal::CONT);
-    assert!(code == Some(4) && publish.log().contains(&bob.node.peer), "{code:?}: {}", publish.log());
-    assert_run(&take(&mut bob.sub(&["--cursor", &cursor]), 300), 0..300);
+    bob.program.signal(Signal::CONT);
+    assert!(code == Some(4) && publish.log().contains(&bob.peer), "{code:?}: {}", publish.log());
+    assert_run(&take(&mut start_sub(&bob, &["--cursor", &cursor]), 300), 0..300);
 }
 
 #[test]
@@ -313,17 +289,17 @@ fn a_node_of_0_2_still_serves_what_it_can() {
 
 #[test]
 fn a_signal_lets_the_own_node_say_goodbye() {
-    let mut ada = Home::new("ada", &[]);
+    let mut ada = Node::called("ada", &[]);
     let (dir, cursor) = (Dir::new(), ada.dir.path("cursor"));
     for (number, signal) in [Signal::TERM, Signal::HUP].into_iter().enumerate() {
-        let words = ["sub", "lobby", "--bootstrap", &ada.node.addr, "--cursor", &cursor];
+        let words = ["sub", "lobby", "--bootstrap", &ada.addr, "--cursor", &cursor];
         let mut sub = Program::start("sub", &dir, &words);
-        let peer = ada.node.event("member_joined").text("peerId").to_owned();
+        let peer = ada.event("member_joined").text("peerId").to_owned();
         until("the cursor", || fs::read(&cursor).ok().filter(|bytes| !bytes.is_empty()));
-        ada.publish(number..number + 1, 1);
+        publish(&ada, number..number + 1, 1);
         assert_eq!(take(&mut sub, 1), [number]);
         sub.signal(signal);
         assert_eq!(sub.ends_within(PATIENCE), Some(0));
-        ada.node.event_of("member_left", &peer);
+        ada.event_of("member_left", &peer);
     }
 }

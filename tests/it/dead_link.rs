@@ -10,7 +10,7 @@ use std::{
     thread,
 };
 
-use crate::net::{Dir, LOOPBACK, Node, until};
+use crate::net::{LOOPBACK, Node, until};
 
 /// Carries TCP between a port of its own and another one, until it does not.
 struct Link {
@@ -86,7 +86,7 @@ fn messages_lost_in_a_dead_connection_are_recovered() {
     let link = Link::new(port);
     let addr = format!("/ip4/127.0.0.1/tcp/{}/p2p/{}", link.port, ada.peer);
     let words = [&["run", "--listen", LOOPBACK, "--bootstrap", &addr], &quiet[..]].concat();
-    let mut bob = Node::start_in(Arc::new(Dir::new()), "bob", &words);
+    let mut bob = Node::with_words("bob", &words);
     ada.meets(&bob);
     bob.meets(&ada);
     ada.say("before");

@@ -112,7 +112,7 @@ mod dht {
     use crate::net::PATIENCE;
 
     fn relay() -> Node {
-        Node::start_in(Arc::new(Dir::new()), "relay", &["relay", "--listen", LOOPBACK])
+        Node::relay(&[])
     }
 
     #[test]

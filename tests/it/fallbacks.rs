@@ -2,9 +2,10 @@
 
 use std::{fs, process::Command, sync::Arc};
 
-use crate::net::{Dir, Ended, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, warren};
-
-const RUN: [&str; 4] = ["run", "--listen", LOOPBACK, "--no-discovery"];
+use crate::{
+    home::{RUN, stop},
+    net::{Dir, Ended, Node, Program, finish, finish_command, warren},
+};
 
 /// A user's machine, and a stranger in the public rooms `den` and `square`.
 struct Home {
@@ -21,19 +22,14 @@ impl Home {
     }
 
     fn node(&self, options: &[&str]) -> Node {
-        Node::start_in(self.dir.clone(), "node", &[&RUN, options].concat())
+        Node::at_home(&self.dir, "node", options)
     }
 
     /// A node that has founded the private room `den`.
     fn founder(&self, options: &[&str]) -> Node {
         let mut node = self.node(options);
-        invitation(&mut node);
+        node.invitation("den");
         node
-    }
-
-    fn configure(&self, text: &str) -> String {
-        fs::create_dir_all(self.dir.path(".config/warren")).expect("creates");
-        self.dir.file(".config/warren/warren.conf", text, 0o600)
     }
 
     fn client(&self, words: &[&str], env: &[(&str, &str)]) -> Ended {
@@ -56,22 +52,13 @@ impl Home {
     }
 }
 
-fn invitation(node: &mut Node) -> String {
-    node.done("invite", &[("room", "den"), ("role", "member")]).text("invitation").into()
-}
-
-fn stop(mut node: Node) {
-    node.done("quit", &[]);
-    assert_eq!(node.program.ends_within(PATIENCE), Some(0));
-}
-
 fn rooms(node: &mut Node, list: &str) -> Vec<String> {
     node.done("whoami", &[]).texts(list)
 }
 
 #[test]
 fn commands_do_not_take_the_room_of_a_stopped_or_killed_service_for_a_public_one() {
-    for (option, end) in [("--state-dir", stop as fn(Node)), ("--identity", drop)] {
+    for (option, end) in [("--state-dir", (|node| drop(stop(node))) as fn(Node)), ("--identity", drop)] {
         let mut home = Home::new();
         end(home.founder(&[option, &home.dir.path("service")]));
         home.guards_den(&[]);
@@ -92,10 +79,10 @@ fn a_job_needs_none_of_the_variables_of_its_service() {
 #[test]
 fn the_invitation_of_a_service_counts_before_its_first_start_and_if_it_is_damaged() {
     let mut home = Home::new();
-    let line = invitation(&mut Node::start("owner", &[]));
+    let line = Node::start("owner", &[]).invitation("den");
     for text in [format!("room-file {}", home.dir.file("rooms", &line, 0o600)), "room 'warren:den?p'".into()]
     {
-        home.configure(&text);
+        home.dir.configure(&text);
         home.guards_den(&[]);
     }
 }
@@ -148,7 +135,7 @@ fn a_name_stays_private_when_the_whole_state_is_lost_until_it_is_left() {
 fn the_users_file_does_not_redirect_a_command_line() {
     let home = Home::new();
     stop(home.founder(&[]));
-    home.configure(&format!("room square\nstate-dir {}\n", home.dir.path("service")));
+    home.dir.configure(format!("room square\nstate-dir {}\n", home.dir.path("service")));
     for options in [["--room", "den"], ["--room-file", &home.dir.file("rooms", "den", 0o600)]] {
         let mut node = home.node(&options);
         assert_eq!(rooms(&mut node, "rooms"), ["den", "square"]);
@@ -162,7 +149,7 @@ fn the_users_file_does_not_redirect_a_command_line() {
 fn empty_missing_and_cut_values_are_errors() {
     let home = Home::new();
     let (empty, missing) = (home.dir.file("empty", "\n", 0o600), home.dir.path("missing"));
-    let users = home.configure("room square\n");
+    let users = home.dir.configure("room square\n");
     let refuses = |options: &[&str]| {
         let ended = finish(&home.dir, &[&RUN, options].concat());
         assert_eq!(ended.code, Some(2), "{options:?}: {ended:?}");
@@ -185,7 +172,7 @@ fn empty_missing_and_cut_values_are_errors() {
 fn a_node_whose_files_have_lost_its_rooms_is_in_none() {
     let home = Home::new();
     stop(home.founder(&[]));
-    home.configure("nick ada");
+    home.dir.configure("nick ada");
     for (option, text) in [("--room-file", "den"), ("--config", "room den")] {
         let mut node = home.node(&[option, &home.dir.file("file", text, 0o600)]);
         let file = home.dir.file("file", "", 0o600);
@@ -205,9 +192,9 @@ fn a_node_whose_files_have_lost_its_rooms_is_in_none() {
 #[test]
 fn a_reload_takes_an_invitation_in_place_of_a_public_room() {
     let home = Home::new();
-    home.configure("room den");
+    home.dir.configure("room den");
     let mut node = home.node(&[]);
-    home.configure(&format!("room {}", invitation(&mut Node::start("owner", &[]))));
+    home.dir.configure(format!("room {}", Node::start("owner", &[]).invitation("den")));
     node.done("reload", &[]);
     assert_eq!(rooms(&mut node, "privateRooms"), ["den"]);
 }

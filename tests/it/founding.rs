@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::net::{Dir, LOOPBACK, Node, PATIENCE, finish, object};
+use crate::{
+    home::RUN,
+    net::{Dir, Node, PATIENCE, finish, object},
+};
 
 const FOUND: [(&str, &str); 2] = [("room", "family"), ("role", "member")];
 
 fn owner(dir: &Arc<Dir>) -> Node {
-    Node::start_in(dir.clone(), "pi", &["run", "--listen", LOOPBACK, "--no-discovery"])
+    Node::start_in(dir.clone(), "pi", &RUN)
 }
 
 #[test]

@@ -39,7 +39,10 @@ use warren::{
     transport::{self, TransportSet},
 };
 
-use crate::net::{Node, PATIENCE, pair, until};
+use crate::{
+    home::now_ms,
+    net::{Node, PATIENCE, pair, until},
+};
 
 /// Everything that counts what was not shown.
 const COUNTERS: [&str; 6] = ["duplicate", "stale", "forged", "malformed", "oversized", "unknown"];
@@ -294,7 +297,7 @@ fn a_key_that_proves_nothing_is_ignored() {
     let hostile = Hostile::meet(&target.addr);
     let (mut element, mut signature) = ([0; 32], vec![0; 64]);
     (element[0], signature[0]) = (1, 1);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64;
+    let now = now_ms();
     for n in 0..5 {
         let content = Content {
             version: 1,
@@ -379,7 +382,7 @@ fn a_flood_of_valid_messages_leaves_the_room_usable() {
     let hostile = Hostile::meet(&target.addr);
     let key = Keypair::generate_ed25519();
     let (room, nick): (Room, _) = ("lobby".parse().expect("valid"), "mallory".parse().expect("valid"));
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64;
+    let now = now_ms();
     for n in 0..500 {
         let body = Body::text(format!("flood {n}"));
         hostile.say(&seal(&key, &room, &nick, Timestamp::from_ms(now + n), &body).expect("signs"));

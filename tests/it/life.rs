@@ -188,8 +188,7 @@ fn a_relay_is_a_node_without_rooms_at_a_fixed_port() {
 
 #[test]
 fn a_relay_in_a_room_connects_its_members() {
-    let relay =
-        Node::start_in(Arc::new(Dir::new()), "relay", &["relay", "--listen", LOOPBACK, "--room", "lobby"]);
+    let relay = Node::relay(&["--room", "lobby"]);
     let mut ada = Node::beside(&relay, "ada", &[]);
     let mut bob = Node::beside(&relay, "bob", &[]);
     ada.meets(&bob);

@@ -37,7 +37,7 @@ fn a_bootstrap_peer_is_dialled_until_it_runs_and_after_a_restart() {
 #[test]
 fn a_peer_behind_a_relay_is_dialled_at_its_circuit_address() {
     let words = ["relay", "--listen", LOOPBACK, "--no-discovery"];
-    let relay = Node::start_in(Arc::new(Dir::new()), "relay", &words);
+    let relay = Node::with_words("relay", &words);
     let mut ada = Node::start("ada", &["--relay", &relay.addr]);
     let is_there =
         |event: &Json| event.text("event") == "listening" && event.text("addr").contains("/p2p-circuit/");
@@ -73,7 +73,7 @@ fn two_nodes_that_are_each_others_bootstrap_are_connected() {
     let addr = |i: usize| format!("/ip4/127.0.0.1/tcp/{}", ports[i]);
     let start = |me: usize| {
         let words = ["run", "--listen", &addr(me), "--bootstrap", &addr(1 - me)];
-        Node::start_in(Arc::new(Dir::new()), ["ada", "bob"][me], &words)
+        Node::with_words(["ada", "bob"][me], &words)
     };
     let (mut ada, mut bob) = (start(0), start(1));
     ada.meets(&bob);
@@ -170,17 +170,13 @@ pub(crate) fn is_noticed_and_met_again(ada: &mut Node, bob: &mut Node, within: D
 fn two_nodes_talk_over_ipv6() {
     TcpListener::bind("[::1]:0").expect("IPv6 on loopback");
     let words = ["run", "--listen", "/ip6/::1/tcp/0", "--listen", LOOPBACK];
-    let mut ada = Node::start_in(Arc::new(Dir::new()), "ada", &words);
+    let mut ada = Node::with_words("ada", &words);
     let six = if ada.addr.starts_with("/ip6/::1/") {
         ada.addr.clone()
     } else {
         ada.wait("IPv6", |event| event.text("addr").starts_with("/ip6/::1/")).text("addr").to_owned()
     };
-    let mut bob = Node::start_in(
-        Arc::new(Dir::new()),
-        "bob",
-        &["run", "--listen", "/ip6/::1/tcp/0", "--bootstrap", &six],
-    );
+    let mut bob = Node::with_words("bob", &["run", "--listen", "/ip6/::1/tcp/0", "--bootstrap", &six]);
     ada.meets(&bob);
     bob.meets(&ada);
     ada.say("over IPv6");
@@ -207,9 +203,7 @@ fn a_node_is_not_its_own_bootstrap_peer() {
 #[cfg(all(feature = "quic", feature = "relay-server"))]
 fn a_second_connection_to_a_relay_does_not_cut_its_circuits() {
     const QUIC: &str = "/ip4/127.0.0.1/udp/0/quic-v1";
-    let start = |name, words: &[&str]| {
-        Node::start_in(Arc::new(Dir::new()), name, &[words, &["--no-discovery"]].concat())
-    };
+    let start = |name, words: &[&str]| Node::with_words(name, &[words, &["--no-discovery"]].concat());
     let scenes = [["1", "2"], ["2", "1"]].map(|[one, other]| {
         let mut relay =
             start("relay", &["relay", "--listen", LOOPBACK, "--listen", QUIC, "--secret-key-seed", one]);

@@ -2,11 +2,7 @@
 //!
 //! Letters of one sender arrive in order, so a later one shows that nothing else came before it. Dropping a node kills it.
 
-use std::{
-    fs,
-    sync::Arc,
-    time::{Instant, SystemTime, UNIX_EPOCH},
-};
+use std::{fs, sync::Arc, time::Instant};
 
 use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::identity::Keypair;
@@ -21,6 +17,7 @@ use warren::{
 };
 
 use crate::{
+    home::now_ms,
     hostile::Hostile,
     net::{Dir, Ended, Json, LOOPBACK, Node, Program, finish, pair},
     streams::Silent,
@@ -84,9 +81,7 @@ impl Eve {
     }
 
     fn envelope(&self, room: &str, body: &Body) -> Vec<u8> {
-        let now = Timestamp::from_ms(
-            SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_millis() as u64,
-        );
+        let now = Timestamp::from_ms(now_ms());
         seal(&self.0, &room.parse().expect("a room"), &"eve".parse().expect("a nickname"), now, body)
             .expect("signed")
     }

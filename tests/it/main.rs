@@ -40,6 +40,7 @@ mod faults;
 #[cfg(feature = "default")]
 mod founding;
 mod history;
+mod home;
 mod hostile;
 mod id;
 mod layers;

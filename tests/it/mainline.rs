@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 
 use crate::{
     metrics::{endpoint, get},
-    net::{Dir, LOOPBACK, Node, PATIENCE, until},
+    net::{LOOPBACK, Node, PATIENCE, until},
 };
 
 #[test]
@@ -14,7 +14,7 @@ fn status_and_metrics_follow_the_dht() {
     let (addr, quic) = (host.local_addr().expect("bound").to_string(), "/ip4/127.0.0.1/udp/0/quic-v1");
     let words =
         ["run", "--listen", LOOPBACK, "--listen", quic, "--metrics", "127.0.0.1:0", "--mainline-node", &addr];
-    let mut ada = Node::start_in(Dir::new().into(), "ada", &words);
+    let mut ada = Node::with_words("ada", &words);
     ada.done("invite", &[]);
     let mut query = [0; 1500];
     let (len, from) = host.recv_from(&mut query).expect("a query");

@@ -8,8 +8,9 @@ use std::{
 };
 
 use crate::{
+    home::exchange,
     hostile::Hostile,
-    net::{Dir, LOOPBACK, Node, PATIENCE, finish, until},
+    net::{Dir, LOOPBACK, Node, finish, until},
 };
 
 /// Where a node that was started with `--metrics 127.0.0.1:0` says that its metrics are.
@@ -21,20 +22,10 @@ pub(crate) fn endpoint(node: &Node) -> String {
     })
 }
 
-/// Asks with these bytes, and returns all that is said until the end.
-fn ask(endpoint: &str, request: &str) -> String {
-    let mut socket = TcpStream::connect(endpoint).expect("connects");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a time-out");
-    socket.write_all(request.as_bytes()).expect("it reads");
-    let mut said = String::new();
-    socket.read_to_string(&mut said).expect("its end");
-    said
-}
-
 /// The answer to a GET: status and the rest.
 pub(crate) fn get(endpoint: &str, path: &str) -> (u16, String) {
     let said =
-        ask(endpoint, &format!("GET {path} HTTP/1.1\r\nHost: {endpoint}\r\nConnection: close\r\n\r\n"));
+        exchange(endpoint, &format!("GET {path} HTTP/1.1\r\nHost: {endpoint}\r\nConnection: close\r\n\r\n"));
     let status = said.split(' ').nth(1).and_then(|word| word.parse().ok()).expect("a status");
     (status, said)
 }
@@ -86,7 +77,7 @@ fn events_are_counted() {
 fn messages_of_a_private_room_are_counted_under_its_name() {
     let mut ada = Node::start("ada", &["--metrics", "127.0.0.1:0"]);
     let at = endpoint(&ada);
-    let invitation = ada.done("invite", &[("room", "den"), ("role", "member")]).text("invitation").to_owned();
+    let invitation = ada.invitation("den");
     let mut bob = Node::beside(&ada, "bob", &[]);
     bob.done("join", &[("room", &invitation)]);
     bob.wait("that the room opens", |event| event.text("event") == "room_opened");
@@ -101,7 +92,7 @@ fn messages_of_a_private_room_are_counted_under_its_name() {
 fn relayed_and_direct_paths_are_counted() {
     let watched = ["--metrics", "127.0.0.1:0"];
     let words = [&["relay", "--listen", LOOPBACK, "--no-discovery"][..], &watched].concat();
-    let relay = Node::start_in(Arc::new(Dir::new()), "relay", &words);
+    let relay = Node::with_words("relay", &words);
     let mut ada = Node::start("ada", &[&["--relay", &relay.addr][..], &watched].concat());
     let through = ada
         .wait("an address at the relay", |event| {
@@ -150,7 +141,7 @@ fn metrics_have_two_formats_and_nothing_else_is_served() {
     assert_eq!(status, 200);
     assert!(page.contains("\r\ncontent-type: text/plain; version=0.0.4; charset=utf-8\r\n"), "{page}");
     assert!(page.contains("# TYPE warren_dials_total counter\n") && !page.contains("# EOF"), "{page}");
-    let open = ask(
+    let open = exchange(
         &at,
         &format!(
             "GET /metrics HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\
@@ -159,7 +150,7 @@ fn metrics_have_two_formats_and_nothing_else_is_served() {
     );
     assert!(open.contains("\r\ncontent-type: application/openmetrics-text; version=1.0.0"), "{open}");
     assert!(open.contains("# TYPE warren_dials counter\n") && open.ends_with("\n# EOF\n"), "{open}");
-    let head = ask(&at, &format!("HEAD /metrics HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n"));
+    let head = exchange(&at, &format!("HEAD /metrics HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n"));
     assert!(head.starts_with("HTTP/1.1 200 ") && head.ends_with("\r\n\r\n"), "{head}");
     let (status, health) = get(&at, "/healthz");
     assert!(status == 200 && health.ends_with("\r\n\r\nok\n"), "{health}");
@@ -170,7 +161,7 @@ fn metrics_have_two_formats_and_nothing_else_is_served() {
         ("GET /metrics HTTP/1.1\r\nConnection: close\r\n\r\n", "421"),
         ("POST /metrics HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\nabc", "413"),
     ] {
-        let said = ask(&at, request);
+        let said = exchange(&at, request);
         assert!(said.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {said}");
         assert!(!said.contains("warren_"), "{request}: {said}");
     }

@@ -40,7 +40,7 @@ impl Site {
     }
 
     fn invitation(&mut self) -> String {
-        self.node.done("invite", &[("room", "den"), ("role", "member")]).text("invitation").to_owned()
+        self.node.invitation("den")
     }
 }
 

@@ -36,7 +36,7 @@ fn a_relay_that_dies_is_named_as_soon_if_it_was_reached_over_quic() {
 
 fn relay_dies(listen: &str) {
     let words = ["relay", "--listen", listen, "--no-discovery"];
-    let relay = Node::start_in(Arc::new(Dir::new()), "relay", &words);
+    let relay = Node::with_words("relay", &words);
     let (addr, dir) = (relay.addr.clone(), Arc::new(Dir::new()));
     let path = dir.path("control");
     let words = ["run", "--listen", listen, "--no-discovery", "--control", &path];
@@ -107,7 +107,7 @@ fn an_address_that_a_node_prints_fits_each_option() {
 #[test]
 fn the_circuit_at_a_relay_with_a_name_is_also_published_by_ip_address() {
     let words = ["relay", "--listen", LOOPBACK];
-    let relay = Node::start_in(Arc::new(Dir::new()), "relay", &words);
+    let relay = Node::with_words("relay", &words);
     let named = relay.addr.replace("/ip4/127.0.0.1/", "/dns4/localhost/");
     let mut ada = Node::start("ada", &["--relay", &named]);
     let circuit = format!("{}/p2p-circuit/p2p/{}", relay.addr, ada.peer);

@@ -10,7 +10,7 @@ use std::{
     io::{BufRead, BufReader, Read, Write},
     net::TcpListener,
     path::{Path, PathBuf},
-    process::{Child, ChildStdin, Command, Stdio},
+    process::{ChildStdin, Command, Stdio},
     sync::{
         Arc, Condvar, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -22,6 +22,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use tinyjson::JsonValue;
+use warren_lab::running::Running;
 
 /// A time that no step of a test needs on any machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
@@ -135,7 +136,7 @@ pub(crate) fn free_port() -> u16 {
 /// A running program. Dropping it kills it.
 pub(crate) struct Program {
     name: String,
-    child: Child,
+    child: Running,
     stdin: Option<ChildStdin>,
     lines: Receiver<String>,
     /// While true, nobody reads the program's output.
@@ -183,7 +184,7 @@ impl Program {
                 }
             }
         });
-        Self { name: name.into(), child, stdin, lines, paused, log, said: VecDeque::new() }
+        Self { name: name.into(), child: Running(child), stdin, lines, paused, log, said: VecDeque::new() }
     }
 
     /// The next line of its output; `None` when that has ended.
@@ -246,12 +247,12 @@ impl Program {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.child.0.id()
     }
 
     /// Sends it a signal.
     pub(crate) fn signal(&self, signal: Signal) {
-        let pid = Pid::from_child(&self.child);
+        let pid = Pid::from_child(&self.child.0);
         kill_process(pid, signal).expect("it is there");
     }
 
@@ -259,7 +260,7 @@ impl Program {
     pub(crate) fn ends_within(&mut self, time: Duration) -> Option<i32> {
         let deadline = Instant::now() + time;
         loop {
-            if let Some(status) = self.child.try_wait().expect("it is our child") {
+            if let Some(status) = self.child.0.try_wait().expect("it is our child") {
                 return status.code();
             }
             assert!(Instant::now() < deadline, "{} does not end within {time:?}", self.name);
@@ -292,9 +293,6 @@ impl Drop for Program {
             println!("---- {} logged:\n{}", self.name, self.log());
         }
         self.pause(false);
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -374,15 +372,14 @@ pub(crate) struct Node {
     /// Events that came while something else was waited for.
     kept: VecDeque<Json>,
     asked: usize,
-    /// Kept as long as the node runs.
-    _dir: Arc<Dir>,
+    /// Its home, by which clients find it.
+    pub(crate) dir: Arc<Dir>,
 }
 
 impl Node {
     /// A node on loopback with these further options, once it listens. It connects to those only who are named.
     pub(crate) fn start(name: &str, options: &[&str]) -> Self {
-        let words = [&["run", "--listen", LOOPBACK, "--no-discovery"], options].concat();
-        Self::start_in(Arc::new(Dir::new()), name, &words)
+        Self::at_home(&Arc::new(Dir::new()), name, options)
     }
 
     /// A node with exactly these words behind `--json`, in a directory that others may share.
@@ -396,7 +393,7 @@ impl Node {
         let words = [&[command, "--json", "-v"], options].concat();
         let program = Program::start_with(name, &dir, &words, env);
         let (peer, addr) = (String::new(), String::new());
-        let mut node = Self { program, peer, addr, kept: VecDeque::new(), asked: 0, _dir: dir };
+        let mut node = Self { program, peer, addr, kept: VecDeque::new(), asked: 0, dir };
         node.peer = node.event("started").text("peerId").into();
         let is_ours =
             |event: &Json| event.text("event") == "listening" && !event.text("addr").contains("/ip6/fe80");

@@ -18,13 +18,8 @@ use crate::{
 /// A user's home, whose nodes stay on loopback and have these further options.
 fn home(options: &str) -> Dir {
     let dir = Dir::new();
-    fs::create_dir_all(dir.path(".config/warren")).expect("a directory");
-    dir.file(".config/warren/warren.conf", format!("listen {LOOPBACK}\n{options}\n"), 0o600);
+    dir.configure(format!("listen {LOOPBACK}\n{options}\n"));
     dir
-}
-
-fn relay() -> Node {
-    Node::start_in(Arc::new(Dir::new()), "relay", &["relay", "--listen", LOOPBACK])
 }
 
 /// A node that is connected to another one, and in none of its rooms.
@@ -55,7 +50,7 @@ fn contacts(node: &mut Node) -> Vec<String> {
 
 #[test]
 fn two_homes_pair_through_a_relay_and_the_one_that_grants_stays_on() {
-    let (relay, server) = (relay(), TcpListener::bind("127.0.0.1:0").expect("binds"));
+    let (relay, server) = (Node::relay(&[]), TcpListener::bind("127.0.0.1:0").expect("binds"));
     let port = server.local_addr().expect("bound").port().to_string();
     let (pi, laptop) = (home(&format!("bootstrap {}", relay.addr)), home(""));
     let mut host = Program::start("pi", &pi, &["pair", "--allow", &port, "--name", "laptop"]);
@@ -157,7 +152,7 @@ fn a_name_is_made_unique_unless_the_user_gave_it() {
 
 #[test]
 fn a_code_admits_to_a_private_room_and_both_terminals_are_its_chat() {
-    let relay = relay();
+    let relay = Node::relay(&[]);
     let homes = [(); 2].map(|()| home(&format!("bootstrap {}", relay.addr)));
     let start = |dir, words: &[&str]| {
         let mut command = warren(dir);

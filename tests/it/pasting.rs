@@ -13,7 +13,7 @@ const REFUSED: &str = "a part of an invitation";
 /// A node that listens in the lobby, and its invitation to the private room `family`.
 fn listener() -> (Node, String) {
     let mut bob = Node::start("bob", &["--nick", "bob"]);
-    let line = bob.done("invite", &[("room", "family"), ("role", "member")]).text("invitation").to_owned();
+    let line = bob.invitation("family");
     assert!(line.contains("&a="), "{line}");
     (bob, line)
 }

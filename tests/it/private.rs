@@ -1,12 +1,6 @@
 //! Private rooms: who is invited reads and writes, and nobody else does.
 
-use std::{
-    fs,
-    os::unix::fs::MetadataExt as _,
-    path::Path,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path, sync::Arc};
 
 use libp2p::identity::Keypair;
 use warren::{
@@ -20,16 +14,15 @@ use warren::{
 };
 
 use crate::{
+    home::{RUN, now_ms},
     hostile::Hostile,
-    net::{Dir, LOOPBACK, Node, finish, until},
+    net::{Dir, Node, finish, until},
 };
 
 /// A node with a directory of its own, so that it knows its rooms after a restart. It is in the room `lobby`, too.
 fn node(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Node {
     let state = dir.path(name);
-    let words =
-        [&["run", "--listen", LOOPBACK, "--no-discovery", "--nick", name, "--state-dir", &state], options];
-    Node::start_in(dir.clone(), name, &words.concat())
+    Node::at_home(dir, name, &[&["--nick", name, "--state-dir", &state], options].concat())
 }
 
 /// A line that lets others into the room `den` of a node.
@@ -248,8 +241,7 @@ fn steal(dir: &Dir, name: &str) -> (Keypair, Access) {
 }
 
 fn envelope(key: &Keypair, topic: &Room, text: &str) -> (Timestamp, Vec<u8>) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
-    let time = Timestamp::from_ms(now.as_millis() as u64);
+    let time = Timestamp::from_ms(now_ms());
     let nick = "mallory".parse().expect("a nickname");
     (time, seal(key, topic, &nick, time, &Body::text(text)).expect("signs"))
 }
@@ -333,7 +325,7 @@ fn identity() -> Identity {
 #[test]
 fn another_identity_of_the_user_does_not_take_a_private_room_for_a_public_one() {
     let dir = Arc::new(Dir::new());
-    let mut ada = Node::start_in(dir.clone(), "ada", &["run", "--listen", LOOPBACK, "--no-discovery"]);
+    let mut ada = Node::start_in(dir.clone(), "ada", &RUN);
     invitation(&mut ada, "member");
     ada.done("quit", &[]);
     drop(ada);

@@ -11,7 +11,7 @@ use std::{
     time::Instant,
 };
 
-use crate::net::PATIENCE;
+use crate::net::{Dir, PATIENCE, quiet, warren};
 
 /// Dropping it kills the program.
 pub(crate) struct Pty {
@@ -79,4 +79,11 @@ impl Drop for Pty {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// The program with these words at a terminal.
+pub(crate) fn terminal(dir: &Dir, words: &[&str]) -> Pty {
+    let mut command = warren(dir);
+    command.args(quiet(words));
+    Pty::start(command)
 }

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use rustix::process::Signal;
 
-use crate::net::{Dir, Ended, LOOPBACK, Node, PATIENCE, Program, finish, until};
+use crate::{
+    home::{RUN, ctl},
+    net::{Dir, LOOPBACK, Node, PATIENCE, Program, finish, until},
+};
 
 /// A node with a control socket that nobody types into, and its address.
 fn service(dir: &Dir) -> (Program, String, String) {
@@ -13,10 +16,6 @@ fn service(dir: &Dir) -> (Program, String, String) {
     let mut node = Program::start("service", dir, &words);
     let addr = node.line_with("listening on ").rsplit(' ').next().expect("an address").to_owned();
     (node, control, addr)
-}
-
-fn ctl(control: &str, words: &[&str]) -> Ended {
-    finish(&Dir::new(), &[&["ctl", "--control", control], words].concat())
 }
 
 #[test]
@@ -69,7 +68,7 @@ fn messages_go_through_the_node_that_runs_which_joins_for_as_long_as_it_takes() 
 #[test]
 fn clients_find_the_node_of_their_user_without_a_runtime_directory() {
     let dir = Arc::new(Dir::new());
-    let node = Node::start_in(dir.clone(), "node", &["run", "--listen", LOOPBACK, "--no-discovery"]);
+    let node = Node::start_in(dir.clone(), "node", &RUN);
     let status = finish(&dir, &["ctl", "status"]);
     assert!(status.stdout.contains(&node.peer), "{status:?}");
 }

@@ -14,13 +14,13 @@ const QUIC: &str = "/ip4/127.0.0.1/udp/0/quic-v1";
 
 fn quic_only(name: &str, options: &[&str]) -> Node {
     let words = [&["run", "--quic-only", "--listen", QUIC], options].concat();
-    Node::start_in(Arc::new(Dir::new()), name, &words)
+    Node::with_words(name, &words)
 }
 
 /// A node that listens on both, with its addresses: QUIC's first.
 fn both(name: &str, options: &[&str]) -> (Node, String, String) {
     let words = [&["run", "--listen", QUIC, "--listen", LOOPBACK], options].concat();
-    let mut node = Node::start_in(Arc::new(Dir::new()), name, &words);
+    let mut node = Node::with_words(name, &words);
     let first = node.addr.clone();
     let second = node.event("listening").text("addr").to_owned();
     let (quic, tcp) = if first.contains("/quic-v1") { (first, second) } else { (second, first) };
@@ -113,11 +113,7 @@ fn a_name_resolves_for_quic() {
 #[ignore = "needs IPv6 on loopback"]
 fn quic_runs_over_ipv6() {
     UdpSocket::bind("[::1]:0").expect("IPv6 on loopback");
-    let ada = Node::start_in(
-        Arc::new(Dir::new()),
-        "ada",
-        &["run", "--quic-only", "--listen", "/ip6/::1/udp/0/quic-v1"],
-    );
+    let ada = Node::with_words("ada", &["run", "--quic-only", "--listen", "/ip6/::1/udp/0/quic-v1"]);
     let mut bob = quic_only("bob", &["--bootstrap", &ada.addr]);
     bob.meets(&ada);
     assert!(bob.event("peer_connected").text("addr").starts_with("/ip6/::1/udp/"));
@@ -148,7 +144,7 @@ fn of_two_connections_the_better_one_is_kept() {
             "--secret-key-seed",
             seeds[me],
         ];
-        Node::start_in(Arc::new(Dir::new()), ["ada", "bob"][me], &words)
+        Node::with_words(["ada", "bob"][me], &words)
     };
     let (mut ada, mut bob) = (start(0), start(1));
     assert_eq!([&ada.peer, &bob.peer], [&peer("21"), &peer("22")]);

@@ -1,13 +1,11 @@
 //! A router without a clock chip: it starts in 1970, or when its firmware was made.
 
-use std::{
-    fs,
-    path::PathBuf,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{fs, path::PathBuf, sync::Arc};
 
-use crate::net::{Dir, Json, LOOPBACK, Node};
+use crate::{
+    home::{RUN, now_ms},
+    net::{Dir, Json, LOOPBACK, Node},
+};
 
 /// Where Debian and others put libfaketime.
 pub(crate) fn library() -> PathBuf {
@@ -26,7 +24,7 @@ pub(crate) fn start(dir: &Arc<Dir>, library: &str, clock: &str, words: &[&str]) 
         ("FAKETIME_NO_CACHE", "1"),
         ("DONT_FAKE_MONOTONIC", "1"),
     ];
-    let words = [&["run", "--listen", LOOPBACK, "--no-discovery"], words].concat();
+    let words = [&RUN, words].concat();
     Node::start_with(dir.clone(), "router", &words, &env)
 }
 
@@ -98,7 +96,7 @@ fn on_the_first_boot_messages_are_forwarded_whatever_the_clock_says() {
         let text = format!("here since {clock}");
         router.say(&text);
         let shown = far.hear(&text).number("timeMs");
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("later").as_millis() as f64;
+        let now = now_ms() as f64;
         assert!((now - 600_000.0..=now).contains(&shown), "{shown} at {now}");
         // That it is there was perhaps too old when it said so first; it says so again.
         far.event_of("member_joined", &router.peer);
@@ -128,7 +126,7 @@ fn after_a_crash_or_a_power_cut_messages_are_dated_by_a_clock_that_is_right() {
             &[],
         );
         let shown = hub.hear("again").number("timeMs");
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("later").as_millis() as f64;
+        let now = now_ms() as f64;
         assert!(shown <= now + 1001.0, "{shown} at {now}");
     }
 }

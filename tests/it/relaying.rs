@@ -1,17 +1,14 @@
 //! A member that peers can dial relays for the members of its private rooms, and for nobody else.
 
-use std::sync::Arc;
-
-use crate::net::{Dir, Node, free_port, until};
+use crate::net::{Node, free_port, until};
 
 /// A node that founds the room `den`, and an invitation. `is_dialable`: it knows its external address.
 fn host(is_dialable: bool, options: &[&str]) -> (Node, String) {
     let addr = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let external: &[&str] = if is_dialable { &["--external", &addr] } else { &[] };
     let words = [&["run", "--no-discovery", "--listen", &addr], external, options].concat();
-    let mut node = Node::start_in(Arc::new(Dir::new()), "pi", &words);
-    let invitation =
-        node.done("invite", &[("room", "den"), ("role", "member")]).text("invitation").to_owned();
+    let mut node = Node::with_words("pi", &words);
+    let invitation = node.invitation("den");
     (node, invitation)
 }
 

@@ -3,14 +3,13 @@
 use std::{fs, sync::Arc};
 
 use crate::{
-    net::{Dir, LOOPBACK, Node, finish, quiet, warren},
+    home::RUN,
+    net::{Dir, Node, finish, warren},
     pty::Pty,
 };
 
-const RUN: [&str; 4] = ["run", "--listen", LOOPBACK, "--no-discovery"];
-
 fn node(dir: &Arc<Dir>, options: &[&str]) -> Node {
-    Node::start_in(dir.clone(), "ada", &[&RUN, options].concat())
+    Node::at_home(dir, "ada", options)
 }
 
 fn end(mut node: Node) {
@@ -27,9 +26,7 @@ fn started(dir: &Arc<Dir>, options: &[&str]) -> (String, Vec<String>) {
 }
 
 fn terminal(dir: &Dir, options: &[&str]) -> Pty {
-    let mut command = warren(dir);
-    command.args(quiet(&RUN)).args(options);
-    Pty::start(command)
+    crate::pty::terminal(dir, &[&RUN, options].concat())
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::{
     fs,
     io::Write as _,
     process::{Child, ChildStdin, Command, Stdio},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -166,8 +165,7 @@ fn without_input_messages_are_still_printed() {
     let dir = Dir::new();
     let (mut ada, addr) = person(&dir, "ada", &["--no-stdin"]);
     ada.close_input();
-    let mut bob =
-        Node::start_in(Arc::new(Dir::new()), "bob", &["run", "--listen", LOOPBACK, "--bootstrap", &addr]);
+    let mut bob = Node::with_words("bob", &["run", "--listen", LOOPBACK, "--bootstrap", &addr]);
     bob.event("member_joined");
     bob.say("hear this");
     ada.line_with("hear this");
@@ -260,7 +258,7 @@ fn a_long_paste_is_sent_line_by_line() {
 #[cfg(feature = "quic")]
 fn others_are_told_when_a_terminal_is_closed() {
     let words = ["run", "--quic-only", "--listen", "/ip4/127.0.0.1/udp/0/quic-v1"];
-    let (dir, mut eve) = (Dir::new(), Node::start_in(Arc::new(Dir::new()), "eve", &words));
+    let (dir, mut eve) = (Dir::new(), Node::with_words("eve", &words));
     let mut terminal = Terminal::open(&dir, &mut eve, "");
     let begin = Instant::now();
     terminal.script.kill().expect("ours");

@@ -18,7 +18,7 @@ pub(crate) fn ways(text: &str) -> [Vec<u8>; 4] {
 }
 
 fn node(dir: &Arc<Dir>, options: &[&str]) -> Node {
-    Node::start_in(dir.clone(), "node", &[&["run", "--listen", LOOPBACK, "--no-discovery"], options].concat())
+    Node::at_home(dir, "node", options)
 }
 
 /// Runs the program with a file as its input.

@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 
 use libp2p::identity::Keypair;
 
-use crate::net::{Dir, Json, LOOPBACK, Node, finish, until};
+use crate::{
+    home::stop,
+    net::{Dir, Json, LOOPBACK, Node, finish, until},
+};
 
 /// The files of a state directory that has been used for everything.
 const FILES: [&str; 9] = [
@@ -93,11 +96,6 @@ impl Home {
 
 fn somebody() -> String {
     Keypair::generate_ed25519().public().to_peer_id().to_string()
-}
-
-fn stop(mut node: Node) {
-    node.done("quit", &[]);
-    assert_eq!(node.program.ends_within(crate::net::PATIENCE), Some(0));
 }
 
 /// Harms one file after the other, and runs a node that changes everything. `check` gets the file and its harmed bytes.

@@ -12,7 +12,8 @@ use sha2::{Digest, Sha256};
 use warren::limits::{self, PIECE_BYTES};
 
 use crate::{
-    net::{Dir, Json, LOOPBACK, Node, Program, finish, until},
+    home::reaches,
+    net::{Dir, LOOPBACK, Node, Program, finish, until},
     streams::Silent,
 };
 
@@ -23,17 +24,6 @@ const NOT_ALLOWED: u8 = 3;
 const TOO_LARGE: u8 = 4;
 const BUSY: u8 = 5;
 const FAILED: u8 = 6;
-
-/// A node that is the same one after a restart.
-fn node(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Node {
-    let (state, control) = (dir.path(name), dir.path(&format!("{name}.socket")));
-    let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--nick", name, "--state-dir", &state];
-    Node::start_in(dir.clone(), name, &[&words[..], &["--control", &control], options].concat())
-}
-
-fn reaches(node: &mut Node, number: u32, state: &str) -> Json {
-    node.wait(state, |event| event.number("transfer") == f64::from(number) && event.text("state") == state)
-}
 
 fn noise(size: usize) -> Vec<u8> {
     let mut bytes = vec![0; size];
@@ -107,9 +97,9 @@ fn named(dir: &Dir) -> (Keypair, String) {
 #[test]
 fn a_rule_says_who_sends_how_much_and_where_to() {
     let dir = Arc::new(Dir::new());
-    let mut ada = node(&dir, "ada", &[]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
     let rule = format!("300K from {} to {}", ada.peer, dir.path("in box"));
-    let bob = node(&dir, "bob", &["--bootstrap", &ada.addr, "--accept-files", &rule]);
+    let bob = Node::lasting(&dir, "bob", &["--bootstrap", &ada.addr, "--accept-files", &rule]);
     ada.wait("bob", |event| event.text("nick") == "bob");
     for (size, switch, name) in
         [(300 << 10, "--", "a.tar.gz"), (PIECE_BYTES, "--copy", "a-2.tar.gz"), (0, "--copy", "a-3.tar.gz")]
@@ -139,9 +129,9 @@ fn a_rule_says_who_sends_how_much_and_where_to() {
 #[test]
 fn offers_outlast_restarts_and_are_accepted_declined_or_withdrawn() {
     let dir = Arc::new(Dir::new());
-    let mut ada = node(&dir, "ada", &[]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
     let rule = format!("from {}", ada.peer);
-    let mut bob = node(&dir, "bob", &["--bootstrap", &ada.addr, "--allow-files", &rule]);
+    let mut bob = Node::lasting(&dir, "bob", &["--bootstrap", &ada.addr, "--allow-files", &rule]);
     for (number, name) in (1..).zip(["wanted", "declined", "withdrawn", "changed"]) {
         ada.done("send_file", &[("peerId", &bob.peer), ("path", &dir.file(name, name, 0o600))]);
         assert_eq!(reaches(&mut bob, number, "offered").text("name"), name);
@@ -151,8 +141,8 @@ fn offers_outlast_restarts_and_are_accepted_declined_or_withdrawn() {
     assert!(entries(&dir.path("bob/files")).is_empty());
     drop((ada, bob));
     dir.file("changed", "CHANGED", 0o600);
-    let mut ada = node(&dir, "ada", &[]);
-    let mut bob = node(&dir, "bob", &["--bootstrap", &ada.addr, "--allow-files", &rule]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
+    let mut bob = Node::lasting(&dir, "bob", &["--bootstrap", &ada.addr, "--allow-files", &rule]);
     for (name, option, number) in [
         ("bob", "--accept", "1"),
         ("bob", "--cancel", "2"),
@@ -173,7 +163,7 @@ fn offers_outlast_restarts_and_are_accepted_declined_or_withdrawn() {
 fn a_terminal_accepts_and_sends() {
     let dir = Arc::new(Dir::new());
     let config = dir.file("config", "", 0o600);
-    let mut ada = node(&dir, "ada", &["--config", &config]);
+    let mut ada = Node::lasting(&dir, "ada", &["--config", &config]);
     let words =
         ["run", "--listen", LOOPBACK, "-b", &ada.addr, "--allow-files", &format!("from {}", ada.peer)];
     let mut bob = Program::start("bob", &dir, &words);
@@ -192,7 +182,7 @@ fn a_terminal_accepts_and_sends() {
 fn damaged_pieces_are_sent_again_and_a_file_arrives_once() {
     let dir = Arc::new(Dir::new());
     let (key, rule) = named(&dir);
-    let start = || node(&dir, "bob", &["--accept-files", &rule]);
+    let start = || Node::lasting(&dir, "bob", &["--accept-files", &rule]);
     let bytes = noise(2 * PIECE_BYTES + 3);
     let (pieces, size) = (bytes.chunks(PIECE_BYTES).collect::<Vec<_>>(), bytes.len() as u64);
     let bob = start();
@@ -236,7 +226,7 @@ fn names_are_data() {
     let (key, rule) = named(&dir);
     fs::create_dir(dir.path("in")).expect("made");
     std::os::unix::fs::symlink(dir.path("outside"), dir.path("in/link")).expect("a link");
-    let mut bob = node(&dir, "bob", &["--accept-files", &rule]);
+    let mut bob = Node::lasting(&dir, "bob", &["--accept-files", &rule]);
     let mut client = Client::offer(&bob, &key, 0, b"huge", u64::MAX);
     assert_eq!(client.reply(), Some((TOO_LARGE, 0)));
     assert_eq!(client.again(0, b"more than the disk", limits::FILE_BYTES).reply(), None);
@@ -270,7 +260,7 @@ fn only_a_named_peer_offers_and_only_while_it_is_named() {
     let (key, rule) = named(&dir);
     let public = "accept-files from room lobby";
     let config = dir.file("config", format!("{public}\naccept-files {rule}"), 0o600);
-    let mut bob = node(&dir, "bob", &["--config", &config]);
+    let mut bob = Node::lasting(&dir, "bob", &["--config", &config]);
     assert_eq!(Client::offer(&bob, &Keypair::generate_ed25519(), 1, b"f", 1).reply(), Some((NOT_ALLOWED, 0)));
     let mut member = Node::beside(&bob, "member", &[]);
     bob.meets(&member);
@@ -296,9 +286,10 @@ fn only_a_named_peer_offers_and_only_while_it_is_named() {
 #[cfg(feature = "pairing")]
 fn a_member_that_allow_files_does_not_list_cannot_offer() {
     let dir = Arc::new(Dir::new());
-    let mut bob = node(&dir, "bob", &["--config", &dir.file("config", "", 0o600)]);
+    let mut bob = Node::lasting(&dir, "bob", &["--config", &dir.file("config", "", 0o600)]);
     let invited = bob.done("invite", &[("room", "den"), ("role", "member")]);
-    let mut ada = node(&dir, "ada", &["--bootstrap", &bob.addr, "--room", invited.text("invitation")]);
+    let mut ada =
+        Node::lasting(&dir, "ada", &["--bootstrap", &bob.addr, "--room", invited.text("invitation")]);
     let (peer, path) = (bob.peer.clone(), dir.file("f", "x", 0o600));
     let mut can_offer = |bob: &mut Node| {
         let before = bob.done("files", &[]).list("files").len();
@@ -320,9 +311,10 @@ fn a_member_that_allow_files_does_not_list_cannot_offer() {
 #[test]
 fn a_member_of_a_private_room_sends_more_files_than_the_list_holds() {
     let dir = Arc::new(Dir::new());
-    let mut bob = node(&dir, "bob", &["--accept-files", "from room den"]);
+    let mut bob = Node::lasting(&dir, "bob", &["--accept-files", "from room den"]);
     let invited = bob.done("invite", &[("room", "den"), ("role", "member")]);
-    let mut ada = node(&dir, "ada", &["--bootstrap", &bob.addr, "--room", invited.text("invitation")]);
+    let mut ada =
+        Node::lasting(&dir, "ada", &["--bootstrap", &bob.addr, "--room", invited.text("invitation")]);
     bob.wait("ada", |event| event.text("room") == "den" && event.text("nick") == "ada");
     let (peer, path) = (bob.peer.clone(), dir.file("f", "x", 0o600));
     let fields = [("peerId", peer.as_str()), ("path", &path)];
@@ -343,9 +335,9 @@ fn a_member_of_a_private_room_sends_more_files_than_the_list_holds() {
 #[cfg(feature = "mail")]
 fn a_file_does_not_go_to_a_member_that_took_the_name_of_its_peer() {
     let dir = Arc::new(Dir::new());
-    let mut ada = node(&dir, "ada", &[]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
     let (rule, path) = (format!("from {}", ada.peer), dir.file("f", "x", 0o600));
-    let bob = node(&dir, "bob", &["--bootstrap", &ada.addr, "--accept-files", &rule]);
+    let bob = Node::lasting(&dir, "bob", &["--bootstrap", &ada.addr, "--accept-files", &rule]);
     ada.wait("bob", |event| event.text("nick") == "bob");
     ctl(&dir, "ada", &["send-file", "bob", &path]).expect("sent");
     drop(bob);
@@ -364,7 +356,7 @@ fn a_full_disk_keeps_what_has_arrived() {
     let piece = noise(PIECE_BYTES);
     dir.file("in/.warren-1-7.part", &piece, 0o600);
     dir.file("in/.warren-1-7.hashes", Sha256::digest(&piece), 0o600);
-    let mut bob = node(&dir, "bob", &["--accept-files", &rule]);
+    let mut bob = Node::lasting(&dir, "bob", &["--accept-files", &rule]);
     let mut client = Client::offer(&bob, &key, 7, b"f", limits::FILE_BYTES);
     assert_eq!(client.reply(), None);
     assert_eq!(client.again(7, b"f", limits::FILE_BYTES).reply(), None);
@@ -377,7 +369,7 @@ fn a_full_disk_keeps_what_has_arrived() {
 fn offers_have_a_rate_and_muting_stops_them() {
     let dir = Arc::new(Dir::new());
     let (key, rule) = named(&dir);
-    let mut bob = node(&dir, "bob", &["--allow-files", &rule]);
+    let mut bob = Node::lasting(&dir, "bob", &["--allow-files", &rule]);
     let mut client = Client::offer(&bob, &key, 0, b"f", u64::MAX);
     assert_eq!(client.reply(), Some((TOO_LARGE, 0)));
     let is_busy = |token: u64| {

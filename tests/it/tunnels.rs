@@ -6,13 +6,16 @@ mod rights;
 
 use std::{
     fs,
-    io::{self, Read, Write},
+    io::{Read, Write},
     net::{Shutdown, TcpListener, TcpStream, UdpSocket},
     path::Path,
     thread,
 };
 
-use crate::net::{Dir, Ended, Json, Node, PATIENCE, Program, finish_command, free_port, until, warren};
+use crate::{
+    home::{echo, is_echoed},
+    net::{Dir, Ended, Json, Node, PATIENCE, Program, finish_command, free_port, until, warren},
+};
 
 /// A node with a control socket and a configuration file.
 struct Machine {
@@ -59,26 +62,10 @@ impl Machine {
     }
 }
 
-/// A TCP server that returns what it receives.
-fn echo() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("binds");
-    let port = listener.local_addr().expect("bound").port();
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            thread::spawn(move || io::copy(&mut &stream, &mut &stream));
-        }
-    });
-    port
-}
-
 fn connect(addr: &str) -> TcpStream {
     let stream = TcpStream::connect(addr).expect("connects");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     stream
-}
-
-fn is_echoed(mut stream: &TcpStream) -> bool {
-    stream.write_all(b"x").and_then(|()| stream.read_exact(&mut [0])).is_ok()
 }
 
 #[track_caller]

@@ -2,7 +2,10 @@
 
 use warren::Invitation;
 
-use crate::net::{Dir, LOOPBACK, Node, Program, pair};
+use crate::{
+    home::RUN,
+    net::{Dir, Node, Program, pair},
+};
 
 const ADDRESS: &str = "BMCoTQIGuAWlAycAJQgCEiED610aDgfSHFIUjTCXb8o6i9swuFKyubl1fpsJuI9VTVo";
 
@@ -30,7 +33,7 @@ fn urls(line: &str) -> Vec<String> {
 #[test]
 fn an_invitation_as_a_url_leads_to_its_room() {
     let mut ada = Node::start("ada", &[]);
-    let private = ada.done("invite", &[("room", "family"), ("role", "member")]).text("invitation").to_owned();
+    let private = ada.invitation("family");
     for url in urls(&private) {
         assert_eq!(
             Node::start("bob", &["--room", &url]).done("whoami", &[]).texts("privateRooms"),
@@ -38,7 +41,7 @@ fn an_invitation_as_a_url_leads_to_its_room() {
             "{url}"
         );
         let dir = Dir::new();
-        let mut chat = Program::start("chat", &dir, &["run", "--listen", LOOPBACK, "--no-discovery"]);
+        let mut chat = Program::start("chat", &dir, &RUN);
         chat.write(url + "\n");
         chat.line_with("the private room family now");
     }

@@ -6,9 +6,8 @@ use crate::net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, wa
 
 /// A node whose clients find its control socket.
 fn node(name: &str, options: &[&str]) -> (Arc<Dir>, Node) {
-    let dir = Arc::new(Dir::new());
-    let words = [&["run", "--listen", LOOPBACK], options].concat();
-    (dir.clone(), Node::start_in(dir, name, &words))
+    let node = Node::with_words(name, &[&["run", "--listen", LOOPBACK], options].concat());
+    (node.dir.clone(), node)
 }
 
 /// Bytes that are no text, and in which no part is like another.

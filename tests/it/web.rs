@@ -12,7 +12,10 @@ use std::{
 use socket2::{Domain, Socket, Type};
 use warren::limits;
 
-use crate::net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, nested, until};
+use crate::{
+    home::exchange,
+    net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, nested, until},
+};
 
 /// Where a page is, and what its clients need.
 struct Page {
@@ -53,18 +56,8 @@ fn page_of(program: &Program) -> Page {
     Page { at: at.into(), token: token.into() }
 }
 
-/// Asks with these bytes, and returns all that is said until the end.
-fn ask(at: &str, request: &str) -> String {
-    let mut socket = TcpStream::connect(at).expect("connects");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a time-out");
-    socket.write_all(request.as_bytes()).expect("it reads");
-    let mut said = String::new();
-    socket.read_to_string(&mut said).expect("its end");
-    said
-}
-
 fn get(at: &str, path: &str, headers: &str) -> String {
-    ask(at, &format!("GET {path} HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n{headers}\r\n"))
+    exchange(at, &format!("GET {path} HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n{headers}\r\n"))
 }
 
 /// A WebSocket as a browser has it, written by hand.
@@ -252,7 +245,7 @@ fn the_page_is_served_with_a_strict_policy() {
     assert!(get(&at, "/hosts", "").starts_with("HTTP/1.1 404 "), "addresses need the token");
     assert!(get(&at, "/hosts", &format!("Authorization: Bearer {token}\r\n")).ends_with(&format!("{at} ")));
     assert!(get(&at, "/ws", &format!("Authorization: Bearer {token}\r\n")).starts_with("HTTP/1.1 426 "));
-    let posted = ask(&at, &format!("POST / HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n"));
+    let posted = exchange(&at, &format!("POST / HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n"));
     assert!(posted.starts_with("HTTP/1.1 405 "), "{posted}");
 }
 
@@ -279,7 +272,7 @@ fn other_sites_cannot_use_the_socket() {
         assert_eq!(Client::open(at, &headers).err().as_deref(), Some(status), "{headers}");
     }
     for host in [format!("evil.example:{port}"), "127.0.0.1:1".into(), String::new(), format!("{at};x")] {
-        let said = ask(at, &format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"));
+        let said = exchange(at, &format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"));
         assert!(said.starts_with("HTTP/1.1 421 ") && !said.contains("<html"), "{host}: {said}");
     }
     for name in

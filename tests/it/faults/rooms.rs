@@ -1,11 +1,6 @@
 //! Private rooms that are full, or that do not admit a node.
 
-use std::{
-    fs,
-    path::Path,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{fs, path::Path, sync::Arc};
 
 use libp2p::{PeerId, identity::Keypair};
 use warren::{
@@ -18,14 +13,17 @@ use warren::{
 };
 
 use super::{Machine, fault, until_sound};
-use crate::net::{Dir, finish, until};
+use crate::{
+    home::now_ms,
+    net::{Dir, finish, until},
+};
 
 fn identity(key: Keypair) -> Identity {
     Identity { peer: key.public().to_peer_id(), key }
 }
 
 fn now() -> Timestamp {
-    Timestamp::from_ms(SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64)
+    Timestamp::from_ms(now_ms())
 }
 
 fn change(room: &mut Access, change: &Change, owner: &Identity, time: Timestamp) {
@@ -80,7 +78,7 @@ fn owner_of_full_room() -> (Machine, PeerId) {
 }
 
 fn invitation(owner: &mut Machine) -> String {
-    owner.node.done("invite", &[("room", "den"), ("role", "member")]).text("invitation").into()
+    owner.node.invitation("den")
 }
 
 fn guest_of(owner: &mut Machine) -> Machine {

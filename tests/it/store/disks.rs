@@ -5,7 +5,10 @@ use std::{fs, process::Command};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::Home;
-use crate::net::{LOOPBACK, Node, PATIENCE, finish};
+use crate::{
+    home::RUN,
+    net::{LOOPBACK, Node, PATIENCE, finish},
+};
 
 /// A small file system, which is gone when the test is over.
 struct Disk(String);
@@ -110,7 +113,7 @@ fn a_full_disk_is_a_fault_until_it_has_room() {
 #[test]
 fn an_invitation_in_the_options_works_without_the_disk_and_is_warned_of() {
     let (home, mut bob) = (Home::new(), Node::start("bob", &[]));
-    let line = bob.done("invite", &[("room", "family"), ("role", "member")]).text("invitation").to_owned();
+    let line = bob.invitation("family");
     fs::create_dir_all(home.path("private-rooms")).expect("in the way");
     let mut ada = home.start(&["--room", &line]);
     ada.event("room_opened");
@@ -121,7 +124,7 @@ fn an_invitation_in_the_options_works_without_the_disk_and_is_warned_of() {
 fn a_node_that_could_not_store_its_key_founds_no_room() {
     let home = Home::new();
     home.dir.file("state", "in the way", 0o600);
-    let mut ada = Node::start_in(home.dir.clone(), "ada", &["run", "--listen", LOOPBACK, "--no-discovery"]);
+    let mut ada = Node::start_in(home.dir.clone(), "ada", &RUN);
     assert_eq!(ada.ask("invite", &[("room", "family"), ("role", "member")]).text("error"), "not_stored");
     ada.done("join", &[("room", "den")]);
 }

@@ -90,7 +90,7 @@ fn the_room_within_which_a_file_of_0_2_is_cut_stays_private() {
 fn a_room_whose_key_is_gone_stays_closed_until_it_is_left_or_an_invitation_opens_it() {
     let mut home = Home::new();
     let mut bob = Node::start("bob", &[]);
-    let line = bob.done("invite", &[("room", "family"), ("role", "member")]).text("invitation").to_owned();
+    let line = bob.invitation("family");
     let mut ada = home.start(&["--room", &line]);
     ada.event("room_opened");
     stop(ada);
@@ -222,8 +222,7 @@ fn lines_for_a_room_that_could_not_be_joined_or_stored_do_not_go_to_another() {
     let mut home = Home::new();
     home.furnish();
     let mut bob = Node::start("bob", &[]);
-    let mut invite =
-        |room| bob.done("invite", &[("room", room), ("role", "member")]).text("invitation").to_owned();
+    let mut invite = |room| bob.invitation(room);
     let (other_family, club) = (invite("family"), invite("club"));
     drop(bob);
     let mut ada = home.start(&["--room", &other_family, "--room", "den"]);

@@ -8,9 +8,9 @@ use warren::limits::PIECE_BYTES;
 use super::{
     ctl, entries,
     folders::{entry, pair, send_archive},
-    named, node, noise, reaches,
+    named, noise, reaches,
 };
-use crate::net::{Dir, PATIENCE, Program, until};
+use crate::net::{Dir, Node, PATIENCE, Program, until};
 
 /// The verdict on the wire.
 const PARTIAL: u8 = 7;
@@ -69,7 +69,7 @@ fn the_rest_arrives_when_files_change_vanish_or_become_links() {
     let [sent, received] = [&mut ada, &mut bob].map(|node| reaches(node, 1, "failed"));
     assert!(sent.has("partial") && received.has("partial") && received.text("path") == dir.path("in/site"));
     drop(bob);
-    let _bob = node(&dir, "bob", &[]);
+    let _bob = Node::lasting(&dir, "bob", &[]);
     let listed = ctl(&dir, "bob", &["files"]).expect("a list");
     assert!(listed.contains("saved as"), "{listed}");
     for said in [&client.log(), &listed, sent.text("cause"), received.text("cause")] {
@@ -138,7 +138,7 @@ fn two_names_that_are_one_on_the_disk_stay_two_files_through_a_cut_and_a_crash()
     let sizes = [20, 8, PIECE_BYTES].into_iter().cycle();
     let files: Vec<_> = ["a", "A", "x", "b", "B", "y", "c", "C"].into_iter().zip(sizes.map(noise)).collect();
     let archive: Vec<_> = files.iter().flat_map(|(name, bytes)| entry(name, bytes)).collect();
-    let bob = node(&dir, "bob", &["--accept-files", &rule]);
+    let bob = Node::lasting(&dir, "bob", &["--accept-files", &rule]);
     let mut client = send_archive(&key, &bob, &archive, 0, PIECE_BYTES);
     smol::block_on(client.0.drive(client.1.close())).expect("closed");
     assert_eq!(client.reply(), None);
@@ -148,7 +148,7 @@ fn two_names_that_are_one_on_the_disk_stay_two_files_through_a_cut_and_a_crash()
         fs::metadata(dir.path("in/.warren-1-0.part/y")).ok()
     });
     drop(bob);
-    let mut bob = node(&dir, "bob", &["--accept-files", &rule]);
+    let mut bob = Node::lasting(&dir, "bob", &["--accept-files", &rule]);
     let verdict = send_archive(&key, &bob, &archive, PIECE_BYTES, archive.len()).reply();
     assert_eq!(verdict.map(|(verdict, _)| verdict), Some(PARTIAL));
     assert_eq!(reaches(&mut bob, 1, "failed").text("cause").matches("is renamed").count(), 3);

@@ -14,7 +14,7 @@ use libp2p::identity::Keypair;
 use sha2::{Digest, Sha256};
 use warren::limits::PIECE_BYTES;
 
-use super::{Client, DONE, SEND, ctl, entries, named, node, noise, reaches};
+use super::{Client, DONE, SEND, ctl, entries, named, noise, reaches};
 use crate::{
     net::{Dir, Node, Program, until},
     streams::Silent,
@@ -23,9 +23,9 @@ use crate::{
 /// ada, and bob, who has `option` for her, with a size and the directory `in`.
 pub(super) fn pair(option: &str, size: &str) -> (Arc<Dir>, Node, Node) {
     let dir = Arc::new(Dir::new());
-    let mut ada = node(&dir, "ada", &[]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
     let rule = format!("{size} from {} to {}", ada.peer, dir.path("in"));
-    let bob = node(&dir, "bob", &["--bootstrap", &ada.addr, option, &rule]);
+    let bob = Node::lasting(&dir, "bob", &["--bootstrap", &ada.addr, option, &rule]);
     ada.wait("bob", |event| event.text("nick") == "bob");
     (dir, ada, bob)
 }
@@ -91,8 +91,12 @@ fn a_folder_is_one_offer_that_outlasts_a_restart_and_names_what_has_vanished() {
     until("the records", || (entries(&dir.path("bob/transfers")) == ["0", "1"]).then_some(()));
     drop((ada, bob));
     fs::rename(dir.path("changed/a"), dir.path("changed/b")).expect("renamed");
-    let mut ada = node(&dir, "ada", &[]);
-    let _bob = node(&dir, "bob", &["--bootstrap", &ada.addr, "--allow-files", &format!("from {}", ada.peer)]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
+    let _bob = Node::lasting(
+        &dir,
+        "bob",
+        &["--bootstrap", &ada.addr, "--allow-files", &format!("from {}", ada.peer)],
+    );
     for number in ["1", "2"] {
         ctl(&dir, "bob", &["files", "--accept", number]).expect("known");
     }
@@ -185,7 +189,7 @@ fn a_folder_resumes_at_a_checkpoint_of_0_3_and_begins_anew_after_an_empty_one() 
         fs::create_dir_all(dir.path("in/.warren-1-0.part")).expect("made");
         dir.file("in/.warren-1-0.part/f", written, 0o600);
         dir.file("in/.warren-1-0.hashes", checkpoint, 0o600);
-        let bob = node(&dir, "bob", &["--accept-files", &rule]);
+        let bob = Node::lasting(&dir, "bob", &["--accept-files", &rule]);
         assert_eq!(send_archive(&key, &bob, &archive, offset, archive.len()).reply(), Some((DONE, 0)));
         assert!(fs::read(dir.path("in/d/f")).expect("arrived") == contents);
     }
@@ -198,7 +202,7 @@ fn a_folder_resumes_at_the_byte_of_a_cut_and_at_its_checkpoint_after_a_crash() {
     let contents = noise(2 * PIECE_BYTES);
     let archive = entry("f", &contents);
     let send = |bob: &Node, from, to| send_archive(&key, bob, &archive, from, to);
-    let bob = node(&dir, "bob", &["--accept-files", &rule]);
+    let bob = Node::lasting(&dir, "bob", &["--accept-files", &rule]);
     let mut client = send(&bob, 0, PIECE_BYTES + 100);
     smol::block_on(client.0.drive(client.1.close())).expect("closed");
     assert_eq!(client.reply(), None);
@@ -210,7 +214,7 @@ fn a_folder_resumes_at_the_byte_of_a_cut_and_at_its_checkpoint_after_a_crash() {
         is_written().then_some(())
     });
     drop(bob);
-    let bob = node(&dir, "bob", &["--accept-files", &rule]);
+    let bob = Node::lasting(&dir, "bob", &["--accept-files", &rule]);
     assert_eq!(send(&bob, PIECE_BYTES + 100, archive.len()).reply(), Some((DONE, 0)));
     assert!(fs::read(dir.path("in/d/f")).expect("arrived") == contents);
     assert_eq!(entries(&dir.path("in")), ["d"]);
@@ -222,7 +226,7 @@ fn a_directory_that_cannot_be_written_is_reported_at_the_start_and_at_a_reload()
     let (_, rule) = named(&dir);
     let config = dir.file("config", format!("accept-files {rule}/box"), 0o600);
     dir.file("in", "a file is in the way", 0o600);
-    let mut bob = node(&dir, "bob", &["--config", &config]);
+    let mut bob = Node::lasting(&dir, "bob", &["--config", &config]);
     bob.program.until_logged(&format!("no files can be received in '{}'", dir.path("in/box")));
     dir.file("config", format!("accept-files {rule}/other\naccept-files {rule}2/later"), 0o600);
     bob.done("reload", &[]);

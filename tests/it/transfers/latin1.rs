@@ -2,8 +2,7 @@
 
 use std::{ffi::OsString, fs, os::unix::ffi::OsStringExt, path::Path, sync::Arc};
 
-use super::node;
-use crate::net::{Dir, LOOPBACK, Program, finish_command, quiet, until, warren};
+use crate::net::{Dir, LOOPBACK, Node, Program, finish_command, quiet, until, warren};
 
 /// The text with each `é` in Latin-1.
 fn latin1(text: &str) -> OsString {
@@ -24,7 +23,7 @@ fn paths_may_have_any_bytes_and_texts_may_not() {
         command
     };
     let run = |words: &[&str]| finish_command(&dir, command(words));
-    let mut ada = node(&dir, "ada", &[]);
+    let mut ada = Node::lasting(&dir, "ada", &[]);
     let (rule, socket) = (format!("from {} to {}", ada.peer, dir.path("entrée")), dir.path("ada.socket"));
     // With an invitation, the program executes itself again.
     let invited = ada.done("invite", &[("room", "den"), ("role", "member")]);

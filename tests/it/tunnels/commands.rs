@@ -39,8 +39,7 @@ fn forward_and_serve_outlast_their_node() {
 fn commands_share_a_node_that_ends_with_the_last() {
     let (port, home) = (echo(), Dir::new());
     let id = finish(&home, &["id", "--short"]).stdout;
-    std::fs::create_dir_all(home.path(".config/warren")).expect("a directory");
-    home.file(".config/warren/warren.conf", format!("listen {LOOPBACK}\nno-discovery\nno-portmap"), 0o600);
+    home.configure(format!("listen {LOOPBACK}\nno-discovery\nno-portmap"));
     let pi = Machine::start("pi", &format!("allow-forward {port} from {id}"));
     let words = ["forward", "--stdio", &format!("{}:{port}", pi.node.peer), "--bootstrap", &pi.node.addr];
     let knock = |program: &mut Program| {

@@ -224,7 +224,7 @@ fn over_quic_a_lost_datagram_holds_up_no_other() {
         let (control, config) = (dir.path("control"), dir.file("config", "", 0o600));
         let words = ["run", "--no-discovery", "--control", &control, "--config", &config, "--listen"];
         let words = [&words[..], &["/ip4/127.0.0.1/udp/0/quic-v1"], more].concat();
-        Machine { node: Node::start_in(Arc::new(Dir::new()), name, &words), dir }
+        Machine { node: Node::with_words(name, &words), dir }
     };
     let (server, pi, is_lossy) = (udp("127.0.0.1:0"), start("pi", &[]), Arc::new(AtomicBool::new(false)));
     let port = pi.node.addr.split('/').nth(4).expect("a port");
