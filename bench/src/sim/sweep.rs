@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use anyhow::Result;
-use warren_lab::table::Table;
+use warren_lab::table::{Table, number};
 
 use super::plan::Plan;
 use super::report;
@@ -37,15 +37,12 @@ impl FromStr for Sweep {
 }
 
 pub(super) fn run(sweep: Sweep, plan: &Plan) -> Result<()> {
-    let mut table = Table::new(match sweep {
-        Sweep::FanOut => &FAN_OUT_COLUMNS,
-        Sweep::Joins => &JOINS_COLUMNS,
-    });
+    let mut table = Table::default();
     for plan in plans(sweep, plan) {
         let world = super::ran(plan)?;
         match sweep {
-            Sweep::FanOut => table.row(&fan_out(&world)),
-            Sweep::Joins => table.row(&joins(&world)),
+            Sweep::FanOut => fan_out(&world, &mut table),
+            Sweep::Joins => joins(&world, &mut table),
         }
     }
     table.print();
@@ -60,77 +57,43 @@ pub(super) fn plans(sweep: Sweep, plan: &Plan) -> Vec<Plan> {
     }
 }
 
-const FAN_OUT_COLUMNS: [&str; 9] = [
-    "fan-out",
-    "delivered, %",
-    "by IWANT only, %",
-    "p50 ms",
-    "p95 ms",
-    "p99 ms",
-    "hops, mean",
-    "copies heard twice, each delivery",
-    "bytes, each delivery",
-];
-
-fn fan_out(world: &World) -> [String; 9] {
+fn fan_out(world: &World, table: &mut Table) {
     let latency = &world.tally.latency;
-    [
-        world.plan.fan_out.to_string(),
-        format!("{:.3}", report::delivery(world)),
-        format!("{:.3}", report::asked_for(world)),
-        latency.percentile(0.5).to_string(),
-        latency.percentile(0.95).to_string(),
-        latency.percentile(0.99).to_string(),
-        format!("{:.2}", world.tally.hops.mean()),
-        format!("{:.2}", report::duplicates(world)),
-        format!("{:.0}", report::bytes_per_delivery(world)),
-    ]
+    table.add(&[
+        ("fan-out", &world.plan.fan_out),
+        ("delivered, %", &number(report::delivery(world), 3)),
+        ("by IWANT only, %", &number(report::asked_for(world), 3)),
+        ("p50 ms", &latency.percentile(0.5)),
+        ("p95 ms", &latency.percentile(0.95)),
+        ("p99 ms", &latency.percentile(0.99)),
+        ("hops, mean", &number(world.tally.hops.mean(), 2)),
+        ("copies heard twice, each delivery", &number(report::duplicates(world), 2)),
+        ("bytes, each delivery", &number(report::bytes_per_delivery(world), 0)),
+    ]);
 }
 
-const JOINS_COLUMNS: [&str; 11] = [
-    "join a second",
-    "announcements a second",
-    "kB/s of a node",
-    "it works, %",
-    "turned away a second: bootstrap, members",
-    "lookups that nobody answers, %",
-    "with neighbours, %",
-    "after s, p50 / p95",
-    "heard by all, %",
-    "after s, p50 / p95",
-    "texts, p99 ms",
-];
-
-fn joins(world: &World) -> [String; 11] {
+fn joins(world: &World, table: &mut Table) {
     let (measured, newcomers) = (&world.measured, &world.tally.newcomers);
-    let share = |of: &Spread| match newcomers.joins {
-        0 => "-".to_owned(),
-        joins => format!("{:.1}", 100.0 * of.len() as f64 / joins as f64),
-    };
+    let share = |of: &Spread| number(100.0 * of.len() as f64 / newcomers.joins as f64, 1);
     let after = |of: &Spread| match of.len() {
         0 => "-".to_owned(),
         _ => format!("{:.2} / {:.2}", of.percentile(0.5) / 1000.0, of.percentile(0.95) / 1000.0),
     };
-    [
-        world.plan.joins.to_string(),
-        format!("{:.1}", report::each(world, measured.announcements)),
-        format!("{:.1}", report::kb_each(world, measured.bytes.all())),
-        format!("{:.1}", report::work(world)),
-        format!(
-            "{:.1}, {:.1}",
-            report::each(world, measured.turned_away),
-            report::each(world, measured.denied)
-        ),
-        match measured.lookups {
-            0 => "-".to_owned(),
-            _ => format!("{:.1}", report::unanswered(world)),
-        },
-        share(&newcomers.joined),
-        after(&newcomers.joined),
-        share(&newcomers.heard_by_all),
-        after(&newcomers.heard_by_all),
-        world.tally.latency.percentile(0.99).to_string(),
-    ]
+    let each = |count| number(report::each(world, count), 1);
+    let turned_away = [measured.turned_away, measured.denied].map(each).join(", ");
+    table.add(&[
+        ("join a second", &world.plan.joins),
+        ("announcements a second", &each(measured.announcements)),
+        ("kB/s of a node", &number(report::kb_each(world, measured.bytes.all()), 1)),
+        ("it works, %", &number(report::work(world), 1)),
+        ("turned away a second: bootstrap, members", &turned_away),
+        ("lookups that nobody answers, %", &number(report::unanswered(world), 1)),
+        ("with neighbours, %", &share(&newcomers.joined)),
+        ("after s, p50 / p95", &after(&newcomers.joined)),
+        ("heard by all, %", &share(&newcomers.heard_by_all)),
+        ("after s, p50 / p95", &after(&newcomers.heard_by_all)),
+        ("texts, p99 ms", &world.tally.latency.percentile(0.99)),
+    ]);
 }
 
 #[cfg(test)]
