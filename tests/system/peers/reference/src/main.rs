@@ -6,7 +6,7 @@
 //! too. Two things go beyond a first draft by such a user, and both favour it: output is
 //! buffered while there is more to do, and publishing is lossless (see [`Peer::publish`]).
 //!
-//! It is a workspace of its own, so that neither warren's replaced crates nor its size profile reach it. One setting
+//! It is outside warren's workspace, so that warren's size profile does not reach it. One setting
 //! differs from upstream's: connections outside the mesh stay open for an hour instead of 10 s.
 
 mod gossip;

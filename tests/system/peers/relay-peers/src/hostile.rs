@@ -8,15 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use argh::FromArgs;
 use futures::StreamExt;
-use futures::io::{AsyncReadExt, AsyncWriteExt};
-use libp2p::multiaddr::Protocol;
+use futures::io::AsyncWriteExt;
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::from;
-use crate::peer::Peer;
-use crate::say;
+use crate::peer::{Peer, parts, read, write};
+use crate::{from, say};
 
 /// Open everything that a relay gives, and more.
 #[derive(FromArgs)]
@@ -58,14 +56,7 @@ struct Loot {
 
 pub(crate) async fn run(args: Args) -> Result<()> {
     let loot = Arc::new(Loot::default());
-    let relay = match args.relay.iter().last() {
-        Some(Protocol::P2p(relay)) => relay,
-        _ => anyhow::bail!("{} names no peer", args.relay),
-    };
-    let to = match args.relay.iter().collect::<Vec<_>>()[..] {
-        [Protocol::Ip4(ip), Protocol::Tcp(port), ..] => SocketAddr::new(ip.into(), port),
-        _ => anyhow::bail!("{} is no TCP address", args.relay),
-    };
+    let (relay, to) = parts(&args.relay)?;
     let mut accomplices = Vec::new();
     for n in 0..usize::from(args.addresses) * args.identities {
         // Each address has its turn.
@@ -180,20 +171,8 @@ async fn ask(stream: &mut Stream, target: Option<PeerId>) -> Result<bool> {
             [&[0x08, 1, 0x12, 2 + length, 0x0a, length][..], &id].concat()
         }
     };
-    stream.write_all(&[message.len() as u8]).await?;
-    stream.write_all(&message).await?;
-    stream.flush().await?;
-    let mut length = 0_usize;
-    for shift in [0, 7] {
-        let mut byte = [0];
-        stream.read_exact(&mut byte).await?;
-        length |= usize::from(byte[0] & 0x7f) << shift;
-        if byte[0] & 0x80 == 0 {
-            break;
-        }
-    }
-    let mut answer = vec![0; length];
-    stream.read_exact(&mut answer).await?;
+    write(stream, &message).await?;
+    let answer = read(stream).await?;
     // The last field is the status, and only OK (100) fits in one byte.
     Ok(answer.ends_with(&[0x28, 100]))
 }

@@ -15,21 +15,19 @@
 
 use std::iter::repeat_with;
 use std::net::Ipv4Addr;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use argh::FromArgs;
+use anyhow::{Context, Result};
+use argh::{FromArgValue, FromArgs};
 use futures::StreamExt;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
-use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
 use serde_json::json;
 use tokio::time::{interval, sleep, timeout};
 
-use crate::peer::Peer;
+use crate::peer::{Peer, parts};
 use crate::say;
 
 /// Do through gossipsub what a node should not suffer from. With the attack `member`, it publishes the lines on standard
@@ -69,7 +67,7 @@ pub(crate) struct Readers {
     count: usize,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, FromArgValue)]
 enum Attack {
     /// Messages on topics that nobody has.
     Topics,
@@ -118,25 +116,6 @@ struct Done {
     seen: Arc<AtomicU64>,
 }
 
-impl FromStr for Attack {
-    type Err = String;
-
-    fn from_str(word: &str) -> Result<Self, String> {
-        Ok(match word {
-            "topics" => Attack::Topics,
-            "subscriptions" => Attack::Subscriptions,
-            "graft" => Attack::Graft,
-            "ihave" => Attack::Ihave,
-            "iwant" => Attack::Iwant,
-            "idontwant" => Attack::Idontwant,
-            "halves" => Attack::Halves,
-            "nonsense" => Attack::Nonsense,
-            "member" => Attack::Member,
-            other => return Err(format!("`{other}` is no attack")),
-        })
-    }
-}
-
 /// What a peer needs to know to come.
 struct Way {
     from: Ipv4Addr,
@@ -149,10 +128,7 @@ struct Way {
 
 impl Way {
     fn new(from: Ipv4Addr, addr: Multiaddr, room: String) -> Result<Self> {
-        match addr.iter().last() {
-            Some(Protocol::P2p(node)) => Ok(Way { from, addr, node, room, watch: String::new() }),
-            _ => bail!("{addr} names no peer"),
-        }
+        Ok(Way { from, node: parts(&addr)?.0, addr, room, watch: String::new() })
     }
 }
 

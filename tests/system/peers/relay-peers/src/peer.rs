@@ -1,20 +1,22 @@
 //! One peer that uses a relay, a task of its own.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::StreamExt;
+use futures::io::{AsyncReadExt, AsyncWriteExt};
 use libp2p::core::Transport;
 use libp2p::core::upgrade::Version;
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, StreamProtocol, SwarmBuilder, noise, ping, relay, yamux};
+use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol, SwarmBuilder, noise, ping, relay, yamux};
 use libp2p_stream::{Control, IncomingStreams};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use crate::from::From;
+use crate::meshsub::length;
 
 /// What peers talk in.
 pub(crate) const TALK: StreamProtocol = StreamProtocol::new("/bench/talk/1.0.0");
@@ -143,7 +145,7 @@ impl Peer {
     }
 
     /// A stream to a peer through a relay.
-    pub(crate) async fn talk(&mut self, relay: &Multiaddr, to: PeerId) -> Result<libp2p::Stream> {
+    pub(crate) async fn talk(&mut self, relay: &Multiaddr, to: PeerId) -> Result<Stream> {
         self.connect(relay.clone().with(Protocol::P2pCircuit).with(Protocol::P2p(to)), to).await?;
         let opened = self.control.open_stream(to, TALK);
         Ok(timeout(PATIENCE, opened).await.context("no circuit")??)
@@ -152,5 +154,36 @@ impl Peer {
     /// The streams that others open.
     pub(crate) fn talkers(&mut self) -> Result<IncomingStreams> {
         Ok(self.control.accept(TALK)?)
+    }
+}
+
+/// Writes a message behind its length.
+pub(crate) async fn write(stream: &mut Stream, message: &[u8]) -> Result<()> {
+    stream.write_all(&[length(message.len()), message.to_vec()].concat()).await?;
+    Ok(stream.flush().await?)
+}
+
+/// Reads a message that stands behind its length.
+pub(crate) async fn read(stream: &mut Stream) -> Result<Vec<u8>> {
+    let mut length = 0;
+    for shift in [0, 7, 14] {
+        let mut byte = [0];
+        stream.read_exact(&mut byte).await?;
+        length |= usize::from(byte[0] & 0x7f) << shift;
+        if byte[0] & 0x80 == 0 {
+            break;
+        }
+    }
+    ensure!(length < 1 << 20, "a message of {length} bytes");
+    let mut message = vec![0; length];
+    stream.read_exact(&mut message).await?;
+    Ok(message)
+}
+
+/// The peer and the socket that an address names.
+pub(crate) fn parts(addr: &Multiaddr) -> Result<(PeerId, SocketAddr)> {
+    match addr.iter().collect::<Vec<_>>()[..] {
+        [Protocol::Ip4(ip), Protocol::Tcp(port), Protocol::P2p(peer)] => Ok((peer, (ip, port).into())),
+        _ => bail!("{addr} is not the TCP address of a peer"),
     }
 }

@@ -9,18 +9,17 @@ mod streams;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use argh::FromArgs;
-use libp2p::multiaddr::Protocol;
+use anyhow::{Context, Result};
+use argh::{FromArgValue, FromArgs};
 use libp2p::{Multiaddr, PeerId};
 use serde_json::json;
 use tokio::time::{interval, sleep, timeout};
 
+use crate::peer::parts;
 use crate::say;
 
 /// Besiege a node in one way. Says what was `done`, twice a second, and ends with the end of input.
@@ -62,12 +61,13 @@ pub(crate) struct Args {
     entries: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, FromArgValue)]
 enum Attack {
     Frames,
     Pings,
     Resets,
     Pushes,
+    #[argh(name = "half-open")]
     HalfOpen,
     Whole,
     Handshakes,
@@ -84,29 +84,6 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Between two lines about what was done.
 const NEWS: Duration = Duration::from_millis(500);
-
-impl FromStr for Attack {
-    type Err = String;
-
-    fn from_str(word: &str) -> Result<Self, String> {
-        Ok(match word {
-            "frames" => Attack::Frames,
-            "pings" => Attack::Pings,
-            "resets" => Attack::Resets,
-            "pushes" => Attack::Pushes,
-            "half-open" => Attack::HalfOpen,
-            "whole" => Attack::Whole,
-            "handshakes" => Attack::Handshakes,
-            "silence" => Attack::Silence,
-            "providers" => Attack::Providers,
-            "stun" => Attack::Stun,
-            "http" => Attack::Http,
-            "tunnel" => Attack::Tunnel,
-            "history" => Attack::History,
-            other => return Err(format!("`{other}` is no attack")),
-        })
-    }
-}
 
 /// How much was done, in units of the attack: frames, streams, connections, records, requests, steps or bytes.
 #[derive(Default)]
@@ -155,12 +132,7 @@ impl Site {
 }
 
 pub(crate) async fn run(args: Args) -> Result<()> {
-    let (node, tcp) = match args.node.iter().collect::<Vec<_>>()[..] {
-        [Protocol::Ip4(ip), Protocol::Tcp(port), Protocol::P2p(node)] => {
-            (node, SocketAddr::new(ip.into(), port))
-        }
-        _ => bail!("{} is not the TCP address of a peer", args.node),
-    };
+    let (node, tcp) = parts(&args.node)?;
     let site = Arc::new(Site {
         addr: args.node,
         node,

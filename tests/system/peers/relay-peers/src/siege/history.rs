@@ -14,14 +14,15 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use futures::StreamExt;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{Stream, StreamProtocol};
 use tokio::time::{sleep, timeout};
 
 use super::{Done, Site};
-use crate::meshsub::{field, join_from, length};
+use crate::meshsub::{field, join_from};
+use crate::peer::{read, write};
 
 const HISTORY: StreamProtocol = StreamProtocol::new("/warren/history/1.0.0");
 
@@ -164,25 +165,4 @@ fn made_up_ranges() -> Vec<u8> {
 
 fn hello(room: &str) -> Vec<u8> {
     [field(1, room.as_bytes()), field(2, &[7; 16])].concat()
-}
-
-async fn write(stream: &mut Stream, message: &[u8]) -> Result<()> {
-    stream.write_all(&[length(message.len()), message.to_vec()].concat()).await?;
-    Ok(stream.flush().await?)
-}
-
-async fn read(stream: &mut Stream) -> Result<Vec<u8>> {
-    let mut length = 0;
-    for shift in [0, 7, 14] {
-        let mut byte = [0];
-        stream.read_exact(&mut byte).await?;
-        length |= usize::from(byte[0] & 0x7f) << shift;
-        if byte[0] & 0x80 == 0 {
-            break;
-        }
-    }
-    ensure!(length < 1 << 20, "a message of {length} bytes");
-    let mut message = vec![0; length];
-    stream.read_exact(&mut message).await?;
-    Ok(message)
 }
