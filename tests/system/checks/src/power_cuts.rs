@@ -96,8 +96,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let profile = if args.measured { Profile::Measured } else { Profile::Dev };
     let warren = program::warren(args.warren, Data::Envelope, profile)?.path;
     let scratch = Scratch::new()?;
-    // It remembers nothing, so that what a node has of the past comes from its disk.
-    let mut anchor = launch(&warren, "anchor", &scratch.path("anchor")).option("--keep", "off").start()?;
+    let mut anchor = launch(&warren, "anchor").option("--keep", "off").start()?;
     let anchor_addr = anchor.listening()?;
 
     let mut table =
@@ -114,7 +113,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
         count(file.name(), tally);
     }
     for when in [When::End, When::Flood] {
-        let tally = history::cut(&warren, &scratch, &anchor_addr, when, args.cuts.div_ceil(5))
+        let tally = history::cut(&warren, &scratch, when, args.cuts.div_ceil(5))
             .with_context(|| format!("cutting {}", when.name()))?;
         count(when.name(), tally);
     }
@@ -124,7 +123,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let some = (args.cuts / 20).max(2);
     println!("{}", history::flips(&warren, &scratch, some)?);
     let on_disks = disks(&warren, &scratch, &anchor_addr, some)
-        .and_then(|text| Ok(format!("{text}\n{}", history::disks(&warren, &scratch, &anchor_addr, some)?)));
+        .and_then(|text| Ok(format!("{text}\n{}", history::disks(&warren, &scratch, some)?)));
     match on_disks {
         Ok(text) => println!("{text}"),
         Err(e) if e.is::<Obstacle>() => verdict::skip(format!("full and read-only disks, {e}")),
@@ -156,7 +155,7 @@ fn cut(warren: &Path, scratch: &Scratch, anchor: &str, file: File, wanted: usize
 
 impl Victim<'_> {
     fn start(&self) -> Result<Node> {
-        launch(self.warren, "victim", &self.dir).bootstrap([self.anchor]).start()
+        launch(self.warren, "victim").state(&self.dir).bootstrap([self.anchor]).start()
     }
 
     /// One life up to a kill.
@@ -287,9 +286,9 @@ fn temporary(dir: &Path, file: File) -> Result<Option<u64>> {
     Ok(None)
 }
 
-fn launch(warren: &Path, name: &str, dir: &Path) -> Launch {
+fn launch(warren: &Path, name: &str) -> Launch {
     let words = ["run", "--tcp-only", "--listen", "/ip4/127.0.0.1/tcp/0"];
-    Program::warren(warren).launch(name, &words).state(dir)
+    Program::warren(warren).launch(name, &words)
 }
 
 /// A small disk of its own, gone when the run is.

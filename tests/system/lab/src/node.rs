@@ -326,6 +326,18 @@ impl Node {
 
     /// As [`Node::stop`], for one that may have dead peers to wait for.
     pub fn stop_within(mut self, limit: Duration) -> Result<()> {
+        self.end(limit)
+    }
+
+    /// As [`Node::stop`]. Returns its log, which is complete only now.
+    pub fn stop_with_log(mut self) -> Result<String> {
+        self.end(FAREWELL)?;
+        // The thread that reads it holds the other reference.
+        until("all of the log is read", PROMPTLY, || Ok(Arc::strong_count(&self.stderr) == 1))?;
+        self.log()
+    }
+
+    fn end(&mut self, limit: Duration) -> Result<()> {
         self.stdin = None;
         let deadline = Instant::now() + limit;
         loop {

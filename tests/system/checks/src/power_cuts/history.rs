@@ -57,7 +57,6 @@ struct Past {
 struct Victim<'a> {
     warren: &'a Path,
     state: PathBuf,
-    anchor: &'a str,
 }
 
 impl When {
@@ -78,16 +77,10 @@ impl When {
 }
 
 /// Kills aimed at one kind of write.
-pub(super) fn cut(
-    warren: &Path,
-    scratch: &Scratch,
-    anchor: &str,
-    when: When,
-    wanted: usize,
-) -> Result<Tally> {
+pub(super) fn cut(warren: &Path, scratch: &Scratch, when: When, wanted: usize) -> Result<Tally> {
     let pasts = FILES.map(|files| Past::new(scratch.state_dir("past")?, files, OF_FILE));
     let pasts: Vec<Past> = pasts.into_iter().collect::<Result<_>>()?;
-    let victim = Victim { warren, state: scratch.state_dir("history")?, anchor };
+    let victim = Victim { warren, state: scratch.state_dir("history")? };
     let mut tally = Tally::default();
     let deadline = Instant::now() + PROMPTLY * (wanted as u32 + 10);
     for past in pasts.iter().cycle() {
@@ -155,7 +148,19 @@ impl Victim<'_> {
     }
 
     fn start(&self, anchor: Option<&str>) -> Result<Node> {
-        launch(self.warren, "victim", &self.state).bootstrap(anchor).option("--history", self.dir()).start()
+        launch(self.warren, "victim")
+            .state(&self.state)
+            .bootstrap(anchor)
+            .option("--history", self.dir())
+            .start()
+    }
+
+    /// Starts it in a room with a new anchor. An earlier one would bring back what earlier lives had, even with `--keep off`.
+    fn start_with_anchor(&self) -> Result<(Node, Node)> {
+        let mut anchor = launch(self.warren, "anchor").option("--keep", "off").start()?;
+        let mut node = self.start(Some(&anchor.listening()?))?;
+        node.members(1)?;
+        Ok((node, anchor))
     }
 
     /// One life up to a kill, and what the next one has of it.
@@ -163,8 +168,7 @@ impl Victim<'_> {
         past.copy(&self.dir())?;
         let (count, bytes) = when.messages();
         let watch = Watch::new(&self.dir())?;
-        let mut node = self.start(Some(self.anchor))?;
-        node.members(1)?;
+        let (mut node, anchor) = self.start_with_anchor()?;
         for number in 0..count {
             let text = format!("new {number:02} {}", "x".repeat(bytes));
             node.line(&json!({"cmd": "send", "text": text}).to_string())?;
@@ -177,6 +181,7 @@ impl Victim<'_> {
             return Ok(());
         }
 
+        drop(anchor);
         let left = leftover(&self.dir())?;
         tally.count(left.map(|bytes| bytes as u64));
         let (texts, log) = self.remembers()?;
@@ -198,8 +203,7 @@ impl Victim<'_> {
         let messages = answer.body["messages"].as_array().context("no messages")?;
         let texts =
             messages.iter().map(|message| message["text"].as_str().unwrap_or_default().to_owned()).collect();
-        let log = node.complaint("");
-        node.stop()?;
+        let log = node.stop_with_log()?;
         // A disk that cannot be written keeps it.
         ensure!(
             log.contains("cannot") || leftover(&self.dir())?.is_none(),
@@ -212,7 +216,7 @@ impl Victim<'_> {
 /// Flips a byte in a file, at places all over it: the node starts, says so, and has the other messages.
 pub(super) fn flips(warren: &Path, scratch: &Scratch, count: usize) -> Result<String> {
     let past = Past::new(scratch.state_dir("past")?, 1, FLIPPED)?;
-    let victim = Victim { warren, state: scratch.state_dir("flipped")?, anchor: "" };
+    let victim = Victim { warren, state: scratch.state_dir("flipped")? };
     let (name, bytes) = files(&past.dir)?.pop().context("no file was written")?;
     // Their keys, texts and times are equally long.
     let size = (bytes.len() - MAGIC) / FLIPPED;
@@ -242,9 +246,9 @@ pub(super) fn flips(warren: &Path, scratch: &Scratch, count: usize) -> Result<St
 }
 
 /// Full and read-only disks: it starts, has its past, and is killed whenever.
-pub(super) fn disks(warren: &Path, scratch: &Scratch, anchor: &str, cuts: usize) -> Result<String> {
+pub(super) fn disks(warren: &Path, scratch: &Scratch, cuts: usize) -> Result<String> {
     let disk = SmallDisk::new(scratch.state_dir("disk")?)?;
-    let victim = Victim { warren, state: disk.0.clone(), anchor };
+    let victim = Victim { warren, state: disk.0.clone() };
     let past = Past::new(scratch.state_dir("past")?, 3, OF_FILE)?;
     past.copy(&victim.dir())?;
     // Its identity has a place.
@@ -254,20 +258,18 @@ pub(super) fn disks(warren: &Path, scratch: &Scratch, anchor: &str, cuts: usize)
     for option in ["rw", "ro"] {
         disk.remount(option)?;
         for number in 0..cuts {
-            let mut node = victim.start(Some(anchor))?;
-            node.members(1)?;
+            let (mut node, anchor) = victim.start_with_anchor()?;
             node.send("this has no place")?;
             if number == 0 {
                 node.line(r#"{"cmd":"quit"}"#)?;
                 node.wait_for("stopped")?;
-                std::thread::sleep(Duration::from_millis(100));
-                let log = node.complaint("");
-                ensure!(log.contains("cannot write the history"), "with a disk {option} it says {log}");
+                node.logs("cannot write the history", PROMPTLY)
+                    .with_context(|| format!("with a disk {option}"))?;
             } else {
                 node.line(r#"{"cmd":"quit"}"#)?;
                 std::thread::sleep(Duration::from_millis(fastrand::u64(0..20)));
             }
-            drop(node);
+            drop((node, anchor));
             let (texts, _) = victim.remembers()?;
             ensure!(texts == past.texts, "with a disk {option} it has {texts:?}");
             let mut files = files(&victim.dir())?;
