@@ -7,13 +7,19 @@ other exactly once, with the right author. Exit code 0: so it was. Waits for eve
 ends what it started, and nothing else.
 """
 
-import json
-import queue
-import subprocess
+import contextlib
+import functools
 import sys
-import tempfile
-import threading
 import time
+from collections.abc import Iterator
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/system"))
+from pylab import script
+from pylab.checks import expect, until
+from pylab.machines import kill
+from pylab.nodes import QUIET, Node
+from pylab.spaces import Network
 
 # Seconds for everything: an emulated 24KEc on a busy two-core machine needs about ten of them.
 PATIENCE = 120
@@ -27,173 +33,56 @@ TRANSPORTS = {
 }
 
 
-class Fault(Exception):
-    """Why the two do not chat, in one line."""
-
-
-class Warren:
-    def __init__(self, name, command, arguments, state_dir, deadline):
-        self.name, self.deadline = name, deadline
-        self.seen = []
-        self.lines = queue.Queue()
-        self.log = tempfile.TemporaryFile()
-        command = command + ["run", "--no-mdns", "--no-portmap", "--json", "--room", ROOM, "--nick", name]
-        command += ["--state-dir", state_dir]
-        command += arguments
+@contextlib.contextmanager
+def running(name: str, command: list[str], *options: str) -> Iterator[Node]:
+    with script.results_folder() as folder:
+        words = [*command, "run", *QUIET, "--json", "--room", ROOM, "--nick", name, "--state-dir", f"{folder}/state"]
+        node = Node(name, functools.partial(Network().popen, *words, *options), folder / "log")
         try:
-            self.process = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log, text=True
-            )
-        except OSError as error:
-            raise Fault(f"cannot start {name} as '{' '.join(command)}': {error}") from error
-        threading.Thread(target=self.read, daemon=True).start()
-
-    def read(self):
-        for line in self.process.stdout:
-            self.lines.put(line)
-        self.lines.put(None)
-
-    def next(self):
-        """Returns the next event, or None when the program has closed its output."""
-        try:
-            line = self.lines.get(timeout=max(0, self.deadline - time.monotonic()))
-        except queue.Empty:
-            last = f"its last events are {self.seen[-3:]}"
-            raise Fault(f"{self.name} had nothing to say within {PATIENCE} s; {last}") from None
-        if line is None:
-            return None
-        try:
-            event = json.loads(line)
-        except ValueError:
-            raise Fault(f"{self.name} printed no JSON: '{line.rstrip()}'") from None
-        if not isinstance(event, dict):
-            raise Fault(f"{self.name} printed no object: '{line.rstrip()}'")
-        self.seen.append(event)
-        return event
-
-    def wait(self, what, fits):
-        """Returns the first event, old or new, that fits."""
-        for event in self.seen:
-            if fits(event):
-                return event
-        while True:
-            event = self.next()
-            if event is None:
-                code = self.process.wait()
-                raise Fault(f"{self.name} ended with code {code} before {what}; {self.last_words()}")
-            if fits(event):
-                return event
-
-    def tell(self, **command):
-        try:
-            self.process.stdin.write(json.dumps(command) + "\n")
-            self.process.stdin.flush()
-        except OSError as error:
-            raise Fault(f"{self.name} does not read commands: {error}; {self.last_words()}") from error
-
-    def send(self, text):
-        """Sends a line, again while the mesh has no peer: no event reports when it has one."""
-        attempt = 0
-        while True:
-            attempt += 1
-            mark = f"{text}#{attempt}"
-            self.tell(cmd="send", room=ROOM, text=text, id=mark)
-            answer = self.wait(f"an answer to '{text}'", lambda event: event.get("id") == mark)
-            if answer.get("event") == "ok":
-                return
-            if answer.get("error") != "no_peers" or time.monotonic() > self.deadline:
-                raise Fault(f"{self.name} refused to send '{text}': {answer}")
-            time.sleep(0.2)
-
-    def quit(self):
-        """Ends the program as a user would and returns all that it ever printed."""
-        self.tell(cmd="quit")
-        while self.next() is not None:
-            pass
-        try:
-            code = self.process.wait(timeout=max(1, self.deadline - time.monotonic()))
-        except subprocess.TimeoutExpired:
-            raise Fault(f"{self.name} closed its output and did not end") from None
-        if code != 0:
-            raise Fault(f"{self.name} ended with code {code}; {self.last_words()}")
-        return self.seen
-
-    def last_words(self):
-        self.log.seek(0)
-        words = self.log.read().decode(errors="replace").strip().splitlines()
-        return "its log ends with: " + " | ".join(words[-4:]) if words else "it logged nothing"
-
-    def end(self):
-        """Ends the program in any case."""
-        if self.process.poll() is None:
-            self.process.kill()
-        self.process.wait()
+            yield node
+        finally:
+            kill(node.process)
 
 
-def texts_of(name):
-    return [f"{name} says {number}" for number in range(1, LINES + 1)]
+def end(node: Node) -> None:
+    """Ends the program as a user would, and reads all that it has printed."""
+    node.tell("quit")
+    until(f"{node.name} ends", lambda: node.has_ended and node.process.poll() is not None)
+    expect(node.process.returncode == 0 and not node.garbage, f"{node.name} ended badly; {node.last_words()}")
 
 
-def is_event(kind, **fields):
-    fields["event"] = kind
-    return lambda event: all(event.get(key) == value for key, value in fields.items())
-
-
-def check(reader, events, author, peer_id):
-    """Each line of the author is there once, and nothing else is."""
-    shown = [event for event in events if event.get("event") == "message" and event.get("peerId") == peer_id]
-    for text in texts_of(author):
-        count = sum(event.get("text") == text for event in shown)
-        if count != 1:
-            raise Fault(f"{reader} showed '{text}' of {author} {count} times instead of once")
-    if len(shown) != LINES:
-        raise Fault(f"{reader} showed {len(shown)} messages of {author} instead of {LINES}")
-
-
-def chat(transport, first, second, started):
-    listen, only = TRANSPORTS[transport]
-    deadline = time.monotonic() + PATIENCE
-    begin = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="warren-smoke-") as state:
-        arguments = ["--listen", listen, only]
-        native = Warren("native", first, arguments, f"{state}/native", deadline)
-        started.append(native)
-        addr = native.wait("it listened", is_event("listening"))["addr"]
-        cross = Warren("cross", second, arguments + ["--bootstrap", addr], f"{state}/cross", deadline)
-        started.append(cross)
-
-        ids = {node.name: node.wait("it started", is_event("started"))["peerId"] for node in started}
+def chat(transport: str, first: list[str], second: list[str]) -> None:
+    options, begin = ["--listen", *TRANSPORTS[transport]], time.monotonic()
+    with (
+        running("native", first, *options) as native,
+        running("cross", second, *options, "--bootstrap", native.event("listening")["addr"]) as cross,
+    ):
         pairs = [(native, cross), (cross, native)]
         for reader, author in pairs:
-            joined = is_event("member_joined", room=ROOM, peerId=ids[author.name])
-            reader.wait(f"{author.name} joined", joined)
-        for line in range(LINES):
+            reader.event("member_joined", room=ROOM, peerId=author.id)
+        for line in range(1, LINES + 1):
             for reader, author in pairs:
-                text = texts_of(author.name)[line]
-                author.send(text)
-                message = is_event("message", room=ROOM, peerId=ids[author.name], text=text)
-                reader.wait(f"'{text}' arrived", message)
-        # By now anything shown twice has been printed, or will be before the output closes.
-        printed = {node.name: node.quit() for node in started}
+                text = f"{author.name} says {line}"
+                # No event reports when the mesh has a peer.
+                author.insist("send", ["no_peers"], room=ROOM, text=text)
+                reader.event("message", room=ROOM, peerId=author.id, text=text)
         for reader, author in pairs:
-            check(reader.name, printed[reader.name], author.name, ids[author.name])
+            end(reader)
+            # The waits have taken each line once.
+            more = reader.find("message", peerId=author.id)
+            expect(not more, f"{reader.name} showed more than each line of {author.name} once: {more}")
     seconds = time.monotonic() - begin
+    expect(seconds <= PATIENCE, f"the chat took {seconds:.0f} s")
     print(f"chat over {transport}: {LINES} messages each way, each shown once, {seconds:.1f} s")
 
 
-def main(words):
+def main() -> None:
+    words = sys.argv[1:]
     if "--" not in words[2:-1] or words[0] not in TRANSPORTS:
         sys.exit("usage: chat.py tcp|quic COMMAND... -- COMMAND...")
     middle = words.index("--")
-    started = []
-    try:
-        chat(words[0], words[1:middle], words[middle + 1:], started)
-    except Fault as fault:
-        sys.exit(f"chat.py: {fault}")
-    finally:
-        for node in started:
-            node.end()
+    chat(words[0], words[1:middle], words[middle + 1 :])
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    script.run(main, PATIENCE)

@@ -7,23 +7,20 @@ Where they do not, timeouts go wrong only by chance, but the start time of the p
 import re
 import socket
 import sys
-import tempfile
 import time
 import urllib.request
 
 sys.dont_write_bytecode = True
-from chat import PATIENCE, Warren, is_event  # noqa: E402
+from chat import PATIENCE, running  # noqa: E402
+from pylab import checks  # noqa: E402
 
+checks.patience = PATIENCE
 with socket.create_server(("127.0.0.1", 0)) as free:
     addr = f"127.0.0.1:{free.getsockname()[1]}"
-with tempfile.TemporaryDirectory() as state:
-    node = Warren("cross", sys.argv[1:], ["--listen", "/ip4/127.0.0.1/tcp/0", "--metrics", addr], state, time.monotonic() + PATIENCE)
-    try:
-        node.wait("it listened", is_event("listening"))
-        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        metrics = direct.open(f"http://{addr}/metrics", timeout=PATIENCE).read().decode()
-    finally:
-        node.end()
+with running("cross", sys.argv[1:], "--listen", "/ip4/127.0.0.1/tcp/0", "--metrics", addr) as node:
+    node.event("listening")
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    metrics = direct.open(f"http://{addr}/metrics", timeout=PATIENCE).read().decode()
 age = time.time() - float(re.search(r"^process_start_time_seconds (\S+)", metrics, re.M)[1])
 # Older emulators let a process start with the machine.
 if not -PATIENCE < age < time.clock_gettime(time.CLOCK_BOOTTIME) + PATIENCE:

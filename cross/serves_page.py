@@ -8,43 +8,30 @@ import http.client
 import os
 import re
 import sys
-import tempfile
-import time
 from pathlib import Path
 
-from chat import PATIENCE, Fault, Warren, is_event
-
-
-def port_of_page(node: Warren) -> int:
-    """The port that the node names in its log."""
-    while time.monotonic() < node.deadline and node.process.poll() is None:
-        # By offset, because the node writes at the file's position.
-        if url := re.search(rb"http://127\.0\.0\.1:(\d+)/", os.pread(node.log.fileno(), 1 << 16, 0)):
-            return int(url[1])
-        time.sleep(0.1)
-    raise Fault(f"the node names no URL; {node.last_words()}")
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/system"))
+from chat import PATIENCE, running
+from pylab import script
+from pylab.checks import Failed, until
 
 
 def check(warren: Path, expected: bytes) -> None:
     if expected not in warren.read_bytes():
-        raise Fault(f"'{warren}' does not hold the page")
+        raise Failed(f"'{warren}' does not hold the page")
     arguments = ["--listen", "/ip4/127.0.0.1/tcp/0", "--tcp-only", "--web", "127.0.0.1:0"]
-    with tempfile.TemporaryDirectory(prefix="warren-page-") as state:
-        node = Warren("installed", [str(warren)], arguments, state, time.monotonic() + PATIENCE)
-        try:
-            node.wait("it listened", is_event("listening"))
-            peer_id = node.wait("it started", is_event("started"))["peerId"]
-            connection = http.client.HTTPConnection("127.0.0.1", port_of_page(node), timeout=PATIENCE)
-            connection.request("GET", "/peer")
-            response = connection.getresponse()
-            served = response.read()
-        finally:
-            node.end()
+    with running("installed", [str(warren)], *arguments) as node:
+        node.event("listening")
+        url = until("the node names a URL", lambda: re.search(r"http://127\.0\.0\.1:(\d+)/", node.log.read_text()))
+        connection = http.client.HTTPConnection("127.0.0.1", int(url[1]), timeout=PATIENCE)
+        connection.request("GET", "/peer")
+        response = connection.getresponse()
+        served = response.read()
     before, _, after = expected.partition(b"<!--config-->")
     if response.status != 200 or not served.startswith(before) or not served.endswith(after):
-        raise Fault(f"/peer is not the page, but {response.status} {served[:200]!r}")
-    if f"/ws/p2p/{peer_id}".encode() not in served:
-        raise Fault("/peer lacks the node's address")
+        raise Failed(f"/peer is not the page, but {response.status} {served[:200]!r}")
+    if f"/ws/p2p/{node.id}".encode() not in served:
+        raise Failed("/peer lacks the node's address")
     print(f"/peer: the page with the node's address, {len(served)} bytes")
 
 
@@ -52,7 +39,4 @@ if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit("usage: serves_page.py WARREN PEER_HTML")
     os.environ.pop("WARREN_PAGE", None)
-    try:
-        check(Path(sys.argv[1]).resolve(), Path(sys.argv[2]).read_bytes())
-    except (Fault, OSError) as fault:
-        sys.exit(f"serves_page.py: {fault}")
+    script.run(lambda: check(Path(sys.argv[1]).resolve(), Path(sys.argv[2]).read_bytes()), PATIENCE)

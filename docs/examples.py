@@ -23,21 +23,24 @@ Needs root, ip, nft, curl, OpenSSH and mosquitto's tools. Without namespaces it 
 """
 
 import argparse
-import contextlib
 import os
-import pty
 import re
+import shlex
 import subprocess
 import sys
 import tempfile
-import termios
-import threading
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/system"))
+from pylab import machines, script
+from pylab.checks import Failed, soon
+from pylab.homes import behind_nat
+from pylab.script import ROOT
+from pylab.servers import sshd
+from pylab.spaces import Host, Process
+
 MACHINES = {"ada's PC": "ada", "bob's PC": "bob", "the Pi": "pi", "the server": "server"}
 PATIENCE_SECONDS = 45
 NODE = re.compile(r"(warren|cargo run --release --) (run|relay)\b(?!.* --check)")
@@ -48,56 +51,17 @@ CLIENT_THAT_STAYS = re.compile(r"warren (sub|serve|forward)\b|mosquitto_sub\b")
 # When the first process in these namespaces ends, the kernel ends all others and removes the network.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
-# Runs in the lab's folder. The namespace that it begins in is the Internet.
+# Runs in the lab's folder.
 SETUP = r"""
-mount -t tmpfs tmpfs /run
-printf '127.0.0.1 localhost\n11.0.1.2 relay.example.net\n' >hosts
+printf '127.0.0.1 localhost\n%s relay.example.net\n' "$RELAY" >hosts
 mount --bind hosts /etc/hosts
-echo 1 >/proc/sys/net/ipv4/ip_forward
-for name in server home2 home3 ada pi bob; do
-    ip netns add $name
-    ip -n $name link set lo up
-    mkdir -m 700 $name $name/run
-done
-address() { ip -n $1 addr add $2.$3/24 dev up0; ip -n $1 link set up0 up; ip -n $1 route add default via $2.1; }
-online() {
-    ip link add $1 up type veth peer name up0 netns $1
-    ip addr add $2.1/24 dev $1
-    address $1 $2 2
-}
-at_home() { ip -n home$2 link add name to-$1 up master lan type veth peer name up0 netns $1; address $1 192.168.$2 $3; }
-online server 11.0.1
-for n in 2 3; do
-    online home$n 11.0.$n
-    ip -n home$n link add lan up type bridge mcast_snooping 0
-    ip -n home$n addr add 192.168.$n.1/24 dev lan
-    ip netns exec home$n sh -ec 'echo 1 >/proc/sys/net/ipv4/ip_forward; nft -f -' <<END
-table ip home {
-    chain out { type nat hook postrouting priority 100; oifname "up0" masquerade; }
-    chain in { type filter hook input priority 0; iifname "up0" ct state new drop; }
-    chain through { type filter hook forward priority 0; iifname "up0" ct state new drop; }
-}
-END
-done
-at_home ada 2 2
-at_home pi 2 3
-at_home bob 3 2
-
-mkdir bin /run/sshd
+mkdir bin
 ln -s "$WARREN" bin/warren
 printf '#!/bin/sh\n[ "$1 $2 $3" = "run --release --" ] && shift 3 && exec warren "$@"\n' >bin/cargo
 # ssh ignores $HOME, so this keeps it away from the user's own files.
-printf '#!/bin/sh\nexec %s -F %s/ssh_config "$@"\n' "$(command -v ssh)" "$PWD" >bin/ssh
+printf '#!/bin/sh\nexec %s %s "$@"\n' "$(command -v ssh)" "$SSH_OPTIONS" >bin/ssh
 chmod +x bin/cargo bin/ssh
-ssh-keygen -q -t ed25519 -N '' -f key
-printf '%s\n' "IdentityFile $PWD/key" 'UserKnownHostsFile /dev/null' 'StrictHostKeyChecking no' >ssh_config
-printf '%s\n' "HostKey $PWD/key" "AuthorizedKeysFile $PWD/key.pub" 'StrictModes no' >sshd_config
-ip netns exec pi /usr/sbin/sshd -f "$PWD/sshd_config"
 """
-
-
-class Failed(Exception):
-    """An example did not do what its page says."""
 
 
 @dataclass(frozen=True)
@@ -143,66 +107,48 @@ def commands(name: str, first: int, body: str) -> Iterator[Command]:
             begun = ""
 
 
-def soon(condition: Callable[[], bool]) -> bool:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.3)
-    return True
-
-
-class Terminal:
+class Terminal(machines.Terminal):
     """A command that keeps running, and what it has printed."""
 
     def __init__(self, lab: "Lab", command: Command) -> None:
-        self.command, self.output = command, ""
-        ours, theirs = pty.openpty()
-        termios.tcsetwinsize(ours, (50, 200))
-        self.process = lab.start(command.machine, command.text, theirs, theirs)
-        os.close(theirs)
-        threading.Thread(target=self.read, args=[ours], daemon=True).start()
-
-    def read(self, terminal: int) -> None:
-        with contextlib.suppress(OSError):  # EIO is how a terminal ends.
-            while data := os.read(terminal, 4096):
-                self.output += data.decode(errors="replace")
+        self.command = command
+        super().__init__(lambda screen: lab.start(command.machine, command.text, screen, screen))
 
     def expect(self, what: str, condition: Callable[[], bool]) -> None:
-        is_met = soon(lambda: self.process.poll() is not None or condition())
+        is_met = soon(lambda: self.process.poll() is not None or condition(), pause=0.3)
         if self.process.poll() is not None:
-            raise self.command.failed(f"ended with {self.process.returncode}", self.output)
+            raise self.command.failed(f"ended with {self.process.returncode}", self.shown)
         if not is_met:
-            raise self.command.failed(f"did not {what}", self.output)
+            raise self.command.failed(f"did not {what}", self.shown)
 
     def check(self) -> None:
-        self.expect(f"print '{self.command.prints}'", lambda: self.command.prints in self.output)
+        self.expect(f"print '{self.command.prints}'", lambda: self.command.prints in self.shown)
 
 
-class Lab:
+class Lab(machines.Lab):
     """The machines of one page."""
 
     def __init__(self, folder: Path, warren: Path) -> None:
-        self.folder = folder
+        super().__init__(folder, warren)
+        home, away = (behind_nat(Host(self.internet), network=f"192.168.{number}") for number in (2, 3))
+        spaces = {"ada": home.host(), "pi": home.host(), "bob": away.host(), "server": Host(self.internet)}
+        self.machines = {name: self.machine(name, space) for name, space in spaces.items()}
         self.terminals: list[Terminal] = []
         self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
         subprocess.run([ROOT / "browser/build"], check=True)
         self.variables["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
-        subprocess.run(["sh", "-ec", SETUP], cwd=folder, env=self.variables | {"WARREN": str(warren)}, check=True)
+        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
+        ssh = shlex.join(sshd(self.machines["pi"]))
+        given = {"WARREN": self.warren, "RELAY": spaces["server"].address, "SSH_OPTIONS": ssh}
+        subprocess.run(["sh", "-ec", SETUP], cwd=folder, env=self.variables | given, check=True)
         for machine in MACHINES.values():
             self.variables[machine.upper()] = self.call(machine, "warren id --short")[1].split()[-1]
 
-    def start(self, machine: str, text: str, stdin: int, stdout: int) -> subprocess.Popen[bytes]:
-        home = self.folder / machine
-        return subprocess.Popen(
-            ["ip", "netns", "exec", machine, "bash", "-uo", "pipefail", "-c", text],
-            stdin=stdin,
-            stdout=stdout,
-            stderr=subprocess.STDOUT,
-            cwd=home,
-            env=self.variables | {"HOME": str(home), "XDG_RUNTIME_DIR": f"{home}/run"},
-            start_new_session=True,
-        )
+    def start(self, name: str, text: str, stdin: int, stdout: int) -> Process:
+        machine, words = self.machines[name], ["bash", "-uo", "pipefail", "-c", text]
+        machine.environment |= self.variables
+        machine.environment.pop("RUST_LOG", None)
+        return machine.popen(*words, stdin=stdin, stdout=stdout, stderr=subprocess.STDOUT, start_new_session=True)
 
     def call(self, machine: str, text: str) -> tuple[bool, str]:
         """Whether a command succeeded, and its output."""
@@ -228,8 +174,8 @@ class Lab:
         """Nobody types, so it does not ask whether it may use the DHT."""
         terminal = Terminal(self, replace(command, text=f"{command.text} </dev/null"))
         self.terminals.append(terminal)
-        terminal.expect("print a code", lambda: CODE.search(terminal.output) is not None)
-        if code := CODE.search(terminal.output):
+        terminal.expect("print a code", lambda: CODE.search(terminal.shown) is not None)
+        if code := CODE.search(terminal.shown):
             self.variables["CODE"] = code[0]
 
     def finish(self, command: Command) -> None:
@@ -240,9 +186,9 @@ class Lab:
             is_done, output = self.call(command.machine, command.text)
             return is_done and command.prints in output
 
-        if not (soon(succeeds) if command.prints else succeeds()):
+        if not (soon(succeeds, pause=0.3) if command.prints else succeeds()):
             for terminal in self.terminals:
-                output += f"\n--- `{terminal.command.text}` on {terminal.command.machine}:\n{terminal.output}"
+                output += f"\n--- `{terminal.command.text}` on {terminal.command.machine}:\n{terminal.shown}"
             raise command.failed(f"did not succeed with '{command.prints}'" if command.prints else "failed", output)
         if invitation := re.search(r"^warren:\S+$", output, re.MULTILINE):
             self.variables["INVITATION"] = invitation[0]
@@ -264,27 +210,21 @@ def run_page(page: Path, warren: Path) -> None:
     print(f"ok       {os.path.relpath(page, ROOT)}: {sum(map(len, examples))} commands")
 
 
-def main() -> int:
+def main() -> bool:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--warren", type=Path, required=True)
     parser.add_argument("pages", type=Path, nargs="*")
     options = parser.parse_args()
     warren = options.warren.resolve()
     if os.getpid() == 1 and os.environ.get("WARREN_EXAMPLES_LAB"):
-        try:
-            run_page(options.pages[0], warren)
-        except Failed as failure:
-            print(f"FAILED   {failure}")
-            return 1
-        return 0
+        run_page(options.pages[0], warren)
+        return True
     if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
-        print("skipped: the manual's examples, since this user can make no namespaces")
-        return 0
+        raise script.Skipped("the manual's examples, since this user can make no namespaces")
     pages = options.pages or [*sorted(ROOT.glob("*.md")), *sorted(ROOT.glob("*/*.md"))]
     inside = [*UNSHARE, "env", "WARREN_EXAMPLES_LAB=1", sys.executable, __file__, "--warren", str(warren)]
     codes = [subprocess.run([*inside, str(page)], check=False).returncode for page in pages]
-    return int(any(codes))
+    return not any(codes)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+script.run(main, PATIENCE_SECONDS)

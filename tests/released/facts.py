@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from sandbox import Json, Lines
+from pylab.nodes import Json, Lines
 
 Fact = tuple[str, str]
 

@@ -1,30 +1,24 @@
 """A machine of its own for a few nodes: no way out, free ports, fixed paths, and no process that outlasts it."""
 
+import functools
 import json
 import os
 import socket
 import subprocess
 import sys
-import threading
-import time
-from collections.abc import Callable, Iterable
-from itertools import count
+from collections.abc import Iterable
 from pathlib import Path
-from typing import IO, Any, TypeVar
+from typing import Any
 
-Json = dict[str, Any]
-Found = TypeVar("Found")
+from pylab import nodes
+from pylab.checks import Failed, until
+from pylab.nodes import QUIET
 
 # Seconds that nothing needs, however busy the machine is. Only a check that fails waits so long.
 PATIENCE = 60
 
 # In memory, and the same on every machine, since stored state has absolute paths.
 FOLDER = Path("/run/released")
-QUIET = ["--no-mdns", "--no-portmap"]
-
-
-class Failure(Exception):
-    """What was waited for did not happen."""
 
 
 def start(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -67,16 +61,6 @@ def shell(script: str) -> None:
     subprocess.run(["sh", "-ec", script], check=True)
 
 
-def until(what: str, look: Callable[[], Found | None]) -> Found:
-    """Polls for a state that no event reports."""
-    deadline = time.monotonic() + PATIENCE
-    while not (found := look()):
-        if time.monotonic() > deadline:
-            raise Failure(f"waited in vain for {what}")
-        time.sleep(0.05)
-    return found
-
-
 def connect(port: int, host: str = "127.0.0.1") -> socket.socket:
     """Connects to a port as soon as it is open."""
 
@@ -106,7 +90,7 @@ class Warren:
         try:
             output, errors = process.communicate(given.encode(), PATIENCE)
         except subprocess.TimeoutExpired:
-            raise Failure(f"`warren {' '.join(words)}` does not end") from None
+            raise Failed(f"`warren {' '.join(words)}` does not end") from None
         return subprocess.CompletedProcess(words, process.returncode, output.decode(), errors.decode())
 
     def peer_id(self, name: str) -> str:
@@ -114,89 +98,23 @@ class Warren:
         return str(json.loads(self.run("id", "--json", "--state-dir", name).stdout)["peerId"])
 
 
-class Lines:
-    """One end of the JSON lines. Events stay until a wait takes them, so their order does not matter."""
-
-    def __init__(self, name: str, lines: Iterable[bytes], sink: IO[bytes]) -> None:
-        self.name, self.sink, self.ids = name, sink, count(1)
-        self.events: list[Json] = []
-        self.has_ended, self.changed = False, threading.Condition()
-        threading.Thread(target=self._read, args=[lines], daemon=True).start()
-
-    def write(self, line: str) -> None:
-        self.sink.write(line.encode() + b"\n")
-        self.sink.flush()
-
-    def wait(self, what: str, fits: Callable[[Json], object]) -> Json:
-        with self.changed:
-            self.changed.wait_for(lambda: self.has_ended or any(map(fits, self.events)), PATIENCE)
-            if not (event := next(filter(fits, self.events), None)):
-                raise Failure(f"{self.name} did not report {what}; its last lines: {str(self.events[-4:])[:1500]}")
-            self.events.remove(event)
-            return event
-
-    def event(self, kind: str, /, **fields: object) -> Json:
-        wanted = {"event": kind, **fields}
-        return self.wait(json.dumps(wanted), lambda event: all(event.get(key) == wanted[key] for key in wanted))
-
-    def answer(self, cmd: str, **fields: object) -> Json:
-        number = next(self.ids)
-        self.write(json.dumps({"cmd": cmd, "id": number, **fields}))
-        return self.wait(f"an answer to {cmd}", lambda event: event.get("id") == number)
-
-    def ok(self, cmd: str, **fields: object) -> Json:
-        answer = self.answer(cmd, **fields)
-        if answer["event"] != "ok":
-            raise Failure(f"{self.name} refused {cmd}: {answer}")
-        return answer
-
-    def _read(self, lines: Iterable[bytes]) -> None:
-        try:
-            for line in lines:
-                with self.changed:
-                    self.events.append(json.loads(line))
-                    self.changed.notify_all()
-        finally:
-            with self.changed:
-                self.has_ended = True
-                self.changed.notify_all()
+def control(name: str) -> nodes.Control:
+    return nodes.Control(f"the control socket of {name}", f"{name}.sock")
 
 
-def control_socket(name: str) -> socket.socket:
-    client = socket.socket(socket.AF_UNIX)
-    client.settimeout(PATIENCE)
-    until(f"the control socket of {name}", lambda: client.connect_ex(f"{name}.sock") == 0)
-    return client
-
-
-def control(name: str) -> Lines:
-    client = control_socket(name)
-    client.settimeout(None)
-    return Lines(f"the control socket of {name}", client.makefile("rb"), client.makefile("wb"))
-
-
-class Node(Lines):
+class Node(nodes.Node):
     """A node with the state directory NAME, the control socket NAME.sock and the log NAME.log."""
 
     def __init__(self, warren: Warren, name: str, *options: str, subcommand: str = "run", host: str = "") -> None:
         words = [subcommand, *QUIET, "--json", "--state-dir", str(FOLDER / name), "--control", f"{name}.sock"]
-        self.log = Path(f"{name}.log")
-        with self.log.open("wb") as log:
-            pipe = subprocess.PIPE
-            self.process = warren.spawn(*words, *options, host=host, stdin=pipe, stdout=pipe, stderr=log)
-        assert self.process.stdin and self.process.stdout
-        super().__init__(name, self.process.stdout, self.process.stdin)
-        self.started = self.event("started")
-        self.id: str = self.started["peerId"]
+        log = Path(f"{name}.log")
+        log.unlink(missing_ok=True)
+        super().__init__(name, functools.partial(warren.spawn, *words, *options, host=host), log)
 
     def meets(self, other: "Node", room: str) -> None:
         """Waits until each knows the other as a member, by name, and forwards to it."""
         for node, peer in (self, other.id), (other, self.id):
             until(f"{node.name} to have a neighbour in {room}", lambda node=node, peer=peer: node._has(room, peer))
-
-    def stop(self) -> int:
-        self.process.terminate()
-        return self.process.wait(PATIENCE)
 
     def _has(self, name: str, peer: str) -> bool:
         rooms = [room for room in self.ok("rooms")["rooms"] if room["room"] == name and room["mesh"]]

@@ -14,7 +14,9 @@ from pathlib import Path
 
 import sandbox
 import state_0_3
-from sandbox import FOLDER, Failure, Json, Node, Warren, at, control, until
+from pylab.checks import Failed, until
+from pylab.nodes import Json
+from sandbox import FOLDER, Node, Warren, at, control
 from scenes.servers import token_of
 
 FIXTURES = Path(__file__).resolve().with_name("state")
@@ -127,7 +129,7 @@ def set_clock(warren: Warren, seconds: int) -> None:
     """For the nodes that start from now on. The times of files stay as they are."""
     libraries = [*Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), *Path("/usr/lib").glob("faketime/*MT.so.1")]
     if not libraries:
-        raise Failure("libfaketime is not installed (Debian: faketime)")
+        raise Failed("libfaketime is not installed (Debian: faketime)")
     offset = f"{seconds - int(time.time()):+d}"
     warren.environment |= {"LD_PRELOAD": str(libraries[0]), "FAKETIME": offset}
     warren.environment |= {"DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
@@ -135,7 +137,7 @@ def set_clock(warren: Warren, seconds: int) -> None:
 
 def expect(what: str, found: object, stored: object) -> str:
     if found != stored:
-        raise Failure(f"{what}: found {found!r}, but the release stored {stored!r}")
+        raise Failed(f"{what}: found {found!r}, but the release stored {stored!r}")
     return what
 
 

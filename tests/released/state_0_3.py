@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dht import OPTIONS, Dht
-from sandbox import FOLDER, PATIENCE, QUIET, Json, Node, Warren, at, until
+from pylab.checks import until
+from pylab.nodes import QUIET, Json
+from sandbox import FOLDER, PATIENCE, Node, Warren, at
 from scenes.delivery import LARGE
 from scenes.mqtt_sessions import Session
 

@@ -9,7 +9,9 @@ from pathlib import Path
 
 import facts as fact_files
 from facts import Facts
-from sandbox import PATIENCE, QUIET, Node, Warren, at, pair, until
+from pylab.checks import until
+from pylab.nodes import QUIET
+from sandbox import PATIENCE, Node, Warren, at, pair
 from scenes.mqtt import write_users
 
 UNLISTED_FLAGS = ["--disable-udp", "--ipv6", "--secret-key-seed"]

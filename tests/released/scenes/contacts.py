@@ -6,7 +6,8 @@ import subprocess
 
 from dht import OPTIONS, Dht
 from facts import Facts
-from sandbox import PATIENCE, Node, Warren, connect, control, pair, until
+from pylab.checks import until
+from sandbox import PATIENCE, Node, Warren, connect, control, pair
 
 
 def pairing(warren: Warren, facts: Facts) -> None:

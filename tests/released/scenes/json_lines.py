@@ -5,7 +5,9 @@ import json
 from pathlib import Path
 
 from facts import Facts
-from sandbox import FOLDER, Json, Node, Warren, at, control, control_socket, pair, until
+from pylab.checks import until
+from pylab.nodes import Json, control_socket
+from sandbox import FOLDER, Node, Warren, at, control, pair
 
 
 def chat(warren: Warren, facts: Facts) -> None:
@@ -82,7 +84,7 @@ def loose_lines(warren: Warren, facts: Facts) -> None:
 
 def slow_reader(warren: Warren, facts: Facts) -> None:
     ada, bob = pair(warren)
-    client = control_socket("ada")
+    client = control_socket("ada.sock")
     lines = client.makefile("rb")
     client.sendall(b'{"cmd":"stats"}\n')
     next(line for line in lines if b'"stats"' in line)

@@ -5,7 +5,8 @@ import hashlib
 from pathlib import Path
 
 from facts import Facts
-from sandbox import Failure, Warren, connect, pair
+from pylab.mqtt import receive, string
+from sandbox import Warren, connect, pair
 
 CONNECT, PUBLISH, PUBREL, SUBSCRIBE, UNSUBSCRIBE, PINGREQ = 0x10, 0x30, 0x62, 0x82, 0xA2, 0xC0
 RETAIN = 1
@@ -29,10 +30,6 @@ def write_users() -> None:
     Path("users").chmod(0o600)
 
 
-def string(text: str) -> bytes:
-    return len(text).to_bytes(2) + text.encode()
-
-
 class Client:
     """Packets of less than 128 bytes."""
 
@@ -51,9 +48,8 @@ class Client:
         return self.receive()
 
     def receive(self) -> tuple[str, bytes]:
-        if len(head := self.input.read(2)) < 2:
-            raise Failure("the broker closed the connection")
-        return NAMES[head[0] >> 4] + " retained" * (head[0] & RETAIN), self.input.read(head[1])
+        first, body = receive(self.input)
+        return NAMES[first >> 4] + " retained" * (first & RETAIN), body
 
     def delivery(self) -> str:
         name, body = self.receive()

@@ -5,21 +5,14 @@ import ssl
 from pathlib import Path
 
 from facts import Facts
-from sandbox import Failure, Warren, connect, pair, shell
+from pylab.mqtt import packet, receive, string
+from sandbox import Warren, connect, pair, shell
 from scenes.delivery import LARGE
-from scenes.mqtt import CONNECT, NAMES, PUBLISH, RETAIN, SUBSCRIBE, string, write_users
+from scenes.mqtt import CONNECT, NAMES, PUBLISH, RETAIN, SUBSCRIBE, write_users
 from scenes.servers import METRICS, UPGRADE, note_metrics, request
 
 BROKER = ["--mqtt", "127.0.0.1:1883", "--mqtt-room", "den", "--mqtt-public"]
 CLEAN, WILL, USER = 0x02, 0x04, 0xC0
-
-
-def packet(first: int, body: bytes) -> bytes:
-    head, length = [first], len(body)
-    while length > 127:
-        head.append(length & 127 | 128)
-        length >>= 7
-    return bytes([*head, length]) + body
 
 
 def hello(name: str, level: int, flags: int) -> bytes:
@@ -40,12 +33,7 @@ class Session:
         self.greeting = f"{NAMES[first >> 4]} {body[0]} {body[1]}"
 
     def receive(self) -> tuple[int, bytes]:
-        head = self.input.read(2)
-        while len(head) >= 2 and head[-1] & 128 and (more := self.input.read(1)):
-            head += more
-        if len(head) < 2:
-            raise Failure("the broker closed the connection")
-        return head[0], self.input.read(sum((byte & 127) << 7 * at for at, byte in enumerate(head[1:])))
+        return receive(self.input)
 
     def subscribe(self, topic: str, qos: int = 0) -> int:
         self.socket.sendall(packet(SUBSCRIBE, b"\0\1" + self.properties + string(topic) + bytes([qos])))

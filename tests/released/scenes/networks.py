@@ -8,7 +8,8 @@ relay 11.0.1.1 ══╗
 import json
 
 from facts import Facts
-from sandbox import Node, Warren, shell, until
+from pylab.checks import until
+from sandbox import Node, Warren, shell
 from scenes.servers import note_metrics, request
 
 RELAY_TCP, RELAY_QUIC = "/ip4/11.0.1.1/tcp/4001", "/ip4/11.0.1.1/udp/4001/quic-v1"

@@ -5,7 +5,9 @@ import json
 import re
 
 from facts import Facts
-from sandbox import Json, Node, Warren, at, connect, pair, until
+from pylab.checks import until
+from pylab.nodes import Json
+from sandbox import Node, Warren, at, connect, pair
 
 WEB, METRICS = 8080, 9464
 UPGRADE = {

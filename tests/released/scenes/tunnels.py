@@ -5,12 +5,14 @@ import socket
 import subprocess
 
 from facts import Facts
-from sandbox import PATIENCE, Warren, connect, control_socket, pair, until
+from pylab.checks import until
+from pylab.nodes import control_socket
+from sandbox import PATIENCE, Warren, connect, pair
 from scenes.servers import METRICS, request
 
 
 def upgrade(facts: Facts, node: str, kind: str, case: str = "", **fields: object) -> socket.socket:
-    client = control_socket(node)
+    client = control_socket(f"{node}.sock")
     client.sendall(json.dumps({"upgrade": kind, **fields}).encode() + b"\n")
     # Unbuffered, since what follows the answer is the tunnel's.
     answer = next(line for line in map(json.loads, client.makefile("rb", 0)) if line.get("cmd") == "upgrade")

@@ -4,12 +4,15 @@ import base64
 import getpass
 import re
 import time
+from subprocess import PIPE
 
-from dht import Liars, decode
-from homes import LAN, RELAY_PORT
-from internet import expect, packed
-from members import PROMPTLY, ROOM, Member, Trial, join, talk, until
-from ssh import serve_ssh
+from members import PROMPTLY, ROOM, Member, Trial, join, talk
+from pylab.checks import expect, until
+from pylab.homes import LAN
+from pylab.internet import packed
+from pylab.machines import PORT
+from pylab.mainline import Liars, decode
+from pylab.servers import sshd
 
 DAY = 24 * 3600
 # How long a node polls quickly, in seconds.
@@ -44,7 +47,7 @@ def restart(trial: Trial) -> str:
         member.start("--room", ROOM)
     first = talk(ada, bob, 60, began)
     bob.stop()
-    ada.ask("revoke", room=ROOM)
+    ada.node.ok("revoke", room=ROOM)
     bob.home.renumber()
     for member in (ada, bob):
         member.set_clock("+25h")
@@ -52,7 +55,7 @@ def restart(trial: Trial) -> str:
     bob.start("--room", ROOM)
     second = talk(ada, bob, 60, began)
     for member in (ada, bob):
-        last = max(event["timeMs"] for event in member.events if event["event"] == "message")
+        last = max(event["timeMs"] for event in member.node.find("message"))
         expect(last / 1000 > time.time() + DAY, "this warren does not believe libfaketime: is it a static one?")
     return f"met after {first:.1f} s; a day later and with a new key after {second:.1f} s"
 
@@ -81,7 +84,7 @@ def waiting(trial: Trial, minutes: float) -> str:
         if packet.payload.startswith(b"d1:a"):
             message = decode(packet.payload)[0]
             what = f"{message['q'].decode()} {message['a'].get('target', b'')[:3].hex()}"
-        ada.note(f"sent at {packet.time:.1f} to {packet.to.hex()}: {packet.size} bytes, {what}")
+        ada.node.note(f"sent at {packet.time:.1f} to {packet.to.hex()}: {packet.size} bytes, {what}".encode())
     began = time.monotonic()
     others[-1].start("--room", ROOM)
     took = talk(ada, others[-1], 60, began)
@@ -109,13 +112,13 @@ def secrecy(trial: Trial) -> str:
         member.start("--room", ROOM)
     talk(ada, bob, 60)
     secret = base64.urlsafe_b64decode(invitation.partition("#")[2][:72])
-    binary = [secret[5:21], secret[21:37], *(base58(member.peer_id)[-32:] for member in members)]
+    binary = [secret[5:21], secret[21:37], *(base58(member.node.id)[-32:] for member in members)]
     addresses = [LAN, *ada.home.addresses, *bob.home.addresses]
-    texts = [ROOM, ada.peer_id, bob.peer_id, *addresses, *(part.hex() for part in binary)]
+    texts = [ROOM, ada.node.id, bob.node.id, *addresses, *(part.hex() for part in binary)]
     hidden = [*binary, *map(packed, addresses), *map(str.encode, texts)]
     sizes: list[int] = []
     for member in members:
-        payloads = [packet.payload for packet in list(member.home.line.sent) if packet.to in trial.lab.dht.addresses]
+        payloads = [packet.payload for packet in list(member.home.line.sent) if packet.to in trial.dht.addresses]
         for part in hidden:
             expect(not any(part in payload for payload in payloads), f"{member.name} told the DHT {part!r}")
         puts = [decode(payload)[0]["a"]["v"] for payload in payloads if b"1:q3:put" in payload]
@@ -131,13 +134,13 @@ def unasked(trial: Trial) -> str:
     bob.dht = []
     for member in (ada, bob):
         member.start()
-    bob.ask("invite", room="other", role="member")
-    bob.tell("join", room=ada.invite())
+    bob.node.ok("invite", room="other", role="member")
+    bob.node.tell("join", room=ada.invite())
     time.sleep(10)
-    bob.ask("status")
+    bob.node.ok("status")
     counts = [
         # The built-in hosts have names, so the first packet would be for a name server.
-        sum(p.to in trial.lab.dht.addresses or p.port == 53 or p.payload[:3] == b"d1:" for p in list(m.home.line.sent))
+        sum(p.to in trial.dht.addresses or p.port == 53 or p.payload[:3] == b"d1:" for p in list(m.home.line.sent))
         for m in (ada, bob)
     ]
     expect(counts[0] and not counts[1], result := f"{counts[0]} packets with the option, {counts[1]} without")
@@ -146,7 +149,7 @@ def unasked(trial: Trial) -> str:
 
 def lies(trial: Trial) -> str:
     """A fifth of libtorrent's nodes lie. After a restart with new addresses, the records that they keep are stale."""
-    liars = Liars(trial.lab.dht)
+    liars = Liars(trial.dht)
     members = ada, bob = trial.member("ada"), trial.member("bob")
     for member in members:
         member.home.line.detours = liars.detours
@@ -158,7 +161,7 @@ def lies(trial: Trial) -> str:
         times.append(talk(ada, bob, 60, began) if run else join(ada, bob, ada.invite(), 60))
         time.sleep(10)
         for member in members:
-            external = member.ask("status")["external"]
+            external = member.node.ok("status")["external"]
             expect(".".join(map(str, liars.third)) + "." not in str(external), f"{member.name} believes {external}")
             member.stop()
             member.home.renumber()
@@ -173,9 +176,11 @@ def lies(trial: Trial) -> str:
 def moved_relay(trial: Trial) -> str:
     """Two homes that need a relay use the address that it printed before its home got another."""
     pi, ada, bob = trial.member("pi", "forwarded"), trial.member("ada", "random"), trial.member("bob", "random")
-    pi.start("--port", str(RELAY_PORT), command="relay")
+    pi.start("--port", str(PORT), mode="relay")
     pattern = re.compile(rf"--bootstrap (\S*{re.escape(pi.home.public)}/\S+)")
-    address = until("the relay prints its address", 60, lambda: pattern.search(str(pi.ask("status")["advice"])), 1)[1]
+    address = until("the relay prints its address", lambda: pattern.search(str(pi.node.ok("status")["advice"])), 60, 1)[
+        1
+    ]
     pi.home.renumber()
     began = time.monotonic()
     for member in (ada, bob):
@@ -188,8 +193,8 @@ def moved_host(trial: Trial, is_private: bool) -> str:
     ada, bob = trial.member("ada"), trial.member("bob")
     ada.start(*([] if is_private else ["--room", ROOM]))
     bob.start()
-    invitation = ada.invite() if is_private else ada.ask("invite", room=ROOM)["invitation"]
-    until("ada puts a record", PROMPTLY, lambda: any(b"1:q3:put" in p.payload for p in list(ada.home.line.sent)))
+    invitation = ada.invite() if is_private else ada.node.ok("invite", room=ROOM)["invitation"]
+    until("ada puts a record", lambda: any(b"1:q3:put" in p.payload for p in list(ada.home.line.sent)))
     time.sleep(5)
     ada.home.renumber()
     return f"met after {join(ada, bob, invitation, 120):.1f} s"
@@ -199,23 +204,23 @@ def hopeless(trial: Trial, kind: str, is_dht_dead: bool, cause: str) -> str:
     """Both ends name the cause, and a relay as the cure."""
     members = ada, bob = trial.member("ada", kind), trial.member("bob", kind)
     for member in members:
-        member.home.line.unreachable |= trial.lab.dht.addresses if is_dht_dead else set()
+        member.home.line.unreachable |= trial.dht.addresses if is_dht_dead else set()
         member.start()
-    bob.tell("join", room=ada.invite())
+    bob.node.tell("join", room=ada.invite())
     began = time.monotonic()
 
     def advice() -> list[str] | None:
-        said = [str(member.ask("status")["advice"]) for member in members]
+        said = [str(member.node.ok("status")["advice"]) for member in members]
         return said if all("relay" in text and cause in text for text in said) else None
 
-    said = until(f"both ends speak of '{cause}' and 'relay'", 90, advice, 2)
+    said = until(f"both ends speak of '{cause}' and 'relay'", advice, 90, 2)
     return f"after {time.monotonic() - began:.0f} s: {said[1]}"
 
 
 def log_in(user: Member, host: str, options: list[str], began: float, seconds: float) -> float:
     words = ["ssh", *user.dht, f"{getpass.getuser()}@{host}", *options, "echo $((6 * 7))"]
-    output = user.run(*words, seconds=began + seconds - time.monotonic())
-    expect(output == "42", f"ssh printed {output!r}")
+    output = user.run(user.warren, *words, seconds=began + seconds - time.monotonic())
+    expect(output == "42\n", f"ssh printed {output!r}")
     return time.monotonic() - began
 
 
@@ -224,25 +229,25 @@ def member_relay(trial: Trial) -> str:
     pi, ada, bob = trial.member("pi", "forwarded"), trial.member("ada", "random"), trial.member("bob", "random")
     for member in (pi, ada, bob):
         member.dht = []
-    pi.start("--udp-port", str(RELAY_PORT), "--external", f"/ip4/{pi.home.public}/udp/{RELAY_PORT}/quic-v1")
+    pi.start("--udp-port", str(PORT), "--external", f"/ip4/{pi.home.public}/udp/{PORT}/quic-v1")
     invitation = pi.invite()
-    options = serve_ssh(bob.folder, bob.spawn)
+    options = sshd(bob)
     began = time.monotonic()
     ada.start("--room", invitation)
-    bob.start("--room", invitation, "--allow-forward", f"22 from {ada.peer_id}")
+    bob.start("--room", invitation, "--allow-forward", f"22 from {ada.node.id}")
     talk(ada, bob, PROMPTLY)
-    took = log_in(ada, bob.peer_id, options, began, 60)
-    expect(pi.ask("stats")["circuits"], "ssh did not go through the member")
+    took = log_in(ada, bob.node.id, options, began, 60)
+    expect(pi.node.ok("stats")["circuits"], "ssh did not go through the member")
     return f"ssh after {took:.1f} s"
 
 
 def pair(pi: Member, laptop: Member, right: str) -> float:
     """The Pi grants a right, and stays on as the node. Returns when the code was typed."""
-    lines: list[str] = []
-    pi.spawn(pi.lab.warren, "pair", "--allow", right, "--name", "laptop", *pi.dht, on_line=lines.append)
-    code = until("the Pi prints a code", PROMPTLY, lambda: re.search(r"\b\w{4}(-\w{4}){3}\b", " ".join(lines)))[0]
+    with pi.log("code").open("wb") as output:
+        pi.spawn("pair", pi.warren, "pair", "--allow", right, "--name", "laptop", *pi.dht, stdin=PIPE, stdout=output)
+    code = until("the Pi prints a code", lambda: re.search(r"\b\w{4}(-\w{4}){3}\b", pi.log("code").read_text()))[0]
     began = time.monotonic()
-    laptop.run("pair", code, "--name", "pi", *laptop.dht)
+    laptop.run(laptop.warren, "pair", code, "--name", "pi", *laptop.dht)
     return began
 
 
@@ -252,22 +257,22 @@ def sent_file(trial: Trial) -> str:
     (laptop.folder / "map.txt").write_text(text := "Turn left at the oak")
     laptop.start()
     began = pair(pi, laptop, "files")
-    laptop.run("send-file", "pi", "map.txt")
-    received = pi.folder / ".local/state/warren/files/map.txt"
-    until("the file arrives", PROMPTLY, lambda: received.exists() and received.read_text() == text)
+    laptop.run(laptop.warren, "send-file", "pi", "map.txt")
+    received = pi.state / "files/map.txt"
+    until("the file arrives", lambda: received.exists() and received.read_text() == text)
     return f"arrived after {time.monotonic() - began:.1f} s"
 
 
 def pairing(trial: Trial) -> str:
     """`warren pair` at both ends and `warren ssh`; the last again after a restart with new addresses."""
     pi, laptop = trial.member("pi"), trial.member("laptop")
-    options = serve_ssh(pi.folder, pi.spawn)
+    options = sshd(pi)
     began = pair(pi, laptop, "22")
     first = log_in(laptop, "pi", options, began, 30)
     for member in (pi, laptop):
         member.stop()
         member.home.renumber()
-    serve_ssh(pi.folder, pi.spawn)
+    sshd(pi)
     began = time.monotonic()
     pi.start()
     return f"ssh after {first:.1f} s; with new addresses after {log_in(laptop, 'pi', options, began, 60):.1f} s"

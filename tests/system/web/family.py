@@ -3,39 +3,21 @@
 `check` calls `family`. The photos are painted by the browser.
 """
 
-import base64
 import contextlib
 import struct
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
-from privacy import check
-
-from browser import ENTER, Node, Tab, until
+from pylab.browser import ENTER, Tab
+from pylab.checks import check, until
+from pylab.nodes import Node
+from stage import Local
 
 ROOM = "family"
 PLACE = b"52.5163N 13.3777E"
 SVG = b'<svg xmlns="http://www.w3.org/2000/svg" onload="window.pwned=1"><script>window.pwned=1</script></svg>'
-PART = 48 * 1024
 
-# Hills under a sun, as a JPEG. With grain it is as large as a camera's.
-PAINT = """
-const [width, height, grain, hue] = arguments;
-const canvas = Object.assign(document.createElement("canvas"), { width, height }), pen = canvas.getContext("2d");
-const fill = (colour, draw) => { pen.fillStyle = colour; pen.beginPath(); draw(); pen.fill(); };
-fill(`hsl(${hue} 70% 82%)`, () => pen.rect(0, 0, width, height));
-fill("#ffd866", () => pen.arc(width * 0.74, height * 0.27, height * 0.12, 0, 7));
-["#9ccb86", "#63ab6c", "#35805a"].forEach((green, i) =>
-  fill(green, () => pen.ellipse(width * [0.2, 0.85, 0.3][i], height * (1 + i / 6), width * 0.7, height / 2, 0, 0, 7)));
-if (grain) {
-  const pixels = pen.getImageData(0, 0, width, height);
-  for (let at = 0; at < pixels.data.length; at += 4) pixels.data[at + 1] += (Math.random() - 0.5) * grain;
-  pen.putImageData(pixels, 0, 0);
-}
-return canvas.toDataURL("image/jpeg", 0.92).split(",")[1];
-"""
 # Notes the type of all that gets a URL, and each notification. While `isLost`, the node seems to find no file.
 WATCH = """
 window.types = new Set(), window.notified = [];
@@ -65,36 +47,14 @@ return Boolean(button);
 """
 
 
-def painted(tab: Tab, width: int, height: int, grain: int = 0, hue: int = 200) -> bytes:
-    return base64.b64decode(tab.run(PAINT, width, height, grain, hue))
-
-
 def from_a_phone(jpeg: bytes) -> bytes:
     """With EXIF that says where it was taken, and that the phone was held upright."""
     tiff = b"MM\0*" + struct.pack(">IHHHIHHI", 8, 1, 0x112, 3, 1, 6, 0, 0) + PLACE
     return jpeg[:2] + b"\xff\xe1" + struct.pack(">H", len(tiff) + 8) + b"Exif\0\0" + tiff + jpeg[2:]
 
 
-def attach(node: Node, room: str, name: str, media_type: str, data: bytes) -> None:
-    node.tell("send_large", room=room, subject="attachment", name=name, mediaType=media_type, size=len(data))
-    for at in range(0, len(data), PART):
-        node.tell("append", bytes=base64.b64encode(data[at : at + PART]).decode())
-
-
-def content(node: Node, large: dict[str, Any]) -> bytes:
-    data = b""
-    while len(data) < large["size"]:
-        data += base64.b64decode(node.tell("read", room=ROOM, reference=large["reference"], offset=len(data))["bytes"])
-    return data
-
-
 def press(tab: Tab, name: str) -> None:
     tab.until(f"the button '{name}'", FIND_BUTTON, name)
-
-
-def shows(tab: Tab, selector: str, text: str) -> None:
-    script = "return document.querySelector(arguments[0])?.textContent.includes(arguments[1])"
-    tab.until(f"'{text}' in {selector}", script, selector, text)
 
 
 def downloaded(tab: Tab, button: str, folder: Path) -> bytes:
@@ -109,13 +69,13 @@ def downloaded(tab: Tab, button: str, folder: Path) -> bytes:
 def found(tab: Tab, guests: list[Node]) -> None:
     press(tab, "New private room")
     tab.type("#title", ROOM + ENTER)
-    shows(tab, "#h-invitation", "private room " + ROOM)
-    shows(tab, "#terms", " until ")
-    shows(tab, "#no-link", "loopback only")
+    tab.shows("#h-invitation", "private room " + ROOM)
+    tab.shows("#terms", " until ")
+    tab.shows("#no-link", "loopback only")
     for guest in guests:
-        guest.tell("join", room=tab.run("return document.querySelector('#line').value"))
+        guest.ok("join", room=tab.run("return document.querySelector('#line').value"))
     press(tab, "Close")
-    shows(tab, "#count", f"{len(guests) + 1} online")
+    tab.shows("#count", f"{len(guests) + 1} online")
     check("a button founds a private room; its invitation has an end, and tells that no phone reaches loopback", True)
     hues = tab.run("return [...document.querySelectorAll('#members .avatar')].map(e => e.style.cssText)")
     check("the members differ in colour", len(set(hues)) == len(guests) + 1, hues)
@@ -123,29 +83,29 @@ def found(tab: Tab, guests: list[Node]) -> None:
 
 def talk(tab: Tab, bob: Node, cleo: Node, picture: Callable[[str], None]) -> None:
     for node, text in [(cleo, "Did you get to the top?"), (bob, "Just now. Look at this view!")]:
-        node.tell("send", room=ROOM, text=text)
+        node.ok("send", room=ROOM, text=text)
         tab.says(text)
-    attach(bob, ROOM, "summit.jpg", "image/jpeg;w=1600;h=1000", painted(tab, 1600, 1000))
+    bob.attach(ROOM, "summit.jpg", "image/jpeg;w=1600;h=1000", tab.painted(1600, 1000))
     tab.until("a preview", "return document.querySelector('.picture img')?.naturalWidth == 1600")
     tab.type("#text", "Beautiful. Dinner is at seven, so start down soon." + ENTER)
     tab.says("Beautiful. Dinner is at seven, so start down soon.")
-    attach(cleo, ROOM, "bus timetable.pdf", "application/pdf", bytes(84_000))
-    shows(tab, "#log", "bus timetable.pdf")
-    bob.tell("typing", room=ROOM)
-    shows(tab, "#typing", "bob is typing")
+    cleo.attach(ROOM, "bus timetable.pdf", "application/pdf", bytes(84_000))
+    tab.shows("#log", "bus timetable.pdf")
+    bob.ok("typing", room=ROOM)
+    tab.shows("#typing", "bob is typing")
     check("a picture has a preview, and a member a typing mark", True)
     picture("room")
 
 
 def photos(tab: Tab, bob: Node, home: Path, picture: Callable[[str], None]) -> None:
     path = home / "IMG_0001.jpg"
-    path.write_bytes(from_a_phone(painted(tab, 3200, 2400, grain=50)))
+    path.write_bytes(from_a_phone(tab.painted(3200, 2400, grain=50)))
     tab.type("#attached", str(path))
-    shows(tab, "#tray", "without location")
+    tab.shows("#tray", "without location")
     picture("tray")
     press(tab, "Send")
-    large = bob.wait("large")
-    sent = content(bob, large)
+    large = bob.event("large")
+    sent = bob.content(large)
     check(
         f"a photo of {path.stat().st_size // 1000} kB leaves upright, with {len(sent) // 1000} kB and no location",
         large["mediaType"] == "image/jpeg;w=1200;h=1600" and len(sent) < 1e6 and PLACE not in sent,
@@ -160,24 +120,24 @@ def photos(tab: Tab, bob: Node, home: Path, picture: Callable[[str], None]) -> N
     path = home / "IMG_0002.heic"
     path.write_bytes(b"\0\0\0\x18ftypheic" + PLACE)
     tab.type("#attached", str(path))
-    shows(tab, "#sure[open]", "cannot take out where")
+    tab.shows("#sure[open]", "cannot take out where")
     press(tab, "Cancel")
     for how in ["paste", "drop"]:
         tab.run(HAND_OVER, how, how + ".txt")
-        shows(tab, "#tray", how + ".txt")
+        tab.shows("#tray", how + ".txt")
     press(tab, "Send")
-    names = [bob.wait("large")["name"] for _ in range(2)]
+    names = [bob.event("large")["name"] for _ in range(2)]
     check("pasted and dropped files leave, and a declined photo does not", names == ["paste.txt", "drop.txt"], names)
 
 
 def strangers_files(tab: Tab, bob: Node, home: Path) -> None:
     pictures = "return document.querySelectorAll('#log img').length"
     before = tab.run(pictures)
-    attach(bob, ROOM, "<img src=x onerror=pwned=1>.svg", "image/svg+xml", SVG)
-    attach(bob, ROOM, "page.html", "text/html", b"<script>window.pwned=1</script>")
-    attach(bob, ROOM, "disguised.png", "image/png;w=999999;h=1", SVG)
-    shows(tab, "#log", "<img src=x onerror=pwned=1>.svg")
-    shows(tab, "#log", "no picture that can be shown")
+    bob.attach(ROOM, "<img src=x onerror=pwned=1>.svg", "image/svg+xml", SVG)
+    bob.attach(ROOM, "page.html", "text/html", b"<script>window.pwned=1</script>")
+    bob.attach(ROOM, "disguised.png", "image/png;w=999999;h=1", SVG)
+    tab.shows("#log", "<img src=x onerror=pwned=1>.svg")
+    tab.shows("#log", "no picture that can be shown")
     check("an SVG is saved", downloaded(tab, "Download <img", home / "svg") == SVG)
     seen = [tab.run(pictures), *tab.run("return [window.pwned, ...types]")]
     check("no file is shown or has a URL as what it claims", seen == [before, None, "application/octet-stream"], seen)
@@ -186,11 +146,11 @@ def strangers_files(tab: Tab, bob: Node, home: Path) -> None:
 def lost_picture(tab: Tab, bob: Node) -> None:
     frame = "document.querySelector('[aria-label=\"View lost.jpg\"]')"
     tab.run("window.isLost = true")
-    attach(bob, ROOM, "lost.jpg", "image/jpeg;w=400;h=300", painted(tab, 400, 300))
-    shows(tab, "#log", "No member who is online has this file")
+    bob.attach(ROOM, "lost.jpg", "image/jpeg;w=400;h=300", tab.painted(400, 300))
+    tab.shows("#log", "No member who is online has this file")
     height = tab.run(f"window.isLost = false; return {frame}.offsetHeight")
     press(tab, "View lost.jpg")
-    shows(tab, "#viewer[open]", "lost.jpg")
+    tab.shows("#viewer[open]", "lost.jpg")
     press(tab, "Close")
     is_placed = tab.run(f"return {frame}.querySelector('img').offsetHeight") == height
     check("a picture that nobody has says so, and a click fetches it into the place that was kept", is_placed)
@@ -199,7 +159,7 @@ def lost_picture(tab: Tab, bob: Node) -> None:
 def unread(tab: Tab, bob: Node) -> None:
     tab.cdp("Browser.grantPermissions", permissions=["notifications"])
     tab.run("Object.defineProperty(document, 'hidden', { value: true, configurable: true })")
-    bob.tell("send", room=ROOM, text="Anybody home?")
+    bob.ok("send", room=ROOM, text="Anybody home?")
     tab.until("a count in the title", "return document.title.startsWith('(1) family (private)')")
     notified = tab.run("return notified")
     check("a hidden page counts and notifies", notified == [["private room family", "bob: Anybody home?"]], notified)
@@ -214,43 +174,43 @@ def unread(tab: Tab, bob: Node) -> None:
 
 
 def members(tab: Tab, ada: Node, cleo: Node, picture: Callable[[str], None]) -> None:
-    for choice, muted in [("Mute", [cleo.peer]), ("Unmute", [])]:
+    for choice, muted in [("Mute", [cleo.id]), ("Unmute", [])]:
         press(tab, "cleo")
         press(tab, choice)
-        shows(tab, f"#members [data-key^='{cleo.peer}']", "muted" if muted else "online")
-        check(f"{choice} is a button", [peer["peerId"] for peer in ada.tell("muted")["muted"]] == muted)
+        tab.shows(f"#members [data-key^='{cleo.id}']", "muted" if muted else "online")
+        check(f"{choice} is a button", [peer["peerId"] for peer in ada.ok("muted")["muted"]] == muted)
     press(tab, "cleo")
     picture("member")
     press(tab, "Remove from room")
     press(tab, "Remove")
-    shows(tab, "#log", "cleo was removed")
+    tab.shows("#log", "cleo was removed")
     tab.until("a list without her", "return !document.querySelector('#members').textContent.includes('cleo')")
-    room = next(room for room in ada.tell("rooms")["rooms"] if room["room"] == ROOM)
-    check("a member is removed by buttons", cleo.peer not in str(room["members"]), room)
+    room = next(room for room in ada.ok("rooms")["rooms"] if room["room"] == ROOM)
+    check("a member is removed by buttons", cleo.id not in str(room["members"]), room)
 
 
 def contacts(tab: Tab, ada: Node, bob: Node, picture: Callable[[str], None]) -> None:
     def rights() -> list[list[str]]:
-        return [peer["rights"] for peer in ada.tell("contacts")["peers"]]
+        return [peer["rights"] for peer in ada.ok("contacts")["peers"]]
 
     press(tab, "Contacts")
     tab.type("#called", "shed")
     press(tab, "Show a code")
-    bob.tell("pair", code=tab.until("a code", "return document.querySelector('#paired').textContent").split()[0])
+    bob.ok("pair", code=tab.until("a code", "return document.querySelector('#paired').textContent").split()[0])
     press(tab, "shed")
     tab.type("#right", "files" + ENTER)
-    shows(tab, "#rights .row", "files")
+    tab.shows("#rights .row", "files")
     check("a code makes a contact, which gets a right", rights() == [["files"]], rights())
     picture("contact")
     press(tab, "Withdraw")
-    shows(tab, "#rights", "Nothing but")
+    tab.shows("#rights", "Nothing but")
     check("the right is withdrawn", rights() == [[]], rights())
     press(tab, "Close")
     picture("contacts")
     press(tab, "shed")
     press(tab, "Remove contact")
     press(tab, "Remove")
-    shows(tab, "#contacts", "No contacts")
+    tab.shows("#contacts", "No contacts")
 
 
 def network(tab: Tab, picture: Callable[[str], None]) -> None:
@@ -277,14 +237,11 @@ def family(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str], 
             examine(what)
 
     with contextlib.ExitStack() as ends:
-        nodes: list[Node] = []
-        for name in ["ada", "bob", "cleo"]:
-            nodes.append(Node(warren, str(folder), name, *(["--bootstrap", nodes[0].addr] if nodes else [])))
-            ends.callback(nodes[-1].end)
-        ada, bob, cleo = nodes
+        ada = ends.enter_context(Local(warren, folder, "ada"))
+        bob, cleo = (ends.enter_context(Local(warren, folder, it, "--bootstrap", ada.addr)) for it in ("bob", "cleo"))
         tab.look(1280, 800, False)
         tab.go(ada.page)
-        shows(tab, "#ask:not([hidden])", "Join as a member")
+        tab.shows("#ask:not([hidden])", "Join as a member")
         picture("welcome")
         tab.type("#token", ada.url + ENTER)
         tab.connected()

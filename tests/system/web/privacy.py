@@ -5,14 +5,15 @@ so that a field does to line breaks what it does for a user.
 """
 
 import json
-import queue
 import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
-from browser import ENTER, PATIENCE, Failed, Node, Tab, until
+from pylab.browser import ENTER, Tab
+from pylab.checks import Failed, check, until
+from pylab.nodes import Node
+from stage import PATIENCE, Local
 
 WIDTHS = range(20, 101)
 QUOTES = ["> ", ">> ", "> > ", "  >"]
@@ -61,12 +62,6 @@ for (let size = 2 ** 23, count = 0; size >= 1; size /= 2) {
 """
 
 
-def check(what: str, is_so: object, why: object = "") -> None:
-    if not is_so:
-        raise Failed(f"{what}: {why}")
-    print(f"ok    {what}", flush=True)
-
-
 def wrapped(text: str, width: int, quote: str = "") -> str:
     step = width - len(quote)
     end = "\r\n" if width % 3 == 0 else "\n"
@@ -79,12 +74,6 @@ class User:
     def __init__(self, tab: Tab, public: str, listener: Node) -> None:
         self.tab, self.public, self.listener = tab, public, listener
         self.marks = 0
-
-    def text(self, selector: str) -> str:
-        return str(self.tab.run("return document.querySelector(arguments[0])?.textContent ?? ''", selector))
-
-    def shows(self, selector: str, text: str) -> None:
-        until(f"'{text}' in {selector}", lambda: text in self.text(selector))
 
     def run(self, script: str, *args: str) -> object:
         """As `Tab.run`, but it waits for a promise, and needs only one exchange with the browser."""
@@ -141,10 +130,7 @@ class User:
         # Until the line is drawn it counts as unread, which would show in the title and in the list of rooms.
         self.tab.says(last)
         while True:
-            try:
-                event: dict[str, Any] = self.listener.events.get(timeout=PATIENCE)
-            except queue.Empty:
-                raise Failed(f"the listener does not receive '{last}', only {heard}") from None
+            event = self.listener.wait(f"'{last}', only {heard}")
             if event.get("text") == last:
                 return heard
             if event["event"] in ("message", "direct", "member_renamed"):
@@ -211,7 +197,7 @@ def marks(user: User, private: str, picture: Callable[[str], None]) -> None:
     for name, kind in [(private, "private"), (twin, "public")]:
         user.paste("room", name)
         user.enter()
-        user.shows("#heading", f"{name} {kind}")
+        user.tab.shows("#heading", f"{name} {kind}")
         nodes = user.tab.cdp("Accessibility.getFullAXTree")["nodes"]
         spoken = {(node["role"]["value"], node["name"]["value"]) for node in nodes if "name" in node}
         wanted = {
@@ -225,7 +211,7 @@ def marks(user: User, private: str, picture: Callable[[str], None]) -> None:
             wanted <= spoken,
             wanted - spoken,
         )
-        warning = user.text("#twin")
+        warning = user.tab.text("#twin")
         check(
             "only the look-alike has a warning",
             (f"not the private room '{private}'" in warning) == (kind == "public"),
@@ -236,25 +222,23 @@ def marks(user: User, private: str, picture: Callable[[str], None]) -> None:
 
 def node_page(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str], None]) -> None:
     began = time.monotonic()
-    bob = Node(warren, home, "listener")
-    ada = Node(warren, home, "paster", "--bootstrap", bob.addr)
 
     def picture(name: str) -> None:
         tab.picture(Path(out, f"privacy-{name}.png"))
         examine(name)
 
-    try:
-        line = bob.tell("invite", room="family", role="member")["invitation"]
+    with Local(warren, home, "listener") as bob, Local(warren, home, "paster", "--bootstrap", bob.addr) as ada:
+        line = bob.invite("family")
         tab.go(ada.url)
         tab.connected()
         user = User(tab, "lobby", bob)
-        user.shows("#with", "listener")
+        user.tab.shows("#with", "listener")
         invitations(user, "family", line)
         pasted_lines(user)
         for text in [LINES, wrapped(line, 72).strip()]:
             user.paste("text", text, typed="/msg listener ")
             user.enter()
-            event = bob.wait("direct")
+            event = bob.event("direct")
             tab.says(event["text"])
             heard = user.heard()
             check(
@@ -264,44 +248,41 @@ def node_page(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str
             )
         marks(user, "family", picture)
         tab.click("#invite")
-        user.shows("#h-invitation", "public room Family")
+        user.tab.shows("#h-invitation", "public room Family")
         tab.click("#close")
         tab.type("#text", "/private attic" + ENTER)
-        user.shows("#h-invitation", "private room attic")
+        user.tab.shows("#h-invitation", "private room attic")
         tab.click("#close")
         check("an invitation says what kind of room it opens", True)
         trouble(user, picture)
-        standing_fault(user, Path(home, "paster", "muted"), bob.peer)
+        standing_fault(user, Path(home, "paster", "muted"), bob.id)
         print(f"      ({time.monotonic() - began:.0f} s for all this)", flush=True)
-    finally:
-        ada.end()
-        bob.end()
 
 
 def trouble(user: User, picture: Callable[[str], None]) -> None:
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))
         user.tab.type("#text", f"/connect /ip4/127.0.0.1/tcp/{deaf.getsockname()[1]}" + ENTER)
-        user.shows("#trouble:not([hidden])", "no connection to")
+        user.tab.shows("#trouble:not([hidden])", "no connection to")
     user.tab.look(390, 844, True, True)
     picture("trouble")
     user.tab.click("#dismiss")
-    check("trouble of the node is in sight until it is closed", not user.text("#trouble:not([hidden])"))
+    check("trouble of the node is in sight until it is closed", not user.tab.text("#trouble:not([hidden])"))
 
 
 def standing_fault(user: User, muted: Path, peer: str) -> None:
     muted.mkdir()
     user.tab.type("#text", f"/mute {peer}" + ENTER)
-    user.shows("#faulty:not([hidden])", f"'{muted}' cannot be written")
+    user.tab.shows("#faulty:not([hidden])", f"'{muted}' cannot be written")
     muted.rmdir()
-    until("the end of the fault", lambda: not user.text("#faulty:not([hidden])"))
+    until("the end of the fault", lambda: not user.tab.text("#faulty:not([hidden])"))
     check("a standing fault is in sight until its file is written", muted.is_file())
 
 
 def peer_page(tab: Tab, owner: Node, listener: Node, picture: Callable[[str], None]) -> None:
     began = time.monotonic()
     user = User(tab, "garden", listener)
-    invitations(user, "cellar", owner.tell("invite", room="cellar", role="member")["invitation"])
+    invitations(user, "cellar", owner.invite("cellar"))
     pasted_lines(user)
     user.expect("no direct messages", "text", LINES, typed="/msg terminal ")
     heard = user.heard()
@@ -334,9 +315,9 @@ def storage(user: User, owner: Node, picture: Callable[[str], None]) -> None:
     ]:
         for changes in [{"warren.state": state}, None]:
             reload(changes)
-            user.shows("#banners", warning)
+            user.tab.shows("#banners", warning)
             join("cellar")
-            user.shows("#room-error", "cannot tell whether 'cellar' was a private room")
+            user.tab.shows("#room-error", "cannot tell whether 'cellar' was a private room")
         is_kept = stored()["warren.state"] == state
         check(
             f"a state that is {what} is kept, and no public room is joined, at each start",
@@ -345,26 +326,26 @@ def storage(user: User, owner: Node, picture: Callable[[str], None]) -> None:
     picture("damaged")
     tab.click(".question .main")
     join("garden")
-    user.shows("#heading", "garden public")
+    user.tab.shows("#heading", "garden public")
     reload()
-    user.shows("#roomlist", "garden public")
+    user.tab.shows("#roomlist", "garden public")
     check(
         "the user sets it aside, where it stays, and the page saves again",
-        state in stored().values() and "is damaged" not in user.text("#banners"),
+        state in stored().values() and "is damaged" not in user.tab.text("#banners"),
     )
 
     tab.run(FILL)
-    join(owner.tell("invite", room="cellar", role="member")["invitation"])
-    user.shows("#heading", "cellar private")
+    join(owner.invite("cellar"))
+    user.tab.shows("#heading", "cellar private")
     check(
         "the user is told when a full storage does not take a private room",
-        "Keep the invitations" in user.text("#trouble:not([hidden])"),
+        "Keep the invitations" in user.tab.text("#trouble:not([hidden])"),
     )
     reload()
     join("cellar")
     question = tab.call("GET", "/alert/text")
     tab.call("POST", "/alert/dismiss")
-    user.shows("#room-error", "not joined")
+    user.tab.shows("#room-error", "not joined")
     check(
         "after a reload the page asks before that name is public",
         "public room 'cellar'" in question and not user.public_rooms(),

@@ -1,0 +1,58 @@
+"""The packages of each version, made by that version's scripts, and the systems that take them."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from pylab.script import CACHE, ROOT
+
+TARGET = "x86_64-unknown-linux-musl"
+RELEASES = {"0.1": "4240648", "0.2": "ade20ac"}
+# For each package manager: the script that makes its package, and where that leaves it.
+SCRIPTS = {
+    "apt": ("cross/deb", "cross/packages/warren_*_amd64.deb"),
+    "opkg": ("openwrt/pack", "cross/openwrt/**/warren_*.ipk"),
+    "apk": ("openwrt/pack", "cross/openwrt/**/warren[-_]*.apk"),
+}
+
+
+def build() -> Path:
+    said = subprocess.check_output([ROOT / "cross/build", TARGET], text=True)
+    return Path(said.splitlines()[-1].rpartition(" ")[0])
+
+
+def pack(source: Path, target: Path, managers: list[str], **variables: str) -> dict[str, Path]:
+    """Makes those that the folder `target` does not have yet."""
+    environment = os.environ | variables | {"CARGO_TARGET_DIR": str(target)}
+    for script, pattern in map(SCRIPTS.__getitem__, managers):
+        if not any(target.glob(pattern)):
+            subprocess.run([source / script, TARGET], env=environment, check=True)
+    return {manager: next(target.glob(SCRIPTS[manager][1])) for manager in managers}
+
+
+def of_release(commit: str, managers: list[str]) -> dict[str, Path] | None:
+    """None if this clone does not reach back to it."""
+    older = [str(ROOT / "tests/system/interop/older"), "--source"]
+    said = subprocess.check_output(older, env=os.environ | {"WARREN_OLDER": commit}, text=True).strip()
+    if said.startswith("skipped"):
+        return None
+    date = subprocess.check_output(["git", "-C", ROOT, "log", "-1", "--format=%ct", commit], text=True).strip()
+    return pack(Path(said), Path(said).with_name("target"), managers, SOURCE_DATE_EPOCH=date)
+
+
+def of_today(warren: Path, target: Path, managers: list[str]) -> dict[str, Path]:
+    place = target / f"cross/{TARGET}/full"
+    place.mkdir(parents=True)
+    shutil.copy(warren, place / "warren")
+    return pack(ROOT, target, managers)
+
+
+def roots() -> dict[str, Path]:
+    """The root file systems that there are, by their package manager. apt comes first: its script builds warren."""
+    if not (CACHE / "debian.complete").exists():
+        subprocess.run([ROOT / "cross/debian/boot", os.devnull], check=False)
+    found = {"apt": CACHE / "debian"} if (CACHE / "debian.complete").exists() else {}
+    if openwrt := subprocess.run([ROOT / "openwrt/tests/root"], stdout=subprocess.PIPE, text=True).stdout.strip():
+        found |= {manager: Path(openwrt, manager) for manager in ("opkg", "apk")}
+    return found

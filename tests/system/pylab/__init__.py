@@ -1,0 +1,15 @@
+"""The lab and the driver of nodes for all scripts in Python. It needs only the standard library.
+
+checks      failures, and waits
+script      a script's arguments, skips, scenes and exit code
+spaces      network namespaces, and the cables, switches and routers between them
+internet    an Internet that delays and records packets
+homes       NATs
+machines    home directories, and the programs that run there
+nodes       the driver of nodes, by their JSON lines
+servers     sshd, mosquitto and echoes
+mqtt        packets of MQTT
+mainline    a DHT of libtorrent and bittorrent-dht
+house       Home Assistant and zigbee2mqtt
+browser     Chromium and Firefox; `page` uses the member page in them
+"""

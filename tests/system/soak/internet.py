@@ -1,1 +1,0 @@
-../meeting/internet.py

@@ -1,1 +1,0 @@
-../meeting/homes.py

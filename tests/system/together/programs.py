@@ -1,1 +1,0 @@
-../house/programs.py
