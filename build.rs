@@ -7,7 +7,7 @@ fn main() {
     if !cfg!(feature = "member-page") {
         return;
     }
-    for source in ["browser/build", "browser/package-lock.json", "browser/src", "src/face/web/page"] {
+    for source in ["browser/build", "browser/package-lock.json", "browser/src", "src/app/frontend/web/page"] {
         println!("cargo::rerun-if-changed={source}");
     }
     if let Err(why) = build_page() {

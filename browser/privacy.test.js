@@ -2,7 +2,7 @@
 // tests/system/web/privacy.py checks both in Chromium.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { findInvitation, loneInvitation, lookAlikeWarning, refusal } from "../src/face/web/page/privacy.js";
+import { findInvitation, loneInvitation, lookAlikeWarning, refusal } from "../src/app/frontend/web/page/privacy.js";
 import { base64url, bigEndian, concat } from "./src/bytes.js";
 import { Client } from "./src/client.js";
 import { hash } from "./src/keys.js";

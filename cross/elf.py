@@ -5,7 +5,7 @@ elf.py static FILE   exit 0 if FILE needs no dynamic linker and no shared librar
 elf.py trim FILE     cut off all that is never loaded: section headers and what linkers leave behind
                      (`-s` keeps .pdr on MIPS, 187 kB of debugging data)
 elf.py where FILE ADDRESS
-                     print the function that ADDRESS is in, as src/crash.rs says it; FILE is the one with symbols
+                     print the function that ADDRESS is in, as src/app/process/crash.rs says it; FILE is the one with symbols
 
 Layout as in the System V ABI, "Object Files" and "Program Loading and Dynamic Linking".
 """

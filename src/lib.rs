@@ -135,97 +135,21 @@
 #[cfg(test)]
 extern crate self as warren;
 
-mod accounts;
-// The hidden modules are the inside of the program. They are public because 0.2 published them.
-#[doc(hidden)]
-pub mod api;
-mod backoff;
-mod base64;
-mod bell;
-mod bodies;
-#[doc(hidden)]
-pub mod cli;
-#[doc(hidden)]
-pub mod config;
-#[doc(hidden)]
-pub mod connections;
-mod delay;
-mod directory;
-#[doc(hidden)]
-pub mod discovery;
+mod app;
+mod base;
+mod compat;
 mod embed;
-#[doc(hidden)]
-pub mod entry;
-#[doc(hidden)]
-pub mod face;
-mod faults;
-#[doc(hidden)]
-pub mod features;
-#[doc(hidden)]
-pub mod files;
-mod flat;
-#[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
-pub mod fuzzing;
-mod hash;
-#[doc(hidden)]
-pub mod identity;
-#[doc(hidden)]
-pub mod limits;
-#[doc(hidden)]
-pub mod logs;
-#[doc(hidden)]
-pub mod mail;
-#[cfg_attr(not(feature = "mainline"), path = "inert/meeting.rs")]
-mod meeting;
-#[doc(hidden)]
-pub mod mesh;
-#[doc(hidden)]
-pub mod metrics;
-mod model;
-mod mutex;
-mod named_hosts;
-#[doc(hidden)]
-pub mod nat;
-#[doc(hidden)]
-pub mod nat_report;
+mod engine;
 mod net;
-#[doc(hidden)]
-pub mod node;
-#[doc(hidden)]
-pub mod on_thread;
-mod pairing;
-mod ports;
-#[doc(hidden)]
-pub mod program;
-mod protobuf;
-mod protocols;
-mod random;
-mod rate_limit;
-#[doc(hidden)]
-pub mod relay;
-mod resolved;
-#[doc(hidden)]
-pub mod rooms;
-mod scan;
-mod shares;
-mod signals;
-#[doc(hidden)]
-pub mod standard_streams;
-mod state_dir;
-mod store;
-mod task;
 #[cfg(test)]
 mod tests;
-mod text_input;
-mod timeout;
-mod transfers;
-pub mod transport;
-mod tunnels;
-mod unread;
-// The unit tests are built without it, which proves that no other module depends on it.
-#[cfg(not(test))]
-mod v0_2;
+
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub use self::app::fuzzing;
+pub use self::net::transport;
+#[doc(hidden)]
+pub use self::{app::entry, compat::paths::*};
 
 #[doc(no_inline)]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};

@@ -1,18 +1,14 @@
 //! What belongs to the process: its signal handler, time zone, arguments and heap. The library does the rest.
 
-mod crash;
-mod heap;
-mod hidden_arguments;
-// The library has the same file, and does not export it.
-#[allow(dead_code)]
-#[path = "files/os_text.rs"]
-mod os_text;
-mod processes;
-mod time_zone;
+mod app {
+    pub(crate) mod process;
+}
 
 use std::process::ExitCode;
 
 use warren::{entry, face::local_time, features};
+
+use crate::app::process::{children, crash, heap, hidden_arguments, os_text, time_zone};
 
 fn main() -> ExitCode {
     crash::install_handler();
@@ -22,5 +18,5 @@ fn main() -> ExitCode {
     }
     let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
     let args = if features::PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
-    entry::main(&args, heap::TRIM, processes::ssh, processes::spawn)
+    entry::main(&args, heap::TRIM, children::ssh, children::spawn)
 }

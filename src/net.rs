@@ -2,12 +2,24 @@
 
 pub(crate) mod address;
 mod circuit_limit;
+pub(crate) mod connections;
+pub(crate) mod discovery;
 #[cfg(any(feature = "dns", feature = "mdns"))]
 pub(crate) mod dns;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-pub mod own_addresses;
-pub mod scope;
+pub(crate) mod gossip;
+pub(crate) mod named_hosts;
+pub(crate) mod nat;
+pub(crate) mod own_addresses;
+pub(crate) mod protocols;
+pub(crate) mod relay;
+mod resolved;
+pub(crate) mod scope;
+pub(crate) mod server_name;
+pub(crate) mod shares;
+pub mod transport;
+pub(crate) mod unread;
 
 use std::{
     io,
@@ -17,7 +29,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 pub(crate) use self::circuit_limit::CircuitLimit;
-use crate::features;
+use crate::base::features;
 
 /// The peer that an address names at its end.
 pub fn peer_of(addr: &Multiaddr) -> Option<PeerId> {

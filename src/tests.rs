@@ -21,8 +21,8 @@ use libp2p::{
 };
 
 use crate::{
-    model::{Nick, Room},
-    shares::Origin,
+    base::model::{Nick, Room},
+    net::shares::Origin,
 };
 
 pub(crate) fn addr(text: &str) -> Multiaddr {

@@ -1,6 +1,6 @@
 // The life of the page: what the browser keeps, which tab is the peer, and when it rests.
-import { start } from "../../src/face/web/page/app.js";
-import { findInvitation } from "../../src/face/web/page/privacy.js";
+import { start } from "../../src/app/frontend/web/page/app.js";
+import { findInvitation } from "../../src/app/frontend/web/page/privacy.js";
 import { ensure, hex, random } from "./bytes.js";
 import { Client } from "./client.js";
 import { Backend } from "./face/backend.js";

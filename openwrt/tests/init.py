@@ -15,7 +15,7 @@ FEED = pathlib.Path(__file__).resolve().parent.parent
 INIT = (FEED / "warren/files/warren.init").read_text()
 CONFIG = (FEED / "warren/files/warren.config").read_text()
 PAGE = (FEED / "luci-app-warren/htdocs/luci-static/resources/view/warren/settings.js").read_text()
-OPTIONS = (FEED.parent / "src/cli/table.rs").read_text()
+OPTIONS = (FEED.parent / "src/app/cli/table.rs").read_text()
 WARREN = None
 
 # Options of warren that a router's owner does not get, and why.

@@ -11,12 +11,13 @@ use libp2p::identity::{KeyType, Keypair};
 
 use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
 use crate::{
-    cli::current::NodeOptions,
-    config::current::{Config, IdentitySource},
-    features, files, identity, limits,
-    node::Node,
-    on_thread,
-    transport::egress,
+    app::cli::current::NodeOptions,
+    base::{features, files, identity, limits, on_thread},
+    engine::{
+        node::Node,
+        settings::current::{Config, IdentitySource},
+    },
+    net::transport::egress,
 };
 
 /// The settings of a node, from [`Warren::builder`]. [`spawn`](Self::spawn) checks them, and starts the node.

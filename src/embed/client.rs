@@ -5,8 +5,8 @@ use std::sync::Arc;
 use smol::future::Boxed;
 
 use crate::{
-    api::current::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
-    model::{Content, Pattern, Room},
+    base::model::{Content, Pattern, Room},
+    engine::api::current::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
 };
 
 /// The answer to a command. The command is given when this is first polled.

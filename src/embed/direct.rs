@@ -13,8 +13,8 @@ use smol::future::Boxed;
 
 use super::{Error, ErrorKind, Result, Warren, subscription::time};
 use crate::{
-    api::current::{Answer, Command, Direct, Event, EventReader, MailCommand, MailState, MessageId, Refusal},
-    model::{Nick, PeerName},
+    base::model::{MessageId, Nick, PeerName},
+    engine::api::current::{Answer, Command, Direct, Event, EventReader, MailCommand, MailState, Refusal},
 };
 
 /// A text that a peer has sent to this node only. The node has checked its signature.

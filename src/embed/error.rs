@@ -4,11 +4,11 @@ use std::{fmt, io};
 
 use super::Gap;
 use crate::{
-    api::current::Refusal,
-    config::ConfigError,
-    features::Feature,
-    model::{Invitation, MuteError},
-    state_dir::NoKey,
+    base::{
+        features::Feature,
+        model::{Invitation, MuteError},
+    },
+    engine::{api::current::Refusal, settings::ConfigError, state_dir::NoKey},
 };
 
 /// The result of a call, with [`Error`] by default.

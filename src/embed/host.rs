@@ -13,14 +13,13 @@ use libp2p::identity::Keypair;
 use smol::{Executor, future};
 
 use crate::{
-    accounts::Account,
-    api::Handle,
-    bell::WhenWoken,
-    config::current::Config,
-    delay::Delay,
-    limits,
-    node::{Node, StartFault},
-    state_dir::{self, NoKey},
+    base::{accounts::Account, bell::WhenWoken, delay::Delay, limits},
+    engine::{
+        api::Handle,
+        node::{Node, StartFault},
+        settings::current::Config,
+        state_dir::{self, NoKey},
+    },
 };
 
 /// What a node needs for as long as it runs.

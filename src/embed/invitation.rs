@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use super::Error;
-use crate::model;
+use crate::base::model;
 
 /// A room and the ways to it, on one line that begins with `warren:`. [`Room::invite`](crate::Room::invite) makes one, and
 /// [`Warren::join`](crate::Warren::join) takes it, or its text. The program and the web pages take the same text.

@@ -4,14 +4,16 @@ use smol::future::{self, Boxed};
 
 use super::{Gap, Message};
 use crate::{
-    api::current::{self as api, Handle},
-    limits,
-    model::Content,
+    base::{
+        limits,
+        model::{self, Content},
+    },
+    engine::api::current::Handle,
 };
 
 /// The message with its whole value, or the gap that it leaves.
 pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message, Gap>> {
-    let api::Message { room, content, .. } = &message.inner;
+    let model::Message { room, content, .. } = &message.inner;
     let body = content.data().and_then(|data| data.large()).map(|large| node.body(room.clone(), &large));
     Box::pin(async move {
         let Some(body) = body else { return Ok(message) };

@@ -15,10 +15,12 @@ use super::{
     Error, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
 };
 use crate::{
-    api::current::{Answer, Command, Refusal},
-    delay::Delay,
-    limits,
-    model::{self, Content, Data, PeerName, Role},
+    base::{
+        delay::Delay,
+        limits,
+        model::{self, Content, Data, PeerName, Role},
+    },
+    engine::api::current::{Answer, Command, Refusal},
 };
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not

@@ -17,11 +17,11 @@ use libp2p::PeerId;
 
 use super::{Error, ErrorKind, Result, Room, Warren};
 use crate::{
-    api::current::{Answer, Call, Calls, Command, Failure, OpenChannel, Reason, Refusal},
-    config::{Grantee, Service},
-    delay::Delay,
-    limits,
-    mutex::Mutex,
+    base::{delay::Delay, limits, mutex::Mutex},
+    engine::{
+        api::current::{Answer, Call, Calls, Command, Failure, OpenChannel, Reason, Refusal},
+        settings::{Grantee, Service},
+    },
 };
 
 /// A reliable byte stream with one peer, from [`Warren::connect`] or [`Listener::accept`]. It is encrypted from end to end.

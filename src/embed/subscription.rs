@@ -14,9 +14,11 @@ use smol::future::Boxed;
 
 use super::{Error, Result, Warren, large};
 use crate::{
-    api::current::{self as api, Answer, Command, Event, EventReader, Item},
-    model::{self, Content, Data, Nick, Pattern, Timestamp, cursor},
-    mutex::Mutex,
+    base::{
+        model::{self, Content, Data, Nick, Pattern, Timestamp, cursor},
+        mutex::Mutex,
+    },
+    engine::api::current::{self as api, Answer, Command, Event, EventReader, Item},
 };
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
@@ -87,7 +89,7 @@ pub struct Cursor(cursor::Cursor);
 #[derive(Clone)]
 pub struct Message {
     author: PeerId,
-    pub(super) inner: api::Message,
+    pub(super) inner: model::Message,
 }
 
 /// Messages that a subscription will never get, because no reachable member has them. `?` converts it to an [`Error`].
@@ -158,7 +160,7 @@ impl Subscription {
         }
     }
 
-    fn take(&self, message: &api::Message) -> Option<Message> {
+    fn take(&self, message: &model::Message) -> Option<Message> {
         let is_wanted = match (&self.pattern, message.content.data()) {
             (Some(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
             (pattern, data) => pattern.is_none() && data.is_none(),
@@ -279,7 +281,7 @@ impl Message {
     }
 
     /// `None`: it is unsigned, which only a node with `--plain` accepts.
-    pub(super) fn new(inner: api::Message) -> Option<Self> {
+    pub(super) fn new(inner: model::Message) -> Option<Self> {
         Some(Message { author: inner.author?, inner })
     }
 }

@@ -10,10 +10,14 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{Builder, Error, Events, Result, Room, client::RoomClient};
 use crate::{
-    api::current::{Answer, Command, Handle},
-    config::AddressError,
-    features,
-    model::{self, Nick},
+    base::{
+        features,
+        model::{self, Nick},
+    },
+    engine::{
+        api::current::{Answer, Command, Handle},
+        settings::AddressError,
+    },
     net::scope,
 };
 

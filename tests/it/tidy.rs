@@ -18,8 +18,8 @@ const FEATURE_GATES: usize = 200;
 
 /// The options that the help of each subcommand must list, read from the source.
 pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
-    let mut options = options_in("src/cli/subcommands.rs");
-    let table = read("src/cli/table.rs");
+    let mut options = options_in("src/app/cli/subcommands.rs");
+    let table = read("src/app/cli/table.rs");
     for (subcommand, other) in [("run", "Mode::Relay"), ("relay", "Mode::Run")] {
         let rows = table
             .lines()
@@ -48,11 +48,11 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
     options
 }
 
-/// `src/face/json.rs` is the one module that knows the schema, so it knows all the names.
+/// `src/app/frontend/json.rs` is the one module that knows the schema, so it knows all the names.
 #[test]
 fn the_readme_names_all_of_the_json_schema() {
     let readme = read("docs/json.md") + &read("docs/monitoring.md");
-    let source = read("src/face/json/mail.rs") + &read("src/face/json.rs");
+    let source = read("src/app/frontend/json/mail.rs") + &read("src/app/frontend/json.rs");
     let source = source.split("#[cfg(test)]").next().expect("what comes before the tests");
     let mut names = Vec::new();
     for call in [
@@ -111,15 +111,16 @@ fn nothing_prints_or_starts_threads_without_a_result() {
     }
 }
 
-/// The unit tests are built without `src/v0_2`, so the compiler finds any use of it in the library. The binary is another
+/// The unit tests are built without `src/compat/v0_2`, so the compiler finds any use of it in the library. The binary is another
 /// crate, and could reach it by the public paths.
 #[test]
 fn the_program_does_not_use_the_interface_of_0_2() {
     let mut exports = 0;
-    for (path, code) in sources(&["src"]).into_iter().filter(|(path, _)| !path.starts_with("src/v0_2")) {
+    for (path, code) in sources(&["src"]).into_iter().filter(|(path, _)| !path.starts_with("src/compat/v0_2"))
+    {
         let guarded = ["pub use crate::v0_2::", "mod v0_2;"]
             .map(|line| code.matches(&format!("#[cfg(not(test))]\n{line}")).count());
-        assert_eq!(code.matches("v0_2").count(), guarded[0] + guarded[1], "{path} uses src/v0_2");
+        assert_eq!(code.matches("v0_2").count(), guarded[0] + guarded[1], "{path} uses src/compat/v0_2");
         exports += guarded[0];
     }
     assert!(exports > 5, "this test has lost its way into the exports");
@@ -146,8 +147,8 @@ fn files_and_functions_stay_short() {
 
 #[test]
 fn every_limit_has_a_reason_and_is_used() {
-    let files = sources(&["src/limits"]).into_iter().map(|(path, _)| read(&path));
-    let limits: String = files.chain([read("src/limits.rs")]).collect();
+    let files = sources(&["src/base/limits"]).into_iter().map(|(path, _)| read(&path));
+    let limits: String = files.chain([read("src/base/limits.rs")]).collect();
     let lines: Vec<&str> = limits.lines().collect();
     let code: String = sources(&["src"]).into_iter().map(|(_, code)| code).collect();
     let mut uses: BTreeMap<&str, usize> = BTreeMap::new();

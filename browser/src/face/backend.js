@@ -1,4 +1,4 @@
-// The peer as a back end of the interface: src/face/web/page/backend.js.
+// The peer as a back end of the interface: src/app/frontend/web/page/backend.js.
 import { readReference } from "../bodies/body.js";
 import { fromBase64url, hex } from "../bytes.js";
 import * as limits from "../limits.js";
@@ -9,8 +9,8 @@ import { COMMANDS, adviceOn, roomOf, troubleIn } from "./commands.js";
 import { Events, inRoom } from "./events.js";
 
 /**
- * @typedef {import("../../../src/face/web/page/backend.js").Fields} Fields
- * @typedef {import("../../../src/face/web/page/backend.js").Attachment} Attachment
+ * @typedef {import("../../../src/app/frontend/web/page/backend.js").Fields} Fields
+ * @typedef {import("../../../src/app/frontend/web/page/backend.js").Attachment} Attachment
  * @typedef {import("../client.js").Client} Client
  */
 

@@ -1,6 +1,6 @@
 // The commands of docs/json.md that a page has. Each returns the fields of its `ok`, or throws.
 import { encode as encodeQr } from "uqr";
-import { findInvitation, lookAlikeWarning, lookOf } from "../../../src/face/web/page/privacy.js";
+import { findInvitation, lookAlikeWarning, lookOf } from "../../../src/app/frontend/web/page/privacy.js";
 import { hex } from "../bytes.js";
 import * as limits from "../limits.js";
 import { ACTION, TEXT, msOf } from "../rooms/envelope.js";
@@ -9,12 +9,12 @@ import { attempt, refuseUnless } from "../tasks.js";
 import { fieldsOf, inRoom } from "./events.js";
 
 /**
- * @typedef {import("../../../src/face/web/page/backend.js").Fields} Fields
+ * @typedef {import("../../../src/app/frontend/web/page/backend.js").Fields} Fields
  * @typedef {import("../client.js").Client} Client
  * @typedef {import("../rooms/room.js").Room} Room
  */
 
-/** Blanks and invisible marks around a name, which no room has: `Room::read` in src/model.rs. */
+/** Blanks and invisible marks around a name, which no room has: `Room::read` in src/base/model.rs. */
 const EDGES = /^[\s\u200b-\u200f\u202a-\u202e\u2060-\u206f]+|[\s\u200b-\u200f\u202a-\u202e\u2060-\u206f]+$/g;
 
 /**

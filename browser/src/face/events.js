@@ -5,7 +5,7 @@ import * as limits from "../limits.js";
 import { ACTION, ATTACHMENT, msOf } from "../rooms/envelope.js";
 
 /**
- * @typedef {import("../../../src/face/web/page/backend.js").Fields} Fields
+ * @typedef {import("../../../src/app/frontend/web/page/backend.js").Fields} Fields
  * @typedef {import("../client.js").Client} Client
  * @typedef {import("../rooms/room.js").Room} Room
  *

@@ -1,4 +1,4 @@
-// What a member knows of a private room. src/rooms/private describes notices, boxes, epochs and frames.
+// What a member knows of a private room. src/engine/rooms/private describes notices, boxes, epochs and frames.
 import { Cursor, EMPTY, base64url, bigEndian, chunks, compare, concat, ensure, equal, fromBase58, number, random } from "../bytes.js";
 import { agreement, cipher, derive, hash, isSigned, signer } from "../keys.js";
 import * as limits from "../limits.js";

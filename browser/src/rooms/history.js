@@ -1,4 +1,4 @@
-// Two members compare what they remember of a room, and send each other what is missing: src/rooms/history/sync.rs.
+// Two members compare what they remember of a room, and send each other what is missing: src/engine/rooms/history/sync.rs.
 import { Cursor, EMPTY, bigEndian, chunks, concat, ensure, equal, hex, number, random } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";

@@ -5,7 +5,7 @@ import * as limits from "../limits.js";
 import { DATA, TEXT, attachmentOf, msOf } from "./envelope.js";
 import { shownAt, textsOf } from "./order.js";
 
-/** The ID of a line, from that of its envelope: `line_id` in src/model/message.rs. */
+/** The ID of a line, from that of its envelope: `line_id` in src/base/model/message.rs. */
 const lineId = (id, index) => id.with(30, id[30] ^ (index >> 8)).with(31, id[31] ^ (index & 255));
 
 export class Log {

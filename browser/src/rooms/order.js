@@ -154,7 +154,7 @@ export class Order {
 }
 
 /**
- * The values of a batch, up to its first malformed record, as in src/rooms/series.rs.
+ * The values of a batch, up to its first malformed record, as in src/engine/rooms/series.rs.
  * @param {Numbered} message
  * @returns {Uint8Array[]}
  */

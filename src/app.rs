@@ -1,0 +1,14 @@
+//! The `warren` program: its command line, its configuration file, and the frontends through which people and programs use
+//! a node.
+//!
+//! It may use `base`, `net`, `engine` and `embed`.
+
+pub(crate) mod cli;
+#[doc(hidden)]
+pub mod entry;
+pub(crate) mod frontend;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzzing;
+pub(crate) mod nat_report;
+pub(crate) mod program;

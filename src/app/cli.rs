@@ -1,0 +1,85 @@
+//! The command line. Each subcommand is a table of rows, from which come the struct that argh parses, its help and its
+//! completions. The options of a node are in `cli/table.rs`, and [`crate::engine::settings`] checks their values.
+
+mod completions;
+pub(crate) mod current;
+mod grammar;
+mod help;
+mod line;
+mod options;
+mod parser;
+pub(crate) mod path;
+mod spec;
+mod subcommands;
+mod table;
+
+pub use self::{
+    completions::NoCompletions,
+    options::NotBuilt,
+    spec::{Mode, Needs},
+};
+
+/// Why parsing did not return a command.
+#[derive(Debug)]
+pub enum Exit {
+    /// Help was asked for.
+    Help(String),
+    /// An argument is wrong: one line that quotes it.
+    Usage(String),
+}
+
+/// Splits `--name=value` into `--name value` and `-vv` into `-v -v`. `peer` is another name of `run`.
+pub(crate) fn split(args: &[String]) -> Vec<String> {
+    let (args, for_ssh) = match args.first() {
+        Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => part_ssh(args),
+        _ => (args.to_vec(), Vec::new()),
+    };
+    let mut split = Vec::with_capacity(args.len());
+    for (at, arg) in args.iter().enumerate() {
+        if at == 0 && arg == "peer" {
+            split.push("run".into());
+            continue;
+        }
+        // The rest is for another program, or a text.
+        if arg == "--" {
+            split.extend_from_slice(&args[at..]);
+            break;
+        }
+        match (arg.split_once('='), arg.strip_prefix('-')) {
+            (Some((name, value)), _) if name.starts_with("--") => split.extend([name.into(), value.into()]),
+            (None, Some(vs)) if vs.len() > 1 && vs.bytes().all(|b| b == b'v') => {
+                split.extend(std::iter::repeat_n("-v".into(), vs.len()));
+            }
+            _ => split.push(arg.clone()),
+        }
+    }
+    [split, for_ssh].concat()
+}
+
+/// Parts `ssh` and its own options, which are long and stand before the peer, from the words for OpenSSH.
+fn part_ssh(args: &[String]) -> (Vec<String>, Vec<String>) {
+    let (mut ours, mut theirs, mut rest) = (args[..1].to_vec(), vec!["--".to_owned()], &args[1..]);
+    while let Some(word) = rest.first() {
+        let (list, count) = match word.as_str() {
+            "-h" | "--help" | "--mainline" => (&mut ours, 1),
+            long if long.starts_with("--") && long.len() > 2 => {
+                (&mut ours, if long.contains('=') { 1 } else { 2 })
+            }
+            _ => (&mut theirs, Some(ssh_option_words(word)).filter(|count| *count > 0).unwrap_or(rest.len())),
+        };
+        let taken;
+        (taken, rest) = rest.split_at(count.min(rest.len()));
+        list.extend_from_slice(taken);
+    }
+    (ours, if theirs.len() > 1 { theirs } else { Vec::new() })
+}
+
+/// How many words OpenSSH takes for the option that begins with this one. 0: it is no option.
+pub(crate) fn ssh_option_words(word: &str) -> usize {
+    let Some(letters) = word.strip_prefix('-') else { return 0 };
+    let with_value = letters.bytes().position(|letter| b"BDEFIJLOPQRSWbceilmopw".contains(&letter));
+    1 + usize::from(with_value.is_some_and(|at| at + 1 == letters.len()))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,76 @@
+//! `warren completions`. The scripts know no command or option: they ask the program, which reads its tables.
+
+use super::{
+    grammar::{CommandLine, Grammar, Stop},
+    help::brief,
+    spec::{Mode, Spec},
+    subcommands::Completions,
+};
+use crate::base::features;
+
+/// There are no completions to print.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoCompletions {
+    #[error("there are no completions for '{0}', only for bash, zsh and fish")]
+    Shell(String),
+    #[error("this warren was built without {}", features::COMPLETIONS.noun)]
+    NotBuilt,
+}
+
+impl Completions {
+    /// The script for the shell.
+    pub(crate) fn script(&self) -> Result<&'static str, NoCompletions> {
+        if !features::COMPLETIONS.is_built {
+            return Err(NoCompletions::NotBuilt);
+        }
+        // `$SHELL` is a path.
+        match self.shell.rsplit('/').next() {
+            Some("bash") => Ok(include_str!("completions/warren.bash")),
+            Some("zsh") => Ok(include_str!("completions/_warren")),
+            Some("fish") => Ok(include_str!("completions/warren.fish")),
+            _ => Err(NoCompletions::Shell(self.shell.clone())),
+        }
+    }
+}
+
+/// What may follow `words` on a command line, one a line, with a tab before its description. A line `:files` or
+/// `:directories` leaves the proposals to the shell.
+pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
+    let (words, mut kept, mut accepted) = (super::split(words), Vec::new(), 0);
+    for word in &words {
+        kept.push(word.as_str());
+        match CommandLine::new(root).read(&kept) {
+            Ok(()) => accepted = kept.len(),
+            Err(Stop::NoValue(..)) => {}
+            // A wrong word is for the command to report.
+            Err(_) => kept.truncate(accepted),
+        }
+    }
+    let mut line = CommandLine::new(root);
+    if let Err(Stop::NoValue(option, _)) = line.read(&kept) {
+        return values(option, &line.grammar);
+    }
+    let mut lines = line.operand().map(|operand| values(operand, &line.grammar)).unwrap_or_default();
+    for command in (line.grammar.commands)() {
+        lines += &format!("{}\t{}\n", command.name, brief(command.about));
+    }
+    for option in line.grammar.options().filter(|option| option.missing.is_none()) {
+        lines += &format!("--{}\t{}\n", option.name(), brief(option.help));
+    }
+    lines + "--help\tshow the options\n"
+}
+
+fn values(spec: &Spec, grammar: &Grammar) -> String {
+    match spec.value.unwrap_or(spec.field) {
+        "path" | "file" => ":files\n".into(),
+        "dir" => ":directories\n".into(),
+        _ => {
+            // A relay does not join the public DHT.
+            let is_valid = |word: &&str| grammar.mode != Mode::Relay || *word != "public";
+            spec.choices
+                .split_terminator(' ')
+                .filter(is_valid)
+                .fold(String::new(), |all, word| all + word + "\n")
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The syntax of a line in a configuration file. Pure.
+//!
+//! A name is followed by its value, with blanks, `=` or `:` between them. A value that is right as it stands is taken so. Only
+//! one that is wrong is read again, as a list or as a value with a comment: `nick Ada #1` is a nickname, and `room den #1` the
+//! room `den`.
+
+use super::{
+    Exit,
+    grammar::Values,
+    options::node_grammar,
+    spec::{Mode, Times},
+    table::{NodeOptions, TABLE},
+};
+use crate::base::text_input::{cut_comment, without_comment};
+
+/// Says what is wrong with the options of one line.
+pub(crate) type Check<'a> = &'a dyn Fn(NodeOptions) -> Result<(), String>;
+
+/// A line that is neither empty nor a comment.
+pub(crate) struct Line<'a> {
+    /// As on the command line, without the dashes.
+    pub(crate) name: String,
+    pub(crate) value: Option<&'a str>,
+    is_quoted: bool,
+}
+
+impl<'a> Line<'a> {
+    pub(crate) fn new(line: &'a str) -> Self {
+        let line = line.trim().trim_start_matches("--");
+        let end = line.find(|c: char| c.is_whitespace() || c == '=' || c == ':').unwrap_or(line.len());
+        let (name, rest) = (line[..end].to_ascii_lowercase().replace('_', "-"), line[end..].trim_start());
+        // A value may begin with a colon, as `:8080` does.
+        let has_sign = rest.starts_with('=') || rest.starts_with(": ") || line[end..].starts_with(':');
+        let written = rest[usize::from(has_sign)..].trim_start();
+        // A comment cannot stand in place of a value, so this is the text that 0.1 took it for. In place of a path
+        // or an address it is more likely a gap, and remains an error.
+        let is_text = matches!(name.as_str(), "nick" | "publish" | "room") && rest.starts_with('#');
+        let quoted = quoted(written);
+        let value = quoted.or(before_comment(written)).or(is_text.then_some(rest));
+        Line { name, value, is_quoted: quoted.is_some() }
+    }
+
+    /// Adds the line to those before it. Returns a value that is taken as it stands, and may be meant otherwise.
+    pub(crate) fn add(&self, mode: Mode, all: &mut Values, check: Check<'_>) -> Result<Option<&str>, String> {
+        let row = |name: &str| {
+            let field = name.replace('-', "_");
+            TABLE.iter().position(|spec| spec.is_in(mode) && spec.field == field)
+        };
+        let (name, own) = (self.name.as_str(), row(&self.name));
+        let rows = [own, row(&format!("no-{name}"))];
+        match (own.filter(|at| TABLE[*at].value.is_some()), self.value) {
+            _ if name.is_empty() => Err("the name of an option is missing".into()),
+            _ if name.starts_with(['[', '-', '*', '{']) => {
+                Err(format!("'{name}' begins a section or a list; write lines as 'room den'"))
+            }
+            (Some(at), Some(value)) => self.add_value(mode, (at, value), all, check),
+            (None, _) if rows != [None; 2] => self.add_switch(mode, rows, all, check).map(|()| None),
+            // The parser has the words for an unknown name and for a missing value.
+            _ => self.parse(mode, None).map(|_| None),
+        }
+    }
+
+    fn parse(&self, mode: Mode, value: Option<&str>) -> Result<Values, String> {
+        let option = format!("--{}", self.name);
+        let words = [&option, value.unwrap_or_default()];
+        match node_grammar(mode).parse(&words[..1 + usize::from(value.is_some())]) {
+            Ok(given) => Ok(given.own),
+            Err(Exit::Usage(message)) => Err(message),
+            Err(Exit::Help(_)) => Err("'help' is not an option in a file".into()),
+        }
+    }
+
+    /// `rows`: of the switch, and of its opposite. There is at least one.
+    fn add_switch(
+        &self,
+        mode: Mode,
+        rows: [Option<usize>; 2],
+        all: &mut Values,
+        check: Check<'_>,
+    ) -> Result<(), String> {
+        let word = self.value.filter(|value| !value.starts_with('#')).map_or("yes", bare);
+        let (row, times) = match word.to_ascii_lowercase().as_str() {
+            "yes" | "true" | "on" | "1" => (rows[0], 1),
+            "no" | "false" | "off" | "0" => (rows[1], 1),
+            "2" if self.name == "verbose" => (rows[0], 2),
+            "3" if self.name == "verbose" => (rows[0], 3),
+            _ => return Err(format!("'{}' is a switch, and '{word}' is neither yes nor no", self.name)),
+        };
+        // A later line takes precedence, as a later argument does.
+        all.retain(|(at, _)| Some(*at) == row || !rows.contains(&Some(*at)));
+        let first = all.len();
+        for _ in 0..times {
+            all.extend(row.map(|at| (at, String::new())));
+        }
+        check(NodeOptions::given(mode, &all[first..].to_vec()))
+    }
+
+    fn add_value(
+        &self,
+        mode: Mode,
+        (at, value): (usize, &'a str),
+        all: &mut Values,
+        check: Check<'_>,
+    ) -> Result<Option<&str>, String> {
+        let mut add = |value: &str| {
+            let values = self.parse(mode, Some(value))?;
+            check(NodeOptions::given(mode, &values)).map(|()| all.extend(values))
+        };
+        if self.is_quoted || self.name == "publish" {
+            return add(value).map(|()| None);
+        }
+        let (bare, repeats) = (bare(value), TABLE[at].times == Times::Many);
+        let list = bare.strip_prefix('[').and_then(|list| list.strip_suffix(']')).filter(|_| repeats);
+        // These two are checked only with other lines, and have no blanks.
+        let is_word =
+            matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
+        let is_list = list.is_some() || repeats && bare.contains(',') && !bare.contains("warren:");
+        if !is_word && add(value).is_ok() {
+            return Ok(Some(value).filter(|_| is_list || bare != value && !bare.ends_with("room")));
+        }
+        for item in list.unwrap_or(bare).split(|c| c == ',' && is_list).map(str::trim) {
+            add(quoted(item).unwrap_or(item)).map_err(|why| match repeats && item.contains(' ') {
+                true => why + "; for several values, repeat the line",
+                false => why,
+            })?;
+        }
+        Ok(None)
+    }
+}
+
+impl NodeOptions {
+    /// Whether the option with this name is given.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        TABLE
+            .iter()
+            .zip(&self.fields())
+            .any(|(spec, field)| spec.name() == name && !field.values().is_empty())
+    }
+}
+
+/// What is between the quotes, if they are around all but a comment.
+fn quoted(value: &str) -> Option<&str> {
+    let quote = value.chars().next().filter(|c| matches!(c, '"' | '\''))?;
+    let (inside, rest) = value[1..].split_once(quote)?;
+    let rest = rest.trim_start();
+    (rest.is_empty() || rest.starts_with('#')).then_some(inside)
+}
+
+/// The value before a `#` with white space on both sides. `None`: there is only a comment.
+fn before_comment(value: &str) -> Option<&str> {
+    let is_edge = |c: Option<char>| c.is_none_or(char::is_whitespace);
+    let value = cut_comment(value, |before, after| {
+        is_edge(before.chars().next_back()) && is_edge(after.chars().next())
+    });
+    Some(value.trim_end()).filter(|value| !value.is_empty())
+}
+
+/// The value without what other formats have behind one: a comment, a semicolon or a comma.
+fn bare(value: &str) -> &str {
+    let mut value = without_comment(value);
+    for mark in [" ;", "\t;", " // "] {
+        value = value.split_once(mark).map_or(value, |(before, _)| before);
+    }
+    value.trim_end_matches([';', ',']).trim_end()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,344 @@
+//! The options and operands of the subcommands that are no node, as they were given. Those of the commands of
+//! `warren ctl` are in the table of commands.
+
+use super::{
+    grammar::{arguments, subcommand},
+    parser::parser,
+    spec::{operand, switch, value},
+};
+use crate::base::features;
+
+/// As `arguments!`, for a command that may run a node. `..PEER_OPTIONS;` stands for the rows by which that node finds peers.
+macro_rules! arguments_with_peers {
+    (
+        $(#[doc = $about:literal])+ struct $name:ident = $grammar:expr;
+        $($(#[doc = $help:literal])+ $field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;)*
+        ..PEER_OPTIONS;
+        $($later:tt)*
+    ) => {
+        arguments! {
+            $(#[doc = $about])+ struct $name = $grammar;
+            $($(#[doc = $help])+ $field: $type $(<$inner>)? = $($call $with).+;)*
+
+            /// address of a peer to connect to; may be repeated
+            bootstrap: Vec<String> = value("multiaddr");
+
+            /// if this command runs a node, find peers through BitTorrent's mainline DHT
+            mainline: bool = switch().needs(features::MAINLINE);
+
+            /// the same, by this node of the DHT instead of the built-in ones; may be repeated
+            mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
+            $($later)*
+        }
+    };
+}
+
+arguments! {
+    /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
+    struct Nat = subcommand("nat").with_help_word();
+
+    /// STUN server, as host or host:port, or 'public' for those of Google and Twilio; may be repeated
+    stun_server: Vec<String> = value("host:port");
+
+    /// relay (only relays serve STUN), as /ip4/.../udp/.../quic-v1; may be repeated
+    relay: Vec<String> = value("multiaddr");
+
+    /// UDP port from which to send requests (default: a free one)
+    udp_port: Option<String> = value("port");
+
+    /// do not request a port mapping from the home router (PCP, NAT-PMP, UPnP)
+    no_portmap: bool = switch();
+
+    /// print JSON
+    json: bool = switch();
+}
+
+arguments! {
+    /// Show the peer ID and the public key of an identity. A missing identity is created.
+    struct Id = subcommand("id").with_help_word();
+
+    /// key file; created if it is missing (default: identity.key in the state directory)
+    identity: Option<String> = value("path");
+
+    /// type of a new key: secp256k1 or ed25519 (default: secp256k1)
+    key_type: Option<String> = value("kind").one_of("secp256k1 ed25519");
+
+    /// also write the key to this file
+    identity_out: Option<String> = value("path");
+
+    /// derive the key from a number, as anyone can; for tests only
+    secret_key_seed: Option<String> = value("n");
+
+    /// directory for persistent state (default: $XDG_STATE_HOME/warren or ~/.local/state/warren)
+    state_dir: Option<String> = value("dir");
+
+    /// print JSON
+    json: bool = switch();
+
+    /// print the peer ID alone
+    short: bool = switch();
+}
+
+arguments! {
+    /// Query or control a running node. Its control socket takes the commands.
+    struct Ctl = subcommand("ctl").with_help_word().needs(features::CONTROL);
+
+    /// the node's socket (default: $WARREN_CONTROL, or the first existing file `control` in $RUNTIME_DIRECTORY,
+    /// $XDG_RUNTIME_DIR/warren, ~/.local/state/warren, /run/warren and /var/run/warren)
+    control: Option<String> = value("path");
+
+    /// print the node's JSON lines
+    json: bool = switch();
+
+    /// contact, nickname or peer ID of another node to ask, whose operator this one is
+    peer: Option<String> = value("peer");
+
+    /// ask all nodes of the fleet, and name those that do not answer
+    all: bool = switch();
+
+    /// how long to wait for an answer (default: 30 s; with --all 2.5 s)
+    timeout: Option<String> = value("seconds");
+}
+
+arguments_with_peers! {
+    /// Send messages to a room: the given text, or else each line of standard input that is not empty. With a subject, as
+    /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
+    /// command runs a node until it ends. The exit code is 4 if a member that is connected did not get all messages.
+    struct Publish = subcommand("pub").needs(features::CONTROL);
+
+    /// room to send to, if its name has a slash; then all arguments are the text
+    room: Option<String> = value("name");
+
+    /// let members keep the message for as long as it is the last one of its subject; an empty one deletes it
+    retain: bool = switch();
+
+    /// send what is in this file, or with - in standard input, as one message; with a subject up to 16 MiB
+    file: Option<String> = value("path");
+
+    /// how long to wait until a peer, or another client of the same node, is in the room (default: 30 s)
+    wait: Option<String> = value("seconds");
+
+    /// report each line that cannot be sent, and go on with the next one
+    keep_going: bool = switch();
+
+    /// read the lines as `warren sub --escape` prints them
+    escape: bool = switch();
+
+    /// print the node's answers as JSON lines
+    json: bool = switch();
+
+    ..PEER_OPTIONS;
+
+    /// run a node with the key in this file, created if it is missing, even if another one runs
+    identity: Option<String> = value("path");
+
+    /// socket of the node to use (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// name of the room, with a subject after a slash or without, and the message
+    words: Vec<String> = operand();
+}
+
+arguments_with_peers! {
+    /// Print the messages of a room. It prints one per line until interrupted: the texts for people, or the data of some subjects, as
+    /// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
+    /// long as it takes.
+    struct Subscribe = subcommand("sub").needs(features::CONTROL);
+
+    /// room whose messages to print, if its name has a slash
+    room: Option<String> = value("name");
+
+    /// end after so many messages
+    count: Option<String> = value("count").short('n');
+
+    /// end after this time; the exit code is 1 if fewer messages than --count came
+    timeout: Option<String> = value("seconds");
+
+    /// begin with what was said since then, as 2h, 3d or 30m ago
+    since: Option<String> = value("time");
+
+    /// begin with the last message of each subject, if it was sent with --retain
+    last: bool = switch();
+
+    /// note in this file what was printed, and go on from there if it exists; then --since and --last have no effect
+    cursor: Option<String> = value("path");
+
+    /// print room and author even if the output is not a terminal
+    names: bool = switch();
+
+    /// print only what was sent, byte for byte, without line ends
+    raw: bool = switch();
+
+    /// print each message as a line that loses nothing, with the backslash escapes of `printf %b`
+    escape: bool = switch();
+
+    /// print JSON lines, with the texts as their authors wrote them
+    json: bool = switch();
+
+    ..PEER_OPTIONS;
+
+    /// be a node with the key in this file, created if it is missing, although another one runs
+    identity: Option<String> = value("path");
+
+    /// socket of the node to use (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// name of the room, with subjects after a slash or without
+    words: Vec<String> = operand();
+}
+
+arguments! {
+    /// Print a line that lets others into a room. The node that runs on this machine makes it, and they paste it into `warren run --room`,
+    /// a terminal or the web page.
+    struct Invite = subcommand("invite").needs(features::CONTROL);
+
+    /// to a room that only invited peers read; it is made if there is none of that name
+    private: bool = switch();
+
+    /// the holder may invite and remove others, too
+    owner: bool = switch();
+
+    /// the holder's node keeps what is said for those that are away, and cannot read it
+    keeper: bool = switch();
+
+    /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more
+    revoke: bool = switch();
+
+    /// socket of the node (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// name of the room (default: the node's first one)
+    room: Option<String> = operand();
+}
+
+arguments! {
+    /// Pair with another machine by a short code. Each knows the other by a name from then on. Without a code, this prints one
+    /// and waits; the other machine gives it to its 'warren pair'. If no node runs on this machine, this command runs one, and
+    /// stays on as the node if it grants anything.
+    struct Pair = subcommand("pair").needs(features::PAIRING).with_help_word();
+
+    /// what to call the other machine (default: its nickname or host name)
+    name: Option<String> = value("name");
+
+    /// what it may use here: a port as 22 or 53/udp, files, or operator; may be repeated
+    allow: Vec<String> = value("right");
+
+    /// also admit it to this private room, which is made if there is none of that name
+    room: Option<String> = value("name");
+
+    /// how long to wait for it, at most 600 (default: 600; with a code 60)
+    wait: Option<String> = value("seconds");
+
+    /// address of a peer to connect to, such as a relay that both use; may be repeated
+    bootstrap: Vec<String> = value("multiaddr");
+
+    /// find the other machine through BitTorrent's mainline DHT, now and later, without being asked
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// if this command runs a node, enter that DHT by this node instead of the built-in ones; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
+    /// the node's socket (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// the code that the other machine has printed
+    code: Vec<String> = operand();
+}
+
+arguments! {
+    /// Print an HTML file with which a browser joins a room. It connects to the node that runs on this machine.
+    struct Page = subcommand("page").needs(features::CONTROL);
+
+    /// to a room that only invited peers read; it is made if there is none of that name
+    private: bool = switch();
+
+    /// socket of the node (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// name of the room (default: the node's first one)
+    room: Option<String> = operand();
+}
+
+arguments_with_peers! {
+    /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted. That peer has
+    /// to allow it, as by 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
+    struct Forward = subcommand("forward").needs(features::CONTROL);
+
+    /// forward standard input and output instead of a local port, as the ProxyCommand of ssh, scp, rsync or git
+    stdio: bool = switch();
+
+    ..PEER_OPTIONS;
+
+    /// the node's socket (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// the local port, then PEER:PORT; a port is like 22, 53/udp or 192.168.1.9:80, and on loopback unless it has an address
+    ports: Vec<String> = operand();
+}
+
+arguments_with_peers! {
+    /// Log in to a peer with OpenSSH. ssh knows its host key by its peer ID. That peer has to allow it, as by
+    /// 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
+    struct Ssh = subcommand("ssh").needs(features::CONTROL);
+
+    ..PEER_OPTIONS;
+
+    /// the node's socket (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// as for ssh: its options, PEER or USER@PEER, and a command
+    peer: Vec<String> = operand().greedy();
+}
+
+arguments! {
+    /// Answer requests of peers: 'warren serve uptime --from PEER -- uptime' does so until interrupted. The command reads the request
+    /// from standard input and prints the response; $WARREN_PEER is the peer that asks.
+    struct Serve = subcommand("serve").needs(features::CONTROL);
+
+    /// contact or peer ID of a peer that may ask, or 'room NAME' for the members of a private room; may be repeated
+    from: Vec<String> = value("peer");
+
+    /// commands that run at once; further requests wait (default: 16)
+    jobs: Option<String> = value("n");
+
+    /// time after which a command is killed (default: 30 s)
+    timeout: Option<String> = value("seconds");
+
+    /// the node's socket (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// name of the service
+    name: String = operand();
+
+    /// the command and its arguments
+    command: Vec<String> = operand();
+}
+
+arguments_with_peers! {
+    /// Send a request to a peer, and print the response. The request is standard input, unless that is a terminal.
+    /// If no node runs on this machine, this command runs one.
+    struct Ask = subcommand("ask").needs(features::CONTROL);
+
+    /// how long to wait for the response (default: 60 s)
+    timeout: Option<String> = value("seconds");
+
+    ..PEER_OPTIONS;
+
+    /// the node's socket (default: as for `warren ctl`)
+    control: Option<String> = value("path");
+
+    /// contact, nickname or peer ID
+    peer: String = operand();
+
+    /// name of the service
+    name: String = operand();
+}
+
+arguments! {
+    /// Print the completions for a shell: `source <(warren completions bash)` makes them work in this one.
+    struct Completions = subcommand("completions").with_help_word();
+
+    /// bash, zsh or fish
+    shell: String = operand().one_of("bash zsh fish");
+}

@@ -1,0 +1,274 @@
+//! The table of options of `warren run` and `warren relay`, in the order of their help. `options.rs` interprets it.
+
+use super::{
+    parser::parser,
+    spec::{Field, Mode, Spec, options, switch, value},
+};
+use crate::base::features;
+
+options! {
+    ["Common options"]
+
+    /// port to listen on, at all interfaces (default: 4001)
+    port: Option<String> = value("port").short('p').only(Mode::Relay);
+
+    /// room to join, or an invitation; may be repeated, typed lines go to the first (default: lobby; none for a relay)
+    room: Vec<String> = value("name").short('c').reloads();
+
+    /// nickname (default: the end of the peer ID)
+    nick: Option<String> = value("name").reloads();
+
+    /// address of a bootstrap peer, to connect and reconnect to; may be repeated
+    bootstrap: Vec<String> = value("multiaddr").short('b').reloads();
+
+    /// IP address and port at which to serve a web page that shows and controls this node, as 127.0.0.1:8080 (default:
+    /// none)
+    web: Option<String> = value("addr").needs(features::WEB);
+
+    /// let that page pair and grant rights from other machines, too (default: only from loopback)
+    web_grants: bool = switch().needs(features::PAIRING);
+
+    /// do not read standard input: run until a signal stops the node
+    no_stdin: bool = switch();
+
+    /// keep nickname, rooms and conversation for the next start (default: only at a terminal)
+    remember: bool = switch().only(Mode::Run).needs(features::HISTORY);
+
+    /// do not keep or use them, even at a terminal
+    no_remember: bool = switch().only(Mode::Run);
+
+    /// directory for persistent state (default: $XDG_STATE_HOME/warren or ~/.local/state/warren)
+    state_dir: Option<String> = value("dir");
+
+    /// file with more options, one per line as `room home`; the command line takes precedence (default of `warren run`:
+    /// ~/.config/warren/warren.conf, if it exists)
+    config: Option<String> = value("file");
+
+    /// check the options and the configuration file, report what is wrong, and exit
+    check: bool = switch();
+
+    ["Limits of the relay"]
+
+    /// reservations at once, one per peer (default: 256)
+    max_reservations: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
+
+    /// circuits through this relay at once (default: 64)
+    max_circuits: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
+
+    /// circuits from one peer at once, and as many to one peer (default: 16)
+    max_circuits_per_peer: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
+
+    /// longest duration of a circuit (default: 360 minutes); 10080 means no limit
+    circuit_minutes: Option<String> = value("minutes").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
+
+    /// most data that a circuit carries in each direction (default: 64 MiB); 1048576 means no limit
+    circuit_mib: Option<String> = value("mib").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
+
+    /// data that the circuits of one network (an IPv4 /24, an IPv6 /48) carry in an hour; after that they are slow, and
+    /// carry chat (default: 128 MiB)
+    network_mib: Option<String> = value("mib").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
+
+    ["Rooms and messages"]
+
+    /// file with rooms and invitations, one a line; it keeps the keys of private rooms out of a configuration that
+    /// others can read
+    room_file: Option<String> = value("path").reloads();
+
+    /// how long to remember what is said in rooms, for members that were away: as 72h, 3d, 30m or off, which keeps 2
+    /// minutes for connections that die (default: 72h)
+    keep: Option<String> = value("time");
+
+    /// memory for the history of rooms, as 4M or 512K (default: a 32nd of the memory, from 4M to 256M)
+    keep_bytes: Option<String> = value("size");
+
+    /// directory in which the history of rooms outlasts a restart of all members (default: in memory only)
+    history: Option<String> = value("dir").needs(features::HISTORY);
+
+    /// room in which texts that are ready together share a signature, as data does; warren 0.1 and 0.2 cannot read
+    /// those; may be repeated
+    batch_texts: Vec<String> = value("name").only(Mode::Run);
+
+    /// multiaddr with /p2p/PEER of your own node that holds direct messages while this one is away; see --mailbox-for
+    mailbox: Option<String> = value("multiaddr").only(Mode::Run).needs(features::MAIL);
+
+    /// peer ID of a node whose direct messages this one holds, sealed, while that is away; may be repeated
+    mailbox_for: Vec<String> = value("peer").needs(features::MAIL);
+
+    /// do not send or show typing marks
+    no_typing: bool = switch().only(Mode::Run);
+
+    /// members of a room with which this node exchanges its messages, from 2 to 9: fewer spare a narrow uplink, more
+    /// bear more failures at once (default: 5)
+    mesh_degree: Option<String> = value("n");
+
+    /// send bare text in StrictSign gossipsub messages, to chat with other libp2p programs
+    plain: bool = switch().only(Mode::Run);
+
+    ["What peers may do"]
+
+    /// peer ID of a peer that may connect; may be repeated. Then only these may, and the bootstrap peers and relays
+    /// that are named (default: all)
+    allow: Vec<String> = value("peer").reloads().needs(features::MODERATION);
+
+    /// peer ID of a peer to refuse: no connection with it, and nothing that it writes is shown, remembered or
+    /// forwarded; may be repeated
+    deny: Vec<String> = value("peer").reloads().needs(features::MODERATION);
+
+    /// messages a second that are accepted from each author on average; more are not shown, remembered or forwarded
+    /// (default: no limit)
+    author_rate: Option<String> = value("n").reloads().needs(features::MODERATION);
+
+    /// peer that may offer files, which wait for acceptance, as `[SIZE] from PEER [to DIR]`; PEER is a peer ID or 'room
+    /// NAME'; may be repeated (default: contacts and members of private rooms; of any size; to `files` in the state
+    /// directory)
+    allow_files: Vec<String> = value("rule").only(Mode::Run).reloads().needs(features::TRANSFERS);
+
+    /// as --allow-files, but the files are accepted at once: '100M from PEER to /srv/inbox'; may be repeated
+    accept_files: Vec<String> = value("rule").only(Mode::Run).reloads().needs(features::TRANSFERS);
+
+    /// port to which a peer may connect through this node, as '22 from PEER', '53/udp from room NAME' for the members
+    /// of a private room, or '192.168.1.9:80 from PEER' beyond loopback; may be repeated
+    allow_forward: Vec<String> = value("rule").reloads().needs(features::FORWARD);
+
+    /// local port that leads to a port of a peer, as with `warren forward`: '2222 PEER:22', where PEER is a contact or
+    /// a peer ID; may be repeated
+    forward: Vec<String> = value("ports").reloads().needs(features::FORWARD);
+
+    /// peer ID of a peer that may control this node with `warren ctl --peer` and read its metrics, or 'room NAME' for
+    /// the members of a private room; may be repeated
+    operator: Vec<String> = value("peer").reloads().needs(features::FLEET);
+
+    /// site whose pages may connect by WebSocket, as `https://example.org`; may be repeated (default: only pages from
+    /// localhost, private addresses and the node's own)
+    allow_origin: Vec<String> = value("origin").needs(features::WEBSOCKET);
+
+    ["Programs and monitoring"]
+
+    /// JSON lines: commands on standard input, events on standard output
+    json: bool = switch();
+
+    /// show only messages that arrive live, none from the history; for bots, on standard output and the
+    /// control socket
+    live: bool = switch();
+
+    /// text to send once to the first room, as soon as another member is there; may be repeated
+    publish: Vec<String> = value("text").only(Mode::Run);
+
+    /// path of the Unix socket for `warren ctl` and other programs that control this node, or off (default:
+    /// $RUNTIME_DIRECTORY/control under systemd, $XDG_RUNTIME_DIR/warren/control, or ~/.local/state/warren/control)
+    control: Option<String> = value("path").needs(features::CONTROL);
+
+    /// IP address and port at which to serve metrics for Prometheus, as 127.0.0.1:9464 (default: none)
+    metrics: Option<String> = value("addr").needs(features::METRICS);
+
+    /// peer ID of a node for `warren ctl --all` and for /fleet at --metrics, or 'room NAME' for the members of a
+    /// private room; may be repeated (default: the members of all rooms)
+    fleet: Vec<String> = value("peer").reloads().needs(features::FLEET);
+
+    ["MQTT"]
+
+    /// IP address and port at which to serve MQTT, also over WebSocket, as 127.0.0.1:1883 (default: none)
+    mqtt: Option<String> = value("addr").only(Mode::Run).needs(features::MQTT);
+
+    /// private room whose subjects are the topics of MQTT
+    mqtt_room: Option<String> = value("name").only(Mode::Run).needs(features::MQTT);
+
+    /// file with the users of MQTT, from mosquitto_passwd; needed beyond loopback
+    mqtt_users: Option<String> = value("file").only(Mode::Run).reloads().needs(features::MQTT);
+
+    /// file with the topics that each user may read and write, as mosquitto's acl_file (default: all)
+    mqtt_acl: Option<String> = value("file").only(Mode::Run).reloads().needs(features::MQTT);
+
+    /// PEM file with a certificate on P-256 and its issuers: MQTT is then served over TLS 1.3 only
+    mqtt_cert: Option<String> = value("file").only(Mode::Run).needs(features::QUIC);
+
+    /// PEM file with the key of that certificate
+    mqtt_key: Option<String> = value("file").only(Mode::Run).needs(features::QUIC);
+
+    /// allow a public room for MQTT
+    mqtt_public: bool = switch().only(Mode::Run).needs(features::MQTT);
+
+    ["Finding and reaching peers"]
+
+    /// find peers through BitTorrent's mainline DHT, so that two homes need no relay; its nodes see this machine's IP
+    /// address
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// node by which to enter that DHT instead of the built-in ones; implies --mainline; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
+    /// relay at which to make a reservation while peers cannot dial this node; may be repeated (default: relays among
+    /// the connected peers)
+    relay: Vec<String> = value("multiaddr").short('r').only(Mode::Run).reloads();
+
+    /// STUN server, as host or host:port, or 'public' for those of Google and Twilio; may be repeated (default: the
+    /// relays and bootstrap peers)
+    stun_server: Vec<String> = value("host:port").only(Mode::Run).reloads().needs(features::STUN);
+
+    /// external address at which peers can dial this node; may be repeated
+    external: Vec<String> = value("multiaddr");
+
+    /// local network in addition to those of the interfaces, as 10.42.0.0/16: private addresses in it are dialled, too;
+    /// may be repeated
+    lan: Vec<String> = value("cidr").reloads();
+
+    /// DHT in which the members of a room find each other: private (only warren nodes, default), public (the DHT of
+    /// IPFS; not for a relay) or off
+    dht: Option<String> = value("which").one_of("private public off").needs(features::KAD);
+
+    /// do not use mDNS to find peers on the local network, nor to announce this node there
+    no_mdns: bool = switch();
+
+    /// dial only the peers given with --bootstrap; others can still connect to this node
+    no_discovery: bool = switch();
+
+    /// do not request port mappings from the home router (PCP, NAT-PMP, UPnP)
+    no_portmap: bool = switch();
+
+    /// do not relay for the members of private rooms, as a node that peers can dial otherwise does
+    no_relaying: bool = switch().only(Mode::Run).needs(features::RELAY_SERVER);
+
+    ["Sockets"]
+
+    /// address to listen on; may be repeated (default: all interfaces, at a free port or at the --port of a relay)
+    listen: Vec<String> = value("multiaddr").short('l');
+
+    /// UDP port for QUIC, STUN and hole punching (default: a free one)
+    udp_port: Option<String> = value("port").only(Mode::Run).needs(features::QUIC);
+
+    /// use TCP only: no QUIC, no STUN, no UDP hole punching
+    tcp_only: bool = switch().only(Mode::Run);
+
+    /// the same as --tcp-only
+    disable_udp: bool = switch().only(Mode::Run).hidden();
+
+    /// use QUIC only
+    quic_only: bool = switch().only(Mode::Run).needs(features::QUIC);
+
+    /// do not listen on IPv6, except at addresses given with --listen
+    no_ipv6: bool = switch();
+
+    // It changes nothing, but command lines and files of 0.1 may have it.
+    /// listen on IPv6, too (the default)
+    ipv6: bool = switch().only(Mode::Relay).hidden();
+
+    ["Identity"]
+
+    /// key file; created if it is missing (default: identity.key in the state directory)
+    identity: Option<String> = value("path");
+
+    /// also write the key to this file
+    identity_out: Option<String> = value("path");
+
+    /// derive the key from a number, as anyone can; for tests only
+    secret_key_seed: Option<String> = value("n").hidden();
+
+    ["Log"]
+
+    /// format of log lines: full (level and module), timed (the same after a timestamp), plain (for syslog) or journal
+    /// (default: journal under systemd, otherwise full)
+    log_format: Option<String> = value("kind").one_of("full timed plain journal").reloads();
+
+    /// log more to standard error: -v info, -vv debug, -vvv trace; RUST_LOG takes precedence
+    verbose: u8 = switch().short('v').reloads();
+}

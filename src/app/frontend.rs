@@ -1,0 +1,36 @@
+//! Faces: the interfaces of a node for humans and programs. They convert between their formats and [`api`](crate::engine::api),
+//! and depend on nothing else of the node.
+
+pub(crate) mod commands;
+pub(crate) mod control;
+pub(crate) mod ctl;
+mod display;
+pub(crate) mod fleet;
+#[cfg(any(feature = "metrics", feature = "web"))]
+pub(crate) mod http;
+#[cfg(not(all(feature = "metrics", feature = "mqtt", feature = "web")))]
+pub(crate) mod inert;
+pub(crate) mod json;
+pub(crate) mod json_lines;
+pub(crate) mod local_time;
+mod mainline;
+#[cfg(feature = "metrics")]
+pub(crate) mod metrics;
+#[cfg(feature = "mqtt")]
+pub(crate) mod mqtt;
+mod peer_page;
+mod privacy;
+#[cfg_attr(not(feature = "terminal"), path = "frontend/inert/qr.rs")]
+mod qr;
+pub(crate) mod stdio;
+pub(crate) mod terminal;
+mod text;
+#[cfg(feature = "web")]
+pub(crate) mod web;
+
+#[cfg(not(feature = "metrics"))]
+pub(crate) use self::inert as metrics;
+#[cfg(not(feature = "mqtt"))]
+pub(crate) use self::inert as mqtt;
+#[cfg(not(feature = "web"))]
+pub(crate) use self::inert as web;

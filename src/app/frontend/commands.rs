@@ -1,0 +1,211 @@
+//! The commands of a node in all their spellings. `commands/table.rs` has a row for each, and this module interprets it.
+//!
+//! Words from a shell or a chat become the fields of the command's JSON, so one function checks each command, whoever
+//! gives it. An answer takes the way back: its JSON fills the row's template. Pure.
+
+pub(super) mod chat;
+mod contacts;
+mod large;
+pub(super) mod pairing;
+mod row;
+mod table;
+
+use tinyjson::JsonValue;
+
+pub(crate) use self::row::Row;
+use self::table::TABLE;
+use super::{
+    display::View,
+    json::{self, BadLine, Fields, Object, Reading, quote},
+    privacy,
+};
+use crate::{
+    app::cli::current::{Grammar, Spec, Values},
+    base::model::{Content, Room, is_fragment},
+    engine::api::current::{Answer, Command, Handle, Refusal},
+};
+
+/// A parsed line of a program, with what its answer repeats.
+pub(crate) struct Parsed {
+    pub(crate) command: Command,
+    /// The command's name.
+    pub(crate) name: &'static str,
+    /// The command's `id`, as JSON.
+    pub(crate) id: Option<String>,
+    /// The line has a command that a person typed, whose answer is wanted in words, too.
+    pub(super) typed: Option<Asked>,
+}
+
+/// A command that a person gave.
+pub(super) struct Order {
+    pub(super) command: Command,
+    pub(super) asked: Asked,
+}
+
+/// What the words for an answer depend on.
+pub(super) struct Asked {
+    pub(super) row: &'static Row,
+    fields: Fields,
+}
+
+/// Parses one line of a program: a command in JSON, a typed one in JSON, `send TEXT` or `connect ADDR`.
+pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
+    let line = line.trim();
+    if !line.starts_with('{') {
+        return parse_words(line);
+    }
+    let fields = Fields::parse(line)?;
+    let id = fields.id(line);
+    // Beside `cmd` it is a field of the program's own.
+    if !fields.value.has("cmd") && fields.value.has("slash") {
+        let typed =
+            |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
+        return match fields.text("slash").and_then(typed) {
+            Ok(Order { command, asked }) => {
+                Ok(Parsed { command, name: asked.row.name, id, typed: Some(asked) })
+            }
+            Err(bad) => Err(BadLine { id, ..bad }),
+        };
+    }
+    let row = fields.text("cmd").and_then(named).map_err(|bad| BadLine { id: id.clone(), ..bad })?;
+    match row.command(&fields) {
+        Ok(command) => Ok(Parsed { command, name: row.name, id, typed: None }),
+        Err(bad) => Err(BadLine { name: Some(row.name), id, ..bad }),
+    }
+}
+
+fn parse_words(line: &str) -> Result<Parsed, BadLine> {
+    let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let (name, command) = match word {
+        "send" => ("send", Command::Send { room: None, content: Content::Text(rest.into()) }),
+        "connect" => {
+            let addr =
+                json::value("addr", rest.trim()).map_err(|bad| BadLine { name: Some("connect"), ..bad })?;
+            ("connect", Command::Connect(addr))
+        }
+        _ => {
+            // A line of a wrapped invitation cannot be told from other letters.
+            let line = if is_fragment(line) { "…" } else { line };
+            let message =
+                format!("'{}' is neither a JSON object nor 'send TEXT' or 'connect ADDR'", quote(line));
+            return Err(BadLine::new("bad_json", message));
+        }
+    };
+    Ok(Parsed { command, name, id: None, typed: None })
+}
+
+/// The row of a `cmd`.
+pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
+    let rows = || TABLE.iter().filter(|row| !row.is_variant);
+    rows().find(|row| row.name == name).ok_or_else(|| {
+        let names: Vec<&str> = rows().map(|row| row.name).collect();
+        let message = format!("unknown command '{}'; the commands are {}", quote(name), names.join(", "));
+        BadLine::new("bad_command", message)
+    })
+}
+
+/// The row of a command of `warren ctl`.
+pub(crate) fn of_shell(name: &str) -> Option<&'static Row> {
+    TABLE.iter().find(|row| row.shell == name)
+}
+
+/// The commands of `warren ctl`. `is_top`: only those that also work without that word.
+pub(crate) fn grammars(is_top: bool) -> Vec<Grammar> {
+    TABLE.iter().filter_map(|row| row.grammar(is_top)).collect()
+}
+
+impl Row {
+    fn command(&self, fields: &Fields) -> Result<Command, BadLine> {
+        self.check_built()?;
+        (self.build)(fields)
+    }
+
+    pub(super) fn check_built(&self) -> Result<(), BadLine> {
+        self.missing
+            .map_or(Ok(()), |noun| Err(BadLine::new("not_built", Refusal::NotBuilt(noun).to_string())))
+    }
+
+    /// What a command line gives for one of its arguments.
+    pub(super) fn words<'a>(&self, values: &'a Values, name: &str) -> Vec<&'a str> {
+        let given = values.iter().filter(|(at, _)| self.arguments[*at].field == name);
+        given.map(|(_, word)| word.as_str()).collect()
+    }
+
+    /// The JSON of a command line, as the command `name`.
+    pub(super) fn call(&self, name: &str, values: &Values) -> Result<Object, BadLine> {
+        let mut call = Object::command(name);
+        for argument in self.arguments.iter().filter(|argument| !argument.key.is_empty()) {
+            let words = self.words(values, argument.field);
+            if !words.is_empty() {
+                call = add(call, argument, &words.join(" "))?;
+            }
+        }
+        Ok(call)
+    }
+}
+
+/// Adds the field that an argument fills.
+fn add(call: Object, argument: &Spec, word: &str) -> Result<Object, BadLine> {
+    if !argument.is_number {
+        return Ok(call.text(argument.key, word));
+    }
+    let number: u32 = word.parse().map_err(|_| {
+        let name = if argument.is_operand { String::new() } else { format!("--{} ", argument.field) };
+        BadLine::new("bad_value", format!("{name}'{}' is not a whole number", quote(word)))
+    })?;
+    Ok(call.number(argument.key, number))
+}
+
+impl Order {
+    /// A command that is complete without words: a typed text, or a pasted invitation.
+    pub(super) fn of(command: Command) -> Self {
+        let row = if matches!(command, Command::Send { .. }) { &table::SEND } else { &table::JOIN };
+        Order { command, asked: Asked::bare(row) }
+    }
+}
+
+impl Asked {
+    pub(super) fn new(row: &'static Row, call: &Object) -> Self {
+        Asked { row, fields: Fields::typed(json::read(&call.clone().line()).unwrap_or(JsonValue::Null)) }
+    }
+
+    /// For a command whose answer has all that its words need.
+    pub(super) fn bare(row: &'static Row) -> Self {
+        Asked { row, fields: Fields::typed(JsonValue::Null) }
+    }
+
+    /// For what was said in a room before.
+    pub(super) fn history() -> Self {
+        Self::bare(&table::HISTORY)
+    }
+
+    /// Checks the fields.
+    pub(super) fn order(self) -> Result<Order, BadLine> {
+        Ok(Order { command: self.row.command(&self.fields)?, asked: self })
+    }
+
+    /// The answer in the words of a shell, without the last newline. `is_terminal`: no script reads it, so the name of
+    /// each room says whether it is private.
+    pub(super) fn in_shell(&self, answer: &JsonValue, is_terminal: bool) -> String {
+        let is_private = is_terminal.then(|| answer.has("private"));
+        View { asked: &self.fields.value, answer, is_terminal, is_private }
+            .fill(self.row.says, self.row.lines)
+    }
+
+    /// The same in the words of a chat; empty if events show what the command does.
+    pub(super) fn in_chat(&self, answer: Answer, node: &Handle, is_terminal: bool) -> String {
+        let template = self.row.tells.unwrap_or(self.row.says);
+        if template.is_empty() {
+            return String::new();
+        }
+        let answer = Ok(answer);
+        let line = privacy::of_answer(json::answer_line(self.row.name, None, &answer), &answer, node);
+        let answer = &json::read(&line).unwrap_or(JsonValue::Null);
+        let room = answer.text("room").parse::<Room>().ok().filter(|_| is_terminal);
+        let is_private = room.and_then(|room| node.room(Some(&room))).map(|(_, is_private)| is_private);
+        View { asked: &self.fields.value, answer, is_terminal, is_private }.fill(template, self.row.lines)
+    }
+}
+
+#[cfg(test)]
+mod tests;

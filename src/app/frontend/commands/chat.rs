@@ -1,0 +1,90 @@
+//! The commands behind a slash, as the terminal and the node's page take them.
+
+use super::{Asked, Order, Row, TABLE};
+use crate::app::{
+    cli::current::{Spec, Times},
+    frontend::{
+        display::View,
+        json::{BadLine, Object, quote},
+    },
+};
+
+/// Columns of a command with its operands in the help.
+const COLUMNS: usize = 17;
+
+/// Parses what follows the slash. `room`: the one that typed lines go to.
+pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<Order, BadLine> {
+    let bad = |why| BadLine::new("bad_command", why);
+    let (word, mut rest) = first_word(line);
+    let row = TABLE.iter().find(|row| !word.is_empty() && row.chat.split(' ').any(|name| name == word));
+    let takes_text = |row: &Row| operands(row).any(|operand| operand.times == Times::Many);
+    if line.contains('\n') && !row.is_some_and(takes_text) {
+        return Err(bad("only /msg and /me take several lines; nothing was sent".into()));
+    }
+    let Some(row) = row else {
+        let word = quote(word);
+        return Err(bad(format!(
+            "/{word} is not a command; /help lists the commands, //{word} sends it as text"
+        )));
+    };
+    row.check_built()?;
+    let (mut call, mut room) = (Object::command(row.name), room);
+    let mut operands = operands(row).peekable();
+    rest = rest.trim();
+    while let Some(operand) = operands.next() {
+        // The last one is the rest of the line.
+        let given;
+        (given, rest) = match operands.peek() {
+            Some(next) if next.times == Times::Many => first_word(rest),
+            Some(_) => (first_word(rest).0, first_word(rest).1.trim_start()),
+            None => (rest, ""),
+        };
+        match given {
+            "" if operand.times == Times::Optional || row.is_room_implied && room.is_some() => {}
+            "" => return Err(bad(format!("/{word} needs a word more: {}", usage(row, true)))),
+            _ if operand.key == "room" => room = Some(given),
+            _ => call = super::add(call, operand, given)?,
+        }
+    }
+    Asked::new(row, &call.maybe("room", room.as_ref())).order()
+}
+
+/// The first name of each command with its slash, and with a space if an operand has to follow.
+pub(in crate::app::frontend) fn names() -> Vec<String> {
+    let name = |row: &Row| {
+        let needs_more = operands(row).any(|operand| operand.times != Times::Optional);
+        format!("/{}{}", first_word(row.chat).0, if needs_more { " " } else { "" })
+    };
+    offered().map(name).collect()
+}
+
+/// The lines of `/help`.
+pub(super) fn help(_: &View<'_>) -> Vec<String> {
+    let line = |usage: &str, brief: &str| format!("{usage:<0$} {brief}", COLUMNS - 1);
+    let mut lines: Vec<String> = offered().map(|row| line(&usage(row, false), row.brief)).collect();
+    lines.push(line("//text", "send text that begins with /"));
+    lines
+}
+
+fn offered() -> impl Iterator<Item = &'static Row> {
+    TABLE.iter().filter(|row| !row.chat.is_empty() && row.missing.is_none())
+}
+
+fn operands(row: &Row) -> impl Iterator<Item = &'static Spec> + use<> {
+    row.arguments.iter().filter(|argument| argument.is_operand)
+}
+
+/// As `/msg PEER TEXT`. `needs_room`: there is no current room.
+fn usage(row: &Row, needs_room: bool) -> String {
+    let mut usage = format!("/{}", first_word(row.chat).0);
+    for operand in operands(row) {
+        let is_optional = operand.times == Times::Optional || row.is_room_implied && !needs_room;
+        let (before, after) = if is_optional { (" [", "]") } else { (" ", "") };
+        usage = usage + before + &operand.field.to_ascii_uppercase() + after;
+    }
+    usage
+}
+
+fn first_word(text: &str) -> (&str, &str) {
+    text.split_once(char::is_whitespace).unwrap_or((text, ""))
+}

@@ -1,0 +1,130 @@
+//! The rows for contacts and rights in the table of commands.
+
+use super::row::{Row, command, operand, switch, variant_of};
+use crate::{
+    app::{
+        cli::current::{Spec, Times},
+        frontend::{
+            display::View,
+            json::{BadLine, Fields, Reading, quote},
+            text,
+        },
+    },
+    engine::{
+        api::current::{Command, ContactCommand},
+        settings::contacts::{self, Right},
+    },
+};
+
+const PEER: Spec =
+    operand("peer", "name of a contact, a peer ID, or 'room NAME' for the members of a private room")
+        .fills("peer")
+        .times(Times::Optional);
+const RIGHTS: Spec = operand(
+    "right",
+    "a port, as 22, 53/udp or 192.168.1.9:80; files, which then arrive without being accepted; or operator",
+)
+.fills("rights")
+.times(Times::Optional);
+
+pub(super) const CONTACTS: Row = command("contacts", contacts)
+    .takes(&[
+        operand("action", "rename or remove (default: list the contacts)")
+            .fills("action")
+            .times(Times::Optional),
+        operand("name", "name of the contact").fills("peer").times(Times::Optional),
+        operand("new", "its new name").fills("name").times(Times::Optional),
+    ])
+    .lists(holders)
+    .everyday(
+        "contacts",
+        "List, rename or remove contacts. These are the peers that 'warren pair' has named.",
+    )
+    .says("{action}d {peer}\n{@lines}|{action}d {peer}|{@lines}|no contacts yet; 'warren pair' makes one")
+    .chat("contacts", "list, rename or remove them");
+
+pub(super) const ALLOW: Row = command("allow", allow)
+    .takes(&[
+        switch("undo", "withdraw these rights instead, or all of them"),
+        PEER,
+        RIGHTS.times(Times::Many),
+    ])
+    .lists(holders)
+    .everyday(
+        "allow",
+        "Give rights to a peer, or list them. 'warren allow laptop 22' opens a port at once, and after restarts.",
+    )
+    .says(NO_RIGHTS);
+
+pub(super) const ALLOW_IN_CHAT: Row = variant_of("allow", allow)
+    .takes(&[PEER, RIGHTS])
+    .lists(holders)
+    .says(NO_RIGHTS)
+    .chat("allow", "list rights, or give a port, files or operator");
+
+pub(super) const DISALLOW: Row =
+    command("disallow", |f| Ok(Command::Contact(ContactCommand::Disallow(peer(f)?, rights(f)?))))
+        .takes(&[PEER.times(Times::Once), RIGHTS])
+        .lists(holders)
+        .chat("disallow", "withdraw rights");
+
+const NO_RIGHTS: &str = "{@lines}|nobody has a right here; 'warren allow NAME 22' gives one";
+
+fn contacts(fields: &Fields) -> Result<Command, BadLine> {
+    let bad = |why| BadLine::new("bad_value", why);
+    let has = |name| fields.value.has(name);
+    Ok(Command::Contact(match (fields.optional("action")?, has("peer"), has("name")) {
+        (None | Some("list"), false, false) => ContactCommand::List,
+        (Some("remove"), true, false) => ContactCommand::Remove(peer(fields)?),
+        (Some("rename"), true, true) => {
+            ContactCommand::Rename(peer(fields)?, contacts::name(fields.text("name")?).map_err(bad)?)
+        }
+        (action, ..) => {
+            let action = quote(action.unwrap_or_default());
+            return Err(bad(format!("'{action}' is not like 'remove NAME' or 'rename NAME NEW'")));
+        }
+    }))
+}
+
+fn allow(fields: &Fields) -> Result<Command, BadLine> {
+    Ok(Command::Contact(match rights(fields)? {
+        rights if rights.is_empty() => ContactCommand::Rights(fields.optional("peer")?.map(quote)),
+        rights => ContactCommand::Allow(peer(fields)?, rights),
+    }))
+}
+
+/// What is too long for a peer ID or a room is cut, and then refused by the node.
+fn peer(fields: &Fields) -> Result<String, BadLine> {
+    fields.text("peer").map(quote)
+}
+
+fn rights(fields: &Fields) -> Result<Vec<Right>, BadLine> {
+    let mut rights = Vec::new();
+    // An empty word is refused: an unset variable of a script must not mean all rights.
+    for word in fields.optional("rights")?.into_iter().flat_map(|words| words.split(' ')) {
+        if !word.is_empty() || rights.is_empty() {
+            rights.push(quote(word).parse().map_err(|why| BadLine::new("bad_value", why))?);
+        }
+    }
+    Ok(rights)
+}
+
+/// As `pi (…RzfL4S), connected: may use 22, files; by the configuration: operator`.
+fn holders(view: &View<'_>) -> Vec<String> {
+    view.each("peers", &|one| {
+        let mut line = match (one.text("name"), one.text("room")) {
+            ("", "") => one.text("peerId").into(),
+            ("", room) => format!("room {room}"),
+            (name, _) => text::label(&one.text("peerId"), name, false),
+        };
+        line += if one.has("connected") { ", connected" } else { "" };
+        let mut joint = ": ";
+        for (list, words) in [("rights", "may use "), ("configured", "by the configuration ")] {
+            let rights = one.texts(list).join(", ");
+            if !rights.is_empty() {
+                line = line + std::mem::replace(&mut joint, "; ") + words + &rights;
+            }
+        }
+        line + if joint == ": " { ": no rights" } else { "" }
+    })
+}

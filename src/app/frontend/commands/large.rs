@@ -1,0 +1,50 @@
+//! The fields of the commands that carry a large value in parts, or a file.
+
+use crate::{
+    app::frontend::json::{BadLine, Fields},
+    base::{
+        base64,
+        model::{Data, large::Large},
+    },
+    engine::api::current::{Chore, Command, Part, Upload},
+};
+
+pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
+    let size = fields.whole("size")?.try_into().unwrap_or(usize::MAX);
+    let (media_type, name) = (fields.optional("mediaType")?, fields.optional("name")?);
+    let (is_retained, room) = (fields.flag("retain")?, fields.room()?);
+    Ok(Command::Part(Part::Begin(Upload {
+        data: Data::new(fields.parsed("subject")?, Vec::new(), is_retained),
+        media_type: media_type.unwrap_or_default().into(),
+        name: name.unwrap_or_default().into(),
+        room,
+        size,
+    })))
+}
+
+pub(super) fn append(fields: &Fields) -> Result<Command, BadLine> {
+    Ok(Command::Part(Part::Append(fields.payload()?)))
+}
+
+pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
+    let (offset, room) = (fields.number("offset")?.unwrap_or(0), fields.parsed("room")?);
+    let large = base64::decode(fields.text("reference")?).and_then(|bytes| Large::decode(&bytes));
+    let bad = || BadLine::new("bad_value", "'reference' is not that of an event 'large'".into());
+    Ok(Command::Part(Part::Read {
+        pauses: fields.flag("pause")?,
+        large: Box::new(large.ok_or_else(bad)?),
+        room,
+        offset,
+    }))
+}
+
+pub(super) fn save(fields: &Fields) -> Result<Command, BadLine> {
+    let dir = if fields.optional("path")?.is_some() { fields.path()? } else { ".".into() };
+    let name = fields.unquoted(fields.optional("name")?.unwrap_or_default());
+    Ok(Command::Chore(Chore::Save { room: fields.room()?, name, dir }))
+}
+
+pub(super) fn download(fields: &Fields) -> Result<Command, BadLine> {
+    let (transfer, offset) = (fields.whole("transfer")?, fields.number("offset")?.unwrap_or(0));
+    Ok(Command::Chore(Chore::Download { transfer, offset }))
+}

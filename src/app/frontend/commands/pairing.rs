@@ -1,0 +1,144 @@
+//! The fields of `pair`, and the words behind `/pair`, which are those of `warren pair`.
+
+use std::time::Duration;
+
+use super::{Asked, named};
+use crate::{
+    app::{
+        cli::current::Pair,
+        frontend::{
+            display::View,
+            json::{BadLine, Fields, Object, Reading, quote},
+        },
+    },
+    base::{limits, model::spelling},
+    engine::{
+        api::current::{Command, PairWish},
+        settings::contacts,
+    },
+};
+
+/// The command of a program.
+pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
+    if fields.flag("cancel")? {
+        return Ok(Command::Pair(None));
+    }
+    let code = fields.optional("code")?.map(str::parse).transpose().map_err(bad)?;
+    let name = fields.optional("name")?.map(contacts::name).transpose().map_err(bad)?;
+    let mut rights = Vec::new();
+    for word in
+        fields.optional("allow")?.unwrap_or_default().split([',', ' ']).filter(|word| !word.is_empty())
+    {
+        rights.push(quote(word).parse().map_err(bad)?);
+    }
+    if rights.len() > limits::PAIRING_RIGHTS {
+        return Err(bad("these are too many rights; grant further ones with 'warren allow'".into()));
+    }
+    let wait = match fields.number("wait")?.map(Duration::from_secs) {
+        None if code.is_some() => limits::PAIRING_SEARCH,
+        None => limits::PAIRING_CODE_AGE,
+        Some(wait) if !wait.is_zero() && wait <= limits::PAIRING_CODE_AGE => wait,
+        Some(wait) => return Err(bad_wait(&wait.as_secs().to_string())),
+    };
+    Ok(Command::Pair(Some(Box::new(PairWish { code, name, rights, room: fields.room()?, wait }))))
+}
+
+/// The command of a chat. Its current room is not meant.
+pub(super) fn typed(fields: &Fields) -> Result<Command, BadLine> {
+    let mut words = fields.optional("words")?.unwrap_or_default().split_whitespace();
+    let mut args = Pair::default();
+    while let Some(word) = words.next() {
+        let mut value = || words.next().map(String::from).ok_or_else(|| bad(format!("{word} needs a value")));
+        match word {
+            "--cancel" => return Ok(Command::Pair(None)),
+            "--allow" => args.allow.push(value()?),
+            "--name" => args.name = Some(value()?),
+            "--room" => args.room = Some(value()?),
+            "--wait" => args.wait = Some(value()?),
+            _ if !word.starts_with("--") => args.code.push(word.into()),
+            _ => {
+                let known = "--allow, --name, --room, --wait and --cancel";
+                return Err(bad(format!("/pair does not take '{}', only {known}", quote(word))));
+            }
+        }
+    }
+    Ok(call(&args)?.1)
+}
+
+/// The JSON of a command line, and the command that a node makes of it.
+pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), BadLine> {
+    let seconds = |word| spelling::time(word, 1000).and_then(|time| u32::try_from(time.as_secs()).ok());
+    let wait = args.wait.as_deref().map(|word| seconds(word).ok_or_else(|| bad_wait(word))).transpose()?;
+    let call = Object::command("pair")
+        .maybe("code", Some(args.code.join(" ")).filter(|_| !args.code.is_empty()).as_ref())
+        .maybe("name", args.name.as_ref())
+        .text("allow", &args.allow.join(","))
+        .maybe("room", args.room.as_ref())
+        .maybe_number("wait", wait.map(f64::from));
+    let command = Asked::new(named("pair")?, &call).order()?.command;
+    Ok((call, command))
+}
+
+/// The answer in a chat.
+pub(super) fn lines(view: &View<'_>) -> Vec<String> {
+    vec![match (view.answer.text("code"), view.answer.number("wait")) {
+        (_, None) => "the pairing has ended".into(),
+        ("", Some(wait)) => format!("looking for the other end, for up to {wait} s"),
+        (code, Some(wait)) => format!(
+            "at the other end, type /pair {code} or\n  warren pair {code}\n  \
+            the code works once, for {wait} s; /pair --cancel withdraws it"
+        ),
+    }]
+}
+
+fn bad_wait(word: &str) -> BadLine {
+    let most = limits::PAIRING_CODE_AGE.as_secs();
+    bad(format!("a pairing cannot wait '{}' seconds; give 1 to {most}", quote(word)))
+}
+
+fn bad(why: String) -> BadLine {
+    BadLine::new("bad_value", why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::app::frontend::commands::chat;
+
+    fn wish(line: &str) -> Result<Option<Box<PairWish>>, String> {
+        match chat::parse(line, Some("den")).map_err(|bad| bad.message)?.command {
+            Command::Pair(wish) => Ok(wish),
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_chat_takes_the_words_of_the_command_line() {
+        let bare = wish("pair").expect("valid").expect("a wish");
+        assert_eq!((bare.code, bare.room, bare.wait), (None, None, limits::PAIRING_CODE_AGE));
+        let full = wish("pair k7qd m2xw --allow 22,files 9htf 4bnr --name pi --allow operator --room family");
+        let full = full.expect("valid").expect("a wish");
+        assert_eq!(full.code, "K7QD-M2XW-9HTF-4BNR".parse().ok());
+        assert_eq!((full.name, full.room), ("pi".parse().ok(), "family".parse().ok()));
+        assert_eq!((full.rights.len(), full.wait), (3, limits::PAIRING_SEARCH));
+        assert!(wish("pair --cancel").expect("valid").is_none());
+    }
+
+    #[test]
+    fn wrong_words_are_named() {
+        for (words, part) in [
+            ("K7QD-M2XW-9HTF-4BNS", "mistyped"),
+            ("--allow ssh", "'ssh'"),
+            ("--allow", "--allow needs a value"),
+            ("--name me@pi", "'me@pi'"),
+            ("--wait 601", "'601'"),
+            ("--wait 0", "'0'"),
+            ("--wait soon", "'soon'"),
+            ("--control x", "'--control'"),
+            (&"--allow 1 ".repeat(limits::PAIRING_RIGHTS + 1), "too many"),
+        ] {
+            let why = wish(&format!("pair {words}")).expect_err(words);
+            assert!(why.contains(part), "{words}: {why}");
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! The table of commands. A row is all that the faces know of a command: its name in JSON, in a shell and in a chat, its
+//! arguments, how these become a [`Command`], and the words for its answer.
+
+use super::{
+    chat,
+    row::{Row, command, operand, option, switch, variant_of},
+};
+use crate::{
+    app::{
+        cli::current::{Spec, Times},
+        frontend::{
+            display,
+            json::{BadLine, Fields, Reading},
+        },
+    },
+    base::{
+        features::{self, MAIL, MAINLINE, PAIRING, QR, TRANSFERS},
+        limits,
+        model::{Content, Role},
+    },
+    engine::api::current::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails},
+};
+
+const PEER: Spec = operand("peer", "contact, nickname or peer ID").fills("nick");
+const TEXT: Spec = operand("text", "the message").fills("text").times(Times::Many);
+const ROOM: Spec = operand("room", "name of the room").fills("room");
+const ANY_ROOM: Spec =
+    operand("room", "name of the room (default: the node's first one)").fills("room").times(Times::Optional);
+const IN_ROOM: Spec = option("room", "name", "room (default: the node's first one)").fills("room");
+const TRANSFER: Spec = operand("number", "").counts("transfer");
+
+/// What programs send, and what a typed line without a slash is.
+pub(super) const SEND: Row =
+    command("send", |f| Ok(Command::Send { room: f.room()?, content: f.content()? }))
+        .takes(&[IN_ROOM, TEXT])
+        .shell(
+            "send",
+            "Send a message: the given words, or else each line of standard input that is not empty.",
+        );
+
+/// A pasted invitation is this command, too.
+pub(super) const JOIN: Row = command("join", |f| f.join())
+    .takes(&[operand("room", "name of the room, or an invitation").fills("room")])
+    .everyday("join", "Join a room, by its name or by an invitation.")
+    .says("in {@room} now")
+    .chat("join", "join a room and send to it")
+    .tells(
+        "you are in the {@kind} room {room} now; what you type goes there|\
+        you are in {room} now; what you type goes there",
+    );
+
+/// The terminal shows what was said before it joined in the same words.
+pub(super) const HISTORY: Row = command("history", |f| {
+    let room = f.room()?;
+    let limit = f.number("limit")?.unwrap_or(limits::HISTORY_SHOWN as u64);
+    let (before, wanted) = (f.number("before")?, f.earlier()?);
+    // Only their bytes limit the retained values.
+    let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
+    Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted, page: f.paging() })
+})
+.takes(&[option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit"), ANY_ROOM])
+.lists(display::history)
+.shell("history", "List what was said in a room lately, also while this node was away.")
+.chat("history", "list what was said lately")
+.tells("said before in {@room}:\n{@lines}|nothing was said in {@room} lately");
+
+/// In the order of the help.
+pub(super) static TABLE: &[Row] = &[
+    variant_of("status", |_| Ok(Command::Status))
+        .shell("overview", "Show all that status, rooms, peers and nat show, in this order."),
+    command("status", |_| Ok(Command::Status))
+        .lists(display::status)
+        .everyday("status", "Show what works, and what to do. It has the node's peer ID, addresses, rooms and counters.")
+        .chat("status", "what works, and what to do"),
+    command("whoami", |_| Ok(Command::WhoAmI))
+        .lists(display::addresses)
+        .chat("whoami", "show your peer ID and addresses")
+        .tells("you are {nick} ({peerId})\n  {@lines}|you are {nick} ({peerId})"),
+    command("whois", |f| Ok(Command::WhoIs(f.peer()?)))
+        .takes(&[PEER])
+        .shell("whois", "Show the peer ID and the nickname of a peer, also of a known one that is away.")
+        .says("{@peer}")
+        .chat("whois", "show the whole peer ID of a name"),
+    command("stats", |_| Ok(Command::Stats)),
+    command("peers", |_| Ok(Command::Peers))
+        .lists(display::peers)
+        .everyday("peers", "List the connected peers.")
+        .says("{@lines}|nobody is connected")
+        .chat("peers", "list connected peers")
+        .tells("{@count} connected:\n  {@lines}|nobody is connected; /connect ADDR dials a peer"),
+    command("rooms", |_| Ok(Command::Rooms))
+        .lists(display::rooms)
+        .shell("rooms", "List the rooms and their members.")
+        .says("{@lines}|in no room")
+        .chat("rooms", "list rooms and members")
+        .tells("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
+    variant_of("rooms", |_| Ok(Command::Rooms))
+        .lists(display::current_room)
+        .chat("names", "list who is in the current room")
+        .tells("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
+    JOIN,
+    command("leave", |f| Ok(Command::Leave(f.parsed("room")?)))
+        .takes(&[ROOM])
+        .or_current_room()
+        .everyday("leave", "Leave a room.")
+        .says("left {room}")
+        .chat("leave", "leave a room")
+        .tells("you left {room}"),
+    command("visit", |f| {
+        // To a program of 0.2, a field of that name is its own.
+        let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
+        Ok(Command::Visit(f.parsed("room")?, inviter, f.flag_if_any("sendOnly") == Some(true)))
+    }),
+    SEND,
+    variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))
+        .takes(&[TEXT])
+        .chat("me", "send an action"),
+    command("send_large", super::large::begin).only_with(features::HISTORY),
+    command("append", super::large::append).only_with(features::HISTORY),
+    command("read", super::large::read).only_with(features::HISTORY),
+    command("attach", |f| Ok(Command::Chore(Chore::Attach { room: f.room()?, path: f.path()? })))
+        .takes(&[IN_ROOM, operand("file", "path of the file").fills("path")])
+        .shell("attach", "Send a file to all members of a room, as it is.")
+        .says("attached in {@room}")
+        .chat("attach", "send a file to the room")
+        .only_with(features::HISTORY),
+    command("save", super::large::save)
+        .takes(&[
+            IN_ROOM,
+            option("dir", "path", "where to save it (default: the current directory)").fills("path"),
+            operand("name", "its name, or the six digits that the history shows (default: the latest)")
+                .fills("name")
+                .times(Times::Optional),
+        ])
+        .shell("save", "Save an attachment of a room. A name that is taken gets a number.")
+        .says("saved as {path}")
+        .chat("save", "save an attachment")
+        .only_with(features::HISTORY),
+    command("download", super::large::download).needs(TRANSFERS).only_with(features::HISTORY),
+    command("qr", |f| {
+        let bad = || BadLine::new("bad_value", "'text' is too long for a QR code; pass it on as it is".into());
+        Ok(Command::Echo(Answer::Qr(crate::app::frontend::qr::rows(f.text("text")?).ok_or_else(bad)?).into()))
+    })
+    .only_with(QR),
+    command("listen", |f| {
+        let keep = f.flag_if_any("keep") == Some(true);
+        Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live"), keep })
+    })
+        .takes(&[
+            option("room", "name", "room whose messages to print; may be repeated (default: all that the node is in)")
+                .times(Times::Many),
+            switch("names", "print room and author even if the output is not a terminal"),
+            switch("own", "print what other clients of this node send, too"),
+        ])
+        .shell(
+            "listen",
+            "Print received messages, one per line, until interrupted or the node ends. At a terminal with room and \
+            author, otherwise the texts alone.",
+        ),
+    HISTORY,
+    command("follow", |f| {
+        Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start: f.start()?, is_joined: f.flag("joined")? })
+    }),
+    command("send_lines", |f| Ok(Command::SendLines { room: f.room()?, lines: f.lines()? })),
+    command("confirm", |f| {
+        let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
+        Ok(Command::Confirm { room: f.room()?, lines })
+    }),
+    command("invite", |f| Ok(Command::Invite { room: f.room()?, role: f.role()? }))
+        .takes(&[ANY_ROOM])
+        .lists(display::invitation)
+        .chat("invite", "print a line that lets others in")
+        .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
+    variant_of("invite", |f| Ok(Command::Invite { room: f.room()?, role: Some(Role::Member) }))
+        .takes(&[ROOM])
+        .lists(display::invitation)
+        .chat("private", "make a private room, or invite to it")
+        .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
+    command("pair", super::pairing::command).only_with(PAIRING),
+    variant_of("pair", super::pairing::typed)
+        .takes(&[operand("code", "").fills("words").times(Times::Optional)])
+        .lists(super::pairing::lines)
+        .chat("pair", "make a contact; --name, --allow, --room")
+        .only_with(PAIRING),
+    command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? }))
+        .chat("revoke", "end its open invitations")
+        .tells("nobody can join by an earlier invitation now"),
+    command("remove", |f| Ok(Command::Remove { room: f.room()?, peer: f.peer()? }))
+        .takes(&[IN_ROOM, PEER])
+        .shell("remove", "Remove a member of a private room of which this node is an owner: it gets a new key.")
+        .says(
+            "removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
+            removed {peerId}; the room has a new key",
+        )
+        .chat("remove", "remove a member of a private room")
+        .tells(
+            "removed {peerId}; the room has a new key. Still members by the same invitation: {others}|\
+            removed {peerId}; the room has a new key",
+        ),
+    command("direct", |f| Ok(Command::Mail(MailCommand::Send(f.peer()?, f.text("text")?.into()))))
+        .takes(&[
+            option("wait", "seconds", "fail unless the peer or its mailbox has the message within this time"),
+            PEER,
+            TEXT,
+        ])
+        .everyday("msg", "Send a message to one peer. The node keeps it until that peer has it.")
+        .chat("msg", "write to one peer")
+        .needs(MAIL),
+    command("typing", |f| match f.value.has("room") && f.peer_if_any()?.is_none() {
+        true => Ok(Command::Typing(f.parsed("room")?)),
+        false => Ok(Command::Mail(MailCommand::Typing(f.peer()?))),
+    })
+    .needs(MAIL),
+    command("inbox", |f| Ok(Command::Mail(MailCommand::Inbox { peer: f.peer_if_any()?, peek: f.flag("peek")? })))
+        .takes(&[operand("peer", "peer ID or nickname of the peer (default: all)").fills("nick").times(Times::Optional)])
+        .lists(display::inbox)
+        .shell("inbox", "List the messages from and to single peers. They count as read afterwards.")
+        .says("direct messages:\n{@lines}|direct messages: none")
+        .chat("inbox", "list direct messages")
+        .needs(MAIL),
+    command("send_file", send_file)
+        .takes(&[PEER, operand("file", "").fills("path")])
+        .chat("send", "offer a file or folder to one peer")
+        .needs(TRANSFERS),
+    variant_of("send_file", send_file)
+        .takes(&[
+            switch("copy", "give the node a copy, if it cannot read the file or the file will change"),
+            option("name", "name", "the name that it gets at the peer (default for standard input: stdin)"),
+            switch("no_wait", "do not wait"),
+            PEER,
+            operand("file", "path of a file, folder or pipe, or - for standard input").times(Times::Many),
+        ])
+        .everyday(
+            "send-file",
+            "Send files or folders to one peer. This command waits until they have arrived; if it is interrupted, the \
+             node goes on with those that it has offered.",
+        )
+        .needs(TRANSFERS),
+    command("send_copy", |f| {
+        let details = f.upload_details()?;
+        let (size, peer) = (if details.has_more { u64::MAX } else { f.whole("size")? }, f.peer()?);
+        Ok(Command::File(FileCommand::SendCopy { size, peer, name: f.text("name")?.into() }, details))
+    })
+    .needs(TRANSFERS),
+    command("upload", |f| {
+        Ok(Command::File(FileCommand::Upload(f.whole("transfer")?, f.bytes()?), f.upload_details()?))
+    })
+    .needs(TRANSFERS),
+    command("files", |_| file(FileCommand::List))
+        .takes(&[
+            option("accept", "n", "accept the file with this number").counts("transfer"),
+            option("cancel", "n", "decline the file with this number, or end its transfer").counts("transfer"),
+        ])
+        .lists(display::transfers)
+        .everyday("files", "List or accept files. The list has those that are offered, sent and received.")
+        .says("{@lines}|no file was sent or offered lately")
+        .chat("files", "list files with their numbers")
+        .needs(TRANSFERS),
+    command("accept_file", |f| file(FileCommand::Accept(f.whole("transfer")?)))
+        .takes(&[TRANSFER])
+        .lists(display::transfers)
+        .chat("accept", "accept a file")
+        .tells("")
+        .needs(TRANSFERS),
+    command("cancel_file", |f| file(FileCommand::Cancel(f.whole("transfer")?)))
+        .takes(&[TRANSFER])
+        .lists(display::transfers)
+        .chat("cancel", "decline a file, or end its transfer")
+        .tells("")
+        .needs(TRANSFERS),
+    super::contacts::CONTACTS.only_with(PAIRING),
+    super::contacts::ALLOW.only_with(PAIRING),
+    super::contacts::ALLOW_IN_CHAT.only_with(PAIRING),
+    super::contacts::DISALLOW.only_with(PAIRING),
+    command("mute", |f| Ok(Command::Mute(f.peer()?)))
+        .takes(&[switch("undo", "show them again"), PEER.times(Times::Optional)])
+        .shell(
+            "mute",
+            "Do not show the messages of a peer any more, also after a restart; without a peer, list those that are muted.",
+        )
+        .says("muted {@peer}"),
+    variant_of("mute", |f| Ok(Command::Mute(f.peer()?)))
+        .takes(&[PEER])
+        .chat("mute", "hide what a peer says")
+        .tells("{@label} is muted: you do not see what it says; /unmute ends that"),
+    command("unmute", |f| Ok(Command::Unmute(f.peer()?)))
+        .takes(&[PEER])
+        .says("no longer muted: {@peer}")
+        .chat("unmute", "show it again")
+        .tells("{@label} is not muted any more; /history has what it said"),
+    command("muted", |_| Ok(Command::Muted))
+        .lists(display::muted)
+        .says("{@lines}|nobody is muted")
+        .chat("muted", "list the muted peers")
+        .tells("muted:\n  {@lines}|nobody is muted; /mute PEER hides what a peer says"),
+    command("connect", |f| Ok(Command::Connect(f.parsed("addr")?)))
+        .takes(&[operand("addr", "multiaddr of a peer").fills("addr")])
+        .shell("connect", "Dial an address once.")
+        .says("dialling {addr}")
+        .chat("connect", "dial a peer"),
+    command("disconnect", |f| Ok(Command::Disconnect(f.parsed("peerId")?)))
+        .takes(&[operand("peer", "peer ID of the peer").fills("peerId")])
+        .shell("disconnect", "Close all connections to a peer.")
+        .says("disconnected from {peerId}"),
+    command("nick", |f| Ok(Command::Nick(f.parsed("nick")?)))
+        .takes(&[operand("name", "the new nickname").fills("nick")])
+        .shell("nick", "Change the nickname.")
+        .says("called {nick} now")
+        .chat("nick", "change your nickname")
+        .tells("you are {nick} now"),
+    command("nat", |_| Ok(Command::Nat))
+        .lists(display::nat)
+        .shell("nat", "Show the type of the node's NAT, and whether peers can dial the node."),
+    command("mainline", |f| f.mainline())
+        .takes(&[operand("state", "on or off (default: show which it is)").fills("state").times(Times::Optional)])
+        .shell(
+            "mainline",
+            "Turn BitTorrent's DHT on or off, in which nodes find each other without a server. The node remembers that.",
+        )
+        .says("the mainline DHT is {state}")
+        .chat("mainline", "turn BitTorrent's DHT on or off")
+        .needs(MAINLINE),
+    command("reload", |_| Ok(Command::Reload))
+        .shell("reload", "Read the configuration file again, as SIGHUP does.")
+        .says(
+            "changed: {changed}\nonly a restart changes: {restart}|changed: {changed}|\
+            nothing has changed\nonly a restart changes: {restart}|nothing has changed",
+        ),
+    // It asks the node for something harmless, so that its answer takes the way of all others.
+    variant_of("whoami", |_| Ok(Command::WhoAmI))
+        .lists(chat::help)
+        .chat("help h ?", "show this list")
+        .tells("commands:\n  {@lines}"),
+    command("quit", |_| Ok(Command::Quit))
+        .shell("quit", "Stop the node.")
+        .says("the node ends")
+        .chat("quit q exit", "stop the node, as Ctrl-D does")
+        .tells(""),
+];
+
+fn send_file(fields: &Fields) -> Result<Command, BadLine> {
+    file(FileCommand::Send { peer: fields.peer()?, path: fields.path()? })
+}
+
+fn file(command: FileCommand) -> Result<Command, BadLine> {
+    Ok(Command::File(command, UploadDetails::default()))
+}

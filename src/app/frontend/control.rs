@@ -1,0 +1,340 @@
+//! The control socket: the JSON lines of standard input and output, for several clients at once.
+//!
+//! A Unix stream socket that only its owner can connect to, from the moment that it exists. The queues of events and
+//! answers of each client are limited. A client that does not read loses events and receives their number; it does not
+//! block the others.
+
+pub(super) mod passing;
+mod upgraded;
+
+use std::{
+    fs,
+    io::{self, Write},
+    os::{
+        fd::OwnedFd,
+        unix::{
+            fs::{FileTypeExt, MetadataExt},
+            net::{UnixListener, UnixStream},
+        },
+    },
+    path::{Path, PathBuf},
+    task::Poll,
+    time::Duration,
+};
+
+use async_io::Async;
+use futures::{StreamExt, stream::FuturesUnordered};
+use rustix::fs::Mode;
+use smol::future;
+use socket2::{Domain, SockAddr, Socket, Type};
+
+use super::{
+    json::{self, BadLine, Upgrade},
+    json_lines::{self, Carrier, LineSource},
+    stdio::{Line, Lines, Output},
+};
+use crate::{
+    base::{features, files, limits, store, timeout::timeout},
+    engine::api::current::{Command, Handle},
+};
+
+/// A listening control socket. Dropping it removes its file.
+pub struct Control {
+    listener: Async<UnixListener>,
+    path: PathBuf,
+    /// Device and inode of the file: another node may have replaced it since.
+    file: (u64, u64),
+}
+
+/// Why there is no control socket.
+#[derive(Debug, thiserror::Error)]
+pub enum ControlError {
+    #[error("another warren listens at the control socket '{}'; give this one its own with --control", .0.display())]
+    InUse(PathBuf),
+    #[error("'{}' exists and is not a socket; name another path with --control", .0.display())]
+    NoSocket(PathBuf),
+    #[error("cannot create the control socket '{}': {why}", .path.display())]
+    Io { path: PathBuf, why: io::Error },
+}
+
+impl ControlError {
+    /// Whether another attempt at the same path has the same result. A node that listens there may end, and a file system
+    /// may be mounted later.
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            ControlError::InUse(_) => false,
+            ControlError::NoSocket(_) => true,
+            ControlError::Io { why, .. } => {
+                matches!(why.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::PermissionDenied)
+            }
+        }
+    }
+}
+
+impl Control {
+    /// Listens at `path`, and creates the directory if it is missing. The socket of a dead node is replaced.
+    ///
+    /// # Errors
+    /// A node listens there, there is another kind of file, or the file system refuses.
+    pub fn new(path: &Path) -> Result<Self, ControlError> {
+        let error = |why: io::Error| ControlError::Io { path: path.into(), why };
+        let dir = match path.parent() {
+            Some(dir) if !dir.as_os_str().is_empty() => dir,
+            _ => Path::new("."),
+        };
+        if !dir.exists() {
+            files::make_private_dir(dir).map_err(error)?;
+        }
+        // Held until the end of this function: two nodes must not take each other's new socket for that of a dead node.
+        let _lock = lock(dir);
+        remove_dead_socket(path)?;
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(error)?;
+        // On Linux the file gets the mode of the socket, so it never exists with another mode.
+        rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR).map_err(|e| error(e.into()))?;
+        socket.bind(&SockAddr::unix(path).map_err(error)?).map_err(error)?;
+        let file = fs::symlink_metadata(path).map(|file| (file.dev(), file.ino())).map_err(error)?;
+        socket.listen(limits::CONTROL_BACKLOG).map_err(error)?;
+        let listener = Async::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
+        Ok(Self { listener, path: path.into(), file })
+    }
+
+    /// Serves clients until the node has ended and they have received the last events.
+    pub async fn serve(self, handle: Handle) {
+        let mut clients = Clients::default();
+        loop {
+            let accepted = async { Some(self.listener.read_with(accept).await) };
+            let ended = async {
+                handle.ended().await;
+                None
+            };
+            // Serving the clients never completes, but goes on while the other two wait.
+            match future::or(ended, future::race(accepted, serve_clients(&mut clients))).await {
+                Some(Ok(stream))
+                    if clients.lines.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
+                {
+                    let is_brief = clients.lines.len() >= limits::CONTROL_CLIENTS;
+                    let time = is_brief.then_some(limits::CONTROL_VISIT);
+                    clients.lines.push(Box::pin(serve_lines(stream, handle.clone(), time, Carrier::Socket)));
+                }
+                Some(Ok(stream)) => refuse(&stream),
+                Some(Err(e)) => {
+                    log::warn!("the control socket accepts no clients for a while: {e}");
+                    timeout(limits::CONTROL_PAUSE, serve_clients::<()>(&mut clients)).await;
+                }
+                None => break,
+            }
+            // A stream of new clients must not starve the node.
+            future::yield_now().await;
+        }
+        while clients.lines.next().await.is_some() {}
+    }
+}
+
+fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
+    let (stream, _) = listener.accept()?;
+    stream.set_nonblocking(true).map(|()| stream)
+}
+
+impl Drop for Control {
+    fn drop(&mut self) {
+        let is_ours = |file: &fs::Metadata| (file.dev(), file.ino()) == self.file;
+        if fs::symlink_metadata(&self.path).is_ok_and(|file| is_ours(&file)) {
+            // If this fails, the next node replaces the file.
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// Removes the socket of a dead node.
+fn remove_dead_socket(path: &Path) -> Result<(), ControlError> {
+    let error = |why: io::Error| ControlError::Io { path: path.into(), why };
+    match fs::symlink_metadata(path) {
+        Ok(file) if !file.file_type().is_socket() => return Err(ControlError::NoSocket(path.into())),
+        Ok(_) => {}
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(e) => return Err(error(e)),
+    }
+    // Only a refused connection shows a dead node. A full queue or missing permission does not.
+    let probe = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(error)?;
+    probe.set_nonblocking(true).map_err(error)?;
+    match probe.connect(&SockAddr::unix(path).map_err(error)?) {
+        Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path).map_err(error),
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Err(error(e)),
+        _ => Err(ControlError::InUse(path.into())),
+    }
+}
+
+/// Locks a directory, so that no other node examines its sockets meanwhile. If the lock is never released, or the file
+/// system has none, the node goes on without it.
+fn lock(dir: &Path) -> Option<fs::File> {
+    store::lock(dir, limits::CONTROL_LOCK * limits::CONTROL_LOCK_TRIES as u32).ok().flatten()
+}
+
+/// One task for each client.
+#[derive(Default)]
+struct Clients {
+    lines: FuturesUnordered<future::Boxed<Option<Upgraded>>>,
+    upgraded: FuturesUnordered<future::Boxed<()>>,
+}
+
+/// A client that has left JSON lines.
+struct Upgraded(Wish, UnixStream, Handle);
+
+/// Its upgrade, and whether it offers the sockets for that.
+type Wish = (Result<Upgrade, BadLine>, bool);
+
+/// The commands of a client. They end at an upgrade, if it may ask for one.
+struct Commands<'a> {
+    lines: Lines,
+    upgrade: Option<&'a mut Option<Wish>>,
+}
+
+impl LineSource for Commands<'_> {
+    async fn next(&mut self) -> io::Result<Option<Line>> {
+        let line = self.lines.next().await?;
+        if let (true, Some(upgrade), Some(Line::Text(text))) =
+            (features::HAS_TUNNELS, &mut self.upgrade, &line)
+        {
+            **upgrade = Upgrade::parse(text).map(|upgrade| (upgrade, Upgrade::offers_sockets(text)));
+            return Ok(line.filter(|_| upgrade.is_none()));
+        }
+        Ok(line)
+    }
+
+    fn on_message(&mut self) {
+        self.lines.excuse();
+    }
+}
+
+impl Upgraded {
+    fn serve(self) -> future::Boxed<()> {
+        match features::HAS_TUNNELS {
+            true => Box::pin(upgraded::serve(self.0, self.1.into(), self.2)),
+            false => Box::pin(async {}),
+        }
+    }
+}
+
+/// Serves the clients. Never completes.
+fn serve_clients<T>(clients: &mut Clients) -> impl Future<Output = T> {
+    future::poll_fn(|cx| {
+        while let Poll::Ready(Some(client)) = clients.lines.poll_next_unpin(cx) {
+            match client {
+                Some(client) if clients.upgraded.len() < limits::CONTROL_UPGRADES => {
+                    clients.upgraded.push(client.serve())
+                }
+                Some(client) => refuse(&client.1),
+                None => {}
+            }
+        }
+        while let Poll::Ready(Some(())) = clients.upgraded.poll_next_unpin(cx) {}
+        Poll::Pending
+    })
+}
+
+/// Serves one client on this machine until it disconnects or the node ends.
+pub async fn serve_client(stream: UnixStream, handle: Handle) {
+    if let Some(client) = serve_lines(stream, handle.clone(), None, Carrier::Socket).await {
+        future::or(handle.ended(), client.serve()).await;
+    }
+}
+
+/// The same for an operator on another machine, which cannot upgrade: that would lend it the rights of this node at others.
+pub(super) async fn serve_operator(stream: UnixStream, handle: Handle) {
+    serve_lines(stream, handle.for_operator(), None, Carrier::Remote).await;
+}
+
+/// Serves JSON lines until the client disconnects or upgrades, until the node ends, or for some `time`.
+async fn serve_lines(
+    stream: UnixStream,
+    handle: Handle,
+    time: Option<Duration>,
+    carrier: Carrier,
+) -> Option<Upgraded> {
+    let events = handle.subscribe_limited(limits::CONTROL_EVENT_BYTES);
+    let mut upgrade = None;
+    let run = async {
+        // No other process shares this open file, so it can be non-blocking.
+        stream.set_nonblocking(true)?;
+        let lines = Lines::throttled(stream.try_clone()?.into());
+        let input = Commands { lines, upgrade: (carrier == Carrier::Socket).then_some(&mut upgrade) };
+        json_lines::run(
+            &handle,
+            events,
+            Some(input),
+            Output::non_blocking(stream.try_clone()?.into()),
+            carrier,
+        )
+        .await
+    };
+    let result = match time {
+        Some(time) => timeout(time, run).await,
+        None => Some(run.await),
+    };
+    match result {
+        Some(Err(e)) => log::debug!("a client of the control socket has failed: {e}"),
+        None => refuse(&stream),
+        Some(Ok(())) => {}
+    }
+    // The node may have ended.
+    let _ = handle.request(Command::Disconnected).await;
+    Some(Upgraded(upgrade?, stream, handle))
+}
+
+/// Sends an error to a client above the limit, if that does not block.
+pub(super) fn refuse(mut stream: &UnixStream) {
+    let message = format!("there are {} clients already; try again later", limits::CONTROL_CLIENTS);
+    let line = json::error(None, None, "too_many_clients", &message) + "\n";
+    // The socket is still non-blocking, and its empty buffer has room for a line.
+    let _ = stream.write_all(line.as_bytes());
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+    use crate::base::files::TestDir;
+
+    #[test]
+    fn it_is_private_and_is_removed_with_its_node() {
+        let dir = TestDir::new();
+        let path = dir.0.join("deep/er/control");
+        let control = Control::new(&path).expect("a socket");
+        let mode = fs::metadata(&path).expect("there").permissions().mode();
+        assert_eq!(mode & 0o7777, 0o600, "{mode:o}");
+        drop(control);
+        assert!(!path.exists());
+    }
+
+    #[test]
+    fn a_live_socket_stays_and_a_dead_one_is_replaced() {
+        let dir = TestDir::new();
+        let path = dir.0.join("control");
+        let living = Control::new(&path).expect("a socket");
+        assert!(matches!(Control::new(&path), Err(ControlError::InUse(_))));
+        assert!(path.exists(), "the second node did not remove it");
+        drop(living);
+        // A listener that is closed without its file being removed is what a killed node leaves behind.
+        drop(UnixListener::bind(&path).expect("binds"));
+        assert!(path.exists());
+        let next = Control::new(&path).expect("the dead one is replaced");
+        fs::remove_file(&path).expect("removes");
+        let other = Control::new(&path).expect("a socket");
+        drop(next);
+        assert!(path.exists(), "it belongs to another node now");
+        drop(other);
+    }
+
+    #[test]
+    fn another_file_is_not_replaced() {
+        let dir = TestDir::new();
+        let path = dir.0.join("control");
+        fs::write(&path, "precious").expect("writes");
+        assert!(matches!(Control::new(&path), Err(ControlError::NoSocket(_))));
+        assert_eq!(fs::read(&path).expect("reads"), b"precious");
+        let long = dir.0.join("x".repeat(120));
+        let refused = Control::new(&long).err().expect("a path that is too long");
+        assert!(refused.to_string().contains("xxx"), "{refused}");
+    }
+}

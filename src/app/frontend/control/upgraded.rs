@@ -1,0 +1,201 @@
+//! Clients of the control socket after an [`Upgrade`]: channels, forwarded ports and services.
+
+use std::{
+    future::poll_fn,
+    os::fd::{AsFd, OwnedFd},
+    sync::Arc,
+};
+
+use libp2p::PeerId;
+use smol::future;
+use socket2::Socket;
+
+use super::passing;
+use crate::{
+    app::frontend::json::{self, BadLine, Upgrade},
+    base::{features, limits, model::PeerName},
+    engine::{
+        api::current::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
+        ports::{self, Listener},
+        settings::{Grantee, Port, Service},
+    },
+    net::transport::readiness::PolledSocket,
+};
+
+/// Serves a client until it disconnects, or its socket belongs to a channel.
+pub(super) async fn serve(
+    (upgrade, has_sockets): (Result<Upgrade, BadLine>, bool),
+    socket: OwnedFd,
+    handle: Handle,
+) {
+    let mut client = UpgradedClient { socket: Arc::new(socket.into()), handle, has_sockets, called: None };
+    let result = match upgrade {
+        Ok(upgrade) => client.run(upgrade).await,
+        Err(bad) => return client.write(json::error(Some("upgrade"), Some("0"), bad.code, &bad.message)),
+    };
+    if let Err(refusal) = result {
+        client.answer(&Err(refusal));
+    }
+}
+
+struct UpgradedClient {
+    socket: Arc<Socket>,
+    handle: Handle,
+    /// See [`Upgrade::offers_sockets`].
+    has_sockets: bool,
+    /// The ID of the peer, and the name that the client has given it. Errors use that.
+    called: Option<[String; 2]>,
+}
+
+impl UpgradedClient {
+    async fn run(&mut self, upgrade: Upgrade) -> Result<(), Refusal> {
+        let command = match upgrade {
+            Upgrade::Open(peer, service) if self.has_sockets && features::FORWARD.is_built => {
+                let peer = self.resolve(peer).await?;
+                return self.open(peer, service).await;
+            }
+            Upgrade::Open(peer, service) => {
+                let (peer, socket) = (self.resolve(peer).await?, self.socket.clone());
+                let greeting = json::upgraded(&peer, None) + "\n";
+                return self
+                    .ask(TunnelCommand::Open(OpenChannel { peer, service, socket, greeting }))
+                    .await
+                    .map(drop);
+            }
+            Upgrade::Forward(..) if !features::FORWARD.is_built => {
+                return Err(Refusal::NotBuilt(features::FORWARD.noun));
+            }
+            Upgrade::Serve(..) if !features::REQUESTS.is_built => {
+                return Err(Refusal::NotBuilt(features::REQUESTS.noun));
+            }
+            Upgrade::Forward(peer, service, listen) => {
+                let peer = self.resolve(peer).await?;
+                return self.forward(peer, service, listen).await;
+            }
+            Upgrade::Serve(service, from) => return self.pass_calls(service, from).await,
+            Upgrade::Resolve(peer) => TunnelCommand::Resolve(peer),
+            Upgrade::Fleet { or_members } => TunnelCommand::Fleet { or_members },
+        };
+        self.answer(&self.ask(command).await);
+        Ok(())
+    }
+
+    /// A Unix socket shows no reset, so only the last answer tells the client that it has all data.
+    async fn open(&self, peer: PeerId, service: Service) -> Result<(), Refusal> {
+        let (mut client, mut sockets) = (self.watch()?, Vec::new());
+        self.greet(&peer, None);
+        read(&mut client, &mut sockets).await;
+        let socket = Arc::new(sockets.pop().ok_or_else(no_socket)?);
+        let open = OpenChannel { peer, service, socket, greeting: String::new() };
+        let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
+        let mut answer = Err(Refusal::Ended);
+        while let Some(next) = future::or(async { answers.recv().await.ok() }, async {
+            read(&mut client, &mut sockets).await.and(None)
+        })
+        .await
+        {
+            answer = Ok(next?);
+            self.answer(&answer);
+        }
+        self.answer(&answer);
+        Ok(())
+    }
+
+    async fn forward(&self, peer: PeerId, service: Service, listen: Port) -> Result<(), Refusal> {
+        let mut listen = Port { is_udp: service.is_udp(), ..listen };
+        let mut sockets = if self.has_sockets { Vec::new() } else { ports::bind(&mut listen, false)? };
+        let mut client = self.watch()?;
+        self.greet(&peer, Some(&listen));
+        if self.has_sockets {
+            read(&mut client, &mut sockets).await;
+            sockets.first().ok_or_else(no_socket)?;
+        }
+        let mut listeners = Listener::all(sockets, peer, &service)?;
+        loop {
+            let next = async { Some(poll_fn(|cx| Listener::poll_all(&mut listeners, cx)).await) };
+            match future::or(async { read(&mut client, &mut Vec::new()).await.and(None) }, next).await {
+                Some(Ok(open)) => {
+                    let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
+                    Listener::add(&mut listeners, answers);
+                }
+                Some(Err(refusal)) => self.answer(&Err(refusal)),
+                None => return Ok(()),
+            }
+        }
+    }
+
+    async fn pass_calls(&self, service: Service, from: Vec<Grantee>) -> Result<(), Refusal> {
+        let (calls, queue) = async_channel::bounded(limits::TUNNEL_CHANNELS);
+        let mut client = self.watch()?;
+        self.answer(&Ok(self.ask(TunnelCommand::Serve { service, from, calls }).await?));
+        let mut wanted = 0_usize;
+        loop {
+            let call = async {
+                if wanted > 0 { queue.recv().await.ok().map(Some) } else { future::pending().await }
+            };
+            match future::or(call, async { read(&mut client, &mut Vec::new()).await.map(|()| None) }).await {
+                // If this fails, the caller sees its channel end.
+                Some(Some(call)) => wanted -= usize::from(self.pass(call)),
+                Some(None) => wanted = wanted.saturating_add(1),
+                None => break,
+            }
+        }
+        // The calls that wait would stay in the queue for as long as the node has its other end.
+        while queue.try_recv().is_ok() {}
+        Ok(())
+    }
+
+    /// Returns whether the client has the call.
+    fn pass(&self, call: Call) -> bool {
+        passing::pass(self.socket.as_fd(), call.peer.to_base58().as_bytes(), &[call.socket]).is_ok()
+    }
+
+    async fn resolve(&mut self, name: PeerName) -> Result<PeerId, Refusal> {
+        let word = name.to_string();
+        let Answer::Peer(peer, _) = self.ask(TunnelCommand::Resolve(name)).await? else {
+            return Err(Refusal::Ended);
+        };
+        self.called = Some([peer.to_base58(), word]);
+        Ok(peer)
+    }
+
+    fn greet(&self, peer: &PeerId, listen: Option<&Port>) {
+        self.write(json::upgrade_answer(peer, listen).flag_if("sockets", self.has_sockets).line());
+    }
+
+    fn ask(&self, command: TunnelCommand) -> impl Future<Output = Result<Answer, Refusal>> {
+        self.handle.request(Command::Tunnel(command))
+    }
+
+    fn watch(&self) -> Result<PolledSocket, Refusal> {
+        PolledSocket::new(self.socket.clone()).map_err(|e| Refusal::Tunnel(e.to_string()))
+    }
+
+    fn answer(&self, result: &Result<Answer, Refusal>) {
+        let result = match (result, &self.called) {
+            (Err(Refusal::Tunnel(why)), Some([id, name])) => {
+                &Err(Refusal::Tunnel(why.replace(id.as_str(), name)))
+            }
+            _ => result,
+        };
+        self.write(json::answer_line("upgrade", Some("0"), result));
+    }
+
+    fn write(&self, line: String) {
+        // A client that does not read has hundreds of errors waiting, and loses the next ones.
+        let _ = self.socket.send((line + "\n").as_bytes());
+    }
+}
+
+/// Reads one byte, and the sockets that come with it. `None`: the client has disconnected.
+fn read(client: &mut PolledSocket, sockets: &mut Vec<Socket>) -> impl Future<Output = Option<()>> {
+    poll_fn(|cx| {
+        client
+            .poll_read(cx, |socket| passing::take(socket.as_fd(), &mut [0], sockets))
+            .map(|read| matches!(read, Ok(1)).then_some(()))
+    })
+}
+
+fn no_socket() -> Refusal {
+    Refusal::Tunnel("the node has received no socket; it may have too many open files".into())
+}

@@ -1,0 +1,332 @@
+//! `warren ctl`, `warren pub` and `warren sub`: clients of a node's control socket.
+//!
+//! This is a separate process with one thread and one socket, so it uses blocking I/O.
+
+mod client;
+mod contacts;
+mod cursor_file;
+mod escape;
+mod fleet;
+mod forward;
+mod input;
+mod large;
+mod mail;
+mod mainline;
+mod orders;
+mod page;
+mod pairing;
+mod pubsub;
+mod requests;
+mod room_guard;
+mod subscriber;
+mod transfers;
+
+pub(crate) use self::pairing::{pair_own_node, pair_running_node};
+pub(crate) use self::{
+    forward::{forward_port, ssh_arguments},
+    orders::run as run_command,
+    page::print_page,
+    pubsub::send_to_room,
+    requests::{answer_requests, ask_peer},
+    subscriber::print_room,
+};
+pub use self::{pubsub::OwnNode, requests::Spawn};
+
+use std::{
+    env, fs, io,
+    os::{fd::AsFd, unix::fs::MetadataExt},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use libp2p::Multiaddr;
+
+use self::{
+    client::{ControlClient, ReceivedLine},
+    input::InputLines,
+};
+use super::{
+    display,
+    json::{self, Object, Reading},
+    mainline::{LOCAL_ONLY, TO_INVITE},
+    qr,
+};
+use crate::{
+    app::cli::current::Invite,
+    base::{
+        features,
+        model::{InvitationError, NameError, PeerNameError, Role, Room, spelling},
+        standard_streams::{print_error, write},
+    },
+    engine::settings::{self, AddressError},
+};
+
+/// Why `warren ctl` ends without success.
+#[derive(Debug, thiserror::Error)]
+pub enum CtlError {
+    /// An argument is invalid.
+    #[error("{0}")]
+    Usage(String),
+    /// A peer or a command did not do what it was asked for.
+    #[error("{0}")]
+    Failed(String),
+    #[error("{0}")]
+    Name(#[from] NameError),
+    #[error("{0}")]
+    Invitation(#[from] InvitationError),
+    #[error("{0}")]
+    Address(AddressError),
+    #[error("'{word}' is not a peer ID ({why}); 'warren ctl peers' lists those connected")]
+    Peer { word: String, why: String },
+    #[error("{0}")]
+    PeerName(#[from] PeerNameError),
+    #[error("--undo needs the peer that is to be heard again; 'warren ctl mute' lists the muted ones")]
+    NobodyToUnmute,
+    #[error("no node listens at '{}' ({why}); start one with 'warren run', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)", .path.display())]
+    NoNode { path: PathBuf, why: io::Error },
+    #[error(
+        "no control socket is in the usual places; start a node, as by 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)"
+    )]
+    Nowhere,
+    #[error("a node of {owner} runs here, whose control socket '{}' is not for other users; use sudo", .path.display())]
+    NotAllowed { path: PathBuf, owner: String },
+    #[error("the connection with the node broke: {0}")]
+    Broken(io::Error),
+    #[error("give one of --owner, --keeper and --revoke, or --revoke --keeper")]
+    Invite,
+    #[error("'{0}' is private: join it with a node that stays, by 'warren ctl join' or 'warren run --room'")]
+    Private(Room),
+    #[error("give one of --accept and --cancel")]
+    AcceptAndCancel,
+    #[error("the node has ended")]
+    Gone,
+    #[error("the node accepts no more clients: {0}")]
+    Full(String),
+    #[error("{}", .0.why)]
+    Refused(RefusedCommand),
+    #[error("line {line} of standard input: {why}; the lines before it were sent")]
+    Line { line: usize, why: String },
+    #[error("standard input or output failed: {0}")]
+    Stdio(io::Error),
+    #[error("the name of a room is missing: warren pub ROOM [TEXT], warren sub ROOM")]
+    NoRoom,
+    #[error("--{0} needs a subject after the name of the room, as in 'den/kitchen/temp'")]
+    NoSubject(&'static str),
+    #[error("'{0}' is a text beside --file; give one of them")]
+    TwoTexts(String),
+    #[error("cannot send '{path}': {why}")]
+    File { path: String, why: String },
+    #[error("'{0}' follows the name of the room; name one room only")]
+    Word(String),
+    #[error("--{option} '{value}' is not a {}", match *option {
+        "wait" | "timeout" => ["time, as 30 for seconds, 90s or 2m", spelling::ambiguity_of_time(value)].concat(),
+        _ => "whole number".into(),
+    })]
+    Number { option: &'static str, value: String },
+    #[error("--since '{0}' is not a time up to 30 days, as 2h, 3d or 30m{more}", more = spelling::ambiguity_of_time(.0))]
+    Since(String),
+    #[error("cannot run a node: {0}")]
+    Start(String),
+    /// `has_more`: the input had not ended when its lines were counted.
+    #[error("nobody else was in room '{room}' for {} s, and {}{unsent} {} not sent; --wait SECONDS waits longer",
+        wait.as_secs(), if *has_more { "more than " } else { "" },
+        if *unsent == 1 { "message was" } else { "messages were" })]
+    Alone { room: Room, wait: Duration, unsent: usize, has_more: bool },
+    #[error("{failed} of {} lines could not be sent", failed + sent)]
+    Unsent { failed: usize, sent: usize },
+    #[error("{received} of {count} messages came in time")]
+    Few { received: usize, count: usize },
+    #[error("{0} messages were dropped: the reader of this output is too slow")]
+    Lagged(usize),
+}
+
+/// A refused command.
+#[derive(Debug)]
+pub struct RefusedCommand {
+    /// A message for humans.
+    why: String,
+    /// The node's line, if the node refused.
+    line: Option<String>,
+}
+
+impl RefusedCommand {
+    /// Whether the node has refused with this error code.
+    fn is(&self, code: &str) -> bool {
+        let refusal = self.line.as_deref().and_then(json::read);
+        refusal.is_some_and(|refusal| refusal.text("error") == code)
+    }
+}
+
+impl CtlError {
+    fn not_allowed(path: &Path) -> Self {
+        CtlError::NotAllowed { path: path.into(), owner: owner(path) }
+    }
+
+    /// 1: the node refused, or a file failed; 2: an argument is invalid; 3: no node answers; 4: messages were sent, and did
+    /// not arrive.
+    pub fn code(&self) -> u8 {
+        match self {
+            CtlError::Usage(_) | CtlError::Invite | CtlError::AcceptAndCancel | CtlError::Private(_) => 2,
+            CtlError::Name(_) | CtlError::Invitation(_) | CtlError::Address(_) | CtlError::Peer { .. } => 2,
+            CtlError::NoRoom | CtlError::Word(_) | CtlError::PeerName(_) | CtlError::NobodyToUnmute => 2,
+            CtlError::NoSubject(_) | CtlError::TwoTexts(_) => 2,
+            CtlError::Number { .. } | CtlError::Since(_) => 2,
+            CtlError::NoNode { .. }
+            | CtlError::Nowhere
+            | CtlError::NotAllowed { .. }
+            | CtlError::Broken(_)
+            | CtlError::Gone
+            | CtlError::Full(_) => 3,
+            CtlError::Refused(refusal) if refusal.is("undelivered") => 4,
+            _ => 1,
+        }
+    }
+}
+
+/// A closed output is not an error.
+pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
+    match result {
+        Err(CtlError::Stdio(e)) if e.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
+}
+
+/// Prints an invitation to a room, at a terminal with a QR code.
+pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
+    let room: Option<Room> = args.room.as_deref().map(Room::read).transpose()?;
+    let mut client = connect(args.control)?;
+    let given = [args.owner, args.keeper, args.revoke, args.private];
+    let role = match given {
+        [false, false, false, is_private] => is_private.then_some(Role::Member),
+        [true, false, false, _] => Some(Role::Owner),
+        [false, true, false, _] => Some(Role::Keeper),
+        [false, keepers, true, false] => {
+            client.ask(&Object::command("revoke").maybe("room", room.as_ref()).flag("keepers", keepers))?;
+            return print(if keepers {
+                "no node keeps the room any more"
+            } else {
+                "no earlier invitation admits any more"
+            });
+        }
+        _ => return Err(CtlError::Invite),
+    };
+    mainline::offer(&mut client, TO_INVITE, "localOnly")?;
+    let answer = invitation(&mut client, room, role)?.value;
+    let line = answer.text("invitation");
+    if is_terminal()
+        && let Some(code) = qr::code(line)
+    {
+        print(&code)?;
+    }
+    print(line)?;
+    if args.private {
+        client.warn_of_restart(answer.text("room"));
+    }
+    if features::MAINLINE.is_built && answer.has("localOnly") {
+        print_error(&format!("{LOCAL_ONLY}; --relay or 'warren ctl mainline on' lets other homes in"));
+    }
+    Ok(())
+}
+
+fn invitation(
+    client: &mut ControlClient,
+    room: Option<Room>,
+    role: Option<Role>,
+) -> Result<ReceivedLine, CtlError> {
+    let call =
+        Object::command("invite").maybe("room", room.as_ref()).maybe("role", role.map(Role::word).as_ref());
+    let answer = client.ask(&call)?;
+    if answer.value.has("existing") && role != Some(Role::Keeper) {
+        print_error(&display::not_new(answer.value.text("room")));
+    }
+    Ok(answer)
+}
+
+/// The advice of a node that runs on this machine, if there is one that this user may ask.
+pub fn advice() -> Option<String> {
+    of_running_node("advice")
+}
+
+/// A text in the status of that node.
+pub(crate) fn of_running_node(field: &str) -> Option<String> {
+    let status = connect(None).ok()?.ask(&Object::command("status")).ok()?.value;
+    Some(status.text(field).to_owned()).filter(|text| !text.is_empty())
+}
+
+fn address(word: String) -> Result<Multiaddr, CtlError> {
+    spelling::multiaddr(&word).map_err(|e| CtlError::Address(AddressError::new(&word, &e)))
+}
+
+/// Connects with the node at the given path, or else with the first one that runs.
+fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
+    let mut error = None;
+    for path in existing_sockets(word)? {
+        match ControlClient::connect(path) {
+            Ok(client) => return Ok(client),
+            // A node that was killed leaves its socket behind.
+            Err(e) => error = error.or(Some(e)),
+        }
+    }
+    Err(error.unwrap_or(CtlError::Nowhere))
+}
+
+/// Whether [`connect`] has failed because no node runs. A socket that the user has named means one node, and no other.
+fn is_nobody_there(error: &CtlError, word: &Option<String>) -> bool {
+    let is_named = word.is_some() || env::var_os("WARREN_CONTROL").is_some_and(|path| !path.is_empty());
+    features::PAIRING.is_built && !is_named && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
+}
+
+/// The given path, or else all default paths that exist.
+fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
+    let of = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    if let Some(path) = word.map(crate::base::files::os_text::decode).or_else(|| of("WARREN_CONTROL")) {
+        return Ok(vec![path]);
+    }
+    let mut found = Vec::new();
+    for dir in settings::control_dirs() {
+        let path = dir.join("control");
+        match fs::symlink_metadata(&path) {
+            Ok(_) => found.push(path),
+            Err(e) if e.kind() == io::ErrorKind::PermissionDenied && found.is_empty() => {
+                return Err(CtlError::not_allowed(&path));
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(found)
+}
+
+/// The user that a socket belongs to, or the first directory above it that can be seen, by name if it has one.
+fn owner(path: &Path) -> String {
+    let Some(file) = path.ancestors().find_map(|path| fs::metadata(path).ok()) else {
+        return "another user".into();
+    };
+    let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let is_owner = |line: &&str| line.split(':').nth(2).and_then(|id| id.parse().ok()) == Some(file.uid());
+    let name = users.lines().find(is_owner).and_then(|line| line.split(':').next());
+    name.map_or_else(|| format!("user {}", file.uid()), |name| format!("user '{name}'"))
+}
+
+/// Prints the node's line, even if it is a refusal. A closed output does not hide the refusal.
+fn print_json(answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
+    match &answer {
+        Ok(ReceivedLine { line, .. }) => print(line)?,
+        Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })) => print_progress(line)?,
+        Err(_) => {}
+    }
+    answer.map(drop)
+}
+
+/// Prints a line before the command's work is done. The work goes on if the reader has closed the output.
+fn print_progress(text: &str) -> Result<(), CtlError> {
+    unless_closed(print(text))
+}
+
+/// Whether a person reads the output.
+fn is_terminal() -> bool {
+    rustix::termios::isatty(io::stdout().as_fd())
+}
+
+fn print(text: &str) -> Result<(), CtlError> {
+    write(format!("{text}\n")).map_err(CtlError::Stdio)
+}

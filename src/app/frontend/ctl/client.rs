@@ -1,0 +1,341 @@
+//! The client's end of a control socket.
+
+use std::{
+    io::{self, BufRead, BufReader, Write},
+    os::{
+        fd::{AsFd, BorrowedFd, OwnedFd},
+        unix::net::UnixStream,
+    },
+    path::PathBuf,
+    thread,
+    time::{Duration, Instant},
+};
+
+use rustix::{
+    event::{PollFd, PollFlags, Timespec},
+    io::Errno,
+};
+use socket2::{Domain, SockAddr, Socket, Type};
+use tinyjson::JsonValue;
+
+use super::{CtlError, RefusedCommand};
+use crate::{
+    app::frontend::{
+        control::passing,
+        json::{self, Object, Reading, Upgrade},
+    },
+    base::{
+        limits,
+        model::{Room, spelling},
+        signals::Signals,
+        standard_streams::{print_error, waiting},
+    },
+};
+
+/// A connection with a node.
+pub(super) struct ControlClient {
+    stream: BufReader<UnixStream>,
+    /// The number of commands so far, which are their IDs.
+    pub(super) asked: u32,
+    /// Where the node listens, unless it runs in this process.
+    path: Option<PathBuf>,
+    /// The socket is where the packages for Debian and OpenWrt have theirs.
+    is_service: bool,
+    /// The room that this client has joined, in quotes. The node's warnings about it go to standard error.
+    room: Option<String>,
+    /// How long an answer may take.
+    pub(super) patience: Duration,
+    /// The longest line.
+    pub(super) line_bytes: usize,
+    /// These end a wait, instead of the process.
+    pub(super) signals: Option<Signals>,
+}
+
+/// A line from the node, and its JSON value.
+pub(super) struct ReceivedLine {
+    pub(super) line: String,
+    pub(super) value: JsonValue,
+}
+
+/// What a client waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited {
+    /// Bytes from the node.
+    Node,
+    /// Room in the output.
+    Output,
+    OutputDespiteSignals,
+}
+
+impl ControlClient {
+    /// A client of a node that is connected already.
+    pub(super) fn new(stream: UnixStream) -> Self {
+        let path = stream.peer_addr().ok().and_then(|addr| addr.as_pathname().map(PathBuf::from));
+        let stream = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, stream);
+        ControlClient {
+            stream,
+            asked: 0,
+            is_service: path
+                .as_ref()
+                .and_then(|path| path.to_str())
+                .is_some_and(|path| path.contains("/run/warren")),
+            path,
+            room: None,
+            patience: limits::CONTROL_TIMEOUT,
+            line_bytes: limits::CONTROL_LINE_BYTES,
+            signals: None,
+        }
+    }
+
+    pub(super) fn connect(path: PathBuf) -> Result<Self, CtlError> {
+        let connect = || -> io::Result<UnixStream> {
+            let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+            // This also limits the time to connect: a node that hangs accepts no connections from its queue.
+            socket.set_write_timeout(Some(limits::CONTROL_TIMEOUT))?;
+            socket.connect(&SockAddr::unix(&path)?)?;
+            Ok(UnixStream::from(OwnedFd::from(socket)))
+        };
+        match connect() {
+            Ok(stream) => Ok(ControlClient { path: Some(path), ..ControlClient::new(stream) }),
+            Err(why) if why.kind() == io::ErrorKind::PermissionDenied => Err(CtlError::not_allowed(&path)),
+            Err(why) => Err(CtlError::NoNode { path, why }),
+        }
+    }
+
+    /// The client is about to enter this room.
+    pub(super) fn warn_of(&mut self, room: &Room) {
+        self.room = Some(format!("'{room}'"));
+        // The log of a node in this process has it.
+        if let Some(doubt) = spelling::doubt("room", room.as_str()).filter(|_| self.path.is_some()) {
+            print_error(&doubt);
+        }
+    }
+
+    /// A command has taken the node into this room. The services of the packages do not remember that.
+    pub(super) fn warn_of_restart(&self, room: &str) {
+        if self.is_service && super::is_terminal() {
+            print_error(&format!(
+                "to return there after a restart, the service needs room '{room}' in its configuration"
+            ));
+        }
+    }
+
+    /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.
+    pub(super) fn ask(&mut self, command: &Object) -> Result<ReceivedLine, CtlError> {
+        self.ask_together(std::slice::from_ref(command))
+    }
+
+    /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer to the first.
+    pub(super) fn ask_together(&mut self, commands: &[Object]) -> Result<ReceivedLine, CtlError> {
+        let (mut lines, first) = (String::new(), self.asked + 1);
+        for command in commands {
+            self.asked += 1;
+            lines += &command.clone().number("id", self.asked).line();
+            lines.push('\n');
+        }
+        self.exchange(&lines, first)
+    }
+
+    /// Waits for the answer to a later one of these. `after`: how many commands follow it.
+    pub(super) fn answer_before(&mut self, after: u32) -> Result<ReceivedLine, CtlError> {
+        self.answer(self.asked - after, Instant::now())
+    }
+
+    /// Sends a command whose answer comes among the events.
+    pub(super) fn tell(&mut self, command: Object) -> Result<(), CtlError> {
+        self.stream
+            .get_mut()
+            .write_all((command.line() + "\n").as_bytes())
+            .map_err(|e| broken(e, self.patience))
+    }
+
+    /// Sends an upgrade and waits for its answer.
+    pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<ReceivedLine, CtlError> {
+        self.upgrade_with(upgrade, &[])
+    }
+
+    /// The same with sockets for the node. Unless the answer has `sockets`, the node is older and has ignored them.
+    pub(super) fn upgrade_with(
+        &mut self,
+        upgrade: &Upgrade,
+        sockets: &[Socket],
+    ) -> Result<ReceivedLine, CtlError> {
+        let _waiting = waiting(&match upgrade {
+            Upgrade::Open(peer, _) | Upgrade::Forward(peer, ..) => format!("a connection to {peer}"),
+            _ => "the node".into(),
+        });
+        let answer =
+            self.exchange(&(upgrade.object().flag_if("sockets", !sockets.is_empty()).line() + "\n"), 0)?;
+        if answer.value.has("sockets") {
+            passing::pass(self.stream.get_ref().as_fd(), b"\n", sockets)
+                .map_err(|e| broken(e, self.patience))?;
+            if let Upgrade::Open(..) = upgrade {
+                self.upgrade_again()?;
+            }
+        }
+        Ok(answer)
+    }
+
+    /// Waits for a further answer to an upgrade.
+    pub(super) fn upgrade_again(&mut self) -> Result<ReceivedLine, CtlError> {
+        self.answer(0, Instant::now())
+    }
+
+    /// The connection after an upgrade, without time limits.
+    pub(super) fn into_stream(self) -> Result<BufReader<UnixStream>, CtlError> {
+        let socket = self.stream.get_ref();
+        socket.set_read_timeout(None).and(socket.set_write_timeout(None)).map_err(CtlError::Broken)?;
+        Ok(self.stream)
+    }
+
+    /// Clients that upgrade come in bursts, and soon make way. So a first line that is refused for them is tried again.
+    fn exchange(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
+        let (path, began) = (self.path.take(), Instant::now());
+        loop {
+            match (self.exchange_once(line, id), &path) {
+                (Err(CtlError::Full(_)), Some(path)) if began.elapsed() < limits::CONTROL_PAUSE => {
+                    thread::sleep(began.elapsed().min(limits::CONTROL_LOCK));
+                    self.stream = Self::connect(path.clone())?.stream;
+                }
+                (answer, _) => return answer,
+            }
+        }
+    }
+
+    fn exchange_once(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
+        let began = Instant::now();
+        if let Err(e) = self.stream.get_mut().write_all(line.as_bytes()) {
+            return Err(self.read_refusal().unwrap_or_else(|| broken(e, self.patience)));
+        }
+        self.answer(id, began)
+    }
+
+    fn answer(&mut self, id: u32, began: Instant) -> Result<ReceivedLine, CtlError> {
+        loop {
+            let received = self.read(began)?.ok_or(CtlError::Gone)?;
+            let is_answer = received.value.number("id") == Some(id.into());
+            match received.value.text("event") {
+                "ok" if is_answer => return Ok(received),
+                "error" if is_answer => {
+                    let why = received.value.text("message").into();
+                    return Err(CtlError::Refused(RefusedCommand { why, line: Some(received.line) }));
+                }
+                "error" if received.value.text("error") == "too_many_clients" => {
+                    return Err(CtlError::Full(received.value.text("message").into()));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Reads why the node closed the connection, if it sent a reason.
+    fn read_refusal(&mut self) -> Option<CtlError> {
+        let received = self.read(Instant::now()).ok()??;
+        let is_full = received.value.text("error") == "too_many_clients";
+        is_full.then(|| CtlError::Full(received.value.text("message").into()))
+    }
+
+    /// Waits for the next line; `None` when the reader of `output` has closed it, at a signal, or at the deadline.
+    pub(super) fn next_event(
+        &mut self,
+        output: BorrowedFd<'_>,
+        deadline: Option<Instant>,
+    ) -> Result<Option<ReceivedLine>, CtlError> {
+        // Also while messages come without a pause.
+        if deadline.is_some_and(|deadline| deadline <= Instant::now())
+            || self.stream.buffer().is_empty() && !self.wait(Awaited::Node, output, deadline)?
+        {
+            return Ok(None);
+        }
+        self.read(Instant::now())?.map(Some).ok_or(CtlError::Gone)
+    }
+
+    /// Returns `false` when the reader of `output` has closed it, at a signal, or at the deadline.
+    pub(super) fn wait(
+        &self,
+        awaited: Awaited,
+        output: BorrowedFd<'_>,
+        deadline: Option<Instant>,
+    ) -> Result<bool, CtlError> {
+        let mut fds = [
+            // poll(2) always reports a closed reader.
+            PollFd::from_borrowed_fd(output, PollFlags::empty()),
+            match awaited {
+                Awaited::Node => PollFd::new(self.stream.get_ref(), PollFlags::IN),
+                Awaited::Output | Awaited::OutputDespiteSignals => {
+                    PollFd::from_borrowed_fd(output, PollFlags::OUT)
+                }
+            },
+            match &self.signals {
+                Some(signals) if awaited != Awaited::OutputDespiteSignals => {
+                    PollFd::from_borrowed_fd(signals.as_fd(), PollFlags::IN)
+                }
+                _ => PollFd::from_borrowed_fd(output, PollFlags::empty()),
+            },
+        ];
+        loop {
+            let rest = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            // The time that is left is less than the greatest one.
+            let rest = rest.and_then(|rest| Timespec::try_from(rest).ok());
+            match rustix::event::poll(&mut fds, rest.as_ref()) {
+                Err(Errno::INTR) => {}
+                Err(e) => return Err(CtlError::Broken(e.into())),
+                Ok(ready) => {
+                    let is_closed = fds[0].revents().contains(PollFlags::ERR);
+                    return Ok(ready > 0 && !is_closed && !fds[2].revents().contains(PollFlags::IN));
+                }
+            }
+        }
+    }
+
+    /// Reads a line, however slowly it comes within the patience since `began`; `None` at the end.
+    fn read(&mut self, began: Instant) -> Result<Option<ReceivedLine>, CtlError> {
+        let (mut line, patience) = (Vec::new(), self.patience);
+        loop {
+            if self.stream.buffer().is_empty() {
+                // The system refuses a time of 0.
+                let rest =
+                    self.stream.get_ref().set_read_timeout(Some(patience.saturating_sub(began.elapsed())));
+                rest.map_err(|_| broken(io::ErrorKind::TimedOut.into(), patience))?;
+            }
+            let length = match self.stream.fill_buf().and_then(|mut bytes| bytes.read_until(b'\n', &mut line))
+            {
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
+                length => length.map_err(|e| broken(e, patience))?,
+            };
+            self.stream.consume(length);
+            if line.is_empty() {
+                return Ok(None);
+            }
+            if length == 0 || line.len() > self.line_bytes {
+                let why = format!("a line has more than {} bytes, or no end", self.line_bytes);
+                return Err(CtlError::Broken(io::Error::new(io::ErrorKind::InvalidData, why)));
+            }
+            // Another version of the node may send other lines.
+            if line.pop_if(|byte| *byte == b'\n').is_some()
+                && let Ok(line) = String::from_utf8(std::mem::take(&mut line))
+                && let Some(value) = json::read(&line)
+            {
+                let message = || value.text("message");
+                if let Some(room) = &self.room
+                    && value.text("error") == "trouble"
+                    && message().contains(room.as_str())
+                {
+                    print_error(message());
+                }
+                return Ok(Some(ReceivedLine { line, value }));
+            }
+        }
+    }
+}
+
+fn broken(e: io::Error, patience: Duration) -> CtlError {
+    match e.kind() {
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+            let why = format!("no answer for {} s", patience.as_secs());
+            CtlError::Broken(io::Error::new(io::ErrorKind::TimedOut, why))
+        }
+        io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => CtlError::Gone,
+        _ => CtlError::Broken(e),
+    }
+}

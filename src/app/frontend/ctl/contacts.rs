@@ -1,0 +1,36 @@
+//! The peer ID of a contact, for a client that needs it before its command. A nickname would not do.
+
+use libp2p::PeerId;
+
+use super::connect;
+use crate::{
+    app::frontend::json::{Object, Reading},
+    base::{features, model::PeerName},
+    engine::settings::contacts,
+};
+
+/// A contact in this user's state directory, by name or peer ID.
+pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
+    if !features::PAIRING.is_built {
+        return None;
+    }
+    let list = crate::engine::settings::users_contacts();
+    match name {
+        PeerName::Id(peer) => list.get(peer),
+        PeerName::Word(name) => list.called(name),
+    }
+    .map(|contact| contact.peer)
+}
+
+/// The peer ID if the word names a contact of the node that runs, or else the word.
+pub(super) fn spelled_out(control: Option<String>, word: &str) -> String {
+    if !features::PAIRING.is_built {
+        return word.into();
+    }
+    let asked = || {
+        contacts::name(word).ok()?;
+        let answer = connect(control).ok()?.ask(&Object::command("allow").text("peer", word)).ok()?;
+        Some(answer.value.list("peers").first()?.text("peerId").into())
+    };
+    asked().unwrap_or(word.into())
+}

@@ -1,0 +1,188 @@
+//! The file of `warren sub --cursor`.
+//!
+//! ```text
+//! warren cursor 1 ROOM
+//! CURSOR
+//! POSITION        one line for each event since
+//! ```
+//!
+//! Positions are appended without waiting for the disk until `sub` ends: after a power cut the latest lines come again. A torn
+//! last line is ignored, and any other kind of file is refused.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read as _, Write as _},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+use rustix::{fs::FlockOperation, io::Errno};
+
+use super::CtlError;
+use crate::base::{
+    files::{durable, os_text},
+    limits,
+    model::{Room, cursor::Cursor},
+    store,
+};
+
+/// A cursor file, which no other process uses.
+pub(super) struct CursorFile {
+    path: PathBuf,
+    /// It holds the lock.
+    file: File,
+    /// The first line, with its end.
+    head: String,
+    /// The lines after that.
+    words: String,
+}
+
+impl CursorFile {
+    /// Returns the file, and its cursor unless it was missing or empty.
+    pub(super) fn open(path: String, room: &Room) -> Result<(Self, Option<Cursor>), CtlError> {
+        let path = os_text::decode(path);
+        let file = open_locked(&path).map_err(|e| failure(&path, &e))?;
+        // The file is replaced from time to time, and a link to it must stay one.
+        let path = fs::canonicalize(&path).unwrap_or(path);
+        let mut this =
+            CursorFile { path, file, head: format!("warren cursor 1 {room}\n"), words: String::new() };
+        let cursor = this.read().map_err(|e| failure(&this.path, &e))?;
+        Ok((this, cursor))
+    }
+
+    /// Replaces all by the cursor with which the node has answered.
+    pub(super) fn begin(&mut self, cursor: &str) -> Result<(), CtlError> {
+        self.words = cursor.into();
+        self.rewrite().map_err(|e| failure(&self.path, &e))
+    }
+
+    /// The event at a position is printed, or not wanted.
+    pub(super) fn advance(&mut self, position: &str) -> Result<(), CtlError> {
+        let end = self.words.len();
+        self.words += position;
+        self.words.push('\n');
+        match self.words.len() < limits::CURSOR_FILE_BYTES {
+            true => self.file.write_all(&self.words.as_bytes()[end..]),
+            false => self.rewrite(),
+        }
+        .map_err(|e| failure(&self.path, &e))
+    }
+
+    fn read(&mut self) -> io::Result<Option<Cursor>> {
+        let (mut bytes, most) = (Vec::new(), 2 * limits::CURSOR_FILE_BYTES);
+        self.file.try_clone()?.take(most as u64).read_to_end(&mut bytes)?;
+        let text = crate::base::text_input::decode(&bytes);
+        match text.strip_prefix(self.head.as_str()) {
+            _ if bytes.is_empty() => Ok(None),
+            Some(_) if bytes.len() == most => {
+                Err(io::Error::other(format!("it has more than {} bytes", most - 1)))
+            }
+            // A last line without an end is torn, unless it is the cursor: that is not appended.
+            Some(words) => parse(words.rsplit_once('\n').map_or(words, |(whole, _)| whole)).map(Some),
+            None => {
+                let first: String =
+                    text.chars().take_while(|c| *c != '\n').take(limits::CURSOR_WORD_CHARS).collect();
+                let head = self.head.trim_end();
+                Err(io::Error::other(format!(
+                    "it begins with '{first}', not with '{head}'; name another file"
+                )))
+            }
+        }
+    }
+
+    /// The new file is locked before it has the name, so that no other process gets between.
+    fn rewrite(&mut self) -> io::Result<()> {
+        self.words = format!("{}\n", parse(&self.words)?);
+        let temporary = store::with_suffix(&self.path, ".warren-new");
+        // A process that was killed may have left one.
+        let _ = fs::remove_file(&temporary);
+        let mut file = open_locked(&temporary)?;
+        file.write_all(format!("{}{}", self.head, self.words).as_bytes())?;
+        durable::sync(&file)?;
+        durable::rename(&temporary, &self.path)?;
+        self.file = file;
+        Ok(())
+    }
+}
+
+impl Drop for CursorFile {
+    fn drop(&mut self) {
+        // The output may be a file, which must have the lines before the cursor says so. After a failure, lines come again.
+        let _ = durable::sync(io::stdout()).and_then(|()| durable::sync(&self.file));
+    }
+}
+
+fn parse(words: &str) -> io::Result<Cursor> {
+    words.parse::<Cursor>().map_err(|e| io::Error::other(e.to_string()))
+}
+
+/// Creates the file if it is missing. A file system without locks is not an error.
+fn open_locked(path: &Path) -> io::Result<File> {
+    let file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
+    let is_locked =
+        rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK);
+    match file.metadata()? {
+        // Without a name, its user has just replaced it.
+        found if is_locked || found.nlink() == 0 => Err(io::Error::other("another 'warren sub' uses it")),
+        found if found.is_file() => Ok(file),
+        _ => Err(io::Error::other("it is not a regular file")),
+    }
+}
+
+fn failure(path: &Path, why: &io::Error) -> CtlError {
+    CtlError::Failed(format!("--cursor '{}' cannot be used: {why}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::files::TestDir;
+
+    fn open(dir: &TestDir) -> Result<(CursorFile, Option<String>), String> {
+        let path = dir.0.join("cursor").to_str().expect("text").into();
+        let (file, cursor) =
+            CursorFile::open(path, &"den".parse().expect("a name")).map_err(|e| e.to_string())?;
+        Ok((file, cursor.map(|cursor| cursor.to_string())))
+    }
+
+    #[test]
+    fn it_stays_small_and_locked_through_rewrites() {
+        let dir = TestDir::new();
+        let (mut file, cursor) = open(&dir).expect("new");
+        assert_eq!(cursor, None);
+        file.begin("7").expect("writes");
+        for number in 1..=0x10000 {
+            file.advance(&format!("4.9.1.{number:x}")).expect("writes");
+        }
+        assert!(open(&dir).is_err_and(|why| why.contains("another 'warren sub'")));
+        assert!(file.file.metadata().expect("there").len() < limits::CURSOR_FILE_BYTES as u64);
+        drop(file);
+        assert_eq!(open(&dir).expect("free").1.as_deref(), Some("7 4.9.1.10000"));
+        assert_eq!(fs::read_dir(&dir.0).expect("there").count(), 1);
+    }
+
+    #[test]
+    fn a_torn_last_line_is_ignored() {
+        let dir = TestDir::new();
+        fs::write(dir.0.join("cursor"), "warren cursor 1 den\n7\n4.9.1.1f\n4.9.1.2").expect("writes");
+        assert_eq!(open(&dir).expect("valid").1.as_deref(), Some("7 4.9.1.1f"));
+        fs::write(dir.0.join("cursor"), "\u{feff}warren cursor 1 den\r\n7 4.9.1.2").expect("writes");
+        assert_eq!(open(&dir).expect("as an editor saves it").1.as_deref(), Some("7 4.9.1.2"));
+    }
+
+    #[test]
+    fn another_file_is_quoted_and_left_alone() {
+        let dir = TestDir::new();
+        for (text, quoted) in [
+            ("warren cursor 1 dent\n7\n", "'warren cursor 1 dent'"),
+            ("warren cursor 2 den\n7\n", "'warren cursor 2 den'"),
+            ("milk", "'milk'"),
+            ("warren cursor 1 den\n7\neggs\n", "'eggs'"),
+            ("warren cursor 1 den\n", "''"),
+        ] {
+            fs::write(dir.0.join("cursor"), text).expect("writes");
+            assert!(open(&dir).is_err_and(|why| why.contains(quoted)), "{text}");
+            assert_eq!(fs::read_to_string(dir.0.join("cursor")).expect("there"), text);
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! `warren ctl --peer` and `--all`: the same commands for other nodes, through the one on this machine.
+
+use std::{
+    os::unix::net::UnixStream,
+    time::{Duration, Instant},
+};
+
+use super::{
+    CtlError, RefusedCommand,
+    client::{ControlClient, ReceivedLine},
+    connect, contacts, is_nobody_there, print_progress,
+    requests::seconds,
+};
+use crate::{
+    app::{
+        cli::current::Ctl,
+        frontend::{
+            commands::Asked,
+            display,
+            json::{self, Object, Reading, Upgrade},
+            text,
+        },
+    },
+    base::{
+        features, limits,
+        on_thread::{on_thread, start_reactor},
+        standard_streams::waiting,
+        timeout::timeout,
+    },
+    engine::{api::current::Command, settings::Service},
+};
+
+/// Runs a node with the user's identity and contacts until the command ends, and returns the client's end of a control
+/// connection with it. With `true`, it stays off the network.
+pub(crate) type StartUsers = fn(bool) -> Result<UnixStream, String>;
+
+/// The nodes that a command is for.
+#[derive(Clone)]
+pub(super) struct Addressee {
+    control: Option<String>,
+    peer: Option<String>,
+    is_all: bool,
+    time: Option<Duration>,
+    start: StartUsers,
+}
+
+/// What a command needs of the node on this machine.
+#[derive(Clone, Copy)]
+pub(super) enum Need<'a> {
+    /// That it runs, and stays.
+    Running,
+    /// Only what it has stored.
+    Files,
+    /// A connection to this peer. If that is a contact, any node of this user finds it.
+    Contact(&'a str),
+}
+
+impl Addressee {
+    pub(super) fn new(args: &Ctl, start: StartUsers) -> Result<Self, CtlError> {
+        if args.all && args.peer.is_some() {
+            return Err(CtlError::Usage("--peer and --all cannot be used together; give one of them".into()));
+        }
+        if !features::FLEET.is_built && (args.all || args.peer.is_some()) {
+            return Err(CtlError::Usage(format!("this warren was built without {}", features::FLEET.noun)));
+        }
+        let time = args.timeout.is_some().then(|| seconds(args.timeout.clone(), 0)).transpose()?;
+        Ok(Addressee {
+            control: args.control.clone(),
+            peer: args.peer.clone(),
+            is_all: args.all,
+            time,
+            start,
+        })
+    }
+
+    pub(super) fn is_all(&self) -> bool {
+        features::FLEET.is_built && self.is_all
+    }
+
+    /// Whether it is the node on this machine.
+    pub(super) fn is_local(&self) -> bool {
+        self.peer.is_none()
+    }
+
+    /// Connects with the one node that is meant.
+    pub(super) fn connect(&self) -> Result<ControlClient, CtlError> {
+        self.connect_for(Need::Running).map(|(client, _)| client)
+    }
+
+    /// The same, with a node of this process if none runs and such a one will do. Also returns whether it is that.
+    pub(super) fn connect_for(&self, need: Need<'_>) -> Result<(ControlClient, bool), CtlError> {
+        if self.is_all() && self.peer.is_none() {
+            return Err(CtlError::Usage("this command is for one node; use --peer instead of --all".into()));
+        }
+        let need = self.peer.as_deref().map_or(need, Need::Contact);
+        let is_enough = || match need {
+            Need::Running => false,
+            Need::Files => true,
+            Need::Contact(name) => name.parse().ok().and_then(|name| contacts::stored(&name)).is_some(),
+        };
+        let (mut client, is_own) = match connect(self.control.clone()) {
+            Err(e) if is_nobody_there(&e, &self.control) && is_enough() => {
+                let stream = (self.start)(matches!(need, Need::Files)).map_err(CtlError::Start)?;
+                (ControlClient::new(stream), true)
+            }
+            client => (client?, false),
+        };
+        if let Some(peer) = self.peer.as_ref().filter(|_| features::FLEET.is_built) {
+            client.patience = self.time.unwrap_or(limits::TUNNEL_ANSWER);
+            client.upgrade(&Upgrade::Open(peer.parse()?, Service::Control))?;
+            client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
+        }
+        client.patience = self.time.unwrap_or(limits::CONTROL_TIMEOUT);
+        Ok((client, is_own && self.peer.is_none()))
+    }
+
+    /// Asks all nodes of the fleet at once, prints their answers, and fails with the names of those that gave none.
+    pub(super) fn ask_all(
+        &self,
+        command: &Command,
+        call: &Object,
+        asked: &Asked,
+        json: bool,
+    ) -> Result<(), CtlError> {
+        let deadline = Instant::now() + self.time.unwrap_or(limits::FLEET_TIMEOUT);
+        if matches!(command, Command::Quit) {
+            return Err(CtlError::Usage("--all quit would leave no node to ask; use --peer".into()));
+        }
+        // Any member of a room can pretend to obey, and other commands have arguments, such as an invitation.
+        let or_members = matches!(
+            command,
+            Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
+        );
+        let no_thread = |e| CtlError::Failed(format!("the system refuses a thread ({e})"));
+        start_reactor().map_err(no_thread)?;
+        let fleet = connect(self.control.clone())?.upgrade(&Upgrade::Fleet { or_members })?.value;
+        let (nodes, mut answers, mut failed) = (fleet.list("nodes"), Vec::new(), Vec::new());
+        for node in nodes {
+            let peer = (!answers.is_empty()).then(|| node.text("peerId").into());
+            let (one, call) = (Addressee { is_all: !answers.is_empty(), peer, ..self.clone() }, call.clone());
+            let answer = on_thread(move || one.connect()?.ask(&call));
+            answers.push(answer.map_err(no_thread)?);
+        }
+        let _waiting = waiting(&"the other nodes of the fleet");
+        for (node, answer) in nodes.iter().zip(answers) {
+            let rest = deadline.saturating_duration_since(Instant::now());
+            let answer = smol::future::block_on(timeout(rest, answer.recv())).and_then(Result::ok);
+            let answer = answer
+                .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
+            let name = display::peer(node).trim_end().to_owned();
+            print_progress(&match (&answer, json) {
+                (Ok(answer), false) => {
+                    format!(
+                        "{name}\n    {}",
+                        text::printable(&asked.in_shell(&answer.value, super::is_terminal()))
+                    )
+                }
+                (Err(e), false) => format!("{name}\n    {}", text::printable(&e.to_string())),
+                (
+                    Ok(ReceivedLine { line, .. })
+                    | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })),
+                    true,
+                ) => json::fleet_answer(node.text("peerId"), line),
+                (Err(e), true) => json::fleet_answer(
+                    node.text("peerId"),
+                    &json::error(None, None, "tunnel", &e.to_string()),
+                ),
+            })?;
+            failed.extend(answer.is_err().then_some(name));
+        }
+        match failed.len() {
+            0 => Ok(()),
+            count => Err(CtlError::Failed(format!(
+                "{count} of {} nodes did not answer, or refused: {}",
+                nodes.len(),
+                failed.join(", ")
+            ))),
+        }
+    }
+}

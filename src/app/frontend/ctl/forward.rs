@@ -1,0 +1,242 @@
+//! `warren forward` and `warren ssh`.
+
+use std::{
+    env,
+    fs::File,
+    io::{self, BufRead, BufReader, Write},
+    net::Shutdown,
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::net::UnixStream,
+    },
+    thread,
+};
+
+use rustix::{
+    event::{PollFd, PollFlags},
+    io::Errno,
+};
+use socket2::Socket;
+
+use super::{
+    CtlError, address,
+    client::ControlClient,
+    connect, contacts, is_nobody_there, print_progress,
+    pubsub::{OwnNode, Start, open},
+};
+use crate::{
+    app::{
+        cli::current::{Forward, Ssh, ssh_option_words},
+        frontend::json::{Object, Reading, Upgrade},
+    },
+    base::{
+        limits,
+        model::PeerName,
+        on_thread,
+        standard_streams::{print_error, write},
+    },
+    engine::{
+        ports,
+        settings::{Port, Service},
+    },
+};
+
+/// Forwards a port until it is interrupted, or standard input and output until the peer closes.
+pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlError> {
+    let usage = || {
+        CtlError::Usage(format!("'{}' is not like '2222 PEER:22' or '--stdio PEER:22'", args.ports.join(" ")))
+    };
+    let (local, target) = match (&*args.ports, args.stdio) {
+        ([target], true) => ("0", target),
+        ([local, target], false) => (local.as_str(), target),
+        _ => return Err(usage()),
+    };
+    let (name, port) = target.split_once(':').ok_or_else(usage)?;
+    let peer: PeerName = name.parse()?;
+    let ([mut listen, port], is_localhost) = Port::ends(local, port).map_err(CtlError::Usage)?;
+    let find = |start| node(args.control.clone(), &args.bootstrap, start);
+    let (mut client, is_own) = find(start)?;
+    if args.stdio {
+        return join_stdio(client, &Upgrade::Open(peer, Service::Port(port)));
+    }
+    // This process holds the port, so that it stays bound while no node runs. If it may not bind it, perhaps the node may.
+    let mut sockets = ports::bind(&mut listen, is_localhost).unwrap_or_default();
+    let upgrade = Upgrade::Forward(peer, Service::Port(port), listen);
+    let answer = match client.upgrade_with(&upgrade, &sockets) {
+        // A node of 0.2 binds the port itself.
+        Err(CtlError::Refused(refusal)) if refusal.is("tunnel") && !sockets.is_empty() && !is_own => {
+            sockets.clear();
+            client = find(start)?.0;
+            client.upgrade(&upgrade)
+        }
+        answer => answer,
+    }?
+    .value;
+    let (id, listen) = (answer.text("peerId"), answer.text("listen"));
+    print_progress(&format!("forwarding {listen} to {port} at {id}"))?;
+    // A nickname may mean another peer after a restart.
+    let upgrade =
+        Upgrade::Forward(id.parse()?, Service::Port(port), listen.parse().map_err(CtlError::Usage)?);
+    loop {
+        match client.next_event(io::stderr().as_fd(), None) {
+            Ok(Some(error)) => print_error(&error.value.text("message").replace(id, name)),
+            Ok(None) => return Ok(()),
+            Err(e) if is_own => return Err(e),
+            Err(_) => {
+                // A node of this command would take the key from the one that restarts.
+                let mut attempt = || {
+                    let mut client = find(&|_| Err(String::new()))?.0;
+                    client.upgrade_with(&upgrade, &sockets).map(|_| client)
+                };
+                client = find_again(&mut attempt, &|| false).ok_or(CtlError::Gone)?;
+            }
+        }
+    }
+}
+
+/// The node has ended: repeats an attempt until it succeeds with the next one, or the command is stopped.
+pub(super) fn find_again(
+    attempt: &mut dyn FnMut() -> Result<ControlClient, CtlError>,
+    is_stopped: &dyn Fn() -> bool,
+) -> Option<ControlClient> {
+    print_error("the node has ended; waiting for it to start again");
+    let mut said = String::new();
+    while !is_stopped() {
+        thread::sleep(limits::NODE_RETRY);
+        match attempt() {
+            Ok(client) => {
+                print_error("the node is back");
+                return Some(client);
+            }
+            Err(CtlError::Refused(refusal)) if refusal.why != said => {
+                said = refusal.why;
+                print_error(&said);
+            }
+            Err(_) => {}
+        }
+    }
+    None
+}
+
+/// The command line of an `ssh` that reaches the peer through `warren forward --stdio`. No port is open to other users.
+pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
+    let (mut words, mut at) = (args.peer, 0);
+    while let Some(count @ 1..) = words.get(at).map(|word| ssh_option_words(word)) {
+        at += count;
+    }
+    let Some(destination) = words.get_mut(at) else {
+        return match words.first().is_some_and(|word| word == "-V" || word == "-Q") {
+            true => Ok([vec!["ssh".into()], words].concat()),
+            false => Err(CtlError::Usage("a peer is missing: warren ssh USER@PEER".into())),
+        };
+    };
+    let scheme = if destination.starts_with("ssh://") { "ssh://".len() } else { 0 };
+    let (user, rest) = destination.split_at(destination.rfind('@').map_or(scheme, |at| at + 1));
+    let (name, port) = rest.split_at(rest.find(':').filter(|_| scheme > 0).unwrap_or(rest.len()));
+    let (peer, is_contact) = match name.parse()? {
+        PeerName::Id(peer) => (peer.to_base58(), false),
+        word => match connect(args.control.clone()) {
+            Err(e) if is_nobody_there(&e, &args.control) => {
+                let unknown =
+                    || print_error(&format!("no contact is called '{name}', and a nickname needs a node"));
+                (contacts::stored(&word).ok_or(e).inspect_err(|_| unknown())?.to_base58(), true)
+            }
+            client => {
+                let peer = client?.upgrade(&Upgrade::Resolve(word))?.value.text("peerId").to_owned();
+                let is_contact = contacts::spelled_out(args.control.clone(), name) == peer;
+                (peer, is_contact)
+            }
+        },
+    };
+    // ssh and its proxy name the host in their errors. Any peer can take a nickname, and ssh refuses some characters.
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let host = if is_contact && is_plain && !name.starts_with('-') { name } else { &peer };
+    let program = env::current_exe().map_or("warren".into(), crate::base::files::os_text::encode);
+    let mut proxy = format!("-oProxyCommand={} forward --stdio {host}:%p", quote(&program));
+    if args.mainline {
+        proxy += " --mainline";
+    }
+    let control = ("control", args.control.as_slice());
+    for (option, values) in [control, ("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)]
+    {
+        values.iter().for_each(|value| proxy += &format!(" --{option} {}", quote(value)));
+    }
+    *destination = [user, host, port].concat();
+    Ok([vec!["ssh".into(), proxy, format!("-oHostKeyAlias={peer}")], words].concat())
+}
+
+/// The node that runs, or else one with this user's identity: rights belong to a peer ID. Also returns whether it is that.
+pub(super) fn node(
+    control: Option<String>,
+    words: &[String],
+    start: Start<'_>,
+) -> Result<(ControlClient, bool), CtlError> {
+    let mut own = OwnNode { bootstrap: Vec::new(), identity: None, is_user: true };
+    for word in words {
+        own.bootstrap.push(address(word.clone())?);
+    }
+    let (mut client, is_own) = open(control, own, start)?;
+    // Another command may have started it, with other addresses.
+    for word in words.iter().filter(|_| is_own) {
+        // It may be dialling that one already.
+        let _ = client.ask(&Object::command("connect").text("addr", word));
+    }
+    Ok((client, is_own))
+}
+
+fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError> {
+    let (ours, theirs) = UnixStream::pair().map_err(CtlError::Broken)?;
+    client.patience = limits::TUNNEL_ANSWER;
+    let is_taken = client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
+    // With a node of 0.2, the control connection is the channel, and nothing tells how it has ended.
+    let (mut channel, client) = match is_taken {
+        true => (BufReader::with_capacity(limits::TUNNEL_READ_BYTES, ours), Some(client)),
+        false => (client.into_stream()?, None),
+    };
+    let mut socket = channel.get_ref().try_clone().map_err(CtlError::Broken)?;
+    let mut upload = move || {
+        let mut input = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, io::stdin());
+        copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
+    };
+    let (done, uploaded) = std::sync::mpsc::channel();
+    // Nobody waits for the result after a failure of the other direction.
+    on_thread::detach(move || drop(done.send(upload()))).map_err(CtlError::Stdio)?;
+    match copy(&mut channel, &mut |bytes| write(bytes)) {
+        // The node says why.
+        Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
+        copied => copied.map_err(CtlError::Stdio)?,
+    }
+    // The reader has its end now, and the peer may still read. poll(2) reports when both directions have ended.
+    let null = File::open("/dev/null").map_err(CtlError::Stdio)?;
+    rustix::stdio::dup2_stdout(null).map_err(|e| CtlError::Stdio(e.into()))?;
+    while rustix::event::poll(&mut [PollFd::new(channel.get_ref(), PollFlags::empty())], None)
+        == Err(Errno::INTR)
+    {}
+    if let Some(mut client) = client {
+        // A slow peer may need long for the last of the input.
+        client.patience = limits::TUNNEL_PATIENCE * 2;
+        client.upgrade_again().map_err(|e| CtlError::Failed(e.to_string()))?;
+    }
+    match uploaded.recv_timeout(limits::GOODBYE) {
+        Ok(Ok(())) => Ok(()),
+        _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),
+    }
+}
+
+/// `io::copy` would bring `splice` and `sendfile` into the binary, and leave lines without an end in a buffer.
+fn copy(from: &mut dyn BufRead, to: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+    loop {
+        let bytes = from.fill_buf()?;
+        let length = bytes.len();
+        if length == 0 {
+            return Ok(());
+        }
+        to(bytes)?;
+        from.consume(length);
+    }
+}
+
+/// One word for the shell that runs a `ProxyCommand`, in which ssh expands `%`.
+fn quote(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''").replace('%', "%%"))
+}

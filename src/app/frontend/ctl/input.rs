@@ -1,0 +1,116 @@
+//! Standard input: each line is a message.
+
+use std::{fs::File, io, ops::Range, os::fd::AsFd, time::Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec};
+
+use super::{CtlError, escape};
+use crate::base::{
+    limits,
+    text_input::{NOT_TEXT, Splitter, is_utf16},
+};
+
+/// The lines that are not empty. A line costs no allocation and no system call.
+pub(super) struct InputLines {
+    input: File,
+    splitter: Splitter,
+    /// The number of the last line that was found, counted from 1.
+    number: usize,
+    /// Bytes of the longest message.
+    most: usize,
+    /// What was found and not yet returned: the place of a line, or none if it is too long.
+    ahead: Option<io::Result<Option<Range<usize>>>>,
+    /// The last line without its escapes.
+    unescaped: Vec<u8>,
+}
+
+/// Standard input without the buffer of the standard library.
+pub(super) fn standard() -> io::Result<File> {
+    io::stdin().as_fd().try_clone_to_owned().map(File::from)
+}
+
+impl InputLines {
+    /// `is_data`: the lines go under a subject. `is_escaped`: they are as `warren sub --escape` prints them.
+    pub(super) fn new(is_data: bool, is_escaped: bool) -> Result<Self, CtlError> {
+        let most = if is_data { limits::LARGE_BYTES } else { limits::TEXT_BYTES };
+        let mut splitter = Splitter::new(most);
+        (splitter.is_data, splitter.is_escaped) = (is_data, is_escaped);
+        let input = standard().map_err(CtlError::Stdio)?;
+        Ok(InputLines { input, splitter, number: 0, most, ahead: None, unescaped: Vec::new() })
+    }
+
+    /// Waits for the next message, and returns it with the number of its line; `None` at the end. It is UTF-8, unless it is data
+    /// and was escaped.
+    pub(super) fn next(&mut self) -> Option<Result<(usize, &[u8]), CtlError>> {
+        self.look_ahead(None);
+        let place = match self.ahead.take()? {
+            Ok(place) => place,
+            Err(e) => return Some(Err(CtlError::Stdio(e))),
+        };
+        let bad = |why| Some(Err(CtlError::Line { line: self.number, why }));
+        let mut line = place.map(|place| self.splitter.line(place));
+        if let Some(escaped) = line.filter(|_| self.splitter.is_escaped) {
+            if escape::read(escaped, &mut self.unescaped).is_none() {
+                return bad(r"it has a backslash that is none of \\, \n, \r, \t, \xHH and \c".into());
+            }
+            line = Some(&self.unescaped);
+        }
+        let may_be_binary = self.splitter.is_data && self.splitter.is_escaped;
+        let is_literal = self.splitter.is_data || self.splitter.is_escaped;
+        let is_text = |line| str::from_utf8(line).is_ok() && (is_literal || !is_utf16(line));
+        match line.filter(|line| line.len() <= self.most) {
+            None => bad(format!("it has more than {} bytes", self.most)),
+            Some(line) if may_be_binary || is_text(line) => Some(Ok((self.number, line))),
+            Some(_) if self.splitter.is_data => {
+                bad(format!("it is {NOT_TEXT}, or send it with --file or --escape"))
+            }
+            Some(_) => bad(format!("it is {NOT_TEXT}")),
+        }
+    }
+
+    /// Whether [`next`](Self::next) has a whole line, or an error, without waiting for the writer.
+    pub(super) fn is_ready(&mut self) -> bool {
+        self.look_ahead(Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))
+    }
+
+    /// Reads what is there, until nothing comes for a moment. Returns the number of lines, and whether there are more: some
+    /// inputs never end.
+    pub(super) fn count_rest(&mut self) -> (usize, bool) {
+        let (mut lines, give_up) = (0, Instant::now() + limits::PUBLISH_COUNT);
+        let pause = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+        while Instant::now() < give_up {
+            if let Some(line) = self.splitter.next() {
+                lines += usize::from(!line.is_ok_and(|place| place.is_empty()));
+            } else if !self.read(Some(&pause)).unwrap_or(false) {
+                return (lines + usize::from(self.ahead.is_some()), false);
+            }
+        }
+        (lines, true)
+    }
+
+    /// Finds the next line, and returns whether there is one. `patience`: for each read; `None` is without end.
+    fn look_ahead(&mut self, patience: Option<&Timespec>) -> bool {
+        while self.ahead.is_none() {
+            if let Some(line) = self.splitter.next() {
+                self.number += 1;
+                self.ahead = (!line.as_ref().is_ok_and(Range::is_empty)).then_some(Ok(line.ok()));
+                continue;
+            }
+            match self.read(patience) {
+                Ok(true) => {}
+                Ok(false) => return false,
+                Err(e) => self.ahead = Some(Err(e)),
+            }
+        }
+        true
+    }
+
+    /// Returns `false` at the end, and if nothing comes in time.
+    fn read(&mut self, patience: Option<&Timespec>) -> io::Result<bool> {
+        let mut fds = [PollFd::new(&self.input, PollFlags::IN)];
+        if self.splitter.has_ended() || rustix::event::poll(&mut fds, patience) == Ok(0) {
+            return Ok(false);
+        }
+        self.splitter.read(self.input.as_fd(), limits::LINES_READ_BYTES).map(|_| true)
+    }
+}

@@ -1,0 +1,114 @@
+//! Large values for `warren pub` and `warren sub`, which go through the control socket in parts.
+
+use std::{collections::VecDeque, time::Instant};
+
+use rustix::stdio::stdout;
+use tinyjson::JsonValue;
+
+use super::{
+    CtlError,
+    client::{ControlClient, ReceivedLine},
+};
+use crate::{
+    app::frontend::json::{self, Object, Reading},
+    base::{
+        base64, limits,
+        model::{Data, Room},
+    },
+};
+
+/// Returns the node's answer to the last part.
+pub(super) fn send(client: &mut ControlClient, room: &Room, data: &Data) -> Result<ReceivedLine, CtlError> {
+    let begin = Object::command("send_large").show("room", room).show("subject", &data.subject);
+    let mut answer = client.ask(&begin.flag("retain", data.is_retained).number("size", data.bytes.len()));
+    // The node is of 0.2, or was built without large values.
+    if matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("bad_command")) {
+        let why =
+            "this node takes at most 16384 bytes in a message; restart it with a newer or a full warren";
+        return Err(CtlError::Failed(why.into()));
+    }
+    // The node may wait for room in its budget, and later for a member to take the value.
+    client.patience = limits::CONTROL_TIMEOUT + limits::BODY_PATIENCE_MOST;
+    for part in data.bytes.chunks(limits::PART_BYTES) {
+        answer?;
+        answer = client.ask(&Object::command("append").text("bytes", &base64::encode(part)));
+    }
+    answer
+}
+
+/// The command for a file, with a path that the node finds from its own directory.
+pub(super) fn for_node(
+    chore: &crate::engine::api::current::Chore,
+    client: &mut ControlClient,
+) -> Result<Object, CtlError> {
+    use crate::{base::files::os_text, engine::api::current::Chore};
+    let (call, room, path) = match chore {
+        Chore::Attach { room, path } => (Object::command("attach"), room, path),
+        Chore::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
+        Chore::Download { .. } => return Err(CtlError::Usage("only programs download".into())),
+    };
+    client.patience = limits::CONTROL_TIMEOUT + limits::BODY_PATIENCE_MOST;
+    let whole =
+        std::path::absolute(os_text::decode(path)).map_err(|e| CtlError::Failed(format!("'{path}': {e}")))?;
+    Ok(call.maybe("room", room.as_ref()).text("path", &os_text::encode(whole)))
+}
+
+/// The events that were in the socket when a value had its turn. The node holds later ones back until that is read.
+#[derive(Default)]
+pub(super) struct Backlog {
+    lines: VecDeque<String>,
+}
+
+/// How the reading of a value ends.
+pub(super) enum Fetched {
+    Whole(Vec<u8>),
+    /// With the reason.
+    Lost(String),
+    /// By a signal, the deadline, or the end of the output.
+    Interrupted,
+}
+
+impl Backlog {
+    /// The next event, from here or else from the node.
+    pub(super) fn next(
+        &mut self,
+        client: &mut ControlClient,
+        deadline: Option<Instant>,
+    ) -> Result<Option<ReceivedLine>, CtlError> {
+        let Some(line) = self.lines.pop_front() else { return client.next_event(stdout(), deadline) };
+        let is_due = deadline.is_some_and(|deadline| deadline <= Instant::now());
+        Ok(json::read(&line).filter(|_| !is_due).map(|value| ReceivedLine { line, value }))
+    }
+
+    /// Reads the value of an event `large`. While its parts keep coming, the deadline waits.
+    pub(super) fn fetch(
+        &mut self,
+        client: &mut ControlClient,
+        event: &JsonValue,
+        deadline: Option<Instant>,
+    ) -> Result<Fetched, CtlError> {
+        let read = Object::command("read").text("room", event.text("room")).flag("pause", true);
+        let (read, mut bytes) = (read.text("reference", event.text("reference")), Vec::new());
+        loop {
+            client.tell(read.clone().number("offset", bytes.len()))?;
+            let deadline = deadline.map(|deadline| deadline.max(Instant::now() + limits::PART_GRACE));
+            let answer = loop {
+                let Some(ReceivedLine { line, value }) = client.next_event(stdout(), deadline)? else {
+                    return Ok(Fetched::Interrupted);
+                };
+                if value.text("cmd") == "read" {
+                    break value;
+                }
+                self.lines.push_back(line);
+            };
+            if answer.has("error") {
+                return Ok(Fetched::Lost(answer.text("message").into()));
+            }
+            let part = base64::decode(answer.text("bytes")).unwrap_or_default();
+            bytes.extend_from_slice(&part);
+            if part.is_empty() || event.number("size") == Some(bytes.len() as f64) {
+                return Ok(Fetched::Whole(bytes));
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! `warren msg`.
+
+use std::{fs::File, os::fd::AsFd, time::Instant};
+
+use super::{
+    CtlError, RefusedCommand, client::ReceivedLine, fleet::Need, orders::Job, print_json, print_progress,
+    pubsub::seconds,
+};
+use crate::{
+    app::frontend::json::{Object, Reading},
+    base::{limits, model::PeerName, standard_streams::waiting},
+};
+
+/// Sends a message, and prints its state; with `--wait` also the next one.
+pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
+    let (json, peer) = (job.is_json, job.words("peer").concat());
+    let wait = seconds("wait", job.words("wait").pop())?;
+    peer.parse::<PeerName>()?;
+    let command = Object::command("direct").text("nick", &peer).text("text", &job.words("text").join(" "));
+    let show = |received: &ReceivedLine| {
+        print_progress(if json { &received.line } else { received.value.text("state") })
+    };
+    let (mut client, is_own) = job.node.connect_for(Need::Contact(&peer))?;
+    // The node of this process ends with it.
+    let wait = wait.or(is_own.then_some(limits::TUNNEL_SEEK));
+    let sent = match client.ask(&command) {
+        refused @ Err(_) if json => return print_json(refused),
+        answer => answer?,
+    };
+    show(&sent)?;
+    let Some(wait) = wait else { return Ok(()) };
+    let (deadline, wait) = (Instant::now().checked_add(wait), wait.as_secs());
+    let _waiting = waiting(&format_args!("{peer} to receive it, for up to {wait} s"));
+    // A closed output must not end the wait.
+    let never_closed = File::open("/dev/null").map_err(CtlError::Stdio)?;
+    while let Some(next) = client.next_event(never_closed.as_fd(), deadline)? {
+        let is_it = next.value.text("messageId") == sent.value.text("messageId");
+        if is_it && matches!(next.value.text("state"), "held" | "delivered") {
+            return show(&next);
+        }
+    }
+    let why = format!("the message was not delivered within {wait} s; it stays in the outbox");
+    Err(CtlError::Refused(RefusedCommand { why, line: None }))
+}

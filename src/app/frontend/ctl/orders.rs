@@ -1,0 +1,256 @@
+//! `warren ctl`: gives a command of the table to a node, and prints the answer. Here are also the few commands that
+//! are more than one question and its answer.
+
+use std::{io, os::fd::AsFd};
+
+use super::{
+    CtlError, RefusedCommand,
+    client::{ControlClient, ReceivedLine},
+    contacts,
+    fleet::{Addressee, Need, StartUsers},
+    input::InputLines,
+    is_terminal, mail, mainline, print, print_json, transfers, unless_closed,
+};
+use crate::{
+    app::{
+        cli::current::{Ctl, Values},
+        frontend::{
+            commands::{self, Asked, Order, Row},
+            display,
+            json::{self, BadLine, Object, Reading},
+            mainline::TO_JOIN,
+            text::one_line,
+        },
+    },
+    base::{
+        faults::Kind,
+        features,
+        model::Room,
+        standard_streams::{print_error, waiting},
+    },
+    engine::api::current::Command,
+};
+
+/// A command line of `warren ctl`.
+pub(super) struct Job<'a> {
+    row: &'static Row,
+    values: &'a Values,
+    pub(super) node: Addressee,
+    pub(super) is_json: bool,
+}
+
+/// Runs the command of this name.
+pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers) -> Result<(), CtlError> {
+    let row =
+        commands::of_shell(name).ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
+    let values = match &values[..] {
+        // Its field in JSON is a peer ID.
+        [(at, peer)] if name == "disconnect" => {
+            &vec![(*at, contacts::spelled_out(options.control.clone(), peer))]
+        }
+        _ => values,
+    };
+    let job = Job { row, values, node: Addressee::new(options, start)?, is_json: options.json };
+    row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
+    let other = match (name, job.has("peer")) {
+        ("overview", _) => return overview(&job),
+        ("send", _) => return send(&job),
+        ("listen", _) => return listen(&job),
+        ("msg", _) if features::MAIL.is_built => return mail::send(&job),
+        ("send-file", _) if features::TRANSFERS.is_built => return transfers::send(&job),
+        ("mute", false) if job.has("undo") => return Err(CtlError::NobodyToUnmute),
+        ("mute", false) => "muted",
+        ("mute", true) if job.has("undo") => "unmute",
+        ("allow", false) if job.has("undo") => {
+            return Err(CtlError::Usage(
+                "--undo needs a peer; 'warren allow' lists those with rights".into(),
+            ));
+        }
+        ("allow", true) if job.has("undo") => "disallow",
+        _ => match (job.has("accept"), job.has("cancel")) {
+            (true, true) => return Err(CtlError::AcceptAndCancel),
+            (true, false) => "accept_file",
+            (false, true) => "cancel_file",
+            (false, false) => row.name,
+        },
+    };
+    let (Order { command, asked }, mut call) = job.order(other)?;
+    if let Command::History { .. } = command {
+        call = call.flag("exact", true);
+    }
+    // To list an inbox marks its messages as read.
+    if job.node.is_all() && name != "inbox" {
+        return job.node.ask_all(&command, &call, &asked, job.is_json);
+    }
+    let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
+    let (mut client, is_own) = job.node.connect_for(need)?;
+    match &command {
+        Command::Join(room) => client.warn_of(room),
+        // A node of 0.2 does not read an invitation that a mail program has wrapped.
+        Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
+        Command::History { .. } if features::HAS_LARGE => call = call.flag("attachments", true),
+        Command::Chore(chore) if features::HAS_LARGE => call = super::large::for_node(chore, &mut client)?,
+        _ => {}
+    }
+    let wait = waiting(&"the node's answer");
+    let answer = client.ask(&call);
+    drop(wait);
+    if is_own && other == "allow" && job.has("right") && answer.is_ok() {
+        print_error(
+            "no node runs here now; the right is stored for the next one, as 'warren run --no-stdin &'",
+        );
+    }
+    let answer = match command {
+        Command::Join(_) | Command::Accept(_) => answer.and_then(|joined| check_open(&mut client, joined)),
+        _ => answer,
+    };
+    if let (Command::Join(_) | Command::Accept(_), Ok(joined), true) =
+        (&command, &answer, job.node.is_local())
+    {
+        client.warn_of_restart(joined.value.text("room"));
+    }
+    job.show(&asked, answer)?;
+    if matches!(&command, Command::Accept(invitation) if invitation.has_mark()) && job.node.is_local() {
+        offer_mainline(&mut client, job.is_json)?;
+    }
+    Ok(())
+}
+
+/// Offers to turn on the DHT that an invitation needs. A program that wants JSON gets no question.
+fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlError> {
+    if !mainline::offer(client, TO_JOIN, if is_json { "" } else { "unasked" })? {
+        print_error(
+            "from another network, the invitation needs BitTorrent's DHT, which is off here; \
+             --mainline or 'warren ctl mainline on' turns it on",
+        );
+    }
+    Ok(())
+}
+
+impl Job<'_> {
+    /// What was given for an argument.
+    pub(super) fn words(&self, name: &str) -> Vec<&str> {
+        self.row.words(self.values, name)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        !self.words(name).is_empty()
+    }
+
+    /// The arguments as the command of this `cmd`: checked, and in JSON.
+    fn order(&self, name: &str) -> Result<(Order, Object), CtlError> {
+        let call = self.row.call(name, self.values).map_err(usage)?;
+        let order = commands::named(name).and_then(|row| Asked::new(row, &call).order());
+        Ok((order.map_err(usage)?, call))
+    }
+
+    fn show(&self, asked: &Asked, answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
+        if self.is_json {
+            return print_json(answer);
+        }
+        // With --peer, another machine has written it.
+        asked.in_shell(&answer?.value, is_terminal()).split('\n').try_for_each(|line| print(&one_line(line)))
+    }
+}
+
+/// Refuses a join after which the node knows that the room does not admit it. A warning about the room also comes behind the
+/// answer to the join, and before this one.
+fn check_open(client: &mut ControlClient, joined: ReceivedLine) -> Result<ReceivedLine, CtlError> {
+    let id = client.asked.to_string();
+    let status = client.ask(&Object::command("status"))?.value;
+    let closed = status.list("faults").iter().find(|fault| {
+        fault.text("kind") == Kind::RoomClosed.word() && fault.text("subject") == joined.value.text("room")
+    });
+    let Some(why) = closed.map(|fault| fault.text("message")) else { return Ok(joined) };
+    let line = Some(json::error(Some("join"), Some(&id), "closed", why));
+    Err(CtlError::Refused(RefusedCommand { why: why.into(), line }))
+}
+
+fn usage(bad: BadLine) -> CtlError {
+    CtlError::Usage(bad.message)
+}
+
+/// One process and one connection for what a page shows every few seconds.
+fn overview(job: &Job<'_>) -> Result<(), CtlError> {
+    let mut client = job.node.connect()?;
+    for name in ["status", "rooms", "peers", "nat"] {
+        if !job.is_json && name != "status" {
+            print("")?;
+        }
+        let (order, call) = job.order(name)?;
+        job.show(&order.asked, client.ask(&call))?;
+    }
+    Ok(())
+}
+
+/// Sends the given words, or each non-empty line of standard input, each after the node has accepted the last one.
+fn send(job: &Job<'_>) -> Result<(), CtlError> {
+    let room: Option<Room> = job.words("room").pop().map(Room::read).transpose()?;
+    let mut client = job.node.connect()?;
+    let mut send = |text: &str| {
+        let answer = client.ask(&Object::command("send").maybe("room", room.as_ref()).text("text", text));
+        if job.is_json { unless_closed(print_json(answer)) } else { answer.map(drop) }
+    };
+    if job.has("text") {
+        return send(&job.words("text").join(" "));
+    }
+    let mut lines = InputLines::new(false, false)?;
+    while let Some(next) = lines.next() {
+        let (line, text) = next?;
+        match send(&String::from_utf8_lossy(text)) {
+            Err(CtlError::Refused(refusal)) => {
+                return Err(CtlError::Line { line, why: refusal.why });
+            }
+            printed => printed?,
+        }
+    }
+    Ok(())
+}
+
+/// Prints received messages until the node ends or the output is closed.
+fn listen(job: &Job<'_>) -> Result<(), CtlError> {
+    let mut rooms: Vec<Room> = Vec::new();
+    for room in job.words("room") {
+        rooms.push(Room::read(room)?);
+    }
+    let (json, has_own, has_names) = (job.is_json, job.has("own"), job.has("names"));
+    let mut client = job.node.connect()?;
+    client.ask(&Object::command("listen"))?;
+    let status = client.ask(&Object::command("whoami"))?.value;
+    let joined = status.texts("rooms");
+    if let Some(room) = rooms.iter().find(|room| !joined.contains(&room.as_str())) {
+        let why = format!("not in room '{room}'; join it first");
+        return Err(CtlError::Refused(RefusedCommand { why, line: None }));
+    }
+    let is_terminal = is_terminal();
+    loop {
+        let ReceivedLine { line, value } = match client.next_event(io::stdout().as_fd(), None)? {
+            Some(received) => received,
+            None => return Ok(()),
+        };
+        let is_wanted = rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room"));
+        match value.text("event") {
+            "said" if !has_own => {}
+            // `warren ctl history` lists it.
+            "message" if value.has("history") => {}
+            "message" | "said" if is_wanted => match (json, has_names || is_terminal) {
+                (true, _) => print(&line)?,
+                (false, true) => print(&display::message(&value, is_terminal))?,
+                (false, false) => {
+                    let mut text = Vec::new();
+                    super::escape::flatten(value.text("text"), &mut text);
+                    print(&String::from_utf8_lossy(&text))?;
+                }
+            },
+            "gap" if is_wanted && json => print(&line)?,
+            "gap" if is_wanted => print_error(&display::gap(&value)),
+            "lagged" if json => print(&line)?,
+            "lagged" => {
+                let missed = value.number("missed").unwrap_or_default();
+                print_error(&format!("{missed} events were dropped: the reader of this output is too slow"));
+            }
+            "stopped" => return Ok(()),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! `warren pair`: opens a pairing at a node, and waits for its outcome.
+
+use std::{
+    io,
+    os::{fd::AsFd, unix::net::UnixStream},
+    time::Instant,
+};
+
+use super::{CtlError, address, client::ControlClient, existing_sockets, mainline, print};
+use crate::{
+    app::{
+        cli::current::Pair,
+        frontend::{
+            commands,
+            json::{Object, Reading},
+            mainline::TO_PAIR,
+            text::one_line,
+        },
+    },
+    base::{limits, standard_streams::print_error},
+};
+
+/// Pairs the node that runs on this machine. Returns `false` if there is none, and the arguments are valid.
+pub(crate) fn pair_running_node(args: &Pair) -> Result<bool, CtlError> {
+    call(args)?;
+    for path in existing_sockets(args.control.clone())? {
+        let mut client = match ControlClient::connect(path) {
+            // A dead node left it.
+            Err(CtlError::NoNode { .. }) if args.control.is_none() => continue,
+            client => client?,
+        };
+        for word in &args.bootstrap {
+            client.ask(&Object::command("connect").show("addr", &address(word.clone())?))?;
+        }
+        return pair(client, args, false).map(|_| true);
+    }
+    Ok(false)
+}
+
+/// Pairs the node of this process. Returns whether that has to stay on.
+pub(crate) fn pair_own_node(stream: UnixStream, args: &Pair) -> Result<bool, CtlError> {
+    pair(ControlClient::new(stream), args, true)
+}
+
+fn call(args: &Pair) -> Result<Object, CtlError> {
+    commands::pairing::call(args).map(|(call, _)| call).map_err(|bad| CtlError::Usage(bad.message))
+}
+
+fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, CtlError> {
+    let has_mainline = choose_mainline(&mut client, args)?;
+    let opened = client.ask(&call(args)?)?.value;
+    let mut notice = None;
+    match opened.text("code") {
+        "" => notice = Some(Instant::now() + limits::SILENT_WAIT),
+        code => print(&format!(
+            "{code}\non the other machine, type: warren pair {code}\n\
+            waiting for that; the code works once, for {} s, or until Ctrl-C",
+            opened.number("wait").unwrap_or_default()
+        ))?,
+    }
+    let outcome = loop {
+        match client.next_event(io::stdout().as_fd(), notice)? {
+            Some(event) if event.value.number("pairing") == opened.number("pairing") => break event.value,
+            Some(_) => {}
+            None if notice.take().is_some() => print_error(&format!(
+                "looking for the other end in this network{}, for up to {} s",
+                if has_mainline { ", at relays and in the DHT" } else { " and at relays" },
+                opened.number("wait").unwrap_or_default()
+            )),
+            None => return Err(CtlError::Failed("the output was closed, so the pairing has ended".into())),
+        }
+    };
+    let message = outcome.text("message");
+    if !outcome.has("peerId") {
+        return Err(CtlError::Failed(message.into()));
+    }
+    if outcome.has("incomplete") {
+        return Err(CtlError::Failed(message.replace('\n', "; ")));
+    }
+    if outcome.has("room") {
+        client.warn_of_restart(outcome.text("room"));
+    }
+    let has_chat = outcome.has("room") && super::is_terminal();
+    let stays = is_own && (has_chat || !args.allow.is_empty() || args.room.is_some());
+    if !stays {
+        return message.split('\n').try_for_each(|line| print(&one_line(line))).map(|()| false);
+    }
+    // The terminal of the node shows the outcome.
+    let mut note = String::from("this command stays on as the node until Ctrl-C; next time: warren run");
+    for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
+        values.iter().for_each(|value| note += &format!(" --{option} {value}"));
+    }
+    print(&note).map(|()| true)
+}
+
+/// Returns whether the DHT is on. The answer to the question is remembered, and so is `--mainline`, since later commands
+/// have to find the contact again. `--mainline-node` is not: those would use the public hosts instead.
+fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlError> {
+    let command = Object::command("mainline");
+    if !args.mainline_node.is_empty() {
+        let is_on = client.ask(&command)?.value.text("state") == "on";
+        if !is_on {
+            print_error("the node runs already, without the DHT: give --mainline-node to the node itself");
+        }
+        return Ok(is_on);
+    }
+    if args.mainline {
+        client.ask(&command.text("state", "on"))?;
+    }
+    mainline::offer(client, TO_PAIR, "unasked")
+}

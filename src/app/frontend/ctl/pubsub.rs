@@ -1,0 +1,420 @@
+//! `warren pub`, and what it shares with `warren sub`: both use a running node, or else one in this process.
+
+use std::{
+    collections::VecDeque,
+    fs::File,
+    io::{ErrorKind, Read as _},
+    os::unix::net::UnixStream,
+    time::{Duration, Instant},
+};
+
+use libp2p::Multiaddr;
+use tinyjson::JsonValue;
+
+use super::{
+    CtlError, InputLines, address, client::ControlClient, existing_sockets, input, large, print_json,
+    room_guard,
+};
+use crate::{
+    app::{
+        cli::current::Publish,
+        frontend::json::{self, Object, Reading},
+    },
+    base::{
+        limits,
+        model::{Content, Data, Invitation, Room, Subject, spelling},
+        scan,
+        standard_streams::{print_error, waiting, write},
+        text_input,
+    },
+    engine::rooms::series,
+};
+
+/// The node that a command needs if none runs.
+#[derive(Debug)]
+pub struct OwnNode {
+    pub bootstrap: Vec<Multiaddr>,
+    /// Its key file; otherwise it has a temporary key.
+    pub identity: Option<String>,
+    /// It has the key in the user's state directory instead.
+    pub is_user: bool,
+}
+
+/// Starts a node, and returns the client's end of a control connection with it.
+pub(super) type Start<'a> = &'a dyn Fn(OwnNode) -> Result<UnixStream, String>;
+
+/// Sends the given text, or each line of standard input.
+///
+/// # Errors
+/// The first line that could not be sent; with `--keep-going`, that there were some. Or that sent lines did not arrive.
+pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
+    let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
+    let is_public = !addrs.is_empty();
+    let visit = visit(&room, &mut addrs);
+    let subject = path.map(|path| path.parse()).transpose()?;
+    if args.retain && subject.is_none() {
+        return Err(CtlError::NoSubject("retain"));
+    }
+    if args.escape && (args.file.is_some() || !words.is_empty()) {
+        return Err(CtlError::Usage("--escape is for the lines of standard input; leave it out".into()));
+    }
+    let file = args.file.map(|path| read(path, words.first(), subject.is_some())).transpose()?;
+    let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
+    let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(limits::PUBLISH_WAIT);
+    let (mut client, is_own) = room_guard::open(&room, is_public, args.control, own, start)?;
+    client.warn_of(&room);
+    client.ask(&visit.flag("sendOnly", true))?;
+    let is_retained = args.retain;
+    let mut publisher = Publisher {
+        client,
+        room,
+        subject,
+        is_retained,
+        wait,
+        is_json: args.json,
+        sent: 0,
+        has_large: false,
+        is_older: false,
+    };
+    let result = match file {
+        Some(bytes) => publisher.send(bytes),
+        None if words.is_empty() => publisher.send_lines(args.keep_going, args.escape),
+        None => publisher.send(words.join(" ").into()),
+    };
+    let result = match result {
+        Ok(()) => publisher.confirm(),
+        Err(unsent @ CtlError::Unsent { .. }) => {
+            publisher.confirm().unwrap_or_else(|e| print_error(&e.to_string()));
+            Err(unsent)
+        }
+        failed => failed,
+    };
+    if is_own {
+        end(publisher.client);
+    }
+    match result {
+        // Other commands are done when nobody reads their output.
+        Err(CtlError::Stdio(e)) if e.kind() == ErrorKind::BrokenPipe => Err(CtlError::Failed(
+            "the output was closed before all was sent and confirmed; read all of it, or leave out --json"
+                .into(),
+        )),
+        result => result,
+    }
+}
+
+/// Ends the node of this process, which says goodbye. It may have ended already.
+pub(super) fn end(mut client: ControlClient) {
+    let _ = client.ask(&Object::command("quit"));
+}
+
+struct Publisher {
+    client: ControlClient,
+    room: Room,
+    /// What it sends is data for programs.
+    subject: Option<Subject>,
+    is_retained: bool,
+    /// How long to wait for a first peer.
+    wait: Duration,
+    is_json: bool,
+    sent: usize,
+    /// It has sent a large value, which a neighbour may take minutes to fetch.
+    has_large: bool,
+    /// The node is of 0.2, and takes one line at a time.
+    is_older: bool,
+}
+
+/// Lines that are read and not sent yet, with their numbers.
+type ReadyLines = VecDeque<Result<(usize, Vec<u8>), CtlError>>;
+
+impl Publisher {
+    fn send_lines(&mut self, keeps_going: bool, is_escaped: bool) -> Result<(), CtlError> {
+        let mut lines = InputLines::new(self.subject.is_some(), is_escaped)?;
+        let (mut ready, mut failed) = (ReadyLines::new(), 0);
+        loop {
+            let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
+            while (ready.is_empty()
+                || ready.len() < limits::BATCH_LINES && bytes < limits::LINES_READ_BYTES && lines.is_ready())
+                && let Some(next) = lines.next()
+            {
+                bytes += next.as_ref().map_or(0, |(_, line)| line.len());
+                ready.push_back(next.map(|(number, line)| (number, line.into())));
+            }
+            let refused = match self.send_together(&mut ready) {
+                Ok(true) => continue,
+                Ok(false) => None,
+                Err(e @ CtlError::Refused(_)) => Some(e),
+                Err(e) => return Err(e),
+            };
+            let Some(next) = ready.pop_front() else { break };
+            let sent = next.and_then(|(line, bytes)| {
+                refused.map_or_else(|| self.send(bytes), Err).map_err(|e| match e {
+                    CtlError::Refused(refusal) => CtlError::Line { line, why: refusal.why },
+                    e => e,
+                })
+            });
+            match sent {
+                Ok(()) => {}
+                Err(CtlError::Alone { room, wait, .. }) => {
+                    let (rest, has_more) = lines.count_rest();
+                    return Err(CtlError::Alone { room, wait, unsent: 1 + ready.len() + rest, has_more });
+                }
+                Err(e @ CtlError::Line { .. }) if keeps_going => {
+                    print_error(&e.to_string());
+                    failed += 1;
+                }
+                Err(e) => return Err(e),
+            }
+        }
+        if failed > 0 { Err(CtlError::Unsent { failed, sent: self.sent }) } else { Ok(()) }
+    }
+
+    /// Sends as many of the first lines as fit a command, and removes those that the node takes. `false`: the first one has to
+    /// go alone. A refusal is that of the first line that is left.
+    fn send_together(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
+        let subject = self.subject.as_ref().map_or("", Subject::as_str);
+        let (mut texts, mut filled, mut json_bytes) = (Vec::new(), 0, 0);
+        // The lines of the envelopes that are full.
+        let mut whole = 0;
+        for (_, line) in ready.iter().map_while(|line| line.as_ref().ok()) {
+            let size = series::Value { subject, bytes: line, ..Default::default() }.size();
+            let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
+            if series::BATCH.len() + filled + size >= limits::TEXT_BYTES {
+                (whole, filled) = (texts.len(), 0);
+            }
+            (filled, json_bytes) = (filled + size, json_bytes + if is_plain { size } else { 6 * size });
+            match str::from_utf8(line) {
+                Ok(text)
+                    if filled <= limits::TEXT_BYTES
+                        && json_bytes <= 6 * limits::TEXT_BYTES
+                        && (is_plain || !text.contains('\n')) =>
+                {
+                    texts.push(text)
+                }
+                _ => break,
+            }
+        }
+        // The others may fill an envelope with those that are read next.
+        if whole > 0 {
+            texts.truncate(whole);
+        }
+        if texts.len() < 2 || self.is_retained || self.is_older {
+            return Ok(false);
+        }
+        let command =
+            Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
+        let (answer, refusal) = match self.client.ask(&command.text("text", &texts.join("\n"))) {
+            Ok(answer) => (answer.value, None),
+            Err(CtlError::Refused(refusal)) => {
+                (refusal.line.as_deref().and_then(json::read).unwrap_or(JsonValue::Null), Some(refusal))
+            }
+            Err(e) => return Err(e),
+        };
+        // It prints what the node would have answered to each line.
+        let mut printed = String::new();
+        for id in answer.text("messageIds").split_terminator(' ') {
+            if self.is_json {
+                let ok = Object::event("ok")
+                    .text("cmd", "send")
+                    .number("id", self.client.asked)
+                    .show("room", &self.room);
+                printed +=
+                    &(ok.text("messageId", id).flag_if("private", answer.has("private")).line() + "\n");
+                self.client.asked += 1;
+            }
+            ready.pop_front();
+            self.sent += 1;
+        }
+        write(printed).map_err(CtlError::Stdio)?;
+        let (Some(mut refusal), code) = (refusal, answer.text("error")) else {
+            return Ok(answer.has("messageIds"));
+        };
+        self.is_older = code == "bad_command";
+        if self.is_older || code == "no_peers" {
+            return Ok(false);
+        }
+        refusal.line =
+            Some(json::error(Some("send"), Some(&self.client.asked.to_string()), code, &refusal.why));
+        let refused = CtlError::Refused(refusal);
+        if self.is_json { print_json(Err(refused)).map(|()| false) } else { Err(refused) }
+    }
+
+    /// Waits until the node's neighbours have what was sent.
+    fn confirm(&mut self) -> Result<(), CtlError> {
+        if self.sent == 0 {
+            return Ok(());
+        }
+        let _waiting = waiting(&"the members to confirm that they have all");
+        // The node takes the command only when the last line has left its queue.
+        self.client.patience += limits::PUBLISH_PATIENCE + limits::CONFIRM_PATIENCE_MOST;
+        if self.has_large {
+            self.client.patience += limits::BODY_PATIENCE_MOST;
+        }
+        match self.client.ask(&Object::command("confirm").show("room", &self.room).number("lines", self.sent))
+        {
+            // A node of 0.2 cannot tell.
+            Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Ok(()),
+            Err(e) if self.is_json => print_json(Err(e)),
+            answer => answer.map(drop),
+        }
+    }
+
+    /// Sends a text, or data, as soon as there is a receiver.
+    fn send(&mut self, bytes: Vec<u8>) -> Result<(), CtlError> {
+        let content = match self.subject.clone() {
+            Some(subject) => Content::Data(Data::new(subject, bytes, self.is_retained)),
+            None => Content::Text(String::from_utf8_lossy(&bytes).into_owned()),
+        };
+        let (give_up, mut alone) = (Instant::now() + self.wait, None);
+        loop {
+            let began = Instant::now();
+            let answer = match content.data() {
+                Some(data) if content.size() > limits::TEXT_BYTES => {
+                    self.has_large = true;
+                    large::send(&mut self.client, &self.room, data)
+                }
+                _ => self
+                    .client
+                    .ask(&json::content(Object::command("send").show("room", &self.room), &content)),
+            };
+            let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
+            if is_alone && Instant::now() < give_up {
+                let (room, seconds) = (&self.room, self.wait.as_secs());
+                alone.get_or_insert_with(|| {
+                    waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
+                });
+                // Each try of a large value keeps the node busy.
+                std::thread::sleep(limits::PUBLISH_RETRY + 2 * began.elapsed());
+                continue;
+            }
+            if is_alone {
+                return Err(CtlError::Alone {
+                    room: self.room.clone(),
+                    wait: self.wait,
+                    unsent: 1,
+                    has_more: false,
+                });
+            }
+            self.sent += usize::from(answer.is_ok());
+            return if self.is_json { print_json(answer) } else { answer.map(drop) };
+        }
+    }
+}
+
+/// What the command line names.
+pub(super) struct Target {
+    pub(super) room: Room,
+    /// What follows a slash behind the room: a subject, or a pattern of them.
+    pub(super) path: Option<String>,
+    /// What follows that.
+    pub(super) words: Vec<String>,
+    /// Members that an invitation names.
+    pub(super) addrs: Vec<Multiaddr>,
+}
+
+pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
+    if let Some(room) = named {
+        // An invitation that a shell has cut at its `&` is short enough for the name of a public room.
+        if let Some(private) = Invitation::private_room(&room) {
+            return Err(CtlError::Private(private));
+        }
+        return Ok(Target { room: Room::read(&room)?, path: None, words, addrs: Vec::new() });
+    }
+    let mut words = words.into_iter();
+    let word = words.next().ok_or(CtlError::NoRoom)?;
+    if Invitation::is_meant(&word) {
+        let Invitation { room, addrs, secret } = word.parse()?;
+        if secret.is_some() {
+            return Err(CtlError::Private(room));
+        }
+        return Ok(Target { room, path: None, words: words.collect(), addrs });
+    }
+    let (room, path) = match word.split_once('/') {
+        Some((room, path)) => (room, Some(path.into())),
+        None => (word.as_str(), None),
+    };
+    Ok(Target { room: Room::read(room)?, path, words: words.collect(), addrs: Vec::new() })
+}
+
+/// The command that enters a room. It takes the mark from the addresses of an invitation.
+pub(super) fn visit(room: &Room, addrs: &mut Vec<Multiaddr>) -> Object {
+    Object::command("visit").show("room", room).maybe("inviter", Invitation::take_mark(addrs).as_ref())
+}
+
+/// What is in a file or in standard input, if it fits into a message. `is_data`: it need not be text.
+fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, CtlError> {
+    if let Some(text) = text {
+        return Err(CtlError::TwoTexts(text.clone()));
+    }
+    let (mut bytes, most) = (Vec::new(), if is_data { limits::LARGE_BYTES } else { limits::TEXT_BYTES });
+    let file =
+        if path == "-" { input::standard() } else { File::open(crate::base::files::os_text::decode(&path)) };
+    // A text in UTF-16 has up to twice the bytes, and a mark.
+    let stored = if is_data { most } else { 2 * most + 2 };
+    let result = file.and_then(|file| {
+        // To double the space would take 32 MB for a value of 16. What is never written costs no memory.
+        bytes.reserve_exact(stored + 1);
+        file.take(stored as u64 + 1).read_to_end(&mut bytes)
+    });
+    if !is_data && bytes.len() <= stored {
+        bytes = text_input::to_utf8(&bytes);
+    }
+    let why = match result {
+        Err(e) => e.to_string(),
+        Ok(_) if bytes.len() > most => {
+            let advice = if is_data {
+                "'warren send-file' has no limit"
+            } else {
+                "a subject takes more, as in 'den/log'"
+            };
+            format!("at most {most} bytes fit in a message; {advice}")
+        }
+        Ok(_) if !is_data && std::str::from_utf8(&bytes).is_err() => {
+            format!("it is no text: {}, or name a subject, as in 'den/photo'", text_input::NOT_TEXT)
+        }
+        Ok(_) => return Ok(bytes),
+    };
+    Err(CtlError::File { path, why })
+}
+
+/// The given peers, and those of an invitation.
+pub(super) fn peers(words: Vec<String>, addrs: Vec<Multiaddr>) -> Result<Vec<Multiaddr>, CtlError> {
+    words.into_iter().map(address).chain(addrs.into_iter().map(Ok)).collect()
+}
+
+/// A connection with the node that runs, or else with one of this process, and whether it is that.
+pub(super) fn open(
+    control: Option<String>,
+    own: OwnNode,
+    start: Start<'_>,
+) -> Result<(ControlClient, bool), CtlError> {
+    if own.identity.is_none() {
+        let is_named = control.is_some();
+        for path in existing_sockets(control)? {
+            match ControlClient::connect(path) {
+                Ok(mut client) => {
+                    for peer in &own.bootstrap {
+                        client.ask(&Object::command("connect").show("addr", peer))?;
+                    }
+                    return Ok((client, false));
+                }
+                Err(e) if is_named => return Err(e),
+                // A dead node left it.
+                Err(_) => {}
+            }
+        }
+    }
+    let stream = start(own).map_err(CtlError::Start)?;
+    Ok((ControlClient::new(stream), true))
+}
+
+pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Option<Duration>, CtlError> {
+    let Some(value) = value else { return Ok(None) };
+    // More than enough, and no time overflows.
+    let time = spelling::time(value, 1000).filter(|time| time.as_secs() <= i32::MAX as u64);
+    time.map(Some).ok_or_else(|| CtlError::Number { option, value: value.into() })
+}
+
+pub(super) fn number(option: &'static str, value: &str) -> Result<usize, CtlError> {
+    let number = spelling::bare(value).parse().ok().filter(|number| *number <= i32::MAX as usize);
+    number.ok_or_else(|| CtlError::Number { option, value: value.into() })
+}

@@ -1,0 +1,306 @@
+//! `warren serve` and `warren ask`. A channel carries one request and one response.
+//!
+//! Each is a line with the length of its body in decimal, then the body. A response can be a line `error TEXT` instead. So a
+//! command never sees half a request, and a caller never half a response.
+
+use std::{
+    fs::File,
+    io::{self, IsTerminal, Read, Seek, Write},
+    net::Shutdown,
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::net::UnixStream,
+    },
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
+
+use futures::FutureExt;
+use rustix::{
+    event::{PollFd, PollFlags, Timespec},
+    fs::MemfdFlags,
+    io::Errno,
+    net::SendFlags,
+    process::{self, Pid, WaitOptions},
+};
+
+use super::{
+    CtlError, connect,
+    forward::{find_again, node},
+    print_progress,
+    pubsub::{Start, number},
+};
+use crate::{
+    app::{
+        cli::current::{Ask, Serve},
+        frontend::{control::passing, json::Upgrade},
+    },
+    base::{
+        limits,
+        on_thread::on_thread,
+        signals::Signals,
+        standard_streams::{print_error, waiting, write},
+    },
+    engine::settings::{Grantee, Service},
+};
+
+/// Starts a command in a process group of its own, with one more `NAME=VALUE` in its environment, and with these files as standard
+/// input and output. Only `main` has such a function, and gives it to clients alone: a node cannot start a process.
+pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
+
+/// Sends one request, and prints the response.
+pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
+    let open = Upgrade::Open(args.peer.parse()?, Service::named(&args.name).map_err(CtlError::Usage)?);
+    let time = seconds(args.timeout, 2 * limits::REQUEST_SECONDS)?;
+    let mut request = Vec::new();
+    if !io::stdin().is_terminal() {
+        let input = io::stdin().take(limits::REQUEST_BYTES as u64 + 1).read_to_end(&mut request);
+        input
+            .and_then(check_length)
+            .map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
+    }
+    let deadline = Deadline { at: Instant::now() + time, watched: None };
+    let mut client = node(args.control, &args.bootstrap, start)?.0;
+    client.patience = time;
+    client.upgrade(&open)?;
+    let _waiting = waiting(&format_args!("the response of {}", args.peer));
+    let channel = client.into_stream()?;
+    let early = channel.buffer().to_vec();
+    let socket = channel.get_ref().as_fd();
+    // The response says why the request was not taken.
+    let _ = deadline.write(socket, &message(&request));
+    let response = deadline.read_message(socket, early);
+    write(response.map_err(|e| CtlError::Failed(format!("'{}' at {}: {e}", args.name, args.peer)))?)
+        .map_err(CtlError::Stdio)
+}
+
+/// Answers requests until a signal comes. Commands that still run then, or when the node ends, are killed.
+pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError> {
+    let service = Service::named(&args.name).map_err(CtlError::Usage)?;
+    if args.from.is_empty() || args.command.is_empty() {
+        return Err(CtlError::Usage(format!(
+            "a peer or the command is missing: warren serve {service} --from PEER -- COMMAND"
+        )));
+    }
+    let mut from = Vec::new();
+    for grantee in &args.from {
+        let grantee = super::contacts::spelled_out(args.control.clone(), grantee);
+        from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
+    }
+    let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, limits::TUNNEL_CHANNELS)?;
+    let time = seconds(args.timeout, limits::REQUEST_SECONDS)?;
+    let upgrade = Upgrade::Serve(service, from);
+    let mut offer = || {
+        let mut client = connect(args.control.clone())?;
+        client.upgrade(&upgrade).map(|_| client)
+    };
+    let mut next = Some(offer()?);
+    let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));
+    let signals = Signals::stop(io::stdin().is_terminal()).map_err(system)?;
+    print_progress(&format!("serving {}", args.name))?;
+    while let Some(client) = next {
+        let node = client.into_stream()?.into_inner();
+        let server = Arc::new(Server { node, command: args.command.clone(), time, spawn });
+        let mut workers = Vec::new();
+        for _ in 0..jobs {
+            let server = server.clone();
+            workers.push(on_thread(move || server.work()).map_err(system)?);
+        }
+        let is_stopped = smol::future::block_on(smol::future::or(signals.next().map(|()| true), async {
+            workers[0].recv().await.is_ok_and(|_| false)
+        }));
+        // It may be closed already. Each worker notices it, and returns that as its error.
+        let _ = server.node.shutdown(Shutdown::Both);
+        workers.iter().for_each(|worker| drop(worker.recv_blocking()));
+        let has_signal = || signals.take();
+        next = if is_stopped { None } else { find_again(&mut offer, &has_signal) };
+    }
+    Ok(())
+}
+
+/// What the workers share.
+struct Server {
+    node: UnixStream,
+    command: Vec<String>,
+    time: Duration,
+    spawn: Spawn,
+}
+
+impl Server {
+    /// Answers one request after the other until the connection with the node ends.
+    fn work(&self) -> io::Result<()> {
+        loop {
+            (&self.node).write_all(b"\n")?;
+            let (mut peer, mut sockets) = ([0; limits::PEER_ID_CHARS], Vec::new());
+            let length = passing::take(self.node.as_fd(), &mut peer, &mut sockets)?;
+            // Without a socket the node has ended, or this process has too many files. The next write tells.
+            if let Some(socket) = sockets.first() {
+                self.answer(&String::from_utf8_lossy(&peer[..length]), socket.as_fd());
+            }
+        }
+    }
+
+    fn answer(&self, peer: &str, socket: BorrowedFd<'_>) {
+        let deadline =
+            || Deadline { at: Instant::now() + self.time, watched: Some([self.node.as_fd(), socket]) };
+        let request = deadline().read_message(socket, Vec::new());
+        let response = match request.and_then(|request| self.run(peer, &request, &deadline())) {
+            Ok(output) => message(&output),
+            Err(e) => {
+                print_error(&format!("a request of {peer} has failed: {e}"));
+                format!("error {e}\n").into_bytes()
+            }
+        };
+        // The caller may not wait any more.
+        let _ = deadline().write(socket, &response);
+    }
+
+    /// Returns what the command prints, if it succeeds.
+    fn run(&self, peer: &str, request: &[u8], deadline: &Deadline<'_>) -> io::Result<Vec<u8>> {
+        // A file, since a pipe would block if the command prints before it reads.
+        let mut input = File::from(rustix::fs::memfd_create(c"request", MemfdFlags::CLOEXEC)?);
+        input.write_all(request).and_then(|()| input.rewind())?;
+        let (reader, writer) = io::pipe()?;
+        let child =
+            (self.spawn)(&self.command, &format!("WARREN_PEER={peer}"), [input.as_fd(), writer.as_fd()])
+                .map_err(|e| io::Error::other(format!("the command cannot start: {e}")))?;
+        drop(writer);
+        let mut output = Vec::new();
+        let why = match deadline.finish(child, reader.as_fd(), &mut output) {
+            Ok(status) => match (status.exit_status(), status.terminating_signal()) {
+                (Some(0), _) => return Ok(output),
+                (Some(code), _) => format!("the command has ended with status {code}"),
+                (None, signal) => format!("the command has ended by signal {}", signal.unwrap_or_default()),
+            },
+            Err(e) => {
+                // It may have ended meanwhile.
+                let _ = process::kill_process(child, process::Signal::KILL);
+                process::waitpid(Some(child), WaitOptions::empty())?;
+                format!("the command was killed: {e}")
+            }
+        };
+        // The group may be empty.
+        let _ = process::kill_process_group(child, process::Signal::KILL);
+        Err(io::Error::other(why))
+    }
+}
+
+/// I/O that fails at a time, however slowly the bytes come, and when the other end closes a watched socket.
+struct Deadline<'a> {
+    at: Instant,
+    /// At the server: its connection with the node, and the caller's socket.
+    watched: Option<[BorrowedFd<'a>; 2]>,
+}
+
+impl Deadline<'_> {
+    /// Reads what a process prints, and waits for its end.
+    fn finish(
+        &self,
+        child: Pid,
+        pipe: BorrowedFd<'_>,
+        output: &mut Vec<u8>,
+    ) -> io::Result<process::WaitStatus> {
+        while self.read(pipe, output)? {
+            check_length(output.len())?;
+        }
+        // Its end follows that of its output within microseconds, unless it has closed that. Kernels of routers have no pidfd.
+        let began = Instant::now();
+        loop {
+            if let Some((_, status)) = process::waitpid(Some(child), WaitOptions::NOHANG)? {
+                return Ok(status);
+            }
+            self.wait(pipe, PollFlags::IN)?;
+            thread::sleep(began.elapsed().min(limits::DELIVERY_LOOK));
+        }
+    }
+
+    /// Returns the body. `bytes`: what was read already.
+    fn read_message(&self, socket: BorrowedFd<'_>, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+        loop {
+            let head = &bytes[..bytes.len().min(limits::COMMAND_WORD_BYTES)];
+            if let Some(end) = head.iter().position(|byte| *byte == b'\n') {
+                let line = String::from_utf8_lossy(&head[..end]);
+                let why = line.strip_prefix("error ").unwrap_or("the first line is not a length");
+                let length =
+                    line.parse().map_err(|_| io::Error::other(why.to_owned())).and_then(check_length)?;
+                if let Some(body) = bytes[end + 1..].get(..length) {
+                    return Ok(body.to_vec());
+                }
+            } else {
+                check_length(bytes.len())?;
+            }
+            if !self.read(socket, &mut bytes)? {
+                return Err(io::Error::other("the connection was lost"));
+            }
+        }
+    }
+
+    /// Appends some bytes. Returns false at the end.
+    fn read(&self, file: BorrowedFd<'_>, bytes: &mut Vec<u8>) -> io::Result<bool> {
+        self.wait(file, PollFlags::IN)?;
+        bytes.reserve(4096);
+        Ok(rustix::io::read(file, rustix::buffer::spare_capacity(bytes))? > 0)
+    }
+
+    fn write(&self, socket: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            match rustix::net::send(socket, bytes, SendFlags::DONTWAIT) {
+                Err(Errno::AGAIN) => self.wait(socket, PollFlags::OUT)?,
+                sent => bytes = &bytes[sent?..],
+            }
+        }
+        Ok(())
+    }
+
+    fn wait(&self, file: BorrowedFd<'_>, flags: PollFlags) -> io::Result<()> {
+        while let Some(rest) = self.at.checked_duration_since(Instant::now()) {
+            let [node, caller] =
+                self.watched.unwrap_or([file; 2]).map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::RDHUP));
+            let mut files = [PollFd::from_borrowed_fd(file, flags), node, caller];
+            let files = &mut files[..if self.watched.is_some() { 3 } else { 1 }];
+            match rustix::event::poll(files, Timespec::try_from(rest).ok().as_ref()) {
+                Ok(0) | Err(Errno::INTR) => {}
+                Ok(_) if files[1..].iter().any(|file| !file.revents().is_empty()) => {
+                    return Err(io::Error::other("the caller has left, or the service ends"));
+                }
+                ready => return Ok(ready.map(drop)?),
+            }
+        }
+        Err(io::Error::other("it takes longer than --timeout allows"))
+    }
+}
+
+fn message(body: &[u8]) -> Vec<u8> {
+    [format!("{}\n", body.len()).as_bytes(), body].concat()
+}
+
+fn check_length(length: usize) -> io::Result<usize> {
+    match length <= limits::REQUEST_BYTES {
+        true => Ok(length),
+        false => Err(io::Error::other(format!(
+            "a request or response has at most {} bytes",
+            limits::REQUEST_BYTES
+        ))),
+    }
+}
+
+pub(super) fn seconds(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
+    let Some(value) = value else { return Ok(Duration::from_secs(default as u64)) };
+    let time = super::pubsub::seconds("timeout", Some(&value))?;
+    time.filter(|time| !time.is_zero() && time.as_secs() <= 86_400)
+        .ok_or_else(|| CtlError::Usage(format!("--timeout '{value}' is not a time from 1 ms to 86400 s")))
+}
+
+fn positive(
+    option: &'static str,
+    value: Option<String>,
+    default: usize,
+    most: usize,
+) -> Result<usize, CtlError> {
+    let Some(value) = value else { return Ok(default) };
+    let number = number(option, &value).ok().filter(|number| (1..=most).contains(number));
+    number.ok_or_else(|| {
+        CtlError::Usage(format!("--{option} '{value}' is not a whole number from 1 to {most}"))
+    })
+}

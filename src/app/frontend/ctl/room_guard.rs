@@ -1,0 +1,195 @@
+//! Keeps `pub` and `sub` out of a public room whose name is private at a node of this machine that they do not reach.
+//!
+//! Such a node may be stopped, not started yet, or closed to this user. So this reads what it has on the disk: its
+//! [`NameNotes`], its state directory, and the invitations in its configuration.
+
+use std::{
+    env, fs,
+    io::{self, ErrorKind},
+    path::{Path, PathBuf},
+};
+
+use super::{
+    CtlError,
+    client::ControlClient,
+    existing_sockets,
+    pubsub::{self, OwnNode, Start},
+};
+use crate::{
+    app::{
+        cli::{current::Line, path::expanded},
+        frontend::json::{Object, Reading},
+    },
+    base::{
+        files::os_text,
+        limits,
+        model::{Invitation, Room},
+        store, text_input,
+    },
+    engine::{
+        rooms::noted_names,
+        settings::{
+            self,
+            name_notes::{NameNotes, SERVICE_SOCKETS, SERVICE_STATE_DIRS},
+        },
+    },
+};
+
+/// The configurations of the services on Debian and OpenWrt.
+const SERVICE_FILES: [&str; 2] = ["/etc/warren/warren.conf", "/etc/config/warren"];
+
+/// What the files of this machine say about the name of a room.
+struct Findings<'a> {
+    room: &'a Room,
+    /// A file that calls it private.
+    private: Option<PathBuf>,
+    /// Why a file that may call it private cannot be read.
+    doubt: Option<String>,
+}
+
+/// As [`pubsub::open`], for a client of this room. `is_public`: an invitation with an address says that the room is public.
+pub(super) fn open(
+    room: &Room,
+    is_public: bool,
+    control: Option<String>,
+    own: OwnNode,
+    start: Start<'_>,
+) -> Result<(ControlClient, bool), CtlError> {
+    if is_public {
+        return pubsub::open(control, own, start);
+    }
+    let mut findings = Findings { room, private: None, doubt: None };
+    // A socket that the user has named means that node, and no other.
+    let control =
+        control.or(env::var_os("WARREN_CONTROL").filter(|path| !path.is_empty()).map(os_text::encode));
+    match own.identity.as_deref().map(os_text::decode).as_deref() {
+        Some(key)
+            if key.ends_with("identity.key")
+                && !store::exists(&store::with_suffix(key, ".private-rooms")) =>
+        {
+            findings.read_state(&key.with_file_name("private-rooms"));
+        }
+        None if control.is_none() => findings.search()?,
+        _ => {}
+    }
+    let Some(refusal) = findings.refusal() else { return pubsub::open(control, own, start) };
+    let mut client = match pubsub::open(control, own, &|_| Err(String::new())) {
+        Err(CtlError::Start(_)) => return Err(refusal),
+        opened => opened?.0,
+    };
+    let asked = client.asked;
+    // The node that answers may be another one than that of the private room.
+    if findings.private.is_some() && is_private_at(&mut client, room)?.is_none() {
+        client.warn_of(room);
+        client.ask(&Object::command("visit").show("room", room))?;
+        if is_private_at(&mut client, room)? != Some(true) {
+            return Err(refusal);
+        }
+    }
+    // With --json, the IDs of the command's own requests are printed.
+    client.asked = asked;
+    Ok((client, false))
+}
+
+/// `None`: the node is not in the room.
+fn is_private_at(client: &mut ControlClient, room: &Room) -> Result<Option<bool>, CtlError> {
+    let me = client.ask(&Object::command("whoami"))?.value;
+    let is_in = |list| me.texts(list).contains(&room.as_str());
+    // A node of 0.2 does not say which rooms are private.
+    Ok(is_in("rooms").then(|| is_in("privateRooms") || !me.has("privateRooms")))
+}
+
+impl Findings<'_> {
+    fn search(&mut self) -> Result<(), CtlError> {
+        for dir in [settings::usual_state_dir(), settings::home_state_dir()].into_iter().flatten() {
+            self.read_state(&dir.join("private-rooms"));
+        }
+        // The node of this command reads the user's keys itself, and judges their damage better.
+        self.doubt = None;
+        for note in NameNotes::dir().into_iter().flat_map(fs::read_dir).flatten().flatten() {
+            // Another file is a write that has not ended.
+            if note.path().extension().is_none() {
+                self.read_names(&note.path());
+            }
+        }
+        for file in settings::user_file().as_deref().into_iter().chain(SERVICE_FILES) {
+            self.read_configuration(&os_text::decode(file));
+        }
+        let has_note = |socket: &Path| store::exists(&NameNotes::beside(socket));
+        let doubt = self.doubt.clone();
+        SERVICE_STATE_DIRS.iter().for_each(|dir| self.read_state(&Path::new(dir).join("private-rooms")));
+        if let Some(socket) = SERVICE_SOCKETS.map(Path::new).into_iter().find(|socket| has_note(socket)) {
+            // The note answers for a state that this user cannot read.
+            self.doubt = doubt;
+            self.read_names(&NameNotes::beside(socket));
+        }
+        for socket in existing_sockets(None)?.into_iter().filter(|socket| !has_note(socket)) {
+            if let Err(e) = rustix::fs::access(&socket, rustix::fs::Access::WRITE_OK) {
+                self.on_error(&socket, &e.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the file has the name.
+    fn read_names(&mut self, path: &Path) -> bool {
+        let found = noted_names::is_private(path, self.room).inspect_err(|e| self.on_error(path, e));
+        if let Ok(Some(true)) = found {
+            self.private = Some(path.into());
+        }
+        matches!(found, Ok(Some(_)))
+    }
+
+    /// `keys`: a node's file of private rooms.
+    fn read_state(&mut self, keys: &Path) {
+        let names = NameNotes::beside(keys);
+        let is_unlisted =
+            store::exists(keys) && !store::exists(&names) || store::damaged_copy(keys).is_some();
+        if !self.read_names(&names) && is_unlisted {
+            self.on_error(keys, &io::Error::other("not all of its rooms are listed"));
+        }
+    }
+
+    /// The file need not be valid, since an error in it may be why its node does not run.
+    fn read_configuration(&mut self, path: &Path) {
+        let text = self.read_invitations(path);
+        for line in text_input::entries(&text).map(|(_, line)| Line::new(line)) {
+            let Some(value) = line.value.map(|value| os_text::decode(expanded(value))) else { continue };
+            match line.name.as_str() {
+                "room-file" => _ = self.read_invitations(&value),
+                "state-dir" => self.read_state(&value.join("private-rooms")),
+                "identity" => self.read_state(&store::with_suffix(&value, ".private-rooms")),
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns the text of the file. If that is closed to this user, so is the state of its node, which raises the doubt.
+    fn read_invitations(&mut self, path: &Path) -> String {
+        let text = text_input::decode(&store::read(path, limits::CONFIG_FILE_BYTES).unwrap_or_default());
+        if text_input::entries(&text)
+            .any(|(_, line)| Invitation::private_room(line).as_ref() == Some(self.room))
+        {
+            self.private = Some(path.into());
+        }
+        text
+    }
+
+    fn on_error(&mut self, path: &Path, error: &io::Error) {
+        if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
+            self.doubt = Some(format!("'{}': {error}", path.display()));
+        }
+    }
+
+    fn refusal(&self) -> Option<CtlError> {
+        let (verb, source) = match &self.private {
+            Some(path) => ("is", format!("see '{}'", path.display())),
+            None => ("may be", self.doubt.clone()?),
+        };
+        Some(CtlError::Failed(format!(
+            "'{}' {verb} a private room of a node that this command does not reach ({source}); start that node, use sudo, or \
+             name its socket with --control. For the public room of that name, give --identity with a new file",
+            self.room
+        )))
+    }
+}

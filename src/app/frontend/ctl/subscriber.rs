@@ -1,0 +1,328 @@
+//! `warren sub`: follows one room, and prints its messages one per line.
+
+use std::{
+    io,
+    time::{Instant, SystemTime, UNIX_EPOCH},
+};
+
+use rustix::stdio::stdout;
+use tinyjson::JsonValue;
+
+use super::{
+    CtlError,
+    client::{Awaited, ControlClient, ReceivedLine},
+    cursor_file::CursorFile,
+    escape,
+    large::{Backlog, Fetched},
+    pubsub::{self, OwnNode, Target},
+};
+use crate::{
+    app::{
+        cli::current::Subscribe,
+        frontend::{
+            display,
+            json::{self, Object, Reading},
+            local_time,
+            text::one_line,
+        },
+    },
+    base::{
+        base64, files, limits,
+        model::{Pattern, Room},
+        signals::Signals,
+        standard_streams::{Waiting, print_error, waiting, write},
+    },
+    engine::{api::current::Start, settings},
+};
+
+/// Prints the messages of a room.
+///
+/// # Errors
+/// Fewer messages than asked for came in time, the cursor file cannot be used, or the node has ended.
+pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Result<(), CtlError> {
+    let Target { room, path, words, mut addrs } = pubsub::target(args.room, args.words)?;
+    let is_public = !addrs.is_empty();
+    let visit = pubsub::visit(&room, &mut addrs);
+    if let Some(word) = words.first() {
+        return Err(CtlError::Word(word.clone()));
+    }
+    let pattern: Option<Pattern> = path.map(|path| path.parse()).transpose()?;
+    if args.last && pattern.is_none() {
+        return Err(CtlError::NoSubject("last"));
+    }
+    if args.escape && (args.raw || args.json) {
+        return Err(CtlError::Usage("--escape, --raw and --json are three forms; give one of them".into()));
+    }
+    let bootstrap = pubsub::peers(args.bootstrap, addrs)?;
+    let own = OwnNode { is_user: false, bootstrap, identity: args.identity };
+    let count = args.count.as_deref().map(|value| pubsub::number("count", value)).transpose()?;
+    let deadline = pubsub::seconds("timeout", args.timeout.as_deref())?.map(|time| Instant::now() + time);
+    let since = args.since.map(|value| settings::time(&value).ok_or(CtlError::Since(value))).transpose()?;
+    let (file, cursor) = args.cursor.map(|path| CursorFile::open(path, &room)).transpose()?.unzip();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let (start, has_last) = match (cursor.flatten(), since) {
+        (Some(cursor), _) => (Start::Cursor(cursor), false),
+        (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), args.last),
+        (None, None) => (Start::Now, args.last),
+    };
+    let (client, is_own) = super::room_guard::open(&room, is_public, args.control, own, start_node)?;
+    let is_terminal = super::is_terminal();
+    let mut subscriber = Subscriber {
+        client,
+        backlog: Backlog::default(),
+        waiting: Some(waiting(&format_args!("messages in '{room}'"))),
+        room,
+        pattern,
+        file,
+        count,
+        deadline,
+        has_names: args.names || is_terminal && !args.escape,
+        is_json: args.json && !args.raw,
+        is_terminal,
+        is_raw: args.raw,
+        is_escaped: args.escape,
+        printed: 0,
+    };
+    let result = subscriber.run(visit, start, has_last);
+    match (is_own, result) {
+        // A signal ended the node, and it said goodbye.
+        (true, Err(CtlError::Gone)) => Ok(()),
+        (true, result) => {
+            pubsub::end(subscriber.client);
+            result
+        }
+        (false, result) => result,
+    }
+}
+
+struct Subscriber {
+    client: ControlClient,
+    backlog: Backlog,
+    /// For the first message.
+    waiting: Option<Waiting>,
+    room: Room,
+    /// Data under these subjects; otherwise texts.
+    pattern: Option<Pattern>,
+    file: Option<CursorFile>,
+    /// It ends after so many messages.
+    count: Option<usize>,
+    deadline: Option<Instant>,
+    has_names: bool,
+    is_json: bool,
+    /// Messages have their times, and say whether the room is private.
+    is_terminal: bool,
+    /// Only the bytes are printed, without line ends.
+    is_raw: bool,
+    /// Each message is a line from which `warren pub --escape` gets it back.
+    is_escaped: bool,
+    printed: usize,
+}
+
+impl Subscriber {
+    /// `has_last`: it begins with the retained values, however old.
+    fn run(&mut self, visit: Object, start: Start, has_last: bool) -> Result<(), CtlError> {
+        let is_plain = matches!(start, Start::Now) && self.file.is_none();
+        self.client.warn_of(&self.room);
+        let in_room = |name| Object::command(name).show("room", &self.room);
+        let mut commands = vec![visit];
+        // A cursor moves on behind each line.
+        let is_joined = !self.is_json && !self.is_terminal && self.file.is_none();
+        let follow = in_room("follow").flag("last", has_last).flag_if("joined", is_joined);
+        commands.push(match start {
+            Start::Now => follow,
+            Start::Since(time) => follow.number("since", time),
+            Start::Cursor(cursor) => follow.show("cursor", &cursor),
+        });
+        // The last one, since a publisher on this node may be waiting for it.
+        commands.push(Object::command("listen").flag("live", false));
+        self.client.ask_together(&commands)?;
+        let is_following = match (self.client.answer_before(1), &mut self.file) {
+            (Ok(answer), Some(file)) => {
+                file.begin(answer.value.text("cursor"))?;
+                self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
+                true
+            }
+            // The node is of 0.2: a package was upgraded, and its service still runs.
+            (Err(CtlError::Refused(refusal)), _) if refusal.is("bad_command") => match is_plain {
+                true => false,
+                false => {
+                    return Err(CtlError::Failed(
+                        "the node is too old for --since and --cursor; restart it".into(),
+                    ));
+                }
+            },
+            (answer, _) => answer.map(|_| true)?,
+        };
+        // A follower gets the retained values as events. A node of 0.2 has few enough for one answer.
+        let mut last = JsonValue::Null;
+        if let (true, false, Some(pattern)) = (has_last, is_following, &self.pattern) {
+            let history = Object::command("history").show("room", &self.room).show("subject", pattern);
+            let history = history.number("limit", limits::HISTORY_SHOWN_MOST).flag("retained", true);
+            last = self.client.ask(&history)?.value;
+        }
+        let last = last.list("messages");
+        let mut goes_on = true;
+        for message in last {
+            goes_on = goes_on
+                && self.wants_more()
+                && self.print(message, &message.stringify().unwrap_or_default())?;
+        }
+        // The deadline cuts none of the retained values off.
+        let mut is_owed = has_last && is_following;
+        while goes_on && self.wants_more() {
+            goes_on = match self.backlog.next(&mut self.client, self.deadline.filter(|_| !is_owed))? {
+                Some(event) => {
+                    is_owed &= !matches!(event.value.text("event"), "retained_end" | "lagged");
+                    self.on_event(&event, is_following, last)?
+                }
+                None => false,
+            };
+        }
+        match (self.deadline, self.count) {
+            (Some(deadline), Some(count)) if self.wants_more() && deadline <= Instant::now() => {
+                Err(CtlError::Few { received: self.printed, count })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn wants_more(&self) -> bool {
+        self.count.is_none_or(|count| self.printed < count)
+    }
+
+    /// Returns whether to go on. `last`: the retained values that were printed at first.
+    fn on_event(
+        &mut self,
+        event: &ReceivedLine,
+        is_following: bool,
+        last: &[JsonValue],
+    ) -> Result<bool, CtlError> {
+        let ReceivedLine { line, value } = event;
+        let position = value.text("position");
+        let is_ours = match is_following {
+            true => !position.is_empty() || value.has("unordered"),
+            false => value.text("room") == self.room.as_str() && !value.has("history"),
+        };
+        let is_selected = match &self.pattern {
+            None => !value.has("subject"),
+            Some(pattern) => value.has("subject") && pattern.matches(value.text("subject")),
+        };
+        let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
+        let is_printed = || value.has("retain") && last.iter().any(is_same);
+        let goes_on = match value.text("event") {
+            "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
+                self.print(value, line)?
+            }
+            "gap" if is_ours && self.is_json => self.write(format!("{line}\n").as_bytes())?,
+            "gap" if is_ours => {
+                print_error(&display::gap(value));
+                true
+            }
+            // What a follower misses this way are other events than those of its room.
+            "lagged" if !is_following => {
+                return Err(CtlError::Lagged(value.number("missed").unwrap_or_default() as usize));
+            }
+            "stopped" => return Err(CtlError::Gone),
+            _ => true,
+        };
+        if let Some(file) = self.file.as_mut().filter(|_| goes_on && !position.is_empty()) {
+            file.advance(position)?;
+        }
+        Ok(goes_on)
+    }
+
+    /// Returns whether the message was printed, or its loss. `line`: the same in JSON.
+    fn print(&mut self, message: &JsonValue, line: &str) -> Result<bool, CtlError> {
+        if message.text("event") == "large" {
+            return self.print_large(message, line);
+        }
+        let mut heading = String::new();
+        if self.has_names && !self.is_raw && !self.is_json {
+            let time = message.number("timeMs").filter(|_| self.is_terminal);
+            let time = time.map(|time| local_time::date(time as u64)).unwrap_or_default();
+            heading = time + &one_line(&display::heading(message, self.is_terminal));
+        }
+        let binary = message.has("bytes").then(|| base64::decode(message.text("bytes")).unwrap_or_default());
+        // Each line of a joined event is a message.
+        let most = message.number("lines").map_or(1, |lines| lines as usize);
+        let wanted = self.count.map_or(most, |count| count - self.printed);
+        let (mut bytes, mut count) = (Vec::new(), 0);
+        for words in display::words(message).splitn(most, '\n').take(wanted) {
+            let payload = binary.as_deref().unwrap_or(words.as_bytes());
+            bytes.extend_from_slice(heading.as_bytes());
+            if self.is_raw {
+                bytes.extend_from_slice(payload);
+            } else if self.is_json {
+                bytes = line.into();
+            } else if self.is_escaped {
+                escape::write(payload, &mut bytes);
+            } else {
+                escape::flatten(words, &mut bytes);
+            }
+            bytes.extend((!self.is_raw).then_some(b'\n'));
+            count += 1;
+        }
+        if self.is_terminal && !(self.is_raw || self.is_json || self.is_escaped) {
+            bytes.pop();
+            bytes = (one_line(&String::from_utf8_lossy(&bytes)) + "\n").into();
+        }
+        self.write_messages(&bytes, count)
+    }
+
+    /// Prints a large value as the data that it is, or a gap in its place.
+    fn print_large(&mut self, event: &JsonValue, line: &str) -> Result<bool, CtlError> {
+        let renamed = |name| Object::continued(line.replacen(r#""event":"large""#, name, 1));
+        let why = match self.backlog.fetch(&mut self.client, event, self.deadline)? {
+            Fetched::Whole(bytes) if self.is_raw => return self.write_messages(&bytes, 1),
+            Fetched::Whole(bytes) => {
+                let line = json::payload(renamed(r#""event":"data""#), &bytes).line();
+                return self.print(&json::read(&line).unwrap_or(JsonValue::Null), &line);
+            }
+            Fetched::Lost(why) => Some(why),
+            Fetched::Interrupted => None,
+        };
+        let (subject, reason) = (event.text("subject"), why.as_deref().unwrap_or("it has not arrived yet"));
+        let text = format!("a value of '{}/{subject}' is missing: {reason}", self.room);
+        if self.is_json && why.is_some() {
+            let gap = renamed(r#""event":"gap""#).number("count", 1).text("message", &text);
+            return self.write((gap.line() + "\n").as_bytes());
+        }
+        print_error(&one_line(&text));
+        Ok(why.is_some())
+    }
+
+    /// Returns whether all was written.
+    fn write_messages(&mut self, bytes: &[u8], count: usize) -> Result<bool, CtlError> {
+        self.waiting = None;
+        let is_printed = self.write(bytes)?;
+        self.printed += if is_printed { count } else { 0 };
+        Ok(is_printed)
+    }
+
+    /// Returns whether all was written. A write that blocks would outlast a signal that is caught, so then it waits by itself.
+    fn write(&self, bytes: &[u8]) -> Result<bool, CtlError> {
+        if self.file.is_none() {
+            return write(bytes).map(|()| true).map_err(CtlError::Stdio);
+        }
+        let (mut is_begun, mut give_up) = (false, None);
+        for piece in bytes.chunks(limits::OUTPUT_PIECE_BYTES) {
+            if !self.client.wait(Awaited::Output, stdout(), self.deadline.filter(|_| !is_begun))? {
+                let give_up = *give_up.get_or_insert(Instant::now() + limits::OUTPUT_GRACE);
+                if !is_begun || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
+                    return Ok(false);
+                }
+            }
+            write(piece).map_err(CtlError::Stdio)?;
+            is_begun = true;
+        }
+        Ok(true)
+    }
+}
+
+/// So that no signal ends the process between a line and its position.
+fn catch_signals() -> io::Result<Signals> {
+    // `nohup` has SIGHUP ignored, which is the lowest bit of the mask.
+    let status = files::system_text("/proc/self/status");
+    let ignored = files::system_field(&status, "SigIgn:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
+    Signals::stop(ignored.unwrap_or(0) & 1 == 0)
+}

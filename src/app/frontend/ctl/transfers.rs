@@ -1,0 +1,367 @@
+//! `warren send-file`.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read, Write},
+    os::{
+        fd::AsFd,
+        unix::fs::{FileExt, FileTypeExt},
+    },
+    time::Instant,
+};
+
+use rustix::event::{PollFd, PollFlags, Timespec};
+
+use super::{
+    CtlError,
+    client::{ControlClient, ReceivedLine},
+    fleet::Need,
+    orders::Job,
+    print_progress,
+};
+use crate::{
+    app::frontend::{
+        display::{self, count, transfer_state},
+        json::{Object, Reading},
+        text,
+    },
+    base::{
+        base64,
+        files::{
+            self,
+            archive::name_of,
+            exceptions::Reason,
+            os_text,
+            packer::Packer,
+            traits::{Kind, Traits},
+        },
+        limits,
+        model::PeerName,
+        standard_streams::print_error,
+    },
+    engine::api::current::obstacle,
+};
+
+/// Offers files, and waits until the peer has them. One that fails does not hold up the others.
+pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
+    let (peer, paths) = (job.words("peer").concat(), job.words("file"));
+    if paths.is_empty() || paths.len() > 1 && job.has("name") {
+        return Err(CtlError::Usage(
+            "name a file or folder, or - for standard input; with --name, only one".into(),
+        ));
+    }
+    if os_text::decode(&peer).exists()
+        && paths.last().is_some_and(|last| last.contains(':') && examine(last).is_err())
+    {
+        return Err(CtlError::Usage(
+            "the peer comes first, and chooses the directory: send-file PEER FILE".into(),
+        ));
+    }
+    peer.parse::<PeerName>()?;
+    let (mut queue, mut small, mut failure) = (Vec::new(), Vec::new(), None);
+    for path in paths.into_iter().rev() {
+        match examine(path) {
+            Ok((_, Some(0..=limits::BUNDLED_FILE_BYTES)))
+                if name_of(path).len() <= limits::FILE_NAME_BYTES =>
+            {
+                small.push(path.into());
+                queue.push((path, true));
+            }
+            Ok(_) => queue.push((path, false)),
+            Err(e) => keep(&mut failure, failed(path, &e)),
+        }
+    }
+    if !queue.is_empty() {
+        let need = if job.has("no_wait") { Need::Running } else { Need::Contact(&peer) };
+        let client = job.node.connect_for(need)?.0;
+        let mut sender = Sender {
+            job,
+            peer: &peer,
+            client,
+            open: Vec::new(),
+            failure,
+            changed: Instant::now(),
+            has_explained: false,
+        };
+        if small.len() > limits::TRANSFERS_PER_PEER && sender.send_bundle(small)? {
+            queue.retain(|(_, is_small)| !is_small);
+        }
+        while let Some((path, is_small)) = queue.pop() {
+            match sender.offer(path) {
+                Err(CtlError::Refused(refused))
+                    if refused.why == obstacle::TOO_MANY && !sender.open.is_empty() =>
+                {
+                    queue.push((path, is_small));
+                    sender.poll()?;
+                }
+                Err(e @ (CtlError::Refused(_) | CtlError::File { .. } | CtlError::Failed(_))) => {
+                    keep(&mut sender.failure, e)
+                }
+                result => result?,
+            }
+        }
+        sender.wait()?;
+        failure = sender.failure;
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+struct Sender<'a> {
+    job: &'a Job<'a>,
+    peer: &'a str,
+    client: ControlClient,
+    /// The transfers that have not ended, with the paths that the user gave.
+    open: Vec<(u64, String)>,
+    /// The latest one. Earlier ones are printed.
+    failure: Option<CtlError>,
+    /// When a transfer last began.
+    changed: Instant,
+    /// A wait was reported where there is no terminal.
+    has_explained: bool,
+}
+
+impl Sender<'_> {
+    /// Sends many small files as one transfer. Returns `false` if they have to go one by one.
+    fn send_bundle(&mut self, paths: Vec<String>) -> Result<bool, CtlError> {
+        let (name, traits) =
+            (format!("{} files", paths.len()), Traits { kind: Kind::Bundle, modified: None });
+        match self.upload(&name, &name, traits, None, &mut Packer::bundle(paths)) {
+            Err(CtlError::Refused(_) | CtlError::File { .. }) => return Ok(false),
+            result => result?,
+        }
+        let earlier = self.failure.take();
+        self.wait()?;
+        match std::mem::replace(&mut self.failure, earlier) {
+            Some(CtlError::File { why, .. })
+                if why.contains(obstacle::TOO_OLD) || why.contains(obstacle::TOO_LARGE) =>
+            {
+                return Ok(false);
+            }
+            Some(e) => keep(&mut self.failure, e),
+            None => {}
+        }
+        Ok(true)
+    }
+
+    fn offer(&mut self, given: &str) -> Result<(), CtlError> {
+        let failed = |e: io::Error| failed(given, &e);
+        let (traits, size) = examine(given).map_err(failed)?;
+        let (job, is_folder) = (self.job, traits.kind == Kind::Folder);
+        // Paths of open descriptors mean something else to the node.
+        let is_own = given.starts_with("/dev/fd/") || given.starts_with("/proc/");
+        if (is_folder || size.is_some()) && !(is_own || job.has("copy") || job.has("name")) {
+            let path = std::env::current_dir().unwrap_or_default().join(os_text::decode(given));
+            let command = Object::command("send_file").text("path", &os_text::encode(path));
+            let patience = self.client.patience;
+            self.client.patience = if is_folder { limits::FOLDER_SURVEY } else { patience };
+            let answer = self.client.ask(&command.text("nick", self.peer));
+            self.client.patience = patience;
+            let answer = answer.map_err(advise)?;
+            self.on_offered(given, &answer)?;
+            return match answer.value.list("files").first().map(|transfer| transfer.text("cause")) {
+                Some(cause) if job.has("no_wait") && cause.starts_with(obstacle::OFFERED_PARTLY) => {
+                    Err(CtlError::Failed(format!("'{given}' is {cause}")))
+                }
+                _ => Ok(()),
+            };
+        }
+        let name = job
+            .words("name")
+            .pop()
+            .map_or_else(|| name_of(if given == "-" { STDIN } else { given }), String::from);
+        if is_folder {
+            let mut packer = Packer::folder(os_text::decode(given)).map_err(failed)?;
+            self.upload(given, &name, traits, None, &mut packer)?;
+            Some(packer.skipped()).filter(|text| !text.is_empty()).inspect(|text| print_error(text));
+            if !packer.exceptions.is_empty() {
+                // A receiver of 0.3 refuses such a folder without naming them.
+                let why = format!("'{given}' is {}{}", obstacle::OFFERED_PARTLY, packer.exceptions);
+                return Err(CtlError::Failed(why));
+            }
+            return Ok(());
+        }
+        let file = match given {
+            "-" | STDIN => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            _ => File::open(os_text::decode(given)),
+        };
+        self.upload(given, &name, traits, size, &mut Input(file.map_err(failed)?))
+    }
+
+    /// Gives the node a copy: `left` bytes, or all that there are.
+    fn upload(
+        &mut self,
+        given: &str,
+        name: &str,
+        traits: Traits,
+        mut left: Option<u64>,
+        source: &mut dyn Read,
+    ) -> Result<(), CtlError> {
+        let command = Object::command("send_copy").text("nick", self.peer).text("name", name);
+        let command =
+            command.text("fileType", traits.kind.word()).maybe("modifiedNs", traits.modified.as_ref());
+        let mut answer = self.client.ask(&match left {
+            Some(size) => command.number("size", size),
+            None => command.flag("more", true),
+        })?;
+        let (number, mut buffer) = (number(&answer), vec![0; limits::UPLOAD_BYTES]);
+        while left != Some(0) {
+            let most = left.unwrap_or(u64::MAX).min(buffer.len() as u64) as usize;
+            let count = match source.read(&mut buffer[..most]) {
+                Ok(0) if left.is_none() => Ok(*left.insert(0) as usize),
+                Ok(0) => Err(files::archive::changed()),
+                // No bytes tell the node that the upload goes on.
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(0),
+                result => result,
+            };
+            let command = |name| Object::command(name).number("transfer", number);
+            let count = count.map_err(|e| {
+                // If this fails, the node gives the upload up by itself.
+                let _ = self.client.ask(&command("cancel_file"));
+                failed(given, &e)
+            })?;
+            left = left.map(|left| left - count as u64);
+            let command = command("upload").text("bytes", &base64::encode(&buffer[..count]));
+            answer = self.client.ask(&command.flag_if("more", left.is_none()))?;
+        }
+        self.on_offered(given, &answer)
+    }
+
+    fn on_offered(&mut self, given: &str, answer: &ReceivedLine) -> Result<(), CtlError> {
+        self.open.push((number(answer), given.into()));
+        self.changed = Instant::now();
+        match answer.value.list("files").first().filter(|_| self.job.has("no_wait")) {
+            Some(_) if self.job.is_json => print_progress(&answer.line),
+            Some(transfer) => print_progress(&display::transfer(transfer)),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until all transfers have ended, if the user wants that.
+    fn wait(&mut self) -> Result<(), CtlError> {
+        while !self.open.is_empty() && !self.job.has("no_wait") {
+            self.poll()?;
+        }
+        Ok(())
+    }
+
+    /// Reports the transfers that have ended, and the progress of the oldest other one.
+    fn poll(&mut self) -> Result<(), CtlError> {
+        // Events would be no basis: a client that lags loses them. The pause adds little to the time of a transfer.
+        std::thread::sleep(
+            (self.changed.elapsed() / 32).clamp(limits::TRANSFER_REPORT / 50, limits::TRANSFER_REPORT),
+        );
+        let (answer, mut progress) = (self.client.ask(&Object::command("files"))?, None);
+        let mut is_running = false;
+        show_progress("");
+        for (number, given) in std::mem::take(&mut self.open) {
+            let listed =
+                answer.value.list("files").iter().find(|transfer| count(transfer, "transfer") == number);
+            let Some(transfer) = listed else {
+                keep(&mut self.failure, failed(&given, &"the node does not list it any more"));
+                continue;
+            };
+            match transfer.text("state") {
+                "failed" if transfer.has("partial") => {
+                    if self.job.is_json && !self.job.has("no_wait") {
+                        print_progress(&answer.line)?;
+                    }
+                    let mut why = format!("'{given}' {}", transfer.text("cause"));
+                    if transfer.has("path") && why.contains(Reason::Unreadable.words()) {
+                        why += USE_COPY;
+                    }
+                    keep(&mut self.failure, CtlError::Failed(why));
+                }
+                "cancelled" | "failed" => keep(&mut self.failure, failed(&given, &transfer_state(transfer))),
+                "done" if self.job.has("no_wait") => {}
+                "done" if self.job.is_json => print_progress(&answer.line)?,
+                "done" => print_progress(&display::transfer(transfer))?,
+                state => {
+                    progress.get_or_insert_with(|| match (state, transfer.text("cause")) {
+                        ("running", "") => text::bar(count(transfer, "offset"), count(transfer, "size")),
+                        ("offered", _) => "waiting for the peer to accept it".into(),
+                        ("waiting", "") => "waiting until the peer can be reached".into(),
+                        _ => transfer_state(transfer),
+                    });
+                    is_running |= state == "running";
+                    self.open.push((number, given));
+                }
+            }
+        }
+        let is_stuck = !is_running && self.changed.elapsed() > limits::TRANSFER_SILENT_WAIT;
+        if let Some(text) = &progress
+            && is_stuck
+            && !rustix::termios::isatty(io::stderr().as_fd())
+            && !std::mem::replace(&mut self.has_explained, true)
+        {
+            print_error(text);
+        }
+        show_progress(&progress.unwrap_or_default());
+        Ok(())
+    }
+}
+
+const USE_COPY: &str = "; if the node cannot read your files, use --copy";
+
+const STDIN: &str = "/dev/stdin";
+
+/// What a path leads to. Only a regular file has a size, and only if that is true: those in `/proc` and `/sys` claim any.
+fn examine(path: &str) -> io::Result<(Traits, Option<u64>)> {
+    let about = match path {
+        "-" | STDIN => None,
+        _ => Some(fs::metadata(os_text::decode(path))?).filter(|about| !about.file_type().is_fifo()),
+    };
+    let Some(about) = about else { return Ok((Traits::default(), None)) };
+    let size = about.len();
+    let has_size = !about.is_dir()
+        && files::open(&os_text::decode(path))?.read_at(&mut [0; 2], size.saturating_sub(1))? as u64
+            == size.min(1);
+    Ok((Traits::of(&about), has_size.then_some(size)))
+}
+
+/// A file or a pipe. A read fails with [`io::ErrorKind::WouldBlock`] well before the node would give up the upload.
+struct Input(File);
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let wait = Timespec { tv_sec: limits::TRANSFER_STALL.as_secs().cast_signed() / 4, tv_nsec: 0 };
+        match rustix::event::poll(&mut [PollFd::new(&self.0, PollFlags::IN)], Some(&wait)) {
+            Ok(1..) => self.0.read(buffer),
+            _ => Err(io::ErrorKind::WouldBlock.into()),
+        }
+    }
+}
+
+/// That of the transfer in an answer.
+fn number(answer: &ReceivedLine) -> u64 {
+    answer.value.list("files").first().map_or(0, |transfer| count(transfer, "transfer"))
+}
+
+fn failed(path: &str, why: &dyn ToString) -> CtlError {
+    CtlError::File { path: path.into(), why: why.to_string() }
+}
+
+/// Keeps a failure for the exit code, and prints the one before it. An unknown peer is named once, and not for each file.
+fn keep(latest: &mut Option<CtlError>, failure: CtlError) {
+    let text = failure.to_string();
+    if let Some(earlier) = latest.replace(failure).map(|e| e.to_string()).filter(|earlier| *earlier != text) {
+        print_error(&earlier);
+    }
+}
+
+/// This process can read the file, but a service has another user and other directories.
+fn advise(mut error: CtlError) -> CtlError {
+    if let CtlError::Refused(refused) = &mut error
+        && (refused.why.ends_with("(os error 2)") || refused.why.ends_with("(os error 13)"))
+    {
+        refused.why += USE_COPY;
+    }
+    error
+}
+
+/// Replaces the last line of a terminal. A text that is too long is cut off, since a second line would stay.
+fn show_progress(text: &str) {
+    if rustix::termios::isatty(io::stderr().as_fd()) {
+        // The transfer goes on without it.
+        let _ = io::stderr().write_all(format!("\r\x1b[K\x1b[?7l{text}\x1b[?7h").as_bytes());
+    }
+}

@@ -1,0 +1,64 @@
+//! Serves the peers that `--operator` names: the JSON lines of the control socket, and the metrics.
+
+use std::{os::fd::OwnedFd, sync::Arc};
+
+use smol::{Executor, Task, future};
+
+use super::{control, metrics};
+use crate::{
+    base::{features, limits},
+    engine::{
+        api::current::{Call, Command, Handle, TunnelCommand},
+        settings::Service,
+    },
+};
+
+/// Runs until the node ends.
+pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
+    let (calls, queue) = async_channel::bounded(limits::FLEET_CLIENTS);
+    for service in [Service::Control, Service::Metrics] {
+        let serve = TunnelCommand::Serve { service, from: Vec::new(), calls: calls.clone() };
+        // The node may have ended.
+        let _ = handle.enqueue(Command::Tunnel(serve)).await;
+    }
+    let mut clients: Vec<Task<()>> = Vec::new();
+    while let Ok(Call { peer, service, socket }) = queue.recv().await {
+        clients.retain(|client| !client.is_finished());
+        let socket = OwnedFd::from(socket);
+        let client: future::Boxed<()> = match service {
+            _ if clients.len() >= limits::FLEET_CLIENTS => {
+                control::refuse(&socket.into());
+                continue;
+            }
+            Service::Control => {
+                log::info!("the operator {peer} controls this node");
+                let handle = handle.clone().limited(true);
+                Box::pin(async move {
+                    let has_files =
+                        features::run_if(|| features::PAIRING.is_built, may_download(&handle, peer)).await;
+                    let handle = handle.clone().limited(has_files != Some(true));
+                    control::serve_operator(socket.into(), handle).await;
+                })
+            }
+            _ => Box::pin(metrics::serve_operator(socket, handle.clone())),
+        };
+        clients.push(executor.spawn(client));
+    }
+}
+
+/// In 0.2, `--operator` gave no access to files. Contacts and `warren allow` came later, together with that access.
+async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
+    use crate::engine::{
+        api::current::{Answer, ContactCommand},
+        settings::{Grantee, contacts::Right},
+    };
+
+    let Ok(Answer::Holders(all)) = handle.request(Command::Contact(ContactCommand::Rights(None))).await
+    else {
+        return false;
+    };
+    let operator = Right::Operator.to_string();
+    let own = all.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
+    own.is_some_and(|own| own.name.is_some() || own.rights.contains(&operator))
+        || !all.iter().any(|holder| holder.configured.contains(&operator))
+}

@@ -1,0 +1,238 @@
+//! A small HTTP/1.1 server for requests without a body. A connection can be upgraded to another protocol.
+//!
+//! It serves a browser and a few scrapers. Hostile clients must not cost more than these: each connection is limited in
+//! bytes, headers and time, and a new connection above [`limits::HTTP_CONNECTIONS`] closes another one: see
+//! `Connections`. Only the task of a connection waits for its client.
+
+mod message;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cmp::Reverse,
+    io,
+    net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use async_io::Async;
+use futures::io::{AsyncReadExt, AsyncWriteExt};
+use smol::{Executor, Task, future};
+
+pub use self::message::{Request, Response, take_request};
+use crate::{
+    base::{delay::Delay, limits, task, timeout::timeout_or},
+    net::transport::tcp,
+};
+
+/// A listening server.
+pub struct HttpServer {
+    listener: Async<TcpListener>,
+}
+
+/// The result of a request.
+pub enum Outcome {
+    /// A response.
+    Response(Response),
+    /// The response (status 101). After it the connection is passed to the other protocol.
+    Upgrade(Response, Upgrade),
+}
+
+/// Takes over a connection, with the bytes that followed the request. It has to spawn its work and to limit it: the
+/// connection no longer counts for the server.
+pub type Upgrade = Box<dyn FnOnce(Async<TcpStream>, Vec<u8>) + Send>;
+
+/// Without its type, so that the server is in the program once.
+type Handler = Arc<dyn Fn(Request) -> future::Boxed<Outcome> + Send + Sync>;
+
+impl HttpServer {
+    /// Listens at this address.
+    pub fn bind(addr: SocketAddr) -> io::Result<Self> {
+        Ok(Self { listener: Async::new(TcpListener::bind(addr)?)? })
+    }
+
+    /// The listen address, with the port that the system assigned.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.listener.get_ref().local_addr()
+    }
+
+    /// Serves until it is dropped. `handler` returns the response to a request; the time for that is limited.
+    pub async fn run<H, F>(self, executor: Arc<Executor<'static>>, handler: H)
+    where
+        H: Fn(Request) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        self.accept(executor, Arc::new(move |request| Box::pin(handler(request)))).await;
+    }
+
+    async fn accept(self, executor: Arc<Executor<'static>>, handler: Handler) {
+        let mut connections = Connections::default();
+        loop {
+            let accepted = self.listener.read_with(TcpListener::accept).await;
+            match accepted.and_then(|(socket, from)| Ok((tcp::Stream::new(socket)?, from))) {
+                Ok((stream, from)) => {
+                    let handler = handler.clone();
+                    let is_answered = Arc::new(AtomicBool::new(false));
+                    let flag = is_answered.clone();
+                    let task = task::spawn(&executor, async move {
+                        if let Err(e) = serve(stream, handler, &flag).await {
+                            log::debug!("HTTP with {from}: {e}");
+                        }
+                    });
+                    connections.add(Connection { task, from: from.ip(), is_answered });
+                    // Accepting is always ready while clients connect, and must not starve other tasks.
+                    future::yield_now().await;
+                }
+                Err(e) => {
+                    log::debug!("no HTTP connections are accepted for now: {e}");
+                    Delay::new(limits::HTTP_ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+}
+
+/// The open connections, the oldest first.
+#[derive(Default)]
+struct Connections(Vec<Connection>);
+
+struct Connection {
+    /// Dropping it closes the connection.
+    task: Task<()>,
+    from: IpAddr,
+    /// A request has arrived, and its response is under way.
+    is_answered: Arc<AtomicBool>,
+}
+
+impl Connections {
+    /// Adds a connection. If there are too many, one closes that waits for its client: of the address that has most of
+    /// them, the oldest. Only if all of them are being answered, it is one of those.
+    fn add(&mut self, new: Connection) {
+        self.0.retain(|connection| !connection.task.is_finished());
+        if self.0.len() >= limits::HTTP_CONNECTIONS {
+            let place = |(at, connection): (usize, &Connection)| {
+                // Neighbours are different machines here, so their network does not matter.
+                let of_address = self.0.iter().filter(|other| other.from == connection.from).count();
+                (connection.is_answered.load(Ordering::Relaxed), Reverse(of_address), at)
+            };
+            if let Some((.., at)) = self.0.iter().enumerate().map(place).min() {
+                self.0.remove(at);
+            }
+        }
+        self.0.push(new);
+    }
+}
+
+/// Serves one connection until it is closed or upgraded. `is_answered` is true while a response is under way.
+async fn serve(mut stream: tcp::Stream, handler: Handler, is_answered: &AtomicBool) -> io::Result<()> {
+    let mut buffer = Vec::new();
+    loop {
+        let request = match next_request(&mut stream, &mut buffer).await? {
+            Some(Ok(request)) => request,
+            Some(Err(refusal)) => {
+                let written = write(&mut stream, refusal.bytes(false, false));
+                with_timeout(limits::HTTP_ANSWER_TIME, written, "the client does not read the response")
+                    .await?;
+                return shut_down(stream).await;
+            }
+            None => return Ok(()),
+        };
+        is_answered.store(true, Ordering::Relaxed);
+        let (is_head, keeps) = (request.is_head(), request.keeps_alive());
+        let answer = async {
+            let (response, upgrade) = match handler(request).await {
+                Outcome::Response(response) => (response, None),
+                Outcome::Upgrade(response, upgrade) => (response, Some(upgrade)),
+            };
+            write(&mut stream, response.bytes(is_head, keeps || upgrade.is_some())).await?;
+            Ok(upgrade)
+        };
+        match with_timeout(limits::HTTP_ANSWER_TIME, answer, "the client does not read the response").await? {
+            Some(upgrade) => {
+                upgrade(Async::new(stream.get_ref().try_clone()?)?, buffer);
+                return Ok(());
+            }
+            None if keeps => is_answered.store(false, Ordering::Relaxed),
+            None => {
+                is_answered.store(false, Ordering::Relaxed);
+                return shut_down(stream).await;
+            }
+        }
+    }
+}
+
+/// Returns the next request, or the error response to an invalid one; `None` at the end. The bytes after the request
+/// stay in `buffer`.
+async fn next_request(
+    stream: &mut tcp::Stream,
+    buffer: &mut Vec<u8>,
+) -> io::Result<Option<Result<Request, Response>>> {
+    if buffer.is_empty() {
+        let first = read(stream, buffer);
+        if with_timeout(limits::HTTP_IDLE, first, "no request arrives").await? == 0 {
+            return Ok(None);
+        }
+    }
+    let head = async {
+        loop {
+            match take_request(buffer) {
+                Ok(Some(request)) => return Ok(Some(Ok(request))),
+                Ok(None) => {}
+                Err(refusal) => return Ok(Some(Err(refusal))),
+            }
+            if read(stream, buffer).await? == 0 {
+                return Ok(None);
+            }
+        }
+    };
+    match with_timeout(limits::HTTP_HEAD_TIME, head, "").await {
+        Err(e) if e.kind() == io::ErrorKind::TimedOut => {
+            Ok(Some(Err(Response::text(408, "the request takes too long\n"))))
+        }
+        other => other,
+    }
+}
+
+/// Reads more bytes, at most [`limits::HTTP_HEAD_BYTES`] in all; returns 0 at the end.
+async fn read(stream: &mut tcp::Stream, buffer: &mut Vec<u8>) -> io::Result<usize> {
+    let mut bytes = [0; 1024];
+    let room = limits::HTTP_HEAD_BYTES.saturating_sub(buffer.len()).clamp(1, bytes.len());
+    let length = stream.read(&mut bytes[..room]).await?;
+    buffer.extend_from_slice(&bytes[..length]);
+    Ok(length)
+}
+
+async fn write(stream: &mut tcp::Stream, bytes: Vec<u8>) -> io::Result<()> {
+    stream.write_all(&bytes).await
+}
+
+/// Closes the connection for writing, and waits until the client closes it, too. If it were closed with unread bytes,
+/// it would be reset, and the response might be lost.
+async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
+    stream.get_ref().shutdown(Shutdown::Write)?;
+    let rest = async {
+        let (mut bytes, mut length) = ([0; 1024], 0);
+        // A client that sends more than this may lose the response.
+        while length < limits::HTTP_HEAD_BYTES {
+            match stream.read(&mut bytes).await? {
+                0 => break,
+                n => length += n,
+            }
+        }
+        Ok(())
+    };
+    with_timeout(limits::HTTP_HEAD_TIME, rest, "the client does not close the connection").await
+}
+
+/// The result of `operation`, or an error with the text `late` after `time`.
+fn with_timeout<T>(
+    time: Duration,
+    operation: impl Future<Output = io::Result<T>>,
+    late: &'static str,
+) -> impl Future<Output = io::Result<T>> {
+    timeout_or(time, operation, move || Err(io::Error::new(io::ErrorKind::TimedOut, late)))
+}

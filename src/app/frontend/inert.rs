@@ -1,0 +1,64 @@
+//! Replaces the servers of metrics, of MQTT and of the web page in a build without them, which refuses the options for them.
+
+use std::{io, net::SocketAddr, path::Path, sync::Arc};
+
+use libp2p::identity::Keypair;
+use smol::Executor;
+
+use crate::engine::{
+    api::Handle,
+    settings::{MqttConfig, MqttFiles, current::Config},
+};
+
+/// No value has this type.
+pub enum NoServer {}
+
+pub use NoServer as MetricsServer;
+pub use NoServer as MqttServer;
+pub use NoServer as WebServer;
+
+impl NoServer {
+    pub fn bind(_: SocketAddr) -> io::Result<Self> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub fn open(addr: SocketAddr, _: Option<&Path>) -> io::Result<Self> {
+        Self::bind(addr)
+    }
+
+    pub(crate) fn guarded(self, _: MqttFiles, _: Vec<String>) -> Guarded {
+        Guarded
+    }
+
+    pub async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
+
+    pub async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
+}
+
+/// An operator gets no metrics.
+pub async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}
+
+/// Unlike [`NoServer`] it has a value, so that the compiler does not warn of the code behind it.
+pub(crate) struct Guarded;
+
+impl Guarded {
+    pub(crate) fn storing(self, _: SessionFile) -> Self {
+        self
+    }
+
+    pub(crate) async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
+}
+
+pub(crate) struct SessionFile;
+
+impl SessionFile {
+    pub(crate) fn new(_: &Config, _: &Keypair) -> Self {
+        SessionFile
+    }
+}
+
+pub(super) mod losses {
+    pub(in crate::app::frontend) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
+        std::iter::empty()
+    }
+}

@@ -1,0 +1,544 @@
+//! The JSON schema. This module writes answers and events, and reads the fields that the table of commands asks
+//! for; docs/json.md has the schema.
+//!
+//! A command is one object on one line, `{"cmd":"send","text":"hi","id":1}`, or one of the bare words
+//! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
+
+mod contacts;
+mod fields;
+mod large;
+mod lines;
+mod mail;
+mod object;
+mod reading;
+mod transfers;
+mod upgrade;
+pub(super) mod value;
+
+use libp2p::{Multiaddr, PeerId};
+
+pub(super) use self::fields::{Fields, quote, value};
+pub(super) use self::lines::joined;
+pub(crate) use self::object::Object;
+pub(crate) use self::upgrade::upgrade_answer;
+use self::value::string;
+pub use self::{
+    reading::{Reading, read},
+    upgrade::{Upgrade, fleet_answer, scrape_target, upgraded},
+};
+use crate::{
+    app::nat_report::NatReport,
+    base::{
+        accounts, base64,
+        faults::StandingFault,
+        features,
+        model::{Content, Invitation, Message, Nick, Reach, Role, Room},
+    },
+    engine::api::current::{
+        Answer, Diagnosis, Event, MainlineStatus, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
+    },
+    net::{
+        named_hosts::NamedHost,
+        nat::{
+            report::{NatInfo, NatSummary, RouterReport, Support},
+            uplink_report::UplinkInfo,
+        },
+    },
+};
+
+/// Why a line is not a command.
+#[derive(Debug)]
+pub struct BadLine {
+    /// A code for programs: `bad_json`, `bad_command` or `bad_value`.
+    pub code: &'static str,
+    /// A message for humans, which quotes what is wrong.
+    pub message: String,
+    /// The command's name, if it is one.
+    pub name: Option<&'static str>,
+    /// The line's `id`, if it could be read.
+    pub id: Option<String>,
+}
+
+impl BadLine {
+    /// An error without the name and the `id` of a command.
+    pub fn new(code: &'static str, message: String) -> Self {
+        Self { code, message, name: None, id: None }
+    }
+}
+
+/// Encodes an event as one line, or as one for each of its messages.
+pub(crate) fn event_line(event: &Event) -> String {
+    match event {
+        Event::Started(me) => who_am_i(Object::event("started"), me).text("version", VERSION).line(),
+        Event::Listening(addr) => Object::event("listening").show("addr", addr).line(),
+        Event::ListeningStopped(addr) => Object::event("listening_stopped").show("addr", addr).line(),
+        Event::PeerConnected { peer, addr, inbound, is_relayed } => Object::event("peer_connected")
+            .show("peerId", peer)
+            .show("addr", addr)
+            .text("direction", direction(*inbound))
+            .text("path", path(*is_relayed))
+            .line(),
+        Event::PathChanged { peer, addr, is_relayed } => Object::event("peer_path")
+            .show("peerId", peer)
+            .show("addr", addr)
+            .text("path", path(*is_relayed))
+            .line(),
+        Event::PeerDisconnected { peer, cause } => {
+            Object::event("peer_disconnected").show("peerId", peer).text("cause", cause).line()
+        }
+        Event::RoomFounded(room) => Object::event("room_founded").show("room", room).line(),
+        Event::RetainedEnd(room) => Object::event("retained_end").show("room", room).line(),
+        Event::RoomOpened(room) => Object::event("room_opened").show("room", room).line(),
+        Event::MemberJoined { room, peer, nick } => member("member_joined", room, peer, nick.as_ref()),
+        Event::MemberRenamed { room, peer, nick } => member("member_renamed", room, peer, Some(nick)),
+        Event::MemberLeft { room, peer, nick } => member("member_left", room, peer, nick.as_ref()),
+        Event::RoomTyping { room, peer, nick } => member("room_typing", room, peer, nick.as_ref()),
+        Event::Transfer { .. } if !features::TRANSFERS.is_built => String::new(),
+        Event::Transfer { transfer, is_progress } => {
+            transfers::transfer(Object::event(if *is_progress { "file_progress" } else { "file" }), transfer)
+        }
+        Event::Nat(summary) => nat(Object::event("nat"), summary).line(),
+        Event::Reachability { verdict, addrs } => Object::event("reachability")
+            .text("verdict", verdict.word())
+            .array("addrs", addrs.iter().map(|addr| string(&addr.to_string())))
+            .line(),
+        Event::Message(_) | Event::Said(_) | Event::Data(_) | Event::History(_) => {
+            lines::of(event, None, false)
+        }
+        Event::Gap { room, peer, nick, count } => {
+            let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
+            nicknamed(gap, nick.as_ref()).number("count", count).line()
+        }
+        Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
+            lines::of(event, Some(end), false)
+        }
+        Event::At(event, position) => {
+            let line = Object::continued(event_line(event));
+            // One of the two fields tells it from an event that was queued before the client followed.
+            match position {
+                Some(position) => line.show("position", position),
+                None => line.flag("unordered", true),
+            }
+            .line()
+        }
+        Event::Mail(event) if features::MAIL.is_built => mail::event(event),
+        Event::Mail(_) | Event::Envelope(_) | Event::Broker(..) => String::new(),
+        Event::Pairing(_) if !features::PAIRING.is_built => String::new(),
+        Event::Pairing(outcome) => {
+            let contact = outcome.contact.as_ref();
+            Object::event(if contact.is_some() { "paired" } else { "pairing_failed" })
+                .number("pairing", outcome.number)
+                .maybe("peerId", contact.map(|(peer, _)| peer))
+                .maybe("name", contact.map(|(_, name)| name))
+                .maybe("room", outcome.room.as_ref())
+                .flag_if("incomplete", contact.is_some() && outcome.is_incomplete)
+                .text("message", &outcome.message)
+                .line()
+        }
+        Event::Problem(text) => error(None, None, "trouble", text),
+        Event::Stopped => Object::event("stopped").line(),
+    }
+}
+
+/// Encodes the number of dropped events as one line.
+pub fn lagged(missed: usize) -> String {
+    Object::event("lagged").number("missed", missed).line()
+}
+
+/// Encodes the answer to a command as one line.
+pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) -> String {
+    let refused = |why: &Refusal| error(Some(name), id, code(why), &why.to_string());
+    let answer = match result {
+        Ok(answer) => answer,
+        Err(refusal) => return refused(refusal),
+    };
+    let ok = Object::event("ok").text("cmd", name).id(id);
+    match answer {
+        Answer::Done | Answer::Body(_) | Answer::IsFounded(_) => ok,
+        Answer::Retained(..) | Answer::Subjects(_) | Answer::IsNewcomer(_) => ok,
+        Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
+        Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,
+        Answer::Qr(_) if !features::QR.is_built => ok,
+        Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
+        Answer::SentLines { room, ids, refusal } => {
+            let ids: Vec<String> = ids.iter().map(|id| hex(id)).collect();
+            let head = refusal.as_deref().map_or(ok, |why| Object::continued(refused(why)));
+            head.show("room", room).raw("messageIds", &["\"", &ids.join(" "), "\""].concat())
+        }
+        Answer::Saved(path) => ok.text("path", path),
+        Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
+        Answer::Qr(rows) => ok.array("rows", rows.iter().map(|row| string(row))),
+        Answer::Peers(peers, bytes) => self::peers(ok, peers, bytes),
+        Answer::Rooms(rooms, roles) => self::rooms(ok, rooms, roles),
+        Answer::History(room, messages) if features::HAS_LARGE => {
+            large::history(ok.show("room", room), messages)
+        }
+        Answer::History(room, messages) => {
+            let messages = messages.iter().map(|message| self::message(Object::new(), message).line());
+            ok.show("room", room).array("messages", messages)
+        }
+        Answer::Following(room, cursor) => ok.show("room", room).show("cursor", cursor),
+        Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
+        Answer::Transfers(all) => transfers::list(ok, all),
+        Answer::WhoAmI(me) => who_am_i(ok, me),
+        Answer::Stats(stats, bytes, ..) => traffic(self::stats(ok, stats), Some(bytes)),
+        Answer::Status(me, stats, diagnosis, bytes, budget, reaches, dht, faults) => {
+            let ok = if features::MAINLINE.is_built { mainline(ok, dht.as_deref()) } else { ok };
+            self::diagnosis(traffic(self::stats(who_am_i(ok, me), stats), Some(bytes)), diagnosis)
+                .maybe_number("keepBytes", budget.map(|bytes| bytes as f64))
+                .array("histories", reaches.iter().map(reach))
+                .array("faults", faults.iter().map(fault))
+        }
+        Answer::Nat(info) => nat_info(ok, info),
+        Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
+        Answer::Direct(_) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
+        Answer::Direct(message) => mail::direct(ok, message),
+        Answer::Inbox(messages) => mail::inbox(ok, messages),
+        Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
+        Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
+        Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
+        Answer::Invitation(invitation, is_local, is_old) => {
+            self::invitation(ok.flag_if("existing", *is_old), invitation, *is_local)
+        }
+        Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
+        Answer::Mainline { choice, is_wanted, is_local } => ok
+            .text("state", if *choice == Some(true) { "on" } else { "off" })
+            .flag_if("unasked", choice.is_none())
+            .flag_if("wanted", *is_wanted)
+            .flag_if("localOnly", *is_local),
+        Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
+        Answer::Removed(peer, others) => {
+            ok.show("peerId", peer).array("others", others.iter().map(|peer| string(&peer.to_base58())))
+        }
+        Answer::Pairing { number, code, wait } => {
+            ok.number("pairing", number).maybe("code", code.as_ref()).number("wait", wait.as_secs())
+        }
+        Answer::Reloaded(changes) => ok
+            .array("changed", changes.live.iter().map(|option| string(option)))
+            .array("restart", changes.restart.iter().map(|option| string(option))),
+    }
+    .line()
+}
+
+/// Encodes an error as one line, without the keys of private rooms.
+pub fn error(name: Option<&str>, id: Option<&str>, code: &str, message: &str) -> String {
+    let error = Object::event("error");
+    let error = match name {
+        Some(name) => error.text("cmd", name),
+        None => error,
+    };
+    error.id(id).text("error", code).text("message", &Invitation::hide_secrets(message)).line()
+}
+
+/// Encodes an identity, for `warren id --json`.
+pub fn identity(peer: &PeerId, kind: &str, public_key: &[u8]) -> String {
+    Object::new().show("peerId", peer).text("keyType", kind).text("publicKey", &hex(public_key)).line()
+}
+
+/// Encodes the result of `warren nat`.
+pub fn nat_report(found: &NatReport) -> String {
+    uplinks(Object::new(), &found.uplinks)
+        .array("interfaces", found.interfaces.iter().map(|(ip, prefix)| string(&format!("{ip}/{prefix}"))))
+        .array("nats", found.nats.iter().map(|summary| nat(Object::new(), summary).line()))
+        .array("routers", found.routers.iter().map(router))
+        .maybe("advice", found.advice.as_ref())
+        .line()
+}
+
+fn nat(object: Object, summary: &NatSummary) -> Object {
+    object
+        .text("family", &summary.family)
+        .text("mapping", summary.mapping)
+        .text("filtering", summary.filtering)
+        .text("ports", summary.ports)
+        .array("external", summary.external.iter().map(|addr| string(&addr.to_string())))
+        .text("reach", summary.reach)
+}
+
+fn router(report: &RouterReport) -> String {
+    let support = |support: &Support| match support {
+        Support::Untried => "untried",
+        Support::Supported => "works",
+        Support::Silent => "silent",
+        Support::Refused(_) => "refused",
+    };
+    Object::new()
+        .text("family", if report.is_ipv6 { "IPv6" } else { "IPv4" })
+        .maybe("gateway", report.gateway.as_ref())
+        .text("pcp", support(&report.pcp))
+        .text("natpmp", support(&report.natpmp))
+        .text("upnp", support(&report.upnp))
+        .maybe("externalIp", report.external.as_ref())
+        .flag("doubleNat", report.double_nat)
+        .flag("endsEarly", report.ends_early)
+        .flag("notNeeded", report.not_needed)
+        .line()
+}
+
+/// Bytes in lower-case hexadecimal.
+pub fn hex(bytes: &[u8]) -> String {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut hex = vec![0; 2 * bytes.len()];
+    let (mut bytes, mut rest) = (bytes, &mut hex[..]);
+    while let ([byte, more @ ..], [high, low, later @ ..]) = (bytes, rest) {
+        (*high, *low) = (DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]);
+        (bytes, rest) = (more, later);
+    }
+    String::from_utf8(hex).unwrap_or_default()
+}
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+fn message(object: Object, message: &Message) -> Object {
+    lines::body(lines::head(object, message), message)
+}
+
+pub(crate) fn content(object: Object, content: &Content) -> Object {
+    let data = match content {
+        Content::Text(text) => return object.text("kind", "text").text("text", text),
+        Content::Action(text) => return object.text("kind", "action").text("text", text),
+        Content::Data(data) => data,
+    };
+    let object = object.show("subject", &data.subject);
+    let object = match data.large() {
+        Some(reference) => large::reference(object, &reference),
+        None => payload(object, &data.bytes),
+    };
+    object.flag_if("retain", data.is_retained)
+}
+
+/// Bytes are text if they can be read as that, and base64 otherwise.
+pub(crate) fn payload(object: Object, bytes: &[u8]) -> Object {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => object.text("text", text),
+        Err(_) => object.text("bytes", &base64::encode(bytes)),
+    }
+}
+
+fn member(name: &str, room: &Room, peer: &PeerId, nick: Option<&Nick>) -> String {
+    nicknamed(Object::event(name).show("room", room).show("peerId", peer), nick).line()
+}
+
+fn who_am_i(object: Object, me: &WhoAmI) -> Object {
+    object
+        .show("peerId", &me.peer)
+        .show("nick", &me.nick)
+        .array("rooms", me.rooms.iter().map(|room| string(room.as_str())))
+        .array("listening", addresses(&me.listening))
+        .array("external", addresses(&me.external))
+        .array("browsers", addresses(&me.browsers))
+        .maybe("noWebTransport", me.no_webtransport.as_ref().filter(|_| features::WEBTRANSPORT.is_built))
+}
+
+fn addresses(addrs: &[Multiaddr]) -> impl Iterator<Item = String> {
+    addrs.iter().map(|addr| string(&addr.to_string()))
+}
+
+/// What the client for browsers starts with.
+pub(super) fn page_config(addrs: &[&str], invitation: Option<&str>) -> String {
+    Object::new()
+        .array("addrs", addrs.iter().map(|addr| string(addr)))
+        .maybe("invitation", invitation.as_ref())
+        .line()
+}
+
+fn peers(ok: Object, all: &[PeerInfo], bytes: &[[u64; 2]]) -> Object {
+    ok.array("peers", all.iter().enumerate().map(|(at, info)| peer_info(info, bytes.get(at))))
+}
+
+fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>]) -> Object {
+    ok.array(
+        "rooms",
+        all.iter().enumerate().map(|(at, info)| room_info(info, roles.get(at).copied().flatten())),
+    )
+}
+
+fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object {
+    let object = object.show("room", &invitation.room).show("invitation", invitation);
+    let object = object.flag_if("localOnly", features::MAINLINE.is_built && is_local);
+    if let Some(seconds @ 1..) = invitation.secret.as_ref().map(|secret| secret.expires()) {
+        return object.number("expiresMs", u64::from(seconds) * 1000);
+    }
+    object
+}
+
+fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
+    match bytes.filter(|_| features::WEB.is_built) {
+        Some([from, to]) => object.number("bytesIn", *from).number("bytesOut", *to),
+        None => object,
+    }
+}
+
+fn peer_info(info: &PeerInfo, bytes: Option<&[u64; 2]>) -> String {
+    let object = Object::new()
+        .show("peerId", &info.peer)
+        .maybe("nick", info.nick.as_ref())
+        .array("addrs", addresses(&info.addrs))
+        .text("direction", direction(info.inbound))
+        .text("path", path(info.is_relayed))
+        .maybe_number("rttMs", info.rtt.map(|rtt| (rtt.as_secs_f64() * 1e5).round() / 100.0))
+        .maybe("agent", info.agent.as_ref());
+    traffic(object, bytes).line()
+}
+
+fn named_peer((peer, nick): &(PeerId, Option<Nick>)) -> String {
+    nicknamed(Object::new().show("peerId", peer), nick.as_ref()).line()
+}
+
+fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
+    object.maybe("nick", nick).flag_if("nickTaken", nick.is_some_and(Nick::is_taken))
+}
+
+fn room_info(info: &RoomInfo, role: Option<Role>) -> String {
+    let object = Object::new().show("room", &info.room).flag_if("private", info.is_private);
+    let object = object.maybe("role", role.filter(|_| features::PRIVATE.is_built).map(Role::word).as_ref());
+    object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh).line()
+}
+
+fn reach((room, reach): &(Room, Reach)) -> String {
+    Object::new()
+        .show("room", room)
+        .number("messages", reach.messages)
+        .number("bytes", reach.bytes)
+        .maybe_number("oldestMs", reach.oldest_ms.map(|time| time as f64))
+        .maybe_number("wholeSinceMs", reach.whole_since_ms.map(|time| time as f64))
+        .line()
+}
+
+fn nat_info(object: Object, info: &NatInfo) -> Object {
+    object
+        .array("nats", info.nats.iter().map(|summary| nat(Object::new(), summary).line()))
+        .text("verdict", info.verdict.word())
+        .array("relays", info.relays.iter().map(|relay| string(&relay.to_base58())))
+}
+
+fn mainline(object: Object, status: Option<&MainlineStatus>) -> Object {
+    let Some(status) = status else { return object.text("mainline", "off") };
+    object
+        .text("mainline", if status.is_silent { "silent" } else { "on" })
+        .number("mainlineNodes", status.nodes)
+        .array("mainlineExternal", status.external.iter().flatten().map(|addr| string(&addr.to_string())))
+        .flag_if("mainlineRandomPorts", status.has_random_ports)
+        .number("mainlineQueries", status.queries)
+        .number("mainlineAnswers", status.answers)
+        .number("mainlineBytes", status.bytes)
+}
+
+/// The bytes of the heap, in all and by subsystem.
+fn heap(object: Object) -> Object {
+    let (mut parts, mut all) = (Object::new(), 0);
+    for (name, bytes) in accounts::totals() {
+        (parts, all) = (parts.number(name, bytes), all + bytes);
+    }
+    if features::METRICS.is_built && all > 0 {
+        object.number("heapBytes", all).raw("heap", &parts.line())
+    } else {
+        object
+    }
+}
+
+fn stats(object: Object, stats: &Stats) -> Object {
+    heap(object)
+        .number("sent", stats.sent)
+        .number("delivered", stats.delivered)
+        .number("duplicate", stats.duplicate)
+        .number("stale", stats.stale)
+        .number("forged", stats.forged)
+        .number("malformed", stats.malformed)
+        .number("oversized", stats.oversized)
+        .number("unknown", stats.unknown)
+        .number("ignored", stats.ignored)
+        .number("dropped", stats.dropped)
+        .number("dials", stats.dials)
+        .number("dialFailures", stats.dial_failures)
+        .number("inboundFailures", stats.inbound_failures)
+        .number("connections", stats.connections)
+        .number("knownPeers", stats.known)
+        .number("dhtRoutes", stats.routes)
+        .number("historyBytes", stats.history_bytes)
+        .number("reservations", stats.reservations)
+        .number("circuits", stats.circuits)
+        .number("uptimeMs", stats.uptime.as_millis())
+}
+
+fn diagnosis(object: Object, diagnosis: &Diagnosis) -> Object {
+    uplinks(object, &diagnosis.uplinks)
+        .array("named", diagnosis.named.iter().map(named_host))
+        .text("verdict", diagnosis.verdict.word())
+        .number("members", diagnosis.members)
+        .text("advice", &diagnosis.advice)
+}
+
+fn fault(fault: &StandingFault) -> String {
+    Object::new()
+        .text("kind", fault.kind.word())
+        .text("subject", &fault.subject)
+        .text("message", &fault.message)
+        .number("forMs", fault.lasted.as_millis())
+        .line()
+}
+
+fn uplinks(object: Object, all: &[UplinkInfo]) -> Object {
+    let line = |one: &UplinkInfo| {
+        Object::new().text("name", &one.name).text("addr", &one.addr).text("state", one.state.word()).line()
+    };
+    if features::STUN.is_built { object.array("uplinks", all.iter().map(line)) } else { object }
+}
+
+fn named_host(host: &NamedHost) -> String {
+    let cause = host.cause.as_ref();
+    Object::new()
+        .text("kind", host.kind.word())
+        .text("addr", &host.addr)
+        .text("state", host.state.word())
+        .number("forMs", host.lasted.as_millis())
+        .maybe("cause", cause.map(|cause| cause.outcome.word()).as_ref())
+        .maybe("error", cause.map(|cause| &cause.text))
+        .maybe_number("nextTryMs", host.next_try.map(|time| time.as_millis() as f64))
+        .line()
+}
+
+fn path(is_relayed: bool) -> &'static str {
+    if is_relayed { "relayed" } else { "direct" }
+}
+
+fn direction(inbound: bool) -> &'static str {
+    if inbound { "inbound" } else { "outbound" }
+}
+
+/// The error code for programs.
+fn code(refusal: &Refusal) -> &'static str {
+    match refusal {
+        Refusal::NoPeers(_) => "no_peers",
+        Refusal::NotInRoom(_) | Refusal::NoRoom => "not_in_room",
+        Refusal::TooManyRooms => "too_many_rooms",
+        Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
+        Refusal::NoBody(_) => "no_body",
+        Refusal::EmptyText => "empty",
+        Refusal::TextOnly => "no_actions",
+        Refusal::Dial { .. } => "dial",
+        Refusal::NotConnected(_) => "not_connected",
+        Refusal::PeerName(_) | Refusal::Itself(_) => "no_such_peer",
+        Refusal::Tunnel(_) => "tunnel",
+        Refusal::Mute(_) => "mute",
+        Refusal::Mail(_) => "direct",
+        Refusal::File(_) => "file",
+        Refusal::Contact(_) => "contact",
+        Refusal::Publish(_) => "publish",
+        Refusal::Undelivered(_) => "undelivered",
+        Refusal::Reload(_) => "reload",
+        Refusal::NameTaken(_) => "name_taken",
+        Refusal::NotPrivate(_) | Refusal::PlainOnly | Refusal::Private(_) => "private",
+        Refusal::Closed(_) | Refusal::NotAdmitted(_) => "closed",
+        Refusal::NotBuilt(_) => "not_built",
+        Refusal::NotOwner(_) | Refusal::GrantsRights(_) | Refusal::LocalOnly => "not_owner",
+        Refusal::Expired(_) | Refusal::TooManyInvitations => "invitation",
+        Refusal::NotAMember(_) | Refusal::IsOwner(_) => "no_member",
+        Refusal::NotStored(_) => "not_stored",
+        Refusal::Mainline(_) => "mainline",
+        Refusal::Ended => "ended",
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,16 @@
+//! The part of the schema that is about contacts and rights.
+
+use super::{object::Object, value::string};
+use crate::engine::{api::current::Holder, settings::Grantee};
+
+pub(super) fn holder(holder: &Holder) -> String {
+    let object = match &holder.grantee {
+        Grantee::Peer(peer) => Object::new().show("peerId", peer),
+        Grantee::Room(room) => Object::new().show("room", room),
+    };
+    let mut object = object.maybe("name", holder.name.as_ref());
+    for (name, rights) in [("rights", &holder.rights), ("configured", &holder.configured)] {
+        object = object.array(name, rights.iter().map(|right| string(right)));
+    }
+    if holder.is_connected { object.flag("connected", true) } else { object }.line()
+}

@@ -1,0 +1,327 @@
+//! Reads the fields of a command.
+
+use libp2p::{Multiaddr, PeerId};
+use tinyjson::JsonValue;
+
+use super::{
+    BadLine, Reading,
+    value::{brief, field, number_text, parse_command, string},
+};
+use crate::{
+    app::cli::path,
+    base::{
+        base64, limits,
+        model::{
+            Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject,
+            spelling,
+        },
+    },
+    engine::{
+        api::current::{Command, Earlier, Paging, Start},
+        settings::{AddressError, Grantee, Port, Service},
+    },
+};
+
+/// The fields of a command.
+pub(in crate::app::frontend) struct Fields {
+    pub(in crate::app::frontend) value: JsonValue,
+    /// They are the words of a person, who does not know the names of the fields.
+    is_typed: bool,
+}
+
+impl Fields {
+    /// Parses the line of a program.
+    pub(in crate::app::frontend) fn parse(line: &str) -> Result<Self, BadLine> {
+        match parse_command(line) {
+            Ok(value) => Ok(Fields { value, is_typed: false }),
+            Err(why) => Err(BadLine::new("bad_json", format!("'{}' {}", quote(line), quote(&why)))),
+        }
+    }
+
+    pub(in crate::app::frontend) fn typed(value: JsonValue) -> Self {
+        Fields { value, is_typed: true }
+    }
+
+    /// The `id` in JSON, if it is a string or a number. `line` is what the fields were parsed from.
+    pub(in crate::app::frontend) fn id(&self, line: &str) -> Option<String> {
+        match field(&self.value, "id")? {
+            JsonValue::String(id) => Some(string(id)),
+            JsonValue::Number(_) => Some(number_text(line, "id").into()),
+            _ => None,
+        }
+    }
+
+    /// A string that stands for a value of this type.
+    pub(in crate::app::frontend) fn parsed<T: FromWord>(&self, name: &str) -> Result<T, BadLine> {
+        read(name, self.text(name)?, self.is_typed)
+    }
+
+    pub(in crate::app::frontend) fn room(&self) -> Result<Option<Room>, BadLine> {
+        self.optional("room")?.map(|_| self.parsed("room")).transpose()
+    }
+
+    /// A room's name, or an invitation, which may have a secret.
+    pub(in crate::app::frontend) fn join(&self) -> Result<Command, BadLine> {
+        let word = self.text("room")?;
+        if !Invitation::is_meant(word) {
+            return self.parsed("room").map(Command::Join);
+        }
+        word.parse()
+            .map(Command::Accept)
+            .map_err(|e: InvitationError| BadLine::new("bad_value", e.to_string()))
+    }
+
+    /// Without a state, the command asks for it.
+    pub(in crate::app::frontend) fn mainline(&self) -> Result<Command, BadLine> {
+        match self.optional("state")? {
+            None => Ok(Command::MainlineChoice),
+            Some("on" | "ON") => Ok(Command::Mainline(true)),
+            Some("off" | "OFF") => Ok(Command::Mainline(false)),
+            Some(word) => Err(bad_value("state", word, "use on or off")),
+        }
+    }
+
+    /// The path of a file. No shell has read a typed one.
+    pub(in crate::app::frontend) fn path(&self) -> Result<String, BadLine> {
+        let path = self.text("path")?;
+        if !self.is_typed {
+            return Ok(path::path(path));
+        }
+        Ok(path::expanded(&self.unquoted(path)))
+    }
+
+    /// The name of a file. A terminal quotes one that is dropped on it, or puts a backslash before its blanks.
+    pub(in crate::app::frontend) fn unquoted(&self, name: &str) -> String {
+        match name.strip_prefix(spelling::is_quote).and_then(|name| name.strip_suffix(spelling::is_quote)) {
+            _ if !self.is_typed => name.into(),
+            Some(inside) => inside.into(),
+            None if name.contains("\\ ") => name.replace('\\', ""),
+            None => name.into(),
+        }
+    }
+
+    /// A cursor outranks a time, so that a client can resume by adding it to its first command.
+    pub(in crate::app::frontend) fn start(&self) -> Result<Start, BadLine> {
+        let since = self.number("since")?.map_or(Start::Now, Start::Since);
+        let Some(cursor) = self.optional("cursor")? else { return Ok(since) };
+        cursor.parse().map(Start::Cursor).map_err(|e| BadLine::new("bad_value", e.to_string()))
+    }
+
+    /// What an invitation makes of its holder.
+    pub(in crate::app::frontend) fn role(&self) -> Result<Option<Role>, BadLine> {
+        let Some(word) = self.optional("role")? else { return Ok(None) };
+        let role = Role::ALL.into_iter().find(|role| role.word() == word);
+        role.map(Some).ok_or_else(|| bad_value("role", word, "use member, owner or keeper"))
+    }
+
+    /// A peer by its peer ID or by its name.
+    pub(in crate::app::frontend) fn peer(&self) -> Result<PeerName, BadLine> {
+        match self.optional("nick")? {
+            Some(_) => self.parsed("nick"),
+            None => self.parsed("peerId").map(PeerName::Id),
+        }
+    }
+
+    pub(in crate::app::frontend) fn peer_if_any(&self) -> Result<Option<PeerName>, BadLine> {
+        self.optional("nick")?.or(self.optional("peerId")?).map(|_| self.peer()).transpose()
+    }
+
+    pub(in crate::app::frontend) fn bytes(&self) -> Result<Vec<u8>, BadLine> {
+        let word = self.text("bytes")?;
+        base64::decode(word).ok_or_else(|| bad_value("bytes", word, "it must be base64"))
+    }
+
+    /// What a user says, or data.
+    pub(in crate::app::frontend) fn content(&self) -> Result<Content, BadLine> {
+        let Some(subject) = self.subject()? else {
+            let text = self.text("text")?.into();
+            return match self.optional("kind")? {
+                None | Some("text") => Ok(Content::Text(text)),
+                Some("action") => Ok(Content::Action(text)),
+                Some(kind) => Err(bad_value("kind", kind, "use text or action")),
+            };
+        };
+        Ok(Content::Data(Data::new(subject, self.payload()?, self.flag("retain")?)))
+    }
+
+    /// Each line of the text as a message, under the subject if there is one.
+    pub(in crate::app::frontend) fn lines(&self) -> Result<Vec<Content>, BadLine> {
+        let subject: Option<Subject> =
+            self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
+        let (text, mut lines) = (self.text("text")?, Vec::new());
+        for line in text.split('\n') {
+            if lines.len() == limits::BATCH_LINES {
+                return Err(bad_value(
+                    "text",
+                    text,
+                    &format!("it has more than {} lines", limits::BATCH_LINES),
+                ));
+            }
+            lines.push(match subject.clone() {
+                Some(subject) => Content::Data(Data::new(subject, line.into(), false)),
+                None => Content::Text(line.into()),
+            });
+        }
+        Ok(lines)
+    }
+
+    /// The bytes of data, or else its text.
+    pub(in crate::app::frontend) fn payload(&self) -> Result<Vec<u8>, BadLine> {
+        match self.optional("bytes")? {
+            Some(_) => self.bytes(),
+            None => Ok(self.text("text")?.into()),
+        }
+    }
+
+    /// The subject, if the command sends data.
+    ///
+    /// For programs of 0.1, `subject`, `bytes` and `retain` were fields of their own. So a text without a valid subject
+    /// is chat, unless the command shows by `retain` that the subject was meant.
+    fn subject(&self) -> Result<Option<Subject>, BadLine> {
+        let word = self.text("subject");
+        let is_retained = word.is_ok() && matches!(self.flag("retain"), Ok(true));
+        let is_data = is_retained || !self.value.has("text") && (word.is_ok() || self.value.has("bytes"));
+        match word.and_then(|word| value("subject", word)) {
+            Err(bad) if is_data => Err(bad),
+            subject => Ok(subject.ok()),
+        }
+    }
+
+    /// Which messages from before are wanted.
+    pub(in crate::app::frontend) fn earlier(&self) -> Result<Earlier, BadLine> {
+        let pattern = self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
+        Ok(match (pattern, self.flag("retained")?) {
+            (Some(pattern), false) => Earlier::Data(pattern),
+            (Some(pattern), true) => Earlier::Last(pattern),
+            (None, false) => Earlier::Conversation,
+            (None, true) => Earlier::Last(value("subject", self.text("subject")?)?),
+        })
+    }
+
+    /// People get attachments, and exactly as many messages as they ask for. To a program of 0.2, both fields are its own.
+    pub(in crate::app::frontend) fn paging(&self) -> Paging {
+        let is_set = |name| self.is_typed || self.flag_if_any(name) == Some(true);
+        Paging { has_attachments: is_set("attachments"), is_exact: is_set("exact") }
+    }
+
+    pub(in crate::app::frontend) fn text(&self, name: &str) -> Result<&str, BadLine> {
+        self.optional(name)?.ok_or_else(|| {
+            BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a string"))
+        })
+    }
+
+    pub(in crate::app::frontend) fn flag(&self, name: &str) -> Result<bool, BadLine> {
+        match field(&self.value, name) {
+            None | Some(JsonValue::Null) => Ok(false),
+            Some(JsonValue::Boolean(flag)) => Ok(*flag),
+            Some(other) => Err(bad_value(name, &brief(other), "it must be true or false")),
+        }
+    }
+
+    /// For a flag that was a field of the program's own in 0.2, so that another value is no error.
+    pub(in crate::app::frontend) fn flag_if_any(&self, name: &str) -> Option<bool> {
+        field(&self.value, name)?.get().copied()
+    }
+
+    /// A [`Self::number`] that has to be there.
+    pub(in crate::app::frontend) fn whole(&self, name: &str) -> Result<u64, BadLine> {
+        self.number(name)?.ok_or_else(|| {
+            BadLine::new("bad_command", format!("the field '{name}' is missing; give it as a number"))
+        })
+    }
+
+    /// A whole number that is not negative.
+    pub(in crate::app::frontend) fn number(&self, name: &str) -> Result<Option<u64>, BadLine> {
+        match field(&self.value, name) {
+            None | Some(JsonValue::Null) => Ok(None),
+            Some(JsonValue::Number(number))
+                if number.fract() == 0.0 && (0.0..limits::ID_NUMBER).contains(number) =>
+            {
+                Ok(Some(*number as u64))
+            }
+            Some(other) => Err(bad_value(name, &brief(other), "it must be a whole number")),
+        }
+    }
+
+    pub(in crate::app::frontend) fn optional(&self, name: &str) -> Result<Option<&str>, BadLine> {
+        match field(&self.value, name) {
+            None | Some(JsonValue::Null) => Ok(None),
+            Some(JsonValue::String(text)) => Ok(Some(text)),
+            Some(other) => Err(bad_value(name, &brief(other), "it must be a string")),
+        }
+    }
+}
+
+/// A type that a string in a command can stand for.
+pub(in crate::app::frontend) trait FromWord: Sized {
+    /// `is_typed`: the error stands alone, so it quotes the word.
+    fn parse(word: &str, is_typed: bool) -> Result<Self, String>;
+}
+
+macro_rules! value_by_from_str {
+    ($($type:ty),*) => {
+        $(impl FromWord for $type {
+            fn parse(word: &str, _: bool) -> Result<Self, String> {
+                word.parse().map_err(|e| format!("{e}"))
+            }
+        })*
+    };
+}
+value_by_from_str!(Nick, Subject, Pattern, PeerName, Grantee, Port, Service);
+
+impl FromWord for Room {
+    fn parse(word: &str, _: bool) -> Result<Self, String> {
+        Room::read(word).map_err(|e| format!("{e}"))
+    }
+}
+
+impl FromWord for Multiaddr {
+    fn parse(word: &str, is_typed: bool) -> Result<Self, String> {
+        spelling::multiaddr(word)
+            .map_err(|why| if is_typed { AddressError::new(word, &why).to_string() } else { why })
+    }
+}
+
+impl FromWord for PeerId {
+    fn parse(word: &str, is_typed: bool) -> Result<Self, String> {
+        spelling::peer(word).ok_or_else(|| match is_typed {
+            true => format!("'{word}' is not a peer ID; 'warren peers' lists those connected"),
+            false => "it is not a peer ID, as 'warren id' prints it".into(),
+        })
+    }
+}
+
+/// The value of a program's field.
+pub(in crate::app::frontend) fn value<T: FromWord>(name: &str, word: &str) -> Result<T, BadLine> {
+    read(name, word, false)
+}
+
+fn read<T: FromWord>(name: &str, word: &str, is_typed: bool) -> Result<T, BadLine> {
+    check_length(name, word)?;
+    T::parse(word, is_typed).map_err(|why| match is_typed {
+        true => BadLine::new("bad_value", why),
+        false => bad_value(name, word, &why),
+    })
+}
+
+/// The time to decode base58 grows with the square of the length.
+fn check_length(name: &str, word: &str) -> Result<(), BadLine> {
+    if word.len() > limits::COMMAND_WORD_BYTES {
+        return Err(bad_value(name, word, &format!("it has more than {} bytes", limits::COMMAND_WORD_BYTES)));
+    }
+    Ok(())
+}
+
+fn bad_value(name: &str, word: &str, why: &str) -> BadLine {
+    BadLine::new("bad_value", format!("'{}' is no good as '{name}': {why}", quote(word)))
+}
+
+/// Shortens a quoted text so that it can still be recognised. Messages of tinyjson fit, unless they quote a value.
+pub(in crate::app::frontend) fn quote(word: &str) -> String {
+    const MOST: usize = 120;
+    let mut short: String = word.chars().take(MOST).collect();
+    if short.len() < word.len() {
+        short.push('…');
+    }
+    short
+}

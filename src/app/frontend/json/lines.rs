@@ -1,0 +1,96 @@
+//! The events of messages. What the lines of an envelope have in common is written once, and copied.
+
+use std::cell::RefCell;
+
+use libp2p::PeerId;
+
+use super::{Object, content, hex, large, nicknamed};
+use crate::{
+    base::model::{Content, Data, Message, cursor::Position},
+    engine::api::current::Event,
+};
+
+/// The event of a follower that takes the lines of an envelope together. `None`: it has no message.
+pub(in crate::app::frontend) fn joined(event: &Event) -> Option<String> {
+    match event {
+        Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
+            Some(of(event, Some(end), true))
+        }
+        _ => None,
+    }
+}
+
+/// A line for each message of an event. `end`: the position behind the last one.
+pub(super) fn of(event: &Event, end: Option<&Position>, is_joined: bool) -> String {
+    let (name, messages) = match event {
+        Event::Message(message) | Event::Data(message) => ("message", std::slice::from_ref(message)),
+        Event::Said(message) => ("said", std::slice::from_ref(message)),
+        Event::History(messages) => ("message", &messages[..]),
+        _ => return String::new(),
+    };
+    let mut lines = String::new();
+    for whole in messages {
+        let head =
+            head(Object::event(if whole.content.is_chat() { name } else { large::event_name(whole) }), whole);
+        let (count, end) = (whole.content.lines(), end.copied());
+        let mut write = |line: Object, end: Option<Position>| {
+            lines += &line
+                .flag_if("history", matches!(event, Event::History(_)))
+                .maybe("position", end.as_ref())
+                .line();
+            lines.push('\n');
+        };
+        if is_joined && let Some(content) = join(&whole.content) {
+            write(body(head, &Message { content, ..whole.clone() }).number("lines", count), end);
+            continue;
+        }
+        let mut left = count;
+        whole.unpack(&mut |line| {
+            // A batch without a valid value is shown whole.
+            left = if line.content.batch().is_some() { 0 } else { left - 1 };
+            let behind = |end: Position| Position { next: end.next.before(left), ..end };
+            write(body(head.clone(), line), end.map(behind));
+        });
+    }
+    lines.pop();
+    lines
+}
+
+pub(super) fn head(object: Object, message: &Message) -> Object {
+    thread_local! {
+        /// The last author in base 58, which takes longer to write than the rest of a line.
+        static LATEST: RefCell<(Option<PeerId>, String)> = const { RefCell::new((None, String::new())) };
+    }
+    let mut object = object.text("room", message.room.as_str());
+    if let Some(author) = message.author {
+        object = LATEST.with_borrow_mut(|latest| {
+            if latest.0 != Some(author) {
+                *latest = (Some(author), author.to_string());
+            }
+            object.text("peerId", &latest.1)
+        });
+    }
+    nicknamed(object, message.nick.as_ref())
+}
+
+pub(super) fn body(head: Object, message: &Message) -> Object {
+    content(head, &message.content).number("timeMs", message.time_ms).text("messageId", &hex(&message.id))
+}
+
+/// The lines of a batch as one text, if they have one subject, and are texts without line breaks.
+fn join(content: &Content) -> Option<Content> {
+    let (mut bytes, mut subject) = (Vec::new(), None);
+    for value in content.batch()?.values() {
+        if *subject.get_or_insert(value.subject) != value.subject || value.bytes.contains(&b'\n') {
+            return None;
+        }
+        bytes.extend_from_slice(value.bytes);
+        bytes.push(b'\n');
+    }
+    bytes.pop()?;
+    let text = String::from_utf8(bytes).ok()?;
+    Some(match content.is_chat() {
+        true => Content::Text(text),
+        false => Content::Data(Data::new(subject?.parse().ok()?, text.into(), false)),
+    })
+}

@@ -1,0 +1,30 @@
+//! Messages to one peer in JSON.
+
+use super::{Object, hex, nicknamed};
+use crate::engine::api::current::{Direct, MailEvent};
+
+pub(super) fn event(event: &MailEvent) -> String {
+    match event {
+        MailEvent::Direct(message) => direct(
+            Object::event(if message.state.is_received() { "direct" } else { "direct_state" }),
+            message,
+        ),
+        MailEvent::Typing(peer, nick) => {
+            nicknamed(Object::event("typing").show("peerId", peer), nick.as_ref())
+        }
+        MailEvent::Unread(count) => Object::event("inbox").number("unread", *count),
+    }
+    .line()
+}
+
+pub(super) fn direct(object: Object, message: &Direct) -> Object {
+    nicknamed(object.show("peerId", &message.peer), message.nick.as_ref())
+        .text("state", message.state.word())
+        .text("text", &message.text)
+        .number("timeMs", message.time_ms)
+        .text("messageId", &hex(&message.id))
+}
+
+pub(super) fn inbox(object: Object, messages: &[Direct]) -> Object {
+    object.array("messages", messages.iter().map(|message| direct(Object::new(), message).line()))
+}

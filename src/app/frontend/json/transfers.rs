@@ -1,0 +1,47 @@
+//! The part of the schema that is about files.
+
+use super::{BadLine, Fields, direction, nicknamed, object::Object};
+use crate::{
+    base::{
+        features,
+        files::traits::{Kind, Traits},
+    },
+    engine::api::current::{Transfer, UploadDetails},
+};
+
+impl Fields {
+    pub(in crate::app::frontend) fn upload_details(&self) -> Result<UploadDetails, BadLine> {
+        if !features::TRANSFERS.is_built {
+            return Ok(UploadDetails::default());
+        }
+        let wrong = |why: &str| BadLine::new("bad_value", why.into());
+        let word = self.optional("fileType")?.unwrap_or("file");
+        let kind = Kind::ALL.into_iter().find(|kind| kind.word() == word);
+        let kind = kind.ok_or_else(|| wrong("'fileType' must be file, executable, folder or bundle"))?;
+        let modified = self.optional("modifiedNs")?.map(str::parse).transpose();
+        let modified =
+            modified.map_err(|_| wrong("'modifiedNs' must be nanoseconds since 1970, as a string"))?;
+        Ok(UploadDetails {
+            traits: Traits { kind, modified },
+            has_more: self.flag_if_any("more") == Some(true),
+        })
+    }
+}
+
+pub(super) fn list(object: Object, transfers: &[Transfer]) -> Object {
+    object.array("files", transfers.iter().map(|one| transfer(Object::new(), one)))
+}
+
+pub(super) fn transfer(object: Object, transfer: &Transfer) -> String {
+    let object = object.number("transfer", transfer.number).show("peerId", &transfer.peer);
+    nicknamed(object, transfer.nick.as_ref())
+        .text("direction", direction(transfer.is_inbound))
+        .text("name", &transfer.name)
+        .number("size", transfer.size)
+        .number("offset", transfer.offset)
+        .text("state", transfer.state.word())
+        .flag_if("partial", transfer.exceptions().is_some())
+        .maybe("path", Some(&transfer.path).filter(|path| !path.is_empty()))
+        .maybe("cause", Some(&transfer.cause).filter(|cause| !cause.is_empty()))
+        .line()
+}

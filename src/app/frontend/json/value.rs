@@ -1,0 +1,415 @@
+//! JSON values (RFC 8259): tinyjson parses them after a check of their shape; strings are encoded here. Pure.
+
+use std::{collections::HashMap, fmt::Write as _};
+
+use tinyjson::{JsonParseError, JsonValue};
+
+use crate::base::{limits, scan};
+
+/// Parses a text that is one value. The error is a sentence whose subject is the text, and may quote much of it.
+pub(super) fn parse(text: &str) -> Result<JsonValue, String> {
+    flat(text).map_or_else(|| Shape::of(text).parse(text), Ok)
+}
+
+/// Parses a command within bounds on time and memory. An array or an object in it may come out empty, if they have more
+/// values than any command reads.
+pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
+    if let Some(value) = flat(text) {
+        return Ok(value);
+    }
+    let shape = Shape::of(text);
+    let most = limits::COMMAND_COMMAS;
+    if shape.commas > most {
+        return Err(format!("has more than {most} commas between its fields, or lacks a quote"));
+    }
+    if shape.inner_values <= most || shape.depth > limits::JSON_DEPTH {
+        return shape.parse(text);
+    }
+    // The position in an error of tinyjson would not be that in the text.
+    emptied(text).and_then(|text| text.parse().ok()).ok_or_else(|| "is not JSON".into())
+}
+
+/// The number in a field of an object, as it is written there: an `f64` would lose digits. The text must be valid JSON.
+pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
+    // Clients put it last, behind a long text.
+    let rest = object.strip_suffix('}').unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit());
+    if name == "id" && rest.ends_with(",\"id\":") {
+        return &object[rest.len()..object.len() - 1];
+    }
+    let (mut depth, mut start, mut is_meant, mut number) = (0, 0, false, "");
+    for (at, byte) in Syntax::of(object) {
+        match byte {
+            b':' if depth == 1 => {
+                is_meant = matches!(object[start..at].parse(), Ok(JsonValue::String(key)) if key == name);
+            }
+            b',' | b'}' if depth == 1 && is_meant => number = object[start..at].trim(),
+            _ => {}
+        }
+        match byte {
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
+            _ => {}
+        }
+        if matches!(byte, b'{' | b':' | b',') {
+            start = at + 1;
+        }
+    }
+    number
+}
+
+/// An object whose inner arrays and objects are empty; `None` if one of them is not JSON.
+///
+/// tinyjson checks them one element at a time, so that it never holds more than a few values.
+fn emptied(text: &str) -> Option<String> {
+    // `open` has the positions in `kept` of the brackets that are not closed yet.
+    let (mut kept, mut open, mut copied) = (String::new(), Vec::new(), 0);
+    for (at, byte) in Syntax::of(text) {
+        let is_opening = matches!(byte, b'[' | b'{');
+        if !is_opening && (open.len() < 2 || !matches!(byte, b'0'..=b'9' | b',' | b']' | b'}')) {
+            continue;
+        }
+        kept += &text[copied..at];
+        copied = at + 1;
+        if is_opening {
+            open.push(kept.len());
+        } else if byte.is_ascii_digit() {
+            // Two digits of 0 or 1 are as valid as the whole run, and are parsed quickly.
+            if !matches!(kept.as_bytes(), [.., b'0' | b'1', b'0' | b'1']) {
+                kept.push(char::from(byte.min(b'1')));
+            }
+            continue;
+        } else {
+            let start = *open.last()?;
+            // After a comma, a made-up element stands in for those that follow, and then for those before.
+            let (filler, end) = match (byte, kept.as_bytes()[start]) {
+                (b',', b'[') => ("0", "]"),
+                (b',', _) => ("\"\":0", "}"),
+                _ => open.pop().map(|_| ("", ""))?,
+            };
+            [&kept[start..], &text[at..copied], filler, end].concat().parse::<JsonValue>().ok()?;
+            kept.truncate(start + 1);
+            kept += filler;
+        }
+        kept.push(char::from(byte));
+    }
+    Some(kept + &text[copied..])
+}
+
+/// The bytes of a text that are outside of its strings, with their positions.
+struct Syntax<'a> {
+    bytes: &'a [u8],
+    at: usize,
+}
+
+impl<'a> Syntax<'a> {
+    fn of(text: &'a str) -> Self {
+        Self { bytes: text.as_bytes(), at: 0 }
+    }
+}
+
+impl Iterator for Syntax<'_> {
+    type Item = (usize, u8);
+
+    fn next(&mut self) -> Option<(usize, u8)> {
+        let mut is_string = false;
+        loop {
+            let byte = *self.bytes.get(self.at)?;
+            self.at += 1;
+            match byte {
+                b'"' => is_string = !is_string,
+                b'\\' if is_string => self.at += 1,
+                _ if is_string => {}
+                _ => return Some((self.at - 1, byte)),
+            }
+        }
+    }
+}
+
+/// Properties of a text that are checked before tinyjson parses it.
+///
+/// They are exact for valid JSON. For any other text they are at least what tinyjson meets before it finds the error.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Shape {
+    /// The greatest number of nested arrays and objects. tinyjson recurses for each, and could overflow the stack.
+    depth: usize,
+    /// Commas between the fields of the outermost object.
+    commas: usize,
+    /// Values in the arrays and objects inside of it; an empty one counts, too.
+    inner_values: usize,
+}
+
+impl Shape {
+    fn of(text: &str) -> Self {
+        let (mut depth, mut shape) = (0_usize, Shape::default());
+        for (_, byte) in Syntax::of(text) {
+            match byte {
+                b'[' | b'{' => depth += 1,
+                b']' | b'}' => depth = depth.saturating_sub(1),
+                b',' if depth < 2 => shape.commas += 1,
+                _ => {}
+            }
+            shape.inner_values += usize::from(depth > 1 && matches!(byte, b'[' | b'{' | b','));
+            shape.depth = shape.depth.max(depth);
+        }
+        shape
+    }
+
+    fn parse(self, text: &str) -> Result<JsonValue, String> {
+        if self.depth > limits::JSON_DEPTH {
+            return Err(format!("is nested more than {} deep, or lacks a quote", limits::JSON_DEPTH));
+        }
+        text.parse().map_err(|e: JsonParseError| format!("is not JSON: {e}"))
+    }
+}
+
+/// A field of an object; the last one if several have this name.
+pub(super) fn field<'a>(value: &'a JsonValue, name: &str) -> Option<&'a JsonValue> {
+    if let JsonValue::Object(fields) = value { fields.get(name) } else { None }
+}
+
+/// A value as JSON; an array or an object only as its brackets.
+pub(super) fn brief(value: &JsonValue) -> String {
+    match value {
+        JsonValue::Null => "null".into(),
+        JsonValue::Boolean(is_so) => is_so.to_string(),
+        JsonValue::Number(number) => number.to_string(),
+        JsonValue::String(text) => string(text),
+        JsonValue::Array(_) => "[…]".into(),
+        JsonValue::Object(_) => "{…}".into(),
+    }
+}
+
+/// A string as JSON, on one line.
+pub(super) fn string(text: &str) -> String {
+    let mut json = String::new();
+    push_string(&mut json, text);
+    json
+}
+
+pub(super) fn push_string(json: &mut String, mut text: &str) {
+    json.reserve(text.len() + 2);
+    json.push('"');
+    loop {
+        let (plain, rest) = text.split_at(plain_length(text));
+        *json += plain;
+        // Writing to a string cannot fail.
+        let _ = match rest.as_bytes() {
+            [] => return json.push('"'),
+            [b'"', ..] => json.write_str("\\\""),
+            [b'\\', ..] => json.write_str("\\\\"),
+            [b'\n', ..] => json.write_str("\\n"),
+            [b'\r', ..] => json.write_str("\\r"),
+            [b'\t', ..] => json.write_str("\\t"),
+            [byte, ..] => write!(json, "\\u{byte:04x}"),
+        };
+        text = &rest[1..];
+    }
+}
+
+/// Bytes up to the first one that a string escapes.
+fn plain_length(text: &str) -> usize {
+    scan::plain_length(text.as_bytes(), *b"\"\\\x7f", false)
+}
+
+/// Parses what nearly all lines are, several times as fast as tinyjson: an object of strings, flags and small numbers, without
+/// white space or rare escapes. `None` says nothing about the text.
+fn flat(text: &str) -> Option<JsonValue> {
+    let (mut rest, mut fields) = (text.strip_prefix('{')?, HashMap::with_capacity(14));
+    for _ in 0..limits::COMMAND_COMMAS {
+        let name = take_string(&mut rest)?;
+        rest = rest.strip_prefix(':')?;
+        let value = if rest.starts_with('"') {
+            JsonValue::String(take_string(&mut rest)?)
+        } else {
+            let word;
+            (word, rest) = rest.split_at(rest.bytes().position(|byte| !byte.is_ascii_alphanumeric())?);
+            match word.as_bytes() {
+                b"true" | b"false" => JsonValue::Boolean(word == "true"),
+                [b'0', _, ..] => return None,
+                _ => JsonValue::Number(word.parse::<u64>().ok()? as f64),
+            }
+        };
+        fields.insert(name, value);
+        if rest == "}" {
+            return Some(JsonValue::Object(fields));
+        }
+        rest = rest.strip_prefix(',')?;
+    }
+    None
+}
+
+fn take_string(text: &mut &str) -> Option<String> {
+    let (mut rest, mut string) = (text.strip_prefix('"')?, String::new());
+    loop {
+        let plain;
+        (plain, rest) = rest.split_at(plain_length(rest));
+        string += plain;
+        string.push(match rest.as_bytes() {
+            [b'"', ..] => break,
+            [b'\\', b'n', ..] => '\n',
+            [b'\\', b't', ..] => '\t',
+            [b'\\', byte @ (b'"' | b'\\'), ..] => char::from(*byte),
+            _ => return None,
+        });
+        rest = &rest[2..];
+    }
+    *text = &rest[1..];
+    Some(string)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn depth(text: &str) -> usize {
+        Shape::of(text).depth
+    }
+
+    /// The depth of a parsed value.
+    fn depth_of(value: &JsonValue) -> usize {
+        match value {
+            JsonValue::Array(values) => 1 + values.iter().map(depth_of).max().unwrap_or_default(),
+            JsonValue::Object(fields) => 1 + fields.values().map(depth_of).max().unwrap_or_default(),
+            _ => 0,
+        }
+    }
+
+    /// Values whose strings contain brackets and quotes.
+    fn values() -> impl Strategy<Value = JsonValue> {
+        let string = || r#"[\[\]{}"\\a]{0,6}"#;
+        let leaf = prop_oneof![string().prop_map(JsonValue::String), Just(JsonValue::Null)];
+        let tree = leaf.prop_recursive(4, 30, 3, move |inner| {
+            prop_oneof![
+                proptest::collection::vec(inner.clone(), 0..3).prop_map(JsonValue::Array),
+                proptest::collection::hash_map(string(), inner, 0..3).prop_map(JsonValue::Object),
+            ]
+        });
+        let wrapped = |(tree, times)| (0..times).fold(tree, |value, _| JsonValue::Array(vec![value]));
+        (tree, 0..limits::JSON_DEPTH + 2).prop_map(wrapped)
+    }
+
+    #[test]
+    fn values_are_read_and_written() {
+        let text = r#" {"a":[1,-0.5e+3,true,null,{}],"b":"\u00fc\ud83e\uddab\n\/","a":[]} "#;
+        let value = parse(text).expect("JSON");
+        assert_eq!(field(&value, "a"), Some(&JsonValue::Array(Vec::new())), "the last one counts");
+        assert_eq!(field(&value, "b"), Some(&JsonValue::String("ü🦫\n/".into())));
+        assert_eq!(string("ü\"\n\u{1b}\\"), r#""ü\"\n\u001b\\""#);
+    }
+
+    #[test]
+    fn errors_name_what_is_wrong() {
+        for (text, part) in [
+            ("", "EOF"),
+            (r#"{"a":1"#, "EOF"),
+            ("[1,]", "col:3: Invalid character: ]"),
+            ("{a:1}", "Invalid character: a"),
+            ("01", "must not start with 0"),
+            ("1.e3", "must not be empty"),
+            ("-", "must not be empty"),
+            ("+1", "Invalid character: +"),
+            ("tru", "EOF"),
+            (r#""\x""#, "invalid escaped character"),
+            ("\"a\nb\"", "control character"),
+            (r#""\ud800\u0041""#, "Invalid UTF-16"),
+            (r#""\udc00""#, "Invalid UTF-16"),
+            ("{} {}", "got character '{'"),
+        ] {
+            let why = parse(text).expect_err(text);
+            assert!(why.contains(part), "{text}: {why}");
+        }
+    }
+
+    #[test]
+    fn the_depth_is_limited() {
+        let nested = |depth| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
+        assert!(parse(&nested(limits::JSON_DEPTH)).is_ok());
+        for text in [nested(limits::JSON_DEPTH + 1), "[".repeat(limits::LINE_BYTES), "{\"a\":".repeat(50_000)]
+        {
+            assert!(parse(&text).expect_err("too deep").contains("nested more than 16 deep"));
+        }
+    }
+
+    #[test]
+    fn a_command_may_have_large_fields_of_its_own_which_are_not_kept() {
+        let list = r#"{"a":[1e-07,"],"]},-1234567890.1234567e300,"#.repeat(2000);
+        let text = format!(r#"{{"x":[{list}0],"limit":25e1}}"#);
+        assert_eq!(emptied(&text).as_deref(), Some(r#"{"x":[],"limit":25e1}"#));
+        let command = parse_command(&text).expect("JSON");
+        assert_eq!(field(&command, "x"), Some(&JsonValue::Array(Vec::new())));
+        assert_eq!(field(&command, "limit"), Some(&JsonValue::Number(250.0)));
+        for end in ["", ",0", "007", "1.", "0}", r#"{"a":1,}"#, "{,}", "é"] {
+            assert!(parse_command(&format!(r#"{{"x":[{list}{end}]}}"#)).is_err(), "{end}");
+        }
+    }
+
+    #[test]
+    fn the_fields_of_a_command_are_limited() {
+        let object = |commas| format!(r#"{{"a":"b,c"{}}}"#, r#","d":1e5"#.repeat(commas));
+        assert!(parse_command(&object(limits::COMMAND_COMMAS)).is_ok());
+        let why = parse_command(&object(limits::COMMAND_COMMAS + 1)).expect_err("too many");
+        assert!(why.contains("commas between its fields"), "{why}");
+    }
+
+    #[test]
+    fn the_text_of_a_number_is_that_of_the_last_outer_field_with_the_name() {
+        for object in [
+            r#"{"id":1.50}"#,
+            r#"{"id":2, "id" : 1.50 ,"a":{"b":[3],"id":4},"\"id":5,"c":"\",\"id\":6"}"#,
+            r#"{"id":{"a":[2,3]},"\u0069d":1.50}"#,
+        ] {
+            assert_eq!(number_text(object, "id"), "1.50", "{object}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_flat_object_is_what_tinyjson_makes_of_it(
+            text in r#"\{("[ab]":("([aé"\\\n\x7f]|\\[ntu"\\/]){0,3}"|true|false|null|[-+]?[0-9]{1,20}(e1|\.5)?)[,,,} ]){1,3}\}?"#,
+        ) {
+            for text in [text.clone(), text.trim_end_matches([',', '}']).to_owned() + "}"] {
+                prop_assert_eq!(parse(&text).ok(), text.parse().ok(), "{}", text);
+            }
+        }
+
+        #[test]
+        fn any_string_is_read_as_it_was_written(text: String, end in r#"["\\\x00-\x20\x7f]{0,4}"#) {
+            let text = text + &end;
+            prop_assert_eq!(string(&text).parse().ok(), Some(JsonValue::String(text)));
+        }
+
+        #[test]
+        fn emptying_does_not_change_what_is_json(
+            inner in r#"([\[\]{},]|"a":|"\]"|-?[0-9]{1,4}(\.[0-9]{0,3})?(e[0-9]{0,3})?|null| ){0,7}"#,
+            tree in values(),
+        ) {
+            let is_json = |text: &str| text.parse::<JsonValue>().is_ok();
+            let tree = tree.stringify().expect("strings can be written");
+            for text in [format!("[{inner}]"), format!("{{{inner}}}"), format!("[{tree},{inner}]")] {
+                let text = format!(r#"{{"x":{text}}}"#);
+                prop_assert_eq!(emptied(&text).is_some_and(|text| is_json(&text)), is_json(&text), "{}", text);
+            }
+        }
+
+        #[test]
+        fn the_depth_is_that_of_the_value(value in values()) {
+            let text = value.stringify().expect("strings can be written");
+            prop_assert_eq!(depth(&text), depth_of(&value), "{}", text);
+            prop_assert_eq!(depth(&value.format().expect("the same")), depth_of(&value));
+            prop_assert_eq!(parse(&text).ok(), (depth_of(&value) <= limits::JSON_DEPTH).then_some(value));
+        }
+
+        #[test]
+        fn any_text_is_a_value_or_an_error(text: String) {
+            let _ = parse(&text);
+            let _ = emptied(&format!("{{[{text}"));
+        }
+
+        #[test]
+        fn no_text_uses_up_the_stack(piece in r#"[\[{"\\:a0, \]}]{1,9}"#, end in r#"["\\\]}]{0,9}"#) {
+            let _ = parse(&(piece.repeat(limits::LINE_BYTES / piece.len()) + &end));
+        }
+    }
+}

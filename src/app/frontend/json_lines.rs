@@ -1,0 +1,370 @@
+//! JSON lines: commands in, answers and events out, over any connection.
+
+mod parts;
+
+use std::{
+    io,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+};
+
+use async_channel::{Receiver, Sender, TryRecvError};
+use smol::future;
+
+use self::parts::Parts;
+use super::{
+    commands::{self, Asked, Parsed},
+    json::{self, BadLine},
+    privacy,
+    stdio::{Line, Lines, Output},
+};
+use crate::{
+    base::{features, limits, text_input::NOT_TEXT},
+    engine::api::current::{Answer, Command, Event, EventReader, Handle, Item, Refusal},
+};
+
+/// An answer to write, in the order of the commands.
+enum QueuedAnswer {
+    /// The node has not answered yet.
+    Awaited {
+        name: &'static str,
+        id: Option<String>,
+        typed: Option<Box<Asked>>,
+        answer: Receiver<Result<Answer, Refusal>>,
+    },
+    /// The line was not a command for the node.
+    Ready(String),
+}
+
+/// What the writer of a connection has to know of its commands.
+#[derive(Default)]
+struct Progress {
+    /// How many `follow` commands were read.
+    follows: AtomicUsize,
+    /// The client reads a large value, and wants no events meanwhile. An answer ends that, and so wakes the writer.
+    is_paused: AtomicBool,
+    /// Its latest `follow` takes the lines of an envelope as one event.
+    is_joined: AtomicBool,
+}
+
+impl Progress {
+    fn is_paused(&self) -> bool {
+        features::HAS_LARGE && self.is_paused.load(Ordering::Relaxed)
+    }
+}
+
+/// What becomes of a line.
+#[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
+enum Step {
+    /// The node gets its command.
+    Give(Parsed),
+    /// It is answered with this line.
+    Answer(String),
+    /// It is answered out of turn.
+    Later,
+}
+
+/// A source of commands.
+pub trait LineSource {
+    /// The next line; `None` at the end.
+    fn next(&mut self) -> impl Future<Output = io::Result<Option<Line>>> + Send;
+
+    /// The node has taken a message, and will slow its sender down itself.
+    #[doc(hidden)]
+    fn on_message(&mut self) {}
+}
+
+/// A destination of answers and events.
+pub trait Sink {
+    /// Writes complete lines, and waits while the reader is slow.
+    fn write_lines(&self, lines: &str) -> impl Future<Output = io::Result<()>> + Send;
+}
+
+impl LineSource for Lines {
+    async fn next(&mut self) -> io::Result<Option<Line>> {
+        Lines::next(self).await
+    }
+}
+
+impl Sink for Output {
+    async fn write_lines(&self, lines: &str) -> io::Result<()> {
+        self.write_all(lines.as_bytes()).await
+    }
+}
+
+/// The type of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Carrier {
+    /// Standard input and output: the node ends with the input.
+    Stdio,
+    /// One of several sockets: when its input ends, earlier commands are answered, and then the connection is closed.
+    Socket,
+    /// The same for the web page and for operators, which do not have the rights of the node's user on this machine.
+    Remote,
+}
+
+impl Carrier {
+    /// The number of answers that may wait for their reader.
+    fn answers(self) -> usize {
+        match self {
+            Carrier::Stdio => limits::COMMANDS,
+            Carrier::Socket | Carrier::Remote => limits::CONTROL_ANSWERS,
+        }
+    }
+}
+
+/// Serves JSON lines until the node ends, or the input of a socket. `events` must have been subscribed before the node
+/// runs, or when the client connected.
+pub async fn run(
+    handle: &Handle,
+    events: EventReader,
+    input: Option<impl LineSource>,
+    output: impl Sink,
+    carrier: Carrier,
+) -> io::Result<()> {
+    if carrier == Carrier::Remote {
+        // `--live` is meant for the programs of this machine, and not for people at the page.
+        events.want_history();
+    } else {
+        events.want_all_history();
+    }
+    events.want_batches();
+    let (answers, queued) = async_channel::bounded(limits::SENDS);
+    let (taken, room) = async_channel::bounded(1);
+    let progress = Progress::default();
+    let read = async {
+        match input {
+            Some(input) => read(handle, input, (answers, room), &progress, carrier).await,
+            None => future::pending().await,
+        }
+    };
+    let write = write(handle, events, (queued, taken), &progress, output, carrier);
+    // `read` never completes successfully: after the last line it asks the node to end, or drops `answers`, and either
+    // ends `write`.
+    future::or(write, read).await
+}
+
+async fn read(
+    handle: &Handle,
+    mut input: impl LineSource,
+    (answers, room): (Sender<QueuedAnswer>, Receiver<()>),
+    progress: &Progress,
+    carrier: Carrier,
+) -> io::Result<()> {
+    let mut parts = Parts::default();
+    while let Some(line) = parts.next_line(&mut input).await? {
+        let Some(line) = parse(line) else { continue };
+        if let Ok(Parsed { command: Command::Send { .. } | Command::SendLines { .. }, .. }) = line.0 {
+            input.on_message();
+        }
+        if !give(handle, line, &mut parts, (&answers, &room), progress, carrier).await {
+            break;
+        }
+    }
+    match carrier {
+        // End of input. No client waits for the answer.
+        Carrier::Stdio => drop(handle.enqueue(Command::Quit).await),
+        Carrier::Socket | Carrier::Remote => drop(answers),
+    }
+    future::pending().await
+}
+
+/// The command of a line that is not blank, and whether it is a short message.
+fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
+    let is_short = matches!(&line, Line::Text(line) if line.len() <= limits::SEND_BYTES);
+    let parsed = match line {
+        Line::Text(line) if line.trim().is_empty() => return None,
+        Line::Text(line) => commands::parse_line(line.trim()),
+        Line::TooLong => {
+            Err(BadLine::new("bad_json", format!("a line has more than {} bytes", limits::LINE_BYTES)))
+        }
+        Line::NotText => Err(BadLine::new("bad_json", format!("a line is {NOT_TEXT}"))),
+    };
+    let is_small = is_short && matches!(parsed, Ok(Parsed { command: Command::Send { .. }, .. }));
+    Some((parsed, is_small))
+}
+
+/// Gives a command to the node, and queues its answer. Returns whether answers are still written.
+async fn give<'a>(
+    handle: &Handle,
+    (parsed, is_small): (Result<Parsed, BadLine>, bool),
+    parts: &mut Parts<'a>,
+    (answers, room): (&Sender<QueuedAnswer>, &Receiver<()>),
+    progress: &'a Progress,
+    carrier: Carrier,
+) -> bool {
+    // Short messages and their answers take little memory, so enough of them may wait to share an envelope.
+    while !is_small && answers.len() > carrier.answers() && room.recv().await.is_ok() {}
+    if let Ok(Parsed { command: Command::Follow { is_joined, .. }, .. }) = &parsed {
+        progress.follows.fetch_add(1, Ordering::Relaxed);
+        progress.is_joined.store(*is_joined, Ordering::Relaxed);
+    }
+    let step = match parsed {
+        Ok(parsed) => parts.take(parsed, handle, answers, &progress.is_paused),
+        Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
+    };
+    let answer = match step {
+        Step::Give(Parsed { command, name, id, typed }) => {
+            let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
+            // Only a node that ends takes no commands, and a closed channel stands for that.
+            QueuedAnswer::Awaited {
+                name,
+                id,
+                typed: typed.map(Box::new),
+                answer: answer.unwrap_or_else(|_| async_channel::bounded(1).1),
+            }
+        }
+        Step::Answer(line) => QueuedAnswer::Ready(line),
+        Step::Later => return true,
+    };
+    // While the channel is full, because the client does not read the answers, no more commands are read.
+    answers.send(answer).await.is_ok()
+}
+
+async fn write(
+    handle: &Handle,
+    events: EventReader,
+    (incoming, taken): (Receiver<QueuedAnswer>, Sender<()>),
+    progress: &Progress,
+    output: impl Sink,
+    carrier: Carrier,
+) -> io::Result<()> {
+    let mut answers = QueuedAnswers { handle, incoming, taken, first: None, follows: 0 };
+    let mut lines = String::new();
+    // An event with a position waits here for the answers to so many `follow` commands: one of them has the cursor
+    // from which it goes on.
+    let mut held: Option<(Item, usize)> = None;
+    loop {
+        let event = async {
+            if features::HAS_LARGE && progress.is_paused() {
+                handle.ended().await;
+            }
+            if held.is_some() { future::pending().await } else { events.recv().await.map(Next::Event) }
+        };
+        let answer = async {
+            match (answers.next().await, carrier) {
+                (Some(line), _) => Some(Next::Answer(line)),
+                (None, Carrier::Socket | Carrier::Remote) => None,
+                // The node is about to end.
+                (None, Carrier::Stdio) => future::pending().await,
+            }
+        };
+        let Some(mut next) = future::or(answer, event).await else { return Ok(()) };
+        // Whatever is ready is written together.
+        loop {
+            match next {
+                Next::Event(item) => {
+                    let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
+                    held =
+                        Some((item, if is_followed { progress.follows.load(Ordering::Relaxed) } else { 0 }));
+                }
+                Next::Answer(line) => push_line(&mut lines, &line),
+            }
+            if let Some((item, _)) = held.take_if(|(_, follows)| *follows <= answers.follows) {
+                push(&mut lines, &item, handle, progress.is_joined.load(Ordering::Relaxed));
+            }
+            if lines.len() >= WRITE_TOGETHER {
+                break;
+            }
+            let event = if held.is_some() || progress.is_paused() {
+                None
+            } else {
+                events.try_recv().map(Next::Event)
+            };
+            let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
+            next = ready;
+        }
+        if lines.is_empty() {
+            continue;
+        }
+        output.write_lines(&lines).await?;
+        lines.clear();
+    }
+}
+
+/// Bytes after which a write starts, even if more are ready.
+const WRITE_TOGETHER: usize = 32 * 1024;
+
+/// What to write next.
+enum Next {
+    Event(Item),
+    Answer(String),
+}
+
+/// The answers to write, in the order of the commands.
+struct QueuedAnswers<'a> {
+    handle: &'a Handle,
+    incoming: Receiver<QueuedAnswer>,
+    /// Tells the reader that there are fewer.
+    taken: Sender<()>,
+    /// The next answer, if it has been taken from `incoming`.
+    first: Option<QueuedAnswer>,
+    /// How many `follow` commands are answered.
+    follows: usize,
+}
+
+impl QueuedAnswers<'_> {
+    /// Returns the next line; `None` when no more commands are read. It can be dropped while it waits, and called
+    /// again.
+    async fn next(&mut self) -> Option<String> {
+        if self.first.is_none() {
+            self.first = Some(self.incoming.recv().await.ok()?);
+        }
+        let result = match &self.first {
+            Some(QueuedAnswer::Awaited { answer, .. }) => answer.recv().await.ok(),
+            _ => None,
+        };
+        self.take(result)
+    }
+
+    /// Returns the next line if it is ready.
+    fn try_next(&mut self) -> Option<String> {
+        if self.first.is_none() {
+            self.first = self.incoming.try_recv().ok();
+        }
+        let result = match self.first.as_ref()? {
+            QueuedAnswer::Awaited { answer, .. } => match answer.try_recv() {
+                Err(TryRecvError::Empty) => return None,
+                result => result.ok(),
+            },
+            QueuedAnswer::Ready(_) => None,
+        };
+        self.take(result)
+    }
+
+    /// The line of the first answer. `result`: what the node has answered, unless it has ended.
+    fn take(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<String> {
+        // A full channel has told it.
+        let _ = self.taken.try_send(());
+        Some(match self.first.take()? {
+            QueuedAnswer::Awaited { name, id, typed, .. } => {
+                self.follows += usize::from(name == "follow");
+                let result = result.unwrap_or(Err(Refusal::Ended));
+                let line =
+                    privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle);
+                match (typed, result) {
+                    (Some(asked), Ok(answer)) => json::Object::continued(line)
+                        .text("shown", &asked.in_chat(answer, self.handle, false))
+                        .line(),
+                    _ => line,
+                }
+            }
+            QueuedAnswer::Ready(line) => line,
+        })
+    }
+}
+
+fn push_line(lines: &mut String, line: &str) {
+    *lines += line;
+    lines.push('\n');
+}
+
+fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
+    let line = match item {
+        Item::Event(event) => {
+            let joined = is_joined.then(|| json::joined(event)).flatten();
+            privacy::of_event(joined.unwrap_or_else(|| json::event_line(event)), event, handle)
+        }
+        Item::Missed(missed) => json::lagged(*missed),
+    };
+    push_line(lines, &line);
+}

@@ -1,0 +1,185 @@
+//! The large values of one client, which it sends and reads in parts.
+//!
+//! A `read` is answered when the node has the body, and not in the order of the commands. So nothing else of the client
+//! waits for a slow one.
+
+use std::{
+    io,
+    sync::atomic::{AtomicBool, Ordering},
+    task::Poll,
+};
+
+use async_channel::Sender;
+use futures::{FutureExt, future::BoxFuture};
+use smol::future;
+
+use super::{LineSource, QueuedAnswer, Step};
+use crate::{
+    app::frontend::{
+        commands::Parsed,
+        json::{self, Object},
+        stdio::Line,
+    },
+    base::{base64, features, limits},
+    engine::api::current::{Answer, Body, Command, Handle, Part, Refusal, Upload},
+};
+
+#[derive(Default)]
+pub(super) struct Parts<'a> {
+    /// Its bytes are the only copy in the node, and become the body.
+    upload: Option<Upload>,
+    /// Each queues its own answer.
+    reads: Vec<BoxFuture<'a, ()>>,
+}
+
+impl<'a> Parts<'a> {
+    pub(super) fn take(
+        &mut self,
+        parsed: Parsed,
+        handle: &Handle,
+        answers: &Sender<QueuedAnswer>,
+        is_paused: &'a AtomicBool,
+    ) -> Step {
+        if !features::HAS_LARGE {
+            return Step::Give(parsed);
+        }
+        let Parsed { command: Command::Part(part), name, id, .. } = parsed else { return Step::Give(parsed) };
+        let result = match part {
+            Part::Begin(upload) => self.begin(upload, handle.largest_value()),
+            Part::Append(bytes) => self.append(&bytes),
+            Part::Read { room, large, offset, pauses } => {
+                is_paused.store(pauses, Ordering::Relaxed);
+                let size = large.size as u64;
+                let (body, answers) = (handle.body(room, &large), answers.clone());
+                self.reads.push(Box::pin(async move {
+                    let part = body.await.and_then(|body| part_of(&body, offset));
+                    if !part.as_ref().is_ok_and(|bytes| offset + (bytes.len() as u64) < size) {
+                        is_paused.store(false, Ordering::Relaxed);
+                    }
+                    let line = read_line(part, id.as_deref(), offset);
+                    // The client may be gone.
+                    let _ = answers.send(QueuedAnswer::Ready(line)).await;
+                }));
+                return Step::Later;
+            }
+        };
+        match self.upload.take_if(|upload| upload.data.bytes.len() == upload.size) {
+            Some(Upload { room, data, media_type, name: file, .. }) => {
+                let command = Command::SendLarge { room, data, media_type, name: file };
+                Step::Give(Parsed { command, name, id, typed: None })
+            }
+            None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),
+        }
+    }
+
+    /// The next line of the client. Its reads go on meanwhile, and the end of its input waits for them.
+    pub(super) async fn next_line(&mut self, input: &mut impl LineSource) -> io::Result<Option<Line>> {
+        self.answer_reads(Some(limits::READS - 1)).await;
+        let line = future::or(input.next(), self.answer_reads(None).map(|()| Ok(None))).await?;
+        if line.is_none() {
+            self.answer_reads(Some(0)).await;
+        }
+        Ok(line)
+    }
+
+    /// Answers reads until at most so many are left; with `None` for ever.
+    fn answer_reads(&mut self, most: Option<usize>) -> impl Future<Output = ()> {
+        future::poll_fn(move |cx| {
+            if features::HAS_LARGE {
+                self.reads.retain_mut(|read| read.as_mut().poll(cx).is_pending());
+            }
+            if Some(self.reads.len()) <= most { Poll::Ready(()) } else { Poll::Pending }
+        })
+    }
+
+    fn begin(&mut self, mut upload: Upload, most: usize) -> Result<Answer, Refusal> {
+        self.upload = None;
+        if upload.size > most {
+            return Err(Refusal::TooLarge { size: upload.size, most });
+        }
+        upload.data.bytes = Vec::with_capacity(upload.size);
+        self.upload = Some(upload);
+        Ok(Answer::Done)
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<Answer, Refusal> {
+        self.upload.take_if(|upload| upload.data.bytes.len() + bytes.len() > upload.size);
+        let why = "no value lacks so many bytes; begin with 'send_large' and its whole 'size'";
+        self.upload.as_mut().ok_or_else(|| Refusal::Publish(why.into()))?.data.bytes.extend_from_slice(bytes);
+        Ok(Answer::Done)
+    }
+}
+
+fn part_of(body: &Body, offset: u64) -> Result<Vec<u8>, Refusal> {
+    let mut bytes = vec![0; limits::PART_BYTES];
+    let length = body.read_at(offset.try_into().unwrap_or(usize::MAX), &mut bytes);
+    // Its file is damaged.
+    bytes.truncate(length.map_err(|_| Refusal::NoBody(body.len()))?);
+    Ok(bytes)
+}
+
+fn read_line(part: Result<Vec<u8>, Refusal>, id: Option<&str>, offset: u64) -> String {
+    match part {
+        Ok(bytes) => {
+            let ok = Object::continued(json::answer_line("read", id, &Ok(Answer::Done)));
+            ok.number("offset", offset).text("bytes", &base64::encode(&bytes)).line()
+        }
+        Err(refusal) => json::answer_line("read", id, &Err(refusal)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_channel::Receiver;
+
+    use super::*;
+    use crate::{
+        app::frontend::json_lines::{Carrier, Sink, run},
+        base::model::large::Large,
+        engine::api::current::{BodyCommand, Event, EventBus},
+    };
+
+    struct Input(Receiver<String>);
+
+    impl LineSource for Input {
+        async fn next(&mut self) -> io::Result<Option<Line>> {
+            Ok(self.0.recv().await.ok().map(Line::Text))
+        }
+    }
+
+    struct Output(Sender<String>);
+
+    impl Sink for Output {
+        async fn write_lines(&self, lines: &str) -> io::Result<()> {
+            lines.lines().try_for_each(|line| self.0.try_send(line.into())).map_err(io::Error::other)
+        }
+    }
+
+    #[test]
+    fn nothing_waits_for_a_slow_body_but_the_end_of_the_input() {
+        let bus = EventBus::default();
+        let (handle, mut inbox) = Handle::new(bus.clone());
+        let ((commands, input), (output, lines)) = (async_channel::unbounded(), async_channel::unbounded());
+        let large =
+            Large { size: 9, hash: [7; 32], media_type: String::new(), name: String::new(), key: None };
+        let read =
+            Object::command("read").text("room", "den").text("reference", &base64::encode(&large.encode()));
+        commands.try_send(read.number("id", 1).line()).expect("room");
+        commands.try_send(Object::command("reload").number("id", 2).line()).expect("room");
+        drop(commands);
+        let face = run(&handle, handle.subscribe(), Some(Input(input)), Output(output), Carrier::Socket);
+        let node = async {
+            let slow = inbox.requests.recv(false).await.expect("the read");
+            assert!(matches!(slow.command, Command::Body(BodyCommand::Get(..))));
+            let later = inbox.requests.recv(false).await.expect("the next command");
+            later.answer.try_send(Ok(Answer::Done)).expect("it waits");
+            assert_eq!(lines.recv().await.expect("an answer"), r#"{"event":"ok","cmd":"reload","id":2}"#);
+            bus.emit(Event::Problem("meanwhile".into()));
+            assert!(lines.recv().await.expect("an event").contains("meanwhile"));
+            slow.answer.try_send(Err(Refusal::NoBody(9))).expect("it waits");
+            let last = lines.recv().await.expect("an answer");
+            assert!(last.starts_with(r#"{"event":"error","cmd":"read","id":1,"error":"no_body""#), "{last}");
+        };
+        smol::block_on(future::zip(face, node)).0.expect("it ends with its input");
+    }
+}

@@ -1,0 +1,77 @@
+//! The time of day before a message at a terminal.
+
+use std::{
+    sync::OnceLock,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use crate::base::features;
+
+/// By how many seconds the local time is ahead of UTC, at a time in seconds since 1970.
+pub type Offset = fn(i64) -> i64;
+
+static OFFSET: OnceLock<Offset> = OnceLock::new();
+
+/// Sets where the time zone comes from. Only the C library knows it, and this crate has no unsafe code to ask it. Without this
+/// call, times are in UTC.
+pub fn set_offset(offset: Offset) {
+    // One is as good as another.
+    let _ = OFFSET.set(offset);
+}
+
+/// Hours and minutes, as `21:57 `. Empty in a build without the line editor.
+pub(super) fn stamp(now: SystemTime) -> String {
+    if !features::EDITOR.is_built {
+        return String::new();
+    }
+    // A clock before 1970 counts as 1970.
+    let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
+    clock(seconds + OFFSET.get().map_or(0, |offset| offset(seconds)))
+}
+
+/// The same for a time in milliseconds since 1970, with the date if that is another day, as `12-23 21:57 `.
+pub(super) fn date(time_ms: u64) -> String {
+    let local = |seconds: i64| seconds + OFFSET.get().map_or(0, |offset| offset(seconds));
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
+    let (then, now) = (local((time_ms / 1000) as i64), local(now));
+    match then.div_euclid(86_400) {
+        day if day == now.div_euclid(86_400) => clock(then),
+        day => format!("{} {}", month_and_day(day), clock(then)),
+    }
+}
+
+/// The date of a day, counted from 1970-01-01 (H. Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+fn month_and_day(day: i64) -> String {
+    let of_era = (day + 719_468).rem_euclid(146_097);
+    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
+    let of_year = of_era - (365 * year + year / 4 - year / 100);
+    let month = (5 * of_year + 2) / 153;
+    format!(
+        "{:02}-{:02}",
+        if month < 10 { month + 3 } else { month - 9 },
+        of_year - (153 * month + 2) / 5 + 1
+    )
+}
+
+fn clock(seconds: i64) -> String {
+    let minutes = seconds.rem_euclid(86_400) / 60;
+    format!("{:02}:{:02} ", minutes / 60, minutes % 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{clock, month_and_day};
+
+    #[test]
+    fn days_have_dates() {
+        assert_eq!(
+            [0, 58, 59, 364, 365, 11_016, 20_810].map(month_and_day),
+            ["01-01", "02-28", "03-01", "12-31", "01-01", "02-29", "12-23"]
+        );
+    }
+
+    #[test]
+    fn a_day_ends_at_midnight() {
+        assert_eq!([86_399, 86_400, -60].map(clock), ["23:59 ", "00:00 ", "23:59 "]);
+    }
+}

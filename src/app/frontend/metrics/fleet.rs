@@ -1,0 +1,77 @@
+//! The metrics of a fleet at one address: `/fleet` lists its nodes for Prometheus (`http_sd_configs`), and `/fleet/PEER` fetches
+//! those of one through a tunnel.
+
+use std::{os::fd::OwnedFd, sync::Arc};
+
+use libp2p::PeerId;
+use socket2::{Domain, Socket, Type};
+
+use super::{in_format, own_metrics};
+use crate::{
+    app::frontend::{
+        http::{Request, Response},
+        json,
+        stdio::{Lines, Output},
+    },
+    base::{limits, timeout::timeout},
+    engine::{
+        api::current::{Answer, Command, Handle, OpenChannel, TunnelCommand},
+        settings::Service,
+    },
+};
+
+/// `path`: what follows `/fleet`.
+pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> Response {
+    let Ok(Answer::Fleet(nodes)) =
+        handle.request(Command::Tunnel(TunnelCommand::Fleet { or_members: true })).await
+    else {
+        return in_format(request, None);
+    };
+    if path.is_empty() {
+        let host = request.header("host").unwrap_or_default();
+        let mut targets = Vec::new();
+        for (peer, nick) in &nodes {
+            targets.push(json::scrape_target(
+                host,
+                &peer.to_base58(),
+                nick.as_ref().map_or("", |nick| nick.as_str()),
+            ));
+        }
+        return Response::new(200, "application/json", format!("[{}]\n", targets.join(",\n")));
+    }
+    match nodes.iter().position(|(peer, _)| path.strip_prefix('/') == Some(&peer.to_base58())) {
+        Some(0) => in_format(request, own_metrics(handle).await),
+        Some(at) => match timeout(limits::FLEET_SCRAPE, fetch(nodes[at].0, handle)).await.transpose() {
+            Ok(text) => in_format(request, text),
+            Err(why) => Response::text(503, &(why + "\n")),
+        },
+        None => Response::text(404, "no such node is in the fleet; /fleet lists them\n"),
+    }
+}
+
+async fn fetch(peer: PeerId, handle: &Handle) -> Result<String, String> {
+    let (ours, socket) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|e| e.to_string())?;
+    let open =
+        OpenChannel { peer, service: Service::Metrics, socket: Arc::new(socket), greeting: String::new() };
+    handle
+        .request(Command::Tunnel(TunnelCommand::Open(open)))
+        .await
+        .map_err(|refusal| refusal.to_string())?;
+    let (mut input, mut text) = (Lines::new(ours.into()), Vec::new());
+    while let Ok(bytes) = input.bytes().await
+        && !bytes.is_empty()
+        && text.len() < limits::FLEET_METRICS_BYTES
+    {
+        text.extend_from_slice(&bytes);
+    }
+    let whole = String::from_utf8(text).ok().filter(|text| text.ends_with("# EOF\n"));
+    whole.ok_or_else(|| format!("{peer} has sent no complete metrics; it may be built without them"))
+}
+
+/// The other end of a fetch.
+pub async fn serve_operator(socket: OwnedFd, handle: Handle) {
+    if let Some(text) = own_metrics(&handle).await {
+        // The operator notices that the text has no end.
+        timeout(limits::FLEET_SCRAPE, Output::new(socket).write_all(text.as_bytes())).await;
+    }
+}

@@ -1,0 +1,326 @@
+//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects of one room. `docs/mqtt.md` says what
+//! clients can rely on.
+//!
+//! ```text
+//!  sockets ──▶ broker ──▶ outbox ──▶ room        one task: this file has the sockets, `room` has the node,
+//!          ◀── sessions ◀────────────            and all between them is pure
+//! ```
+//! Clients of this node get each other's messages at once, and not by way of the room.
+
+mod broker;
+mod connection;
+mod counts;
+mod ending;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+mod gathering;
+mod large;
+mod link;
+pub(super) mod losses;
+mod outbox;
+mod packet;
+mod publication;
+mod retained;
+mod rights;
+mod room;
+mod session;
+mod stored;
+mod subscriptions;
+#[cfg(test)]
+mod tests;
+mod users;
+
+use std::{
+    io,
+    net::{SocketAddr, TcpListener},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+pub(crate) use self::stored::SessionFile;
+use self::{
+    broker::Broker, connection::Connection, counts::Count, link::Link, packet::Reason, room::RoomLink,
+};
+use crate::{
+    base::{delay::Delay, limits},
+    engine::{
+        api::Handle,
+        settings::{MqttConfig, MqttFiles},
+    },
+    net::transport::{ServerConfig, readiness::PolledSocket},
+};
+
+/// A socket at which clients can connect.
+pub struct MqttServer {
+    listener: PolledSocket,
+    files: MqttFiles,
+    origins: Vec<String>,
+    stored: Option<SessionFile>,
+}
+
+/// Milliseconds since the server started.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Uptime(u64);
+
+/// The running server. It ends with the node.
+struct Server {
+    listener: PolledSocket,
+    files: MqttFiles,
+    /// With it, clients connect by TLS only.
+    tls: Option<Arc<ServerConfig>>,
+    /// Sites whose pages may connect although there are no passwords.
+    origins: Vec<String>,
+    stored: Option<SessionFile>,
+    /// After a failure it accepts nothing until then.
+    pause: Option<Uptime>,
+    /// Those that are paused are in the order in which their packets began to wait.
+    clients: Vec<Client>,
+    broker: Broker,
+    room: RoomLink,
+    started: Instant,
+    timer: Delay,
+    /// For all reads, so that a silent client has no buffer.
+    buffer: Vec<u8>,
+}
+
+struct Client {
+    link: Link,
+    connection: Connection,
+}
+
+impl MqttServer {
+    /// # Errors
+    /// The system's.
+    pub fn bind(addr: SocketAddr) -> io::Result<Self> {
+        let listener = PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into()))?;
+        Ok(MqttServer { listener, files: MqttFiles::default(), origins: Vec::new(), stored: None })
+    }
+
+    /// Adds the files that say who may do what, and the sites of `--allow-origin`.
+    pub(crate) fn guarded(self, files: MqttFiles, origins: Vec<String>) -> Self {
+        MqttServer { files, origins, ..self }
+    }
+
+    /// Lets sessions outlast a restart.
+    pub(crate) fn storing(self, file: SessionFile) -> Self {
+        MqttServer { stored: Some(file), ..self }
+    }
+
+    /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
+    pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
+        let mut broker = Broker::new(config.users, retained_bytes, fastrand::u32(..));
+        broker.bodies.node = Some((node.clone(), config.room.clone()));
+        let mut server = Server {
+            stored: self.stored,
+            listener: self.listener,
+            files: self.files,
+            tls: None,
+            origins: self.origins,
+            pause: None,
+            clients: Vec::new(),
+            broker,
+            room: RoomLink::new(node, config.room),
+            started: Instant::now(),
+            timer: Delay::never(),
+            buffer: vec![0; limits::MQTT_CHUNK_BYTES],
+        };
+        server.broker.local = server.stored.as_ref().map(|stored| stored.key.public().to_peer_id());
+        server
+    }
+}
+
+impl Future for Server {
+    type Output = ();
+
+    /// One turn. If it did something, the next one follows when other tasks have had theirs.
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let server = self.get_mut();
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        server.broker.begin(Uptime(0).after(server.started.elapsed()), wall.as_millis() as u64);
+        server.broker.bodies.waker.clone_from(cx.waker());
+        server.follow_files(cx);
+        if let Some(stored) = &mut server.stored {
+            stored.load(&mut server.broker, &mut server.room);
+        }
+        server.accept(cx);
+        // Neither the room nor the clients can use up the other's turn.
+        if server.room.poll_events(&mut server.broker, cx).is_ready() {
+            return Poll::Ready(());
+        }
+        server.broker.work = server.broker.work.min(1);
+        server.read(cx);
+        server.broker.poll_uploads();
+        server.room.poll_requests(&mut server.broker, cx);
+        server.write(cx);
+        if server.poll_end(cx).is_ready() {
+            return Poll::Ready(());
+        }
+        if server.broker.work > 0 || server.sleep(cx).is_ready() {
+            cx.waker().wake_by_ref();
+        }
+        Poll::Pending
+    }
+}
+
+impl Server {
+    /// Applies the files, at the start and after a reload. Whoever could not connect now is disconnected.
+    fn follow_files(&mut self, cx: &mut Context<'_>) {
+        let Some(access) = self.files.take(cx) else { return };
+        self.tls = access.tls;
+        let before = self.broker.set_access(access.users, access.acl);
+        for at in (0..self.clients.len()).rev() {
+            if self.broker.is_revoked(&self.clients[at].connection, &before) {
+                self.close(at, Reason::Revoked, cx);
+            }
+        }
+    }
+
+    fn accept(&mut self, cx: &mut Context<'_>) {
+        let now = self.broker.now;
+        self.pause.take_if(|until| *until <= now);
+        if self.pause.is_some() {
+            return;
+        }
+        let accepted = self.listener.poll_read(cx, |listener| {
+            let (socket, from) = listener.accept()?;
+            let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
+            let link = Link::new(socket)?.secured(self.tls.as_ref())?;
+            self.clients.push(Client { link, connection });
+            Ok(0)
+        });
+        let Poll::Ready(accepted) = accepted else { return };
+        self.broker.work += 1;
+        if let Err(e) = accepted {
+            self.broker.report(format_args!("clients are refused for now: {e}"));
+            self.pause = Some(now.after(limits::MQTT_RETRY));
+        }
+        self.broker.check_room_again();
+        // The oldest connection without a session makes way, which may be the new one.
+        if self.clients.len() > limits::MQTT_CONNECTIONS
+            && let Some(at) = self.clients.iter().position(|client| client.connection.session.is_none())
+        {
+            self.close(at, Reason::Quota, cx);
+        }
+    }
+
+    /// Packets that have waited come first, so that a later connection does not overtake them.
+    fn read(&mut self, cx: &mut Context<'_>) {
+        let (mut incomplete, mut largest) = (0, (0, 0));
+        for was_paused in [true, false] {
+            let mut at = 0;
+            for _ in 0..self.clients.len() {
+                let client = &mut self.clients[at];
+                let before = client.connection.input.len();
+                if client.connection.is_paused == was_paused {
+                    if let Err(reason) = client.read(&mut self.broker, &mut self.buffer, &self.origins, cx) {
+                        self.close(at, reason, cx);
+                        continue;
+                    }
+                    let after = client.connection.input.len();
+                    if client.connection.is_paused && (!was_paused || after < before) {
+                        // Another packet waits now, behind those of all other clients.
+                        let client = self.clients.remove(at);
+                        self.clients.push(client);
+                        continue;
+                    }
+                    if !was_paused {
+                        incomplete += after;
+                        largest = largest.max((after, at));
+                    }
+                }
+                at += 1;
+            }
+        }
+        if incomplete > limits::MQTT_INPUT_BYTES {
+            self.close(largest.1, Reason::Quota, cx);
+        }
+    }
+
+    fn write(&mut self, cx: &mut Context<'_>) {
+        let mut congested = None;
+        for client in &mut self.clients {
+            loop {
+                self.broker.send(&mut client.connection);
+                let before = client.connection.unwritten().len();
+                if !client.connection.gathering.may_write(before, self.broker.now) || !client.write(cx) {
+                    break;
+                }
+                self.broker
+                    .counts
+                    .add(Count::BytesOut, before.saturating_sub(client.connection.unwritten().len()));
+                self.broker.work += 1;
+            }
+            congested = congested.or(client.connection.congested);
+        }
+        self.broker.work += usize::from(self.broker.congested != congested);
+        self.broker.congested = congested;
+    }
+
+    /// Releases buffers, and sets the timer.
+    fn sleep(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut due =
+            Uptime::first(self.pause, Uptime::first(self.broker.rest(), self.room.due(&self.broker)));
+        for Client { connection, .. } in &mut self.clients {
+            due = Uptime::first(due, Uptime::first(connection.deadline(), connection.congested));
+            due = Uptime::first(due, connection.waits_until.filter(|until| *until > self.broker.now));
+            due = Uptime::first(due, connection.gathering.due());
+            if connection.output.is_empty() {
+                connection.output = Vec::new();
+            }
+        }
+        self.timer.set(due.map(|due| self.started + Duration::from_millis(due.0)));
+        Pin::new(&mut self.timer).poll(cx)
+    }
+
+    fn close(&mut self, at: usize, reason: Reason, cx: &mut Context<'_>) {
+        let mut client = self.clients.remove(at);
+        self.broker.close(&mut client.connection, reason);
+        while client.write(cx) {}
+        client.link.close(cx, &mut self.buffer);
+    }
+}
+
+impl Client {
+    /// Reads once, unless a packet waits already: so the end of the stream is seen after all packets.
+    fn read(
+        &mut self,
+        broker: &mut Broker,
+        buffer: &mut [u8],
+        origins: &[String],
+        cx: &mut Context<'_>,
+    ) -> Result<(), Reason> {
+        // Any page that a browser shows can reach a loopback address. Without passwords, only its origin keeps it out.
+        let origins = (!broker.has_passwords()).then_some(origins);
+        if broker.wants_input(&self.connection)
+            && let Poll::Ready(read) = self.link.poll_read(cx, buffer, origins)
+        {
+            if let (Err(e), Some(from)) = (&read, self.connection.from)
+                && e.kind() == io::ErrorKind::InvalidData
+            {
+                broker.report(format_args!("a client at {from} is disconnected: {e}"));
+            }
+            let Ok(count @ 1..) = read else { return Err(Reason::Closed) };
+            self.connection.input.extend_from_slice(&buffer[..count]);
+            broker.work += 1;
+        }
+        broker.receive(&mut self.connection)
+    }
+
+    /// Returns whether the output has become shorter.
+    fn write(&mut self, cx: &mut Context<'_>) -> bool {
+        self.link.write(cx, self.connection.unwritten())
+    }
+}
+
+impl Uptime {
+    fn after(self, time: Duration) -> Self {
+        Uptime(self.0 + time.as_millis() as u64)
+    }
+
+    /// The earlier one of two timeouts.
+    fn first(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+        one.min(other).or(one).or(other)
+    }
+}

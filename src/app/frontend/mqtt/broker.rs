@@ -1,0 +1,499 @@
+//! The broker: sessions, and which of them gets which message. Bytes of clients and messages of the room go in; bytes for clients
+//! and envelopes for the room come out. Pure.
+
+mod connecting;
+mod lasting;
+mod mirroring;
+mod publishing;
+mod requests;
+mod system;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use libp2p::PeerId;
+
+pub(super) use self::mirroring::Mirror;
+use self::{publishing::Uploads, system::System};
+use super::{
+    Uptime,
+    connection::Connection,
+    counts::{Count, Counts},
+    large::Bodies,
+    losses::{Loss, Losses},
+    outbox::Outbox,
+    packet::{self, CONNECT, PUBLISH, Properties, Reason, SUBSCRIBE},
+    publication::Publication,
+    retained::{Retained, Version},
+    session::{Session, Sources},
+    subscriptions::SYSTEM,
+    users::Users,
+};
+use crate::{
+    base::{limits, model::Message},
+    engine::{api::current::WholeEnvelope, rooms::series::Value, settings::MqttUser},
+};
+
+pub(super) struct Broker {
+    /// Slots, to which connections refer.
+    sessions: Vec<Session>,
+    users: Users,
+    pub(super) retained: Retained,
+    pub(super) bodies: Bodies,
+    uploads: Uploads,
+    pub(super) outbox: Outbox,
+    pub(super) losses: Losses,
+    pub(super) room: RoomState,
+    /// Publishers wait for a subscriber, at most until then.
+    pub(super) congested: Option<Uptime>,
+    /// They have waited in vain. Until then they wait neither for a slow connection nor for a new one, which may be the same client.
+    impatient: Uptime,
+    /// Bytes that were queued or compared in this turn. While there are any, another turn may have something to do.
+    pub(super) work: usize,
+    /// The number of the latest connection.
+    connections: u32,
+    /// The time of this turn, and the same in milliseconds since 1970.
+    pub(super) now: Uptime,
+    pub(super) wall_ms: u64,
+    /// No warning is logged before.
+    quiet: Uptime,
+    system: System,
+    /// Some envelopes of the room have not come.
+    pub(super) has_gap: bool,
+    pub(super) counts: Counts,
+    /// The peer ID of this node.
+    pub(super) local: Option<PeerId>,
+    /// It takes no more messages, and ends then at the latest, unless the room takes the envelope of this number before.
+    pub(super) stop: Option<(Uptime, u32)>,
+}
+
+/// What happens to a CONNECT.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RoomState {
+    /// It waits.
+    Unknown,
+    Open,
+    /// It is refused.
+    Closed,
+}
+
+/// How an envelope comes to the broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Provenance {
+    /// With all retained values of the room. Present subscribers do not get it.
+    Loaded,
+    /// The later ones of its author will follow.
+    InOrder,
+    Unordered,
+    /// From the room's retained values. Restored sessions get it when its envelope has its turn, unless there was a gap.
+    Mirrored,
+    /// Restored sessions alone get it: it was said while the node was down.
+    Missed,
+}
+
+impl Broker {
+    /// `retained_bytes`: what the room has for retained values. `series`: a random number.
+    pub(super) fn new(users: Vec<MqttUser>, retained_bytes: usize, series: u32) -> Self {
+        Broker {
+            sessions: Vec::new(),
+            users: Users::new(users),
+            retained: Retained::new(retained_bytes),
+            bodies: Bodies::new(),
+            uploads: Uploads::default(),
+            outbox: Outbox::new(series),
+            losses: Losses::default(),
+            room: RoomState::Unknown,
+            congested: None,
+            impatient: Uptime(0),
+            work: 0,
+            connections: 0,
+            now: Uptime(0),
+            wall_ms: 0,
+            quiet: Uptime(0),
+            system: System::default(),
+            has_gap: false,
+            counts: Counts::default(),
+            local: None,
+            stop: None,
+        }
+    }
+
+    /// Begins a turn, and does what is due.
+    pub(super) fn begin(&mut self, now: Uptime, wall_ms: u64) {
+        (self.now, self.wall_ms, self.work) = (now, wall_ms, 0);
+        self.users.poll(now);
+        self.losses.report(now);
+        for slot in 0..self.sessions.len() {
+            self.report_dropped(slot);
+            while self.sessions[slot].due().is_some_and(|due| due <= now) {
+                if !self.publish_will(slot) {
+                    self.end_session(slot);
+                }
+            }
+        }
+        if self.system.due <= now && self.sessions.iter().any(Session::reads_figures) {
+            self.update_figures();
+        }
+    }
+
+    /// The node is to end: wills are published. If sessions are stored, those with a delay wait in them.
+    pub(super) fn begin_stop(&mut self, stop: (Uptime, u32), is_stored: bool) {
+        self.stop = Some(stop);
+        self.work += 1;
+        for slot in 0..self.sessions.len() {
+            let Session { will_delay, expiry, .. } = self.sessions[slot];
+            if !is_stored || will_delay.min(expiry) == 0 {
+                self.publish_will(slot);
+            }
+        }
+    }
+
+    /// Whether the room has all envelopes, and connected clients have acknowledged all messages.
+    pub(super) fn is_drained(&self) -> bool {
+        self.outbox.is_empty()
+            && self.uploads.is_empty()
+            && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
+    }
+
+    /// The server is about to sleep. Returns when [`Self::begin`] has something to do.
+    pub(super) fn rest(&mut self) -> Option<Uptime> {
+        let mut due = Uptime::first(self.users.pardon, self.losses.report(self.now));
+        due = Uptime::first(due, self.stop.map(|(until, _)| until));
+        for session in &mut self.sessions {
+            session.queue.shrink();
+            due = Uptime::first(due, session.due());
+            due = Uptime::first(due, session.reads_figures().then_some(self.system.due));
+        }
+        due
+    }
+
+    /// Whether to read from a connection. One that waits for its password's turn is read, so that it takes no turn if it has ended.
+    pub(super) fn wants_input(&self, from: &Connection) -> bool {
+        !from.is_paused
+            || from.session.is_none()
+                && !self.users.may_try(from.from)
+                && from.input.len() < limits::MQTT_CHUNK_BYTES
+    }
+
+    /// Handles the complete packets of a connection, up to one that has to wait. After an error it is for [`Self::close`].
+    pub(super) fn receive(&mut self, from: &mut Connection) -> Result<(), Reason> {
+        if from.session.is_some() && self.slot(from).is_none() {
+            return Err(Reason::TakenOver);
+        }
+        let input = std::mem::take(&mut from.input);
+        let mut rest = &input[..];
+        let was_paused = std::mem::take(&mut from.is_paused);
+        while let Some(&first) = rest.first() {
+            if self.on_payload(&mut rest, from)? {
+                continue;
+            }
+            if from.session.is_none() != (first == CONNECT) {
+                return Err(Reason::Protocol);
+            }
+            let Some((body, length, missing)) = packet::frame(rest)? else { break };
+            from.is_paused = from.is_deaf() || self.must_wait(first, from);
+            match from.session {
+                _ if from.is_paused => {}
+                Some(slot) if first & 0xf0 == PUBLISH => self.on_publish(first, body, missing, slot, from)?,
+                Some(slot) => self.on_packet(first, body, slot, from)?,
+                None => self.on_connect(body, from)?,
+            }
+            if from.session.is_some() && !from.is_deaf() {
+                from.heard = self.now;
+            }
+            if from.is_paused {
+                break;
+            }
+            self.work += length;
+            self.counts.on_packet(first, length + missing);
+            rest = &rest[length..];
+        }
+        if let Some(slot) = from.session {
+            let was_behind = self.sessions[slot].is_behind;
+            let catches_up = (was_paused || was_behind) && rest.len() < input.len();
+            let is_behind = catches_up || from.is_paused && !from.is_deaf();
+            self.sessions[slot].is_behind = is_behind;
+            self.work += usize::from(is_behind != was_behind);
+        }
+        from.input = if rest.len() == input.len() { input } else { rest.to_vec() };
+        if from.deadline().is_some_and(|deadline| deadline <= self.now) {
+            Err(Reason::Silent)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Fills the output of a connection.
+    pub(super) fn send(&mut self, to: &mut Connection) {
+        let Some(slot) = self.slot(to) else { return };
+        self.send_receipts(to);
+        // Reading a body is work, too, of which other tasks get their share.
+        if self.work < 2 * limits::MQTT_TURN_BYTES
+            && let Some(download) = to.download.as_mut().filter(|download| download.piece.is_empty())
+        {
+            self.work += limits::BODY_PIECE_BYTES;
+            if !download.refill(self.now) {
+                to.download = None;
+            }
+        }
+        let Broker { retained, bodies, losses, work, .. } = self;
+        let queue = &mut self.sessions[slot].queue;
+        let before = to.output.len();
+        queue.send(to, self.now, &mut self.counts, Sources { retained, bodies, losses, work });
+        to.gathering.on_messages(before, to.output.len(), queue.has_backlog() || to.download.is_some());
+        let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
+        to.is_slow &= is_long || self.now < self.impatient;
+        if queue.bytes == 0 {
+            to.congested = None;
+        } else if to.congested.take_if(|until| *until <= self.now).is_some() {
+            (to.is_slow, self.impatient) = (true, self.now.after(limits::MQTT_IMPATIENT));
+        } else if is_long && !to.is_slow {
+            // All share one deadline, so that connections cannot take turns in holding the publishers.
+            let until = self.congested.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
+            to.congested = (self.now < until).then_some(until);
+        }
+    }
+
+    /// Whether it takes more messages of the room in this turn.
+    pub(super) fn is_ready(&self) -> bool {
+        self.stop.is_none() && self.congested.is_none() && self.work < limits::MQTT_TURN_BYTES
+    }
+
+    /// Handles a message of the room that has its turn.
+    pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
+        let WholeEnvelope { message, position, age, is_earlier } = envelope;
+        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
+        // What the clients of this node sent before the restart is in the queues already.
+        let is_queued = message.author == self.local && data.position().is_some();
+        self.work += 1;
+        if !is_earlier {
+            self.on_message(message, *age);
+        } else if !is_queued && (position.is_some() || data.is_retained) {
+            let is_news = self.is_news(message);
+            self.on_retained(message, false);
+            if is_news && self.has_gap {
+                return;
+            }
+            self.accept(message, Provenance::Missed, *age);
+        }
+    }
+
+    /// By the clock of this node.
+    fn age_of(&self, message: &Message) -> Duration {
+        Duration::from_millis(self.wall_ms.saturating_sub(message.time_ms))
+    }
+
+    /// Handles a message that was said since this node is in the room.
+    pub(super) fn on_message(&mut self, message: &Message, age: Duration) {
+        let Some(data) = message.content.data() else { return };
+        self.work += data.bytes.len();
+        if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
+            self.retained.on_stored(data.subject.as_str(), own.number, version(message));
+        } else {
+            let arrival = if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
+            self.accept(message, arrival, age);
+        }
+    }
+
+    /// Logs a warning, or an info if there was a warning a moment ago.
+    pub(super) fn report(&mut self, text: fmt::Arguments<'_>) {
+        let mut level = log::Level::Info;
+        if self.may_warn() {
+            (level, self.quiet) = (log::Level::Warn, self.now.after(limits::MQTT_REPORT));
+        }
+        log::log!(level, "MQTT: {text}");
+    }
+
+    /// Whether the next report is a warning.
+    fn may_warn(&self) -> bool {
+        self.quiet <= self.now
+    }
+
+    /// A room that was closed may have been opened since.
+    pub(super) fn check_room_again(&mut self) {
+        if self.room == RoomState::Closed {
+            self.room = RoomState::Unknown;
+        }
+    }
+
+    fn must_wait(&self, first: u8, from: &Connection) -> bool {
+        let is_tired = self.work >= limits::MQTT_TURN_BYTES;
+        match first {
+            _ if self.stop.is_some() => matches!(first & 0xf0, CONNECT | PUBLISH),
+            // It may bring a will, which cannot wait later.
+            CONNECT if self.room == RoomState::Open => {
+                self.outbox.is_full() || !self.users.may_try(from.from)
+            }
+            CONNECT => self.room == RoomState::Unknown,
+            SUBSCRIBE => is_tired,
+            _ if first & 0xf0 == PUBLISH => {
+                // The acknowledgements of a congested client may be behind this packet.
+                let is_held = self.congested.is_some() && from.congested.is_none();
+                is_tired || is_held || self.outbox.is_full() || from.receipts.len() >= limits::MQTT_IN_FLIGHT
+            }
+            _ => false,
+        }
+    }
+
+    /// The slot of a connection's session, unless another connection has taken it over.
+    fn slot(&self, connection: &Connection) -> Option<usize> {
+        connection.session.filter(|slot| self.sessions[*slot].connection == connection.number)
+    }
+
+    /// Takes the values of an envelope.
+    fn accept(&mut self, envelope: &Message, arrival: Provenance, age: Duration) {
+        let Some(data) = envelope.content.data() else { return };
+        if let (Some(author), Some(nick), Some(_)) = (envelope.author, &envelope.nick, data.position()) {
+            self.on_home(author, nick, false);
+        }
+        for value in data.values() {
+            let has_properties = Properties::new(value.properties, packet::OF_PUBLISH).is_ok();
+            if !has_properties || value.qos > 2 || !packet::is_topic(value.subject) {
+                self.report(format_args!("a message of a member is not valid in MQTT"));
+                continue;
+            }
+            if value.qos == 0 && !data.is_retained && age >= limits::MQTT_STALE {
+                self.losses.add(Loss::Stale, usize::from(arrival != Provenance::Missed), value.subject);
+                continue;
+            }
+            if value.subject.starts_with(SYSTEM) {
+                continue;
+            }
+            let message = Publication::new(&value, data.is_retained, age, self.now);
+            let version = version(envelope);
+            let is_own = self.local.is_some() && envelope.author == self.local;
+            let later = match arrival {
+                _ if data.is_retained => self.retained.insert(&message, version, is_own),
+                // One from before has lost its retain flag if there is a later one.
+                Provenance::Missed => {
+                    self.retained.get(value.subject).filter(|known| known.version > version).cloned()
+                }
+                _ => None,
+            };
+            if arrival == Provenance::Loaded {
+                continue;
+            }
+            let has_gap = self.has_gap;
+            let is_for = &|session: &Session| match arrival {
+                Provenance::Mirrored => has_gap || !session.is_restored,
+                Provenance::Missed => session.is_restored,
+                _ => true,
+            };
+            self.distribute_to(is_for, &message, None);
+            // Subscribers must end on the value that is retained.
+            if let Some(later) = later
+                && !(matches!(arrival, Provenance::InOrder | Provenance::Missed)
+                    && later.version.has_author_of(version))
+            {
+                self.distribute_to(is_for, &later.message, None);
+            }
+        }
+    }
+
+    /// Sends a client's message to the subscribers here and to the room. `added`: see [`Retained::admits`].
+    /// Returns `false` if it was to be retained, and is not.
+    fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) -> bool {
+        let is_retained = message.is_retained;
+        self.counts.add(Count::MessagesIn, 1);
+        self.counts.add(Count::PayloadIn, message.payload_bytes());
+        if message.topic.starts_with(SYSTEM) {
+            // A bridge's state is one digit.
+            self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
+            return true;
+        }
+        while message.is_retained && !self.retained.admits(&message, added) {
+            if let Some(expired) = self.retained.expired(self.now) {
+                self.delete_retained(&expired.topic);
+                continue;
+            }
+            self.delete_retained(&message.topic);
+            self.retained.has_lost = true;
+            self.losses.add(Loss::NotRetained, 1, &message.topic);
+            message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
+        }
+        self.store(&message);
+        self.distribute(&message, Some(slot));
+        message.is_retained == is_retained
+    }
+
+    fn store(&mut self, message: &Arc<Publication>) {
+        self.outbox.push(message);
+        if message.is_retained {
+            self.retained.insert(message, Version::Pending(self.outbox.latest()), true);
+        }
+    }
+
+    /// Deletes a topic's retained value, here and in the room. The deletion expires at once, so no client gets it as a message.
+    fn delete_retained(&mut self, subject: &str) {
+        if self.retained.may_have(subject) {
+            let deletion =
+                Value { subject, properties: &[packet::MESSAGE_EXPIRY, 0, 0, 0, 0], ..Value::default() };
+            self.store(&Publication::new(&deletion, true, Duration::ZERO, self.now));
+        }
+    }
+
+    fn distribute(&mut self, message: &Arc<Publication>, publisher: Option<usize>) {
+        self.distribute_to(&|_| true, message, publisher);
+    }
+
+    fn distribute_to(
+        &mut self,
+        is_for: &dyn Fn(&Session) -> bool,
+        message: &Arc<Publication>,
+        publisher: Option<usize>,
+    ) {
+        for (slot, session) in self.sessions.iter_mut().enumerate().filter(|(_, session)| is_for(session)) {
+            let before = session.queue.bytes;
+            session.offer(message, publisher == Some(slot));
+            self.work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;
+        }
+        self.trim();
+    }
+
+    /// Keeps all queues together within their limit.
+    fn trim(&mut self) {
+        self.trim_to(limits::MQTT_QUEUE_BYTES_ALL);
+    }
+
+    fn trim_to(&mut self, most: usize) {
+        let mut bytes: usize = self.sessions.iter().map(|session| session.queue.bytes).sum();
+        while bytes > most
+            && let Some(longest) = self.sessions.iter_mut().max_by_key(|session| session.queue.bytes)
+        {
+            bytes -= longest.queue.drop_latest();
+        }
+    }
+
+    /// Returns whether the session had one.
+    fn publish_will(&mut self, slot: usize) -> bool {
+        let Some(will) = self.sessions[slot].will.take() else { return false };
+        if !self.may_publish(slot, &will.topic) {
+            return true;
+        }
+        // Its expiry counts from now on.
+        self.publish(
+            Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now),
+            slot,
+            &mut 0,
+        );
+        true
+    }
+
+    fn end_session(&mut self, slot: usize) {
+        self.publish_will(slot);
+        self.report_dropped(slot);
+        self.sessions[slot] = Session::default();
+    }
+
+    fn report_dropped(&mut self, slot: usize) {
+        let dropped = std::mem::take(&mut self.sessions[slot].queue.dropped);
+        if dropped > 0 {
+            self.counts.add(Count::Dropped, dropped);
+            self.losses.add(Loss::QueueFull, dropped, &self.sessions[slot].name);
+        }
+    }
+}
+
+fn version(message: &Message) -> Version {
+    let author = message.author.map(|author| author.to_bytes()).unwrap_or_default();
+    Version::Stored(message.time_ms, author.last_chunk().map_or(0, |end| u32::from_be_bytes(*end)))
+}

@@ -1,0 +1,270 @@
+//! The beginning and the end of a connection (3.1, 3.2, 3.14).
+
+use super::{Broker, RoomState};
+use crate::{
+    app::frontend::mqtt::{
+        connection::Connection,
+        packet::{self, CONNACK, DISCONNECT, Properties, Reader, Reason, write_property},
+        session::Session,
+    },
+    base::limits,
+    engine::{
+        rooms::series::Value,
+        settings::{AclLine, MqttUser},
+    },
+};
+
+// Connect flags (3.1.2.3).
+const RESERVED: u8 = 0x01;
+const CLEAN: u8 = 0x02;
+const WILL: u8 = 0x04;
+const WILL_QOS: u8 = 0x18;
+const WILL_RETAIN: u8 = 0x20;
+const PASSWORD: u8 = 0x40;
+const USER: u8 = 0x80;
+
+/// In the protocol level: mosquitto's `try_private`.
+const BRIDGE: u8 = 0x80;
+
+#[derive(Default)]
+struct Connect<'a> {
+    flags: u8,
+    /// Seconds.
+    keep_alive: u16,
+    properties: Properties<'a>,
+    name: &'a str,
+    will: Value<'a>,
+    user: &'a str,
+    password: &'a [u8],
+}
+
+impl<'a> Connect<'a> {
+    /// Reads what follows the version.
+    fn read(mut body: Reader<'a>, &Connection { is_v5, is_v31, .. }: &Connection) -> Result<Self, Reason> {
+        let (flags, keep_alive) = (body.byte()?, body.short()?);
+        let properties = body.properties(is_v5, packet::OF_CONNECT)?;
+        let mut connect = Connect { flags, keep_alive, properties, name: body.text()?, ..Connect::default() };
+        if flags & WILL != 0 {
+            let (Properties(properties), qos) =
+                (body.properties(is_v5, packet::OF_WILL)?, (flags & WILL_QOS) >> 3);
+            connect.will = Value { properties, qos, subject: body.text()?, bytes: body.bytes()? };
+        }
+        // MQTT 3.1 may end before the fields that its flags announce.
+        if flags & USER != 0 && !(is_v31 && body.0.is_empty()) {
+            connect.user = body.text()?;
+        }
+        if flags & PASSWORD != 0 && !(is_v31 && body.0.is_empty()) {
+            connect.password = body.bytes()?;
+        }
+        let forbidden = if flags & WILL == 0 { RESERVED | WILL_QOS | WILL_RETAIN } else { RESERVED };
+        if flags & forbidden != 0 && !is_v31 || !body.0.is_empty() {
+            return Err(Reason::Malformed);
+        }
+        let needs_name = is_v31 || !is_v5 && flags & CLEAN == 0;
+        if connect.name.len() > limits::MQTT_NAME_BYTES || connect.name.is_empty() && needs_name {
+            return Err(Reason::ClientId);
+        }
+        Ok(connect)
+    }
+}
+
+impl Broker {
+    /// Takes what the files say. Returns the users that there were.
+    pub(in crate::app::frontend::mqtt) fn set_access(
+        &mut self,
+        users: Vec<MqttUser>,
+        acl: Option<Vec<AclLine>>,
+    ) -> Vec<MqttUser> {
+        self.users.acl = acl;
+        for session in &mut self.sessions {
+            session.queue.rights = self.users.rights(&session.user, &session.name);
+        }
+        std::mem::replace(&mut self.users.known, users)
+    }
+
+    /// Whether a connection has lost its user or password. `before`: the result of [`Self::set_access`].
+    pub(in crate::app::frontend::mqtt) fn is_revoked(
+        &self,
+        connection: &Connection,
+        before: &[MqttUser],
+    ) -> bool {
+        self.slot(connection).is_some_and(|slot| {
+            !self.users.still_admits(&self.sessions[slot].user, &connection.password, before)
+        })
+    }
+
+    pub(in crate::app::frontend::mqtt) fn has_passwords(&self) -> bool {
+        !self.users.known.is_empty()
+    }
+
+    /// Ends a connection. Its output says why, where the protocol can.
+    pub(in crate::app::frontend::mqtt) fn close(&mut self, connection: &mut Connection, reason: Reason) {
+        let out = &mut connection.output;
+        match (connection.session, connection.is_v5, reason.return_code()) {
+            _ if reason == Reason::Closed => {}
+            (Some(_), true, _) => packet::write(out, DISCONNECT, &[&[reason as u8, 0]]),
+            (None, true, _) => packet::write(out, CONNACK, &[&[0, reason as u8, 0]]),
+            (None, false, Some(code)) => packet::write(out, CONNACK, &[&[0, code]]),
+            _ => {}
+        }
+        if let Some(from) = connection.from.filter(|_| !matches!(reason, Reason::Closed | Reason::Stopping)) {
+            let name = connection.session.map_or_else(String::new, |slot| self.sessions[slot].name.clone());
+            self.report(format_args!("client {name:?} at {from} {}", reason.text()));
+        }
+        self.work += 1;
+        self.uploads.abandon(connection);
+        if connection.congested.is_some() {
+            self.impatient = self.now.after(limits::MQTT_IMPATIENT);
+        }
+        let Some(slot) = self.slot(connection) else { return };
+        self.detach(slot);
+        if reason == Reason::Quota {
+            self.end_session(slot);
+        }
+    }
+
+    /// Pauses the connection if the packet has to wait.
+    pub(super) fn on_connect(&mut self, mut body: Reader<'_>, from: &mut Connection) -> Result<(), Reason> {
+        let (protocol, level) = (body.text()?, body.byte()?);
+        from.is_bridge = level & BRIDGE != 0;
+        (from.is_v31, from.is_v5) = match (protocol, level & !BRIDGE) {
+            ("MQIsdp", 3) => (true, false),
+            ("MQTT", version @ (4 | 5)) => (false, version == 5),
+            ("MQTT" | "MQIsdp", _) => return Err(Reason::Version),
+            _ => return Err(Reason::Protocol),
+        };
+        let Connect { flags, keep_alive, properties, name, will, user, password } =
+            Connect::read(body, from)?;
+        if self.room != RoomState::Open {
+            return Err(Reason::Unavailable);
+        }
+        from.is_paused = self.now < from.heard.after(limits::MQTT_TAKEOVER)
+            && self.sessions.iter().any(|other| other.is_behind && other.name == name);
+        if from.is_paused {
+            return Ok(());
+        }
+        let user = self.users.check(user, password, from.from, self.now).ok_or(Reason::Password)?;
+        let will_delay = Properties(will.properties).number(packet::WILL_DELAY).unwrap_or(0);
+        let will = if flags & WILL != 0 { Some(self.check(&will, flags & WILL_RETAIN != 0)?) } else { None };
+        self.connections = self.connections.wrapping_add(1).max(1);
+        let assigned =
+            name.is_empty().then(|| format!("warren-{}-{}", self.outbox.position.series, self.connections));
+        let name = assigned.as_deref().unwrap_or(name);
+        let slot = self.find_slot(name, user, flags & CLEAN != 0)?;
+        let usual = if from.is_v5 || flags & CLEAN != 0 { 0 } else { u32::MAX };
+        let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(usual);
+
+        let session = &mut self.sessions[slot];
+        // MQTT 3.1 has no flag for a session that is present.
+        acknowledge(
+            from,
+            !session.name.is_empty() && !from.is_v31,
+            expiry,
+            assigned.as_deref(),
+            self.bodies.largest(),
+        );
+        (session.name, session.user) = (name.into(), user.into());
+        session.queue.rights = self.users.rights(user, name);
+        (session.connection, session.offline) = (self.connections, None);
+        (session.will, session.will_delay) = (will, will_delay);
+        session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
+
+        let most = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
+        (from.session, from.number) = (Some(slot), self.connections);
+        if self.has_passwords() {
+            from.password = password.into();
+        }
+        from.most_in_flight = most(packet::RECEIVE_MAXIMUM).min(limits::MQTT_IN_FLIGHT);
+        from.most_bytes = most(packet::MAXIMUM_PACKET);
+        from.is_slow = self.now < self.impatient;
+        // One and a half times the keep alive (3.1.2.10).
+        from.patience_ms = 1500 * u32::from(keep_alive);
+        // Acknowledgements for what is sent again may follow at once.
+        self.send(from);
+        Ok(())
+    }
+
+    /// Always ends the connection.
+    pub(super) fn on_disconnect(
+        &mut self,
+        mut body: Reader<'_>,
+        slot: usize,
+        is_v5: bool,
+    ) -> Result<(), Reason> {
+        let code = if is_v5 { body.byte().unwrap_or(0) } else { 0 };
+        let properties = body.properties(is_v5 && !body.0.is_empty(), packet::OF_DISCONNECT)?;
+        let session = &mut self.sessions[slot];
+        let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(session.expiry);
+        if session.expiry == 0 && expiry > 0 || !body.0.is_empty() {
+            return Err(Reason::Protocol);
+        }
+        session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
+        if code == 0 {
+            session.will = None;
+        }
+        Err(Reason::Closed)
+    }
+
+    /// The slot with the client's session, or a free one.
+    fn find_slot(&mut self, name: &str, user: &str, is_clean: bool) -> Result<usize, Reason> {
+        if let Some(slot) = self.sessions.iter().position(|other| other.name == name && other.user == user) {
+            self.detach(slot);
+            if is_clean {
+                self.end_session(slot);
+            }
+            return Ok(slot);
+        }
+        if let Some(slot) = self.sessions.iter().position(|other| other.name.is_empty()) {
+            return Ok(slot);
+        }
+        if self.sessions.len() < limits::MQTT_SESSIONS {
+            self.sessions.push(Session::default());
+            return Ok(self.sessions.len() - 1);
+        }
+        // The latest one makes way, so that a client that invents identifiers ends its own sessions.
+        let offline = self.sessions.iter().enumerate().filter(|(_, other)| other.offline.is_some());
+        let (slot, latest) = offline.max_by_key(|(_, other)| other.connection).ok_or(Reason::Quota)?;
+        let name = latest.name.clone();
+        self.report(format_args!("client {name:?} loses its session: there are too many"));
+        self.end_session(slot);
+        Ok(slot)
+    }
+
+    /// A session has no connection any more.
+    fn detach(&mut self, slot: usize) {
+        let session = &mut self.sessions[slot];
+        (session.offline, session.is_behind) = (Some(self.now), false);
+        session.queue.rewind();
+        if session.expiry == 0 {
+            self.end_session(slot);
+        } else if session.will_delay == 0 {
+            self.publish_will(slot);
+        }
+    }
+}
+
+/// Writes the CONNACK. `expiry`: what the client asks for. `largest`: bytes of a payload.
+fn acknowledge(to: &mut Connection, is_present: bool, expiry: u32, assigned: Option<&str>, largest: usize) {
+    let mut properties = Vec::new();
+    if to.is_v5 {
+        // Their length, which is below 128.
+        properties.push(0);
+        write_property(&mut properties, packet::RECEIVE_MAXIMUM, 2, limits::MQTT_IN_FLIGHT as u32);
+        write_property(
+            &mut properties,
+            packet::MAXIMUM_PACKET,
+            4,
+            (largest + limits::MQTT_PACKET_BYTES) as u32,
+        );
+        write_property(&mut properties, packet::SHARED_AVAILABLE, 1, 0);
+        if expiry > limits::MQTT_SESSION_SECONDS {
+            write_property(&mut properties, packet::SESSION_EXPIRY, 4, limits::MQTT_SESSION_SECONDS);
+        }
+        if let Some(name) = assigned {
+            write_property(&mut properties, packet::ASSIGNED_ID, 2, name.len() as u32);
+            properties.extend_from_slice(name.as_bytes());
+        }
+        properties[0] = properties.len() as u8 - 1;
+    }
+    packet::write(&mut to.output, CONNACK, &[&[u8::from(is_present), 0], &properties]);
+}

@@ -1,0 +1,215 @@
+//! A client's PUBLISH (3.3). A large payload is gathered, and becomes a body of the node. Then its message is as small as others.
+
+use std::{task::Poll, time::Duration};
+
+use super::Broker;
+use crate::{
+    app::frontend::mqtt::{
+        connection::{Connection, Incoming, Receipt},
+        large::Request,
+        losses::Loss,
+        packet::{self, PUBACK, PUBREC, Properties, Reader, Reason},
+        publication::Publication,
+        subscriptions::QOS,
+    },
+    base::{limits, model::Data},
+    engine::rooms::series::Value,
+};
+
+// Reason codes of a receipt (3.4.2.1). None of them means that a packet is too large.
+const SUCCESS: u8 = 0;
+const NOT_AUTHORIZED: u8 = 0x87;
+const QUOTA_EXCEEDED: u8 = 0x97;
+
+#[derive(Default)]
+pub(super) struct Uploads {
+    /// Of the large payloads that are being read, or wait for the node.
+    bytes: usize,
+    /// At most one of each connection, and of each topic.
+    waiting: Vec<Upload>,
+    /// Those that have ended in this turn: the connection's number, the envelope's, and the reason code.
+    ended: Vec<(u32, u32, u8)>,
+}
+
+/// A complete payload that the node has yet to take.
+struct Upload {
+    incoming: Incoming,
+    request: Request,
+    slot: usize,
+    connection: u32,
+    is_v5: bool,
+}
+
+impl Uploads {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// A connection ends.
+    pub(super) fn abandon(&mut self, of: &mut Connection) {
+        self.bytes -= of.incoming.take().map_or(0, |incoming| incoming.reserved);
+    }
+}
+
+impl Broker {
+    /// `missing`: the bytes that follow `body`, if the packet is large. Pauses the connection if the packet has to wait.
+    pub(super) fn on_publish(
+        &mut self,
+        first: u8,
+        mut body: Reader<'_>,
+        missing: usize,
+        slot: usize,
+        from: &mut Connection,
+    ) -> Result<(), Reason> {
+        let (qos, subject) = (first >> 1 & QOS, body.text()?);
+        let id = if qos > 0 { body.id()? } else { 0 };
+        let Properties(properties) = body.properties(from.is_v5, packet::OF_PUBLISH)?;
+        let is_before = |other: &Upload| {
+            other.incoming.message.topic == subject || missing > 0 && other.connection == from.number
+        };
+        from.is_paused = self.uploads.waiting.iter().any(is_before);
+        if from.is_paused {
+            return Ok(());
+        }
+        let bytes = if missing > 0 { &[] } else { body.0 };
+        let message = self.check(&Value { subject, qos, properties, bytes }, first & 1 != 0)?;
+        let mut incoming = Incoming { message, id, missing, payload: None, reserved: 0 };
+        if missing == 0 {
+            return self.on_complete(incoming, false, slot, from);
+        }
+        let (size, largest) = (body.0.len() + missing, self.bodies.largest());
+        // The reference has to fit where the beginning of the payload did.
+        if size <= largest
+            && body.0.len() >= limits::MQTT_REFERENCE_BYTES
+            && self.sessions[slot].queue.rights.may_write(subject)
+        {
+            let mut payload = Vec::new();
+            if self.uploads.bytes + size > largest + limits::MQTT_INPUT_BYTES {
+                from.is_paused =
+                    self.now < *from.waits_until.get_or_insert(self.now.after(limits::MQTT_UPLOAD_WAIT));
+            } else if payload.try_reserve_exact(size).is_ok() {
+                payload.extend_from_slice(body.0);
+                (incoming.payload, incoming.reserved) = (Some(payload), size);
+                self.uploads.bytes += size;
+            }
+        }
+        if !from.is_paused {
+            (from.incoming, from.waits_until) = (Some(incoming), None);
+        }
+        Ok(())
+    }
+
+    /// Takes what belongs to the payload that is being read. Returns whether there is one.
+    pub(super) fn on_payload(&mut self, input: &mut &[u8], from: &mut Connection) -> Result<bool, Reason> {
+        let (Some(incoming), Some(slot)) = (&mut from.incoming, from.session) else { return Ok(false) };
+        let part = input.split_off(..incoming.missing.min(input.len())).unwrap_or_default();
+        if let Some(payload) = &mut incoming.payload {
+            payload.extend_from_slice(part);
+        }
+        (incoming.missing, from.heard) = (incoming.missing - part.len(), self.now);
+        if let Some(incoming) = from.incoming.take_if(|incoming| incoming.missing == 0) {
+            self.uploads.bytes -= incoming.reserved;
+            self.on_complete(incoming, true, slot, from)?;
+        }
+        Ok(true)
+    }
+
+    /// Publishes the messages whose payloads the node has taken.
+    pub(in crate::app::frontend::mqtt) fn poll_uploads(&mut self) {
+        self.uploads.ended.clear();
+        for mut upload in std::mem::take(&mut self.uploads.waiting) {
+            let Poll::Ready(result) = self.bodies.poll(&mut upload.request) else {
+                self.uploads.waiting.push(upload);
+                continue;
+            };
+            let Upload { incoming: Incoming { message, id, reserved, .. }, slot, .. } = upload;
+            let code = match result {
+                Ok((body, bytes)) => {
+                    let value = Value { bytes: &bytes, ..message.value() };
+                    let message = Publication::new(&value, message.is_retained, Duration::ZERO, self.now);
+                    let is_kept = self.publish(message, slot, &mut 0);
+                    self.outbox.hold(body);
+                    if is_kept { SUCCESS } else { QUOTA_EXCEEDED }
+                }
+                Err(_) => self.refuse(&message),
+            };
+            let code = self.conclude(code, id, slot, upload.is_v5);
+            self.uploads.ended.push((upload.connection, self.outbox.latest(), code));
+            self.uploads.bytes -= reserved;
+            self.work += 1;
+        }
+    }
+
+    /// Writes the receipts that are due, in the order of their messages (4.6).
+    pub(super) fn send_receipts(&mut self, to: &mut Connection) {
+        let mut ended = self.uploads.ended.iter().find(|(connection, ..)| *connection == to.number);
+        let mut is_due = true;
+        for mut receipt in std::mem::take(&mut to.receipts) {
+            if let Some((_, envelope, code)) = ended.take_if(|_| receipt.envelope.is_none()) {
+                (receipt.envelope, receipt.code) = (Some(*envelope), *code);
+            }
+            is_due &= receipt.envelope.is_some_and(|envelope| self.outbox.is_stored(envelope));
+            let code = &[receipt.code][..usize::from(receipt.code != SUCCESS)];
+            match is_due {
+                true => packet::write(&mut to.output, receipt.kind, &[&receipt.id.to_be_bytes(), code]),
+                false => to.receipts.push(receipt),
+            }
+        }
+    }
+
+    /// All of a PUBLISH is read.
+    fn on_complete(
+        &mut self,
+        mut incoming: Incoming,
+        is_large: bool,
+        slot: usize,
+        from: &mut Connection,
+    ) -> Result<(), Reason> {
+        let (message, id, is_v5) = (incoming.message.clone(), incoming.id, from.is_v5);
+        let is_allowed = self.may_publish(slot, &message.topic);
+        let unreleased = &mut self.sessions[slot].unreleased;
+        let is_repeated = message.qos == 2 && unreleased.contains(&id);
+        if message.qos == 2 && !is_repeated {
+            if unreleased.len() >= if is_v5 { limits::MQTT_IN_FLIGHT } else { limits::MQTT_UNRELEASED } {
+                return Err(Reason::InFlight);
+            }
+            unreleased.push(id);
+        }
+        let code = match (incoming.payload.take(), message.topic.parse()) {
+            _ if is_repeated => Some(SUCCESS),
+            _ if !is_allowed => Some(NOT_AUTHORIZED),
+            (Some(payload), Ok(subject)) => {
+                let request = self.bodies.stow(Data::new(subject, payload, message.is_retained));
+                self.uploads.bytes += incoming.reserved;
+                self.uploads.waiting.push(Upload { incoming, request, slot, connection: from.number, is_v5 });
+                None
+            }
+            _ if is_large => Some(self.refuse(&message)),
+            _ if self.publish(message.clone(), slot, &mut from.retained_bytes) => Some(SUCCESS),
+            _ => Some(QUOTA_EXCEEDED),
+        };
+        if message.qos > 0 {
+            let kind = if message.qos == 1 { PUBACK } else { PUBREC };
+            let (envelope, code) = (code.map(|_| self.outbox.latest()), code.unwrap_or(SUCCESS));
+            from.receipts.push(Receipt { envelope, kind, id, code: self.conclude(code, id, slot, is_v5) });
+        }
+        Ok(())
+    }
+
+    /// Drops a message that is too large. Its topic's retained value is out of date then.
+    fn refuse(&mut self, message: &Publication) -> u8 {
+        self.losses.add(Loss::TooLarge, 1, &message.topic);
+        if message.is_retained {
+            self.delete_retained(&message.topic);
+        }
+        QUOTA_EXCEEDED
+    }
+
+    /// The code for a receipt. Before MQTT 5 it cannot refuse. A PUBREC that does ends the exchange (4.3.3).
+    fn conclude(&mut self, code: u8, id: u16, slot: usize, is_v5: bool) -> u8 {
+        if is_v5 && code != SUCCESS {
+            self.sessions[slot].unreleased.retain(|other| *other != id);
+        }
+        if is_v5 { code } else { SUCCESS }
+    }
+}

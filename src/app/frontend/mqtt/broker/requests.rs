@@ -1,0 +1,172 @@
+//! The packets of a connected client (3.3 to 3.13).
+
+use std::{sync::Arc, time::Duration};
+
+use super::Broker;
+use crate::{
+    app::frontend::mqtt::{
+        connection::Connection,
+        packet::{
+            self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader, Reason,
+            SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
+        },
+        publication::Publication,
+        subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription},
+    },
+    base::limits,
+    engine::rooms::series::{BATCH, Value},
+};
+
+// Reason codes that do not end a connection (2.4).
+const NO_SUBSCRIPTION: u8 = 0x11;
+const FAILURE: u8 = 0x80;
+const INVALID_FILTER: u8 = 0x8f;
+const NOT_SHARED: u8 = 0x9e;
+
+/// A flag in the first byte of a packet.
+const DUPLICATE: u8 = 0x08;
+
+impl Broker {
+    pub(super) fn on_packet(
+        &mut self,
+        first: u8,
+        mut body: Reader<'_>,
+        slot: usize,
+        from: &mut Connection,
+    ) -> Result<(), Reason> {
+        // MQTT 3.1 marks each packet that it repeats, not only a PUBLISH.
+        let first = if from.is_v31 { first & !DUPLICATE } else { first };
+        let session = &mut self.sessions[slot];
+        match first {
+            PUBACK | PUBREC | PUBCOMP => {
+                let id = body.id()?;
+                // A PUBREC that refuses the message ends the exchange (4.3.3).
+                let kind = if body.byte().is_ok_and(|code| code >= FAILURE) { PUBCOMP } else { first };
+                session.queue.acknowledge(kind, id);
+                if kind == PUBREC {
+                    from.reply(PUBREL, id);
+                }
+            }
+            PUBREL => {
+                let id = body.id()?;
+                session.unreleased.retain(|other| *other != id);
+                from.reply(PUBCOMP, id);
+            }
+            PINGREQ if body.0.is_empty() => packet::write(&mut from.output, PINGRESP, &[]),
+            SUBSCRIBE | UNSUBSCRIBE => self.on_filters(first == SUBSCRIBE, body, slot, from)?,
+            DISCONNECT => self.on_disconnect(body, slot, from.is_v5)?,
+            _ => return Err(Reason::Protocol),
+        }
+        Ok(())
+    }
+
+    /// Validates a message or a will of a client.
+    pub(super) fn check(&self, value: &Value<'_>, is_retained: bool) -> Result<Arc<Publication>, Reason> {
+        // For mosquitto an expiry of 0 is none.
+        let mut properties = Vec::new();
+        let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
+        Properties(value.properties)
+            .write_without(if has_no_expiry { packet::MESSAGE_EXPIRY } else { 0 }, &mut properties);
+        let value = &Value { properties: &properties, ..*value };
+        match value.qos {
+            3.. => Err(Reason::Malformed),
+            _ if !packet::is_topic(value.subject) || value.subject == BATCH => Err(Reason::Topic),
+            _ => Ok(Publication::new(value, is_retained, Duration::ZERO, self.now)),
+        }
+    }
+
+    /// Whether a client may publish to a topic. A refusal is logged.
+    pub(super) fn may_publish(&mut self, slot: usize, topic: &str) -> bool {
+        let session = &self.sessions[slot];
+        let is_allowed = session.queue.rights.may_write(topic) && self.system.admits(topic);
+        if !is_allowed {
+            let name = session.name.clone();
+            self.report(format_args!(
+                "client {name:?} may not publish to '{topic}': it is under $SYS, or --mqtt-acl forbids it"
+            ));
+        }
+        is_allowed
+    }
+
+    /// Handles a SUBSCRIBE or an UNSUBSCRIBE.
+    fn on_filters(
+        &mut self,
+        subscribes: bool,
+        mut body: Reader<'_>,
+        slot: usize,
+        from: &mut Connection,
+    ) -> Result<(), Reason> {
+        let mut answer = body.id()?.to_be_bytes().to_vec();
+        let properties =
+            body.properties(from.is_v5, if subscribes { &[packet::SUBSCRIPTION_ID] } else { &[] })?;
+        let id = properties.number(packet::SUBSCRIPTION_ID).unwrap_or(0);
+        if from.is_v5 {
+            // It has no properties.
+            answer.push(0);
+        }
+        let mut wildcards = 0;
+        loop {
+            let filter = body.text()?;
+            if subscribes {
+                let mut options = body.byte()?;
+                if options & QOS == 3 || options >= if from.is_v5 { 0x30 } else { 3 } {
+                    return Err(Reason::Malformed);
+                }
+                if from.is_bridge {
+                    options |= NO_LOCAL | RETAIN_AS_PUBLISHED;
+                }
+                wildcards += usize::from(packet::has_wildcard(filter));
+                let code = match filter.parse() {
+                    _ if wildcards > limits::MQTT_WILDCARDS => return Err(Reason::Quota),
+                    _ if filter.starts_with("$share/") => NOT_SHARED,
+                    _ if !self.sessions[slot].queue.rights.may_subscribe(filter) => FAILURE,
+                    Ok(filter) => self.subscribe(Subscription { filter, options, id }, slot)?,
+                    Err(_) => INVALID_FILTER,
+                };
+                answer.push(if from.is_v5 { code } else { code.min(FAILURE) });
+            } else {
+                let existed = self.sessions[slot].subscriptions.set(filter, None);
+                self.sessions[slot].queue.replays.cancel(filter);
+                if from.is_v5 {
+                    answer.push(if existed { 0 } else { NO_SUBSCRIPTION });
+                }
+            }
+            if body.0.is_empty() {
+                packet::write(&mut from.output, if subscribes { SUBACK } else { UNSUBACK }, &[&answer]);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Adds a subscription, and queues its retained messages. Returns the granted QoS.
+    fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
+        let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
+        let share = self.retained.budget / limits::MQTT_SUBSCRIPTION_SHARE;
+        let most = match all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
+            true => limits::MQTT_SUBSCRIPTION_BYTES.max(share),
+            false => limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS,
+        };
+        if new.is_of_figures() {
+            self.update_figures();
+        }
+        let session = &mut self.sessions[slot];
+        let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
+        if is_new
+            && (session.subscriptions.bytes > most
+                || session.subscriptions.wildcards() > limits::MQTT_WILDCARDS)
+        {
+            return Err(Reason::Quota);
+        }
+        // Retain Handling: always, only for a new subscription, or never.
+        if new.options >> 4 <= u8::from(is_new) {
+            new.options |= RETAIN_AS_PUBLISHED;
+            self.system.offer(&new, &mut |value, terms| session.queue.push(value, terms));
+            if !is_new {
+                session.queue.replays.cancel(new.filter.as_str());
+            }
+            session.queue.replay(new.clone(), &self.retained);
+            self.trim();
+        }
+        Ok(new.options & QOS)
+    }
+}

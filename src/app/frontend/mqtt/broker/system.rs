@@ -1,0 +1,132 @@
+//! The topics under `$SYS`, as mosquitto spells them: figures of this broker, and whether the other ones of the room are there.
+//! They are retained, and never leave this node. Pure.
+
+use std::{sync::Arc, time::Duration};
+
+use libp2p::PeerId;
+
+use super::Broker;
+use crate::{
+    app::frontend::mqtt::{
+        Uptime, packet,
+        publication::Publication,
+        session::Terms,
+        subscriptions::{CONNECTIONS, SYSTEM, Subscription},
+    },
+    base::{limits, model::Nick},
+    engine::rooms::series::Value,
+};
+
+/// Below `$SYS/broker/`: those of `Counts` in their order, and then those that [`Broker::update_figures`] computes.
+const FIGURES: &str = "messages/received,messages/sent,bytes/received,bytes/sent,publish/messages/received,\
+    publish/messages/sent,publish/messages/dropped,publish/bytes/received,publish/bytes/sent,clients/connected,clients/active,\
+    clients/disconnected,clients/inactive,clients/total,subscriptions/count,retained messages/count";
+
+#[derive(Default)]
+pub(super) struct System {
+    values: Vec<Arc<Publication>>,
+    /// The other brokers of the room, each with the topic of its state.
+    homes: Vec<(PeerId, String)>,
+    /// When the figures are computed again, if a connected client has subscribed to them.
+    pub(super) due: Uptime,
+}
+
+impl System {
+    /// Whether a client may publish to a topic. Under `$SYS` only a bridge may: its own state, as a message and as its will.
+    pub(super) fn admits(&self, topic: &str) -> bool {
+        let name = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state"));
+        !topic.starts_with(SYSTEM)
+            || name.is_some_and(|name| !name.contains('/'))
+                && !self.homes.iter().any(|home| home.1 == topic)
+                && (self.values.len() < limits::MQTT_SYSTEM_VALUES
+                    || self.values.iter().any(|value| value.topic == topic))
+    }
+
+    /// Hands over the values that a new subscription gets.
+    pub(super) fn offer(&self, new: &Subscription, each: &mut dyn FnMut(&Arc<Publication>, Terms)) {
+        for value in self.values.iter().filter(|value| new.matches(&value.topic)) {
+            let mut terms = Terms::default();
+            terms.add(new, value);
+            each(value, terms);
+        }
+    }
+}
+
+impl Broker {
+    /// A member of the room is a broker. Unless it `is_there`, this only adds one that is not known yet.
+    pub(in crate::app::frontend::mqtt) fn on_home(&mut self, peer: PeerId, nick: &Nick, is_there: bool) {
+        if self.local == Some(peer) || !is_there && self.system.homes.iter().any(|home| home.0 == peer) {
+            return;
+        }
+        let level = |c| if matches!(c, '/' | '+' | '#') { '_' } else { c };
+        let mut topic = String::from(CONNECTIONS);
+        topic.extend(nick.as_str().chars().map(level));
+        topic.push_str("/state");
+        // It has another name now, or a home that was set up anew has another peer ID.
+        while let Some(at) = self.system.homes.iter().position(|home| home.0 == peer || home.1 == topic) {
+            if !is_there {
+                return;
+            }
+            let (_, former) = self.system.homes.remove(at);
+            if former != topic {
+                self.set_system(&former, b"", 1);
+            }
+        }
+        if self.system.homes.len() < limits::MQTT_HOMES && packet::is_topic(&topic) {
+            self.system.homes.push((peer, topic));
+            self.on_presence(&peer, is_there);
+        }
+    }
+
+    /// A peer, which may be a broker, has come or gone.
+    pub(in crate::app::frontend::mqtt) fn on_presence(&mut self, peer: &PeerId, is_there: bool) {
+        if let Some((_, topic)) = self.system.homes.iter().find(|home| home.0 == *peer) {
+            self.set_system(&topic.clone(), &[b'0' + u8::from(is_there)], 1);
+        }
+    }
+
+    /// Publishes the figures that have changed.
+    pub(super) fn update_figures(&mut self) {
+        self.system.due = self.now.after(limits::MQTT_FIGURES);
+        let (mut connected, mut away, mut subscriptions) = (0, 0, 0);
+        for session in self.sessions.iter().filter(|session| !session.name.is_empty()) {
+            *(if session.offline.is_none() { &mut connected } else { &mut away }) += 1;
+            subscriptions += session.subscriptions.iter().count();
+        }
+        let retained = self.retained.count();
+        let present = [connected, connected, away, away, connected + away, subscriptions, retained];
+        let (counts, now) = (self.counts.0, self.now);
+        let mut set =
+            |name: &str, text: &str| self.set_system(&[SYSTEM, "broker/", name].concat(), text.as_bytes(), 0);
+        set("version", concat!("warren version ", env!("CARGO_PKG_VERSION")));
+        set("uptime", &format!("{} seconds", now.0 / 1000));
+        for (at, name) in FIGURES.split(',').enumerate() {
+            set(
+                name,
+                &counts.get(at).map_or_else(|| present[at - counts.len()] as u64, |count| *count).to_string(),
+            );
+        }
+    }
+
+    /// Retains and publishes a value, unless it is the same as before. An empty one deletes it.
+    pub(super) fn set_system(&mut self, subject: &str, bytes: &[u8], qos: u8) {
+        let values = &mut self.system.values;
+        self.work += values.len();
+        if let Some(at) = values.iter().position(|value| value.topic == subject) {
+            if values[at].payload == bytes {
+                return;
+            }
+            values.remove(at);
+        }
+        let value = Publication::new(
+            &Value { subject, qos, bytes, ..Value::default() },
+            true,
+            Duration::ZERO,
+            self.now,
+        );
+        if !bytes.is_empty() {
+            values.push(value.clone());
+        }
+        self.distribute(&value, None);
+    }
+}

@@ -1,0 +1,37 @@
+//! The end of the server, for which the node waits: wills are published, the room gets all envelopes, and clients their last
+//! messages and receipts. Then the sessions are stored.
+
+use std::task::{Context, Poll};
+
+use super::{Server, SessionFile, packet::Reason};
+use crate::base::limits;
+
+impl Server {
+    /// Ready: the server has ended, and the node goes on to its own end.
+    pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let broker = &mut self.broker;
+        // A router takes seconds to sign some hundred wills, so each envelope extends the time.
+        let next = (broker.now.after(limits::MQTT_STOP), broker.outbox.position.number);
+        match broker.stop {
+            None if !self.room.events.is_awaited() => return Poll::Pending,
+            None => broker.begin_stop(next, self.stored.as_ref().is_some_and(SessionFile::is_on_disk)),
+            Some((_, number)) if number != next.1 => broker.stop = Some(next),
+            Some((until, _)) if broker.now < until && (broker.work > 0 || !broker.is_drained()) => {}
+            Some(_) => {
+                if !broker.outbox.is_empty() {
+                    log::warn!("MQTT: the room takes no messages; the last ones reach no other home");
+                }
+                while !self.clients.is_empty() {
+                    self.close(0, Reason::Stopping, cx);
+                }
+                if let Some(stored) = &self.stored {
+                    stored.save(&mut self.broker, &self.room);
+                }
+                self.room.events.release();
+                self.room.client.stop_node();
+                return Poll::Ready(());
+            }
+        }
+        Poll::Pending
+    }
+}

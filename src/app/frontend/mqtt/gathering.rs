@@ -1,0 +1,97 @@
+//! Lets the messages of a fast stream share a write. Pure.
+//!
+//! A write wakes the subscriber, whose PUBACK wakes the server: for ten subscribers that costs more than the signatures. So
+//! messages that follow a write within the same millisecond wait for the next one. A lone message does not wait, nor does
+//! an answer or a backlog.
+
+use super::Uptime;
+use crate::base::limits;
+
+#[derive(Default)]
+pub(super) struct Gathering {
+    /// The end of the millisecond of the latest write of messages.
+    until: Uptime,
+    /// Bytes of the output, if all of them are messages that may wait.
+    patient: usize,
+    /// Bytes of the output when it began to wait. 0: it does not wait.
+    held: usize,
+    /// Nothing waits before.
+    eager_until: Uptime,
+}
+
+impl Gathering {
+    /// Messages have made the output grow from `before` to `after` bytes. `has_backlog`: more are queued.
+    pub(super) fn on_messages(&mut self, before: usize, after: usize, has_backlog: bool) {
+        self.patient = if before == self.patient && !has_backlog { after } else { 0 };
+    }
+
+    /// Whether an output of `bytes` is to be written now.
+    pub(super) fn may_write(&mut self, bytes: usize, now: Uptime) -> bool {
+        let is_patient = bytes == self.patient && bytes > 0;
+        if is_patient && bytes < limits::MQTT_CHUNK_BYTES && (self.eager_until..self.until).contains(&now) {
+            self.held = if self.held == 0 { bytes } else { self.held };
+            return false;
+        }
+        if is_patient {
+            self.until = Uptime(now.0 + 1);
+            // No other message came, so the publisher may be waiting for this subscriber.
+            if self.held == bytes {
+                self.eager_until = now.after(limits::MQTT_EAGER);
+            }
+        }
+        (self.patient, self.held) = (0, 0);
+        true
+    }
+
+    /// When the output that waits is to be written.
+    pub(super) fn due(&self) -> Option<Uptime> {
+        (self.held > 0).then_some(self.until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the output is written when a message has made it grow from `before` by 100 bytes.
+    fn writes(gathering: &mut Gathering, before: usize, ms: u64) -> bool {
+        gathering.on_messages(before, before + 100, false);
+        gathering.may_write(before + 100, Uptime(ms))
+    }
+
+    #[test]
+    fn lone_messages_wait_for_nothing() {
+        let mut gathering = Gathering::default();
+        assert!((0..10).all(|ms| writes(&mut gathering, 0, ms) && gathering.due().is_none()));
+    }
+
+    #[test]
+    fn a_stream_has_one_write_in_a_millisecond() {
+        let mut gathering = Gathering::default();
+        assert!(writes(&mut gathering, 0, 7));
+        for ms in 7..10 {
+            assert!(!writes(&mut gathering, 0, ms) && !writes(&mut gathering, 100, ms));
+            assert!(gathering.due() == Some(Uptime(ms + 1)));
+            assert!(gathering.may_write(200, Uptime(ms + 1)) && gathering.due().is_none());
+        }
+    }
+
+    #[test]
+    fn an_answer_or_a_backlog_is_written_at_once() {
+        let mut gathering = Gathering::default();
+        assert!(writes(&mut gathering, 0, 7) && !writes(&mut gathering, 0, 7));
+        assert!(gathering.may_write(104, Uptime(7)), "a PUBACK behind a message");
+        assert!(writes(&mut gathering, 4, 7), "a message behind a PUBACK");
+        gathering.on_messages(0, 100, true);
+        assert!(gathering.may_write(100, Uptime(7)));
+    }
+
+    #[test]
+    fn a_publisher_that_waits_for_its_subscriber_is_held_up_once() {
+        let mut gathering = Gathering::default();
+        assert!(writes(&mut gathering, 0, 7) && !writes(&mut gathering, 0, 7));
+        assert!(gathering.may_write(100, Uptime(8)));
+        let end = Uptime(8).after(limits::MQTT_EAGER).0;
+        assert!((8..end).flat_map(|ms| [ms; 5]).all(|ms| writes(&mut gathering, 0, ms)));
+    }
+}

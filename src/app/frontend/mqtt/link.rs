@@ -1,0 +1,90 @@
+//! The bytes of a client, over TCP or WebSocket. The first byte tells them apart: a CONNECT does not begin as `GET` does.
+//! With a certificate, either one is inside TLS.
+
+#[cfg_attr(not(feature = "quic"), path = "link/inert.rs")]
+mod tls;
+
+use std::{
+    io,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use futures::{AsyncRead, AsyncWrite};
+use socket2::Socket;
+
+use crate::{
+    base::limits,
+    net::transport::{ServerConfig, Unsecured, tcp, websocket},
+};
+
+pub(super) struct Link {
+    /// `None`: a WebSocket was refused.
+    io: Option<Unsecured>,
+    /// The request for a WebSocket, as far as it has arrived. `None`: all bytes are MQTT's from now on.
+    head: Option<Vec<u8>>,
+}
+
+impl Link {
+    pub(super) fn new(socket: Socket) -> io::Result<Self> {
+        socket.set_tcp_nodelay(true)?;
+        // For clients without a keep alive of their own.
+        socket.set_keepalive(true)?;
+        let io = Unsecured::new(tcp::Stream::new(socket.into())?);
+        Ok(Link { io: Some(io), head: Some(Vec::new()) })
+    }
+
+    /// From now on all bytes are those of TLS, if the server has a certificate.
+    pub(super) fn secured(self, config: Option<&std::sync::Arc<ServerConfig>>) -> io::Result<Self> {
+        match (self.io, config) {
+            (Some(io), Some(config)) => Ok(Link { io: Some(tls::accept(io, config)?), ..self }),
+            (io, _) => Ok(Link { io, ..self }),
+        }
+    }
+
+    /// `origins`: the sites whose pages may connect beside those that are near. `None`: all may.
+    /// An error of the kind `InvalidData` says what the client did wrong.
+    pub(super) fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        origins: Option<&[String]>,
+    ) -> Poll<io::Result<usize>> {
+        loop {
+            let Some(io) = &mut self.io else { return Poll::Ready(Ok(0)) };
+            let count = ready!(Pin::new(io).poll_read(cx, buffer))?;
+            self.head.take_if(|head| count == 0 || head.is_empty() && buffer[0] != b'G');
+            let Some(head) = &mut self.head else { return Poll::Ready(Ok(count)) };
+            head.extend_from_slice(&buffer[..count]);
+            // A client waits for the answer before it sends more (RFC 6455, section 4.1).
+            if (head.ends_with(b"\r\n\r\n") || head.len() >= limits::WEBSOCKET_HEAD_BYTES)
+                && let (Some(io), Some(head)) = (self.io.take(), self.head.take())
+            {
+                self.io = Some(websocket::for_mqtt(io, &head, origins, cx)?);
+            }
+        }
+    }
+
+    /// Takes from `output` what can be sent. Returns whether that was something.
+    pub(super) fn write(&mut self, cx: &mut Context<'_>, output: &mut Vec<u8>) -> bool {
+        let Some(io) = &mut self.io else { return false };
+        let before = output.len();
+        if before > 0
+            && let Poll::Ready(written) = Pin::new(&mut *io).poll_write(cx, output)
+        {
+            // After an error a read fails, too, but first brings what the client has sent.
+            output.drain(..written.unwrap_or(before));
+        }
+        // What has to wait wakes the task, and an error shows as above.
+        let _ = Pin::new(io).poll_flush(cx);
+        output.len() < before
+    }
+
+    /// Says goodbye, as far as that needs no waiting.
+    pub(super) fn close(self, cx: &mut Context<'_>, buffer: &mut [u8]) {
+        let Some(mut io) = self.io else { return };
+        let _ = Pin::new(&mut io).poll_close(cx);
+        // Unread bytes make the system reset the connection, and the client may then miss the reason.
+        let _ = Pin::new(&mut io).poll_read(cx, buffer);
+    }
+}

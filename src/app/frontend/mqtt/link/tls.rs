@@ -1,0 +1,109 @@
+//! The server's side of TLS over a stream. Reading does the handshake.
+
+use std::{
+    io::{self, ErrorKind, Read, Write},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use futures::{AsyncRead, AsyncWrite};
+use rustls::{ServerConfig, ServerConnection};
+
+use crate::{base::limits, net::transport::Unsecured};
+
+struct Tls {
+    io: Unsecured,
+    session: ServerConnection,
+    /// Bytes that have arrived since the latest plain text. rustls may hold all of them.
+    unopened: usize,
+}
+
+/// The stream as rustls uses it: a call that has to wait fails with `WouldBlock`, and the task is woken later.
+struct Unblocked<'a, 'b>(&'a mut Unsecured, &'a mut Context<'b>);
+
+pub(super) fn accept(io: Unsecured, config: &Arc<ServerConfig>) -> io::Result<Unsecured> {
+    let session = ServerConnection::new(config.clone()).map_err(|_| ErrorKind::InvalidInput)?;
+    Ok(Unsecured::new(Tls { io, session, unopened: 0 }))
+}
+
+impl Tls {
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.session.wants_write() {
+            ready!(polled(self.session.write_tls(&mut Unblocked(&mut self.io, cx))))?;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncRead for Tls {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        let this = &mut *self;
+        loop {
+            if let Poll::Ready(read) = polled(this.session.reader().read(buf)) {
+                this.unopened = 0;
+                return Poll::Ready(read);
+            }
+            this.unopened += ready!(polled(this.session.read_tls(&mut Unblocked(&mut this.io, cx))))?;
+            let opened = this.session.process_new_packets();
+            // Reading does not wait for the handshake's answers or an alert, and the next write meets the same error.
+            let _ = this.poll_send(cx);
+            let why = match opened {
+                Err(e) => format!("TLS 1.3 is required here, and fails: {e}"),
+                Ok(_) if this.unopened > limits::MQTT_TLS_BYTES => {
+                    "it sends too much TLS without data".into()
+                }
+                Ok(_) => continue,
+            };
+            return Poll::Ready(Err(io::Error::new(ErrorKind::InvalidData, why)));
+        }
+    }
+}
+
+impl AsyncWrite for Tls {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_send(cx))?;
+        // Nothing can be said to a client whose handshake has not succeeded.
+        if self.session.is_handshaking() {
+            return Poll::Ready(Err(ErrorKind::NotConnected.into()));
+        }
+        Poll::Ready(self.session.writer().write(&buf[..buf.len().min(limits::MQTT_CHUNK_BYTES)]))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_send(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.session.send_close_notify();
+        ready!(self.poll_send(cx))?;
+        Pin::new(&mut self.io).poll_close(cx)
+    }
+}
+
+impl Read for Unblocked<'_, '_> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        unblocked(Pin::new(&mut *self.0).poll_read(self.1, buf))
+    }
+}
+
+impl Write for Unblocked<'_, '_> {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        unblocked(Pin::new(&mut *self.0).poll_write(self.1, buf))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn unblocked(poll: Poll<io::Result<usize>>) -> io::Result<usize> {
+    if let Poll::Ready(result) = poll { result } else { Err(ErrorKind::WouldBlock.into()) }
+}
+
+fn polled(result: io::Result<usize>) -> Poll<io::Result<usize>> {
+    match result {
+        Err(e) if e.kind() == ErrorKind::WouldBlock => Poll::Pending,
+        result => Poll::Ready(result),
+    }
+}

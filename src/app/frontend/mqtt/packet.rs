@@ -1,0 +1,289 @@
+//! The fields of MQTT packets, 3.1 to 5, read in place. Framing, lengths and the rules for strings are those of
+//! `mqttbytes-core-next`. Numbers of sections are those of MQTT 5. Pure.
+
+use mqttbytes_core::primitives::{self, Error};
+
+use crate::base::limits;
+
+// The first byte of a packet, with the flags that it must have (2.1.2). Those of PUBLISH vary.
+pub(super) const CONNECT: u8 = 0x10;
+pub(super) const CONNACK: u8 = 0x20;
+pub(super) const PUBLISH: u8 = 0x30;
+pub(super) const PUBACK: u8 = 0x40;
+pub(super) const PUBREC: u8 = 0x50;
+pub(super) const PUBREL: u8 = 0x62;
+pub(super) const PUBCOMP: u8 = 0x70;
+pub(super) const SUBSCRIBE: u8 = 0x82;
+pub(super) const SUBACK: u8 = 0x90;
+pub(super) const UNSUBSCRIBE: u8 = 0xa2;
+pub(super) const UNSUBACK: u8 = 0xb0;
+pub(super) const PINGREQ: u8 = 0xc0;
+pub(super) const PINGRESP: u8 = 0xd0;
+pub(super) const DISCONNECT: u8 = 0xe0;
+
+// Properties (2.2.2.2).
+const PAYLOAD_FORMAT: u8 = 0x01;
+pub(super) const MESSAGE_EXPIRY: u8 = 0x02;
+const CONTENT_TYPE: u8 = 0x03;
+const RESPONSE_TOPIC: u8 = 0x08;
+const CORRELATION_DATA: u8 = 0x09;
+pub(super) const SUBSCRIPTION_ID: u8 = 0x0b;
+pub(super) const SESSION_EXPIRY: u8 = 0x11;
+pub(super) const ASSIGNED_ID: u8 = 0x12;
+const AUTHENTICATION_METHOD: u8 = 0x15;
+const REQUEST_PROBLEM: u8 = 0x17;
+pub(super) const WILL_DELAY: u8 = 0x18;
+const REQUEST_RESPONSE: u8 = 0x19;
+const REASON_STRING: u8 = 0x1f;
+pub(super) const RECEIVE_MAXIMUM: u8 = 0x21;
+const TOPIC_ALIAS_MAXIMUM: u8 = 0x22;
+const TOPIC_ALIAS: u8 = 0x23;
+const USER_PROPERTY: u8 = 0x26;
+pub(super) const MAXIMUM_PACKET: u8 = 0x27;
+pub(super) const SHARED_AVAILABLE: u8 = 0x2a;
+
+// The properties that a packet may have beside user properties.
+pub(super) const OF_PUBLISH: &[u8] = OF_WILL.split_at(1).1;
+pub(super) const OF_WILL: &[u8] =
+    &[WILL_DELAY, PAYLOAD_FORMAT, MESSAGE_EXPIRY, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA];
+pub(super) const OF_CONNECT: &[u8] = &[
+    SESSION_EXPIRY,
+    RECEIVE_MAXIMUM,
+    MAXIMUM_PACKET,
+    TOPIC_ALIAS_MAXIMUM,
+    REQUEST_PROBLEM,
+    REQUEST_RESPONSE,
+];
+pub(super) const OF_DISCONNECT: &[u8] = &[SESSION_EXPIRY, REASON_STRING];
+
+/// Why a connection ends, with its reason code (2.4).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(super) enum Reason {
+    /// The client has ended it.
+    Closed = 0,
+    Malformed = 0x81,
+    Protocol = 0x82,
+    Version = 0x84,
+    ClientId = 0x85,
+    Password = 0x86,
+    Revoked = 0x87,
+    Unavailable = 0x88,
+    Stopping = 0x8b,
+    Method = 0x8c,
+    Silent = 0x8d,
+    TakenOver = 0x8e,
+    Topic = 0x90,
+    InFlight = 0x93,
+    Alias = 0x94,
+    TooLarge = 0x95,
+    Quota = 0x97,
+}
+
+impl Reason {
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            Reason::Closed | Reason::Stopping => "has disconnected",
+            Reason::Malformed | Reason::Protocol | Reason::Alias => {
+                "is disconnected: it violates the protocol, or speaks TLS without --mqtt-cert"
+            }
+            Reason::Version => "is refused: use MQTT 3.1, 3.1.1 or 5",
+            Reason::ClientId => "is refused: its identifier is empty or too long",
+            Reason::Password | Reason::Method => "is refused: wrong user or password",
+            Reason::Revoked => "is disconnected: its user or password is gone",
+            Reason::Unavailable => "is refused: the room is not open",
+            Reason::Silent => "is disconnected: it was silent for too long",
+            Reason::TakenOver => "is disconnected: another connection has its identifier",
+            Reason::Topic => "is disconnected: a topic has 1 to 256 bytes, and no wildcards",
+            Reason::TooLarge => "is disconnected: its packet is larger than 16 kB",
+            Reason::InFlight => "is disconnected: too many messages in flight",
+            Reason::Quota => "is disconnected: too many subscriptions, connections or incomplete packets",
+        }
+    }
+
+    /// The return code of a CONNACK of MQTT 3.1.1, if there is one.
+    pub(super) fn return_code(self) -> Option<u8> {
+        match self {
+            Reason::Version => Some(1),
+            Reason::ClientId => Some(2),
+            Reason::Unavailable | Reason::Stopping | Reason::Quota => Some(3),
+            Reason::Password => Some(4),
+            _ => None,
+        }
+    }
+}
+
+/// What is left of a packet.
+#[derive(Clone, Copy)]
+pub(super) struct Reader<'a>(pub(super) &'a [u8]);
+
+/// Valid properties, without their length.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Properties<'a>(pub(super) &'a [u8]);
+
+/// The body of the first packet, the length of the whole, and the bytes that follow of a large PUBLISH, of which these are only the
+/// beginning. `None`: it is incomplete.
+pub(super) fn frame(input: &[u8]) -> Result<Option<(Reader<'_>, usize, usize)>, Reason> {
+    let header = match primitives::parse_fixed_header(input.iter()) {
+        Ok(header) => header,
+        Err(Error::InsufficientBytes(_)) => return Ok(None),
+        Err(_) => return Err(Reason::Malformed),
+    };
+    let most = match header.byte1 {
+        SUBSCRIBE | UNSUBSCRIBE => limits::MQTT_FILTERS_BYTES,
+        _ => limits::MQTT_PACKET_BYTES,
+    };
+    let length = header.frame_length();
+    if length > most && header.byte1 & 0xf0 != PUBLISH {
+        return Err(Reason::TooLarge);
+    }
+    let end = length.min(most);
+    Ok(input.get(length - header.remaining_len..end).map(|body| (Reader(body), end, length - end)))
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], Reason> {
+        self.0.split_off(..count).ok_or(Reason::Malformed)
+    }
+
+    /// A big-endian number of up to four bytes.
+    pub(super) fn number(&mut self, bytes: usize) -> Result<u32, Reason> {
+        Ok(self.take(bytes)?.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
+    }
+
+    fn variable(&mut self) -> Result<usize, Reason> {
+        let (bytes, number) = primitives::length(self.0.iter()).map_err(|_| Reason::Malformed)?;
+        self.take(bytes).map(|_| number)
+    }
+
+    pub(super) fn byte(&mut self) -> Result<u8, Reason> {
+        Ok(self.number(1)? as u8)
+    }
+
+    pub(super) fn short(&mut self) -> Result<u16, Reason> {
+        Ok(self.number(2)? as u16)
+    }
+
+    /// A packet identifier, which is not 0.
+    pub(super) fn id(&mut self) -> Result<u16, Reason> {
+        Some(self.short()?).filter(|id| *id != 0).ok_or(Reason::Protocol)
+    }
+
+    pub(super) fn bytes(&mut self) -> Result<&'a [u8], Reason> {
+        let length = self.short()?;
+        self.take(length.into())
+    }
+
+    pub(super) fn text(&mut self) -> Result<&'a str, Reason> {
+        primitives::validate_mqtt_string(self.bytes()?).map_err(|_| Reason::Malformed)
+    }
+
+    /// A text that is forwarded. Subscribers may disconnect at characters that it should not have (1.5.4).
+    fn printable(&mut self) -> Result<&'a str, Reason> {
+        Some(self.text()?).filter(|text| is_printable(text)).ok_or(Reason::Malformed)
+    }
+
+    /// MQTT 3.1.1 has none.
+    pub(super) fn properties(&mut self, is_v5: bool, allowed: &[u8]) -> Result<Properties<'a>, Reason> {
+        let length = if is_v5 { self.variable()? } else { 0 };
+        Properties::new(self.take(length)?, allowed)
+    }
+
+    /// The identifier of a property, and its value if that is a number.
+    fn property(&mut self) -> Result<(u8, u32), Reason> {
+        let id = self.byte()?;
+        let value = match id {
+            PAYLOAD_FORMAT | REQUEST_PROBLEM | REQUEST_RESPONSE => self.number(1),
+            RECEIVE_MAXIMUM | TOPIC_ALIAS_MAXIMUM => self.number(2),
+            MESSAGE_EXPIRY | SESSION_EXPIRY | WILL_DELAY | MAXIMUM_PACKET => self.number(4),
+            SUBSCRIPTION_ID => self.variable().map(|id| id as u32),
+            CONTENT_TYPE | REASON_STRING => self.printable().map(|_| 0),
+            RESPONSE_TOPIC => is_name(self.text()?).then_some(0).ok_or(Reason::Protocol),
+            CORRELATION_DATA => self.bytes().map(|_| 0),
+            USER_PROPERTY => self.printable().and(self.printable()).map(|_| 0),
+            TOPIC_ALIAS => Err(Reason::Alias),
+            AUTHENTICATION_METHOD => Err(Reason::Method),
+            _ => Err(Reason::Malformed),
+        };
+        match (id, value?) {
+            (PAYLOAD_FORMAT | REQUEST_PROBLEM | REQUEST_RESPONSE, 2..)
+            | (RECEIVE_MAXIMUM | MAXIMUM_PACKET | SUBSCRIPTION_ID, 0) => Err(Reason::Protocol),
+            property => Ok(property),
+        }
+    }
+}
+
+impl<'a> Properties<'a> {
+    pub(super) fn new(bytes: &'a [u8], allowed: &[u8]) -> Result<Self, Reason> {
+        let (mut reader, mut seen) = (Reader(bytes), 0_u64);
+        while !reader.0.is_empty() {
+            let (id, _) = reader.property()?;
+            if id != USER_PROPERTY && (!allowed.contains(&id) || seen & 1 << id != 0) {
+                return Err(Reason::Protocol);
+            }
+            seen |= 1 << id;
+        }
+        Ok(Properties(bytes))
+    }
+
+    pub(super) fn number(self, wanted: u8) -> Option<u32> {
+        let mut reader = Reader(self.0);
+        std::iter::from_fn(|| reader.property().ok()).find(|(id, _)| *id == wanted).map(|(_, value)| value)
+    }
+
+    /// Appends all but one.
+    pub(super) fn write_without(self, unwanted: u8, out: &mut Vec<u8>) {
+        let (mut reader, mut before) = (Reader(self.0), self.0);
+        while let Ok((id, _)) = reader.property() {
+            if id != unwanted {
+                out.extend_from_slice(&before[..before.len() - reader.0.len()]);
+            }
+            before = reader.0;
+        }
+    }
+}
+
+/// Whether a topic is a valid subject, too, and every client accepts it.
+pub(super) fn is_topic(topic: &str) -> bool {
+    topic.len() <= limits::SUBJECT_BYTES && is_name(topic)
+}
+
+/// Whether a topic is valid in MQTT, at any length.
+fn is_name(topic: &str) -> bool {
+    !topic.is_empty() && !has_wildcard(topic) && is_printable(topic)
+}
+
+pub(super) fn has_wildcard(filter: &str) -> bool {
+    filter.bytes().any(|byte| matches!(byte, b'+' | b'#'))
+}
+
+/// Whether a text has neither control characters nor Unicode's noncharacters.
+fn is_printable(text: &str) -> bool {
+    !text
+        .chars()
+        .map(u32::from)
+        .any(|c| matches!(c, ..0x20 | 0x7f..0xa0 | 0xfdd0..0xfdf0) || c & 0xfffe == 0xfffe)
+}
+
+/// Appends a packet.
+pub(super) fn write(out: &mut Vec<u8>, first: u8, parts: &[&[u8]]) {
+    write_head(out, first, parts, 0);
+}
+
+/// The same without its last `missing` bytes.
+pub(super) fn write_head(out: &mut Vec<u8>, first: u8, parts: &[&[u8]], missing: usize) {
+    out.push(first);
+    write_variable(out, parts.iter().map(|part| part.len()).sum::<usize>() + missing);
+    parts.iter().filter(|part| !part.is_empty()).for_each(|part| out.extend_from_slice(part));
+}
+
+/// MQTT's variable byte integer is protobuf's.
+pub(super) fn write_variable(out: &mut Vec<u8>, number: usize) {
+    prost::encoding::encode_varint(number as u64, out);
+}
+
+/// Appends a property that is a number of 1, 2 or 4 bytes.
+pub(super) fn write_property(out: &mut Vec<u8>, id: u8, bytes: usize, value: u32) {
+    out.push(id);
+    out.extend_from_slice(&value.to_be_bytes()[4 - bytes..]);
+}

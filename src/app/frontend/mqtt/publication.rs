@@ -1,0 +1,62 @@
+//! What MQTT calls an application message. All queues that have one share it. Pure.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{
+    Uptime,
+    packet::{self, MESSAGE_EXPIRY, Properties},
+};
+use crate::{
+    base::{limits, model::large::Large},
+    engine::rooms::series::Value,
+};
+
+pub(super) struct Publication {
+    pub(super) topic: String,
+    /// Or the reference to a large one.
+    pub(super) payload: Vec<u8>,
+    /// Valid for a PUBLISH.
+    pub(super) properties: Vec<u8>,
+    pub(super) qos: u8,
+    pub(super) is_retained: bool,
+    pub(super) expires: Option<Uptime>,
+}
+
+impl Publication {
+    /// `value` is valid, and was published `age` ago.
+    pub(super) fn new(value: &Value<'_>, is_retained: bool, age: Duration, now: Uptime) -> Arc<Self> {
+        let mut properties = Vec::new();
+        Properties(value.properties).write_without(packet::WILL_DELAY, &mut properties);
+        let seconds = Properties(value.properties).number(MESSAGE_EXPIRY);
+        let expires =
+            seconds.map(|seconds| now.after(Duration::from_secs(seconds.into()).saturating_sub(age)));
+        let (topic, payload) = (value.subject.into(), value.bytes.to_vec());
+        Arc::new(Publication { topic, payload, properties, qos: value.qos, is_retained, expires })
+    }
+
+    pub(super) fn value(&self) -> Value<'_> {
+        Value { subject: &self.topic, qos: self.qos, properties: &self.properties, bytes: &self.payload }
+    }
+
+    pub(super) fn payload_bytes(&self) -> usize {
+        Large::of(&self.payload).map_or(self.payload.len(), |large| large.size)
+    }
+
+    /// Bytes that it costs a queue.
+    pub(super) fn size(&self) -> usize {
+        self.topic.len() + self.properties.len() + self.payload.len() + limits::MQTT_ITEM_BYTES
+    }
+
+    pub(super) fn is_expired(&self, now: Uptime) -> bool {
+        self.expires.is_some_and(|expires| expires <= now)
+    }
+
+    /// Appends its properties, with the time that it has left.
+    pub(super) fn write_properties(&self, out: &mut Vec<u8>, now: Uptime) {
+        Properties(&self.properties).write_without(MESSAGE_EXPIRY, out);
+        if let Some(expires) = self.expires {
+            let seconds = expires.0.saturating_sub(now.0).div_ceil(1000);
+            packet::write_property(out, MESSAGE_EXPIRY, 4, seconds as u32);
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! The room's retained values by topic. The room has them encrypted: it would decrypt all for each subscription. Pure.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use super::{Uptime, publication::Publication, rights::Rights, subscriptions::Subscription};
+use crate::base::{limits, model::Subject};
+
+#[derive(Default)]
+pub(super) struct Retained {
+    /// Sorted by topic. One without a payload keeps earlier values out.
+    entries: Vec<RetainedEntry>,
+    /// What the room has for them.
+    pub(super) budget: usize,
+    /// The room is public, and pads nothing.
+    pub(super) is_unpadded: bool,
+    /// Sum of [`Self::cost`] for each [`Kind`].
+    bytes: [usize; 3],
+    /// Their sum after the latest [`Self::keep_only`].
+    checked_bytes: usize,
+    /// Counts the insertions.
+    pub(super) serial: u64,
+    /// No value expires before.
+    expiry: Option<Uptime>,
+    /// Subscribers may have values that it does not have.
+    pub(super) has_lost: bool,
+    /// So may other members.
+    has_evicted: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct RetainedEntry {
+    pub(super) message: Arc<Publication>,
+    pub(super) version: Version,
+    serial: u64,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// A value of this node.
+    Own,
+    Foreign,
+    Deletion,
+}
+
+/// The greater one counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Version {
+    /// The room has it: milliseconds since 1970, and the end of its author's peer ID.
+    Stored(u64, u32),
+    /// It is in the envelope of this number, which gets a later time than all that this node has received.
+    Pending(u32),
+}
+
+/// The subscriptions of a session that have yet to get retained values. They take no room in its queue, so a client gets all of
+/// them at its own pace.
+#[derive(Default)]
+pub(super) struct Replays {
+    /// Each with [`Retained::serial`] at its beginning: later values reach it as any message does.
+    waiting: VecDeque<(Subscription, u64)>,
+    /// The first one goes on behind this.
+    passed: Option<Arc<Publication>>,
+}
+
+impl Version {
+    pub(super) fn has_author_of(self, other: Self) -> bool {
+        matches!((self, other), (Version::Stored(_, one), Version::Stored(_, other)) if one == other)
+    }
+}
+
+impl Retained {
+    pub(super) fn new(budget: usize) -> Self {
+        Retained { budget, ..Retained::default() }
+    }
+
+    /// How many topics have a value.
+    pub(super) fn count(&self) -> usize {
+        self.entries.iter().filter(|entry| !entry.message.payload.is_empty()).count()
+    }
+
+    /// The value of a topic, or its deletion.
+    pub(super) fn get(&self, topic: &str) -> Option<&RetainedEntry> {
+        self.find(topic).ok().map(|at| &self.entries[at])
+    }
+
+    /// Whether some member may have a value for a topic.
+    pub(super) fn may_have(&self, topic: &str) -> bool {
+        self.get(topic).map_or(self.has_evicted, |entry| !entry.message.payload.is_empty())
+    }
+
+    /// Whether the room can retain a message without forgetting another one, unless a member has far more than this node.
+    /// `added`: the bytes that its connection has added.
+    pub(super) fn admits(&self, message: &Publication, added: &mut usize) -> bool {
+        let cost = |message: &Publication| if message.payload.is_empty() { 0 } else { self.cost(message) };
+        let known = self.get(&message.topic);
+        let before = known.map_or(0, |entry| cost(&entry.message));
+        let after = cost(message);
+        let total = (*added + after).saturating_sub(before);
+        // A room that is full of deletions drops one such part, and must not need a value for that.
+        let part = self.budget / limits::HISTORY_EVICTED;
+        let spared = match total <= limits::MQTT_RETAINED_MODEST_BYTES.max(part) {
+            true => part,
+            // Values can still grow when new topics are refused.
+            false if before > 0 => 2 * part,
+            false => 3 * part,
+        };
+        let [own, foreign, _] = self.bytes;
+        let replaced = if known.is_some_and(|entry| entry.kind == Kind::Own) { before } else { 0 };
+        let fits = after <= before
+            || own + foreign + after - before + spared <= self.budget
+            || own + after - replaced <= self.budget / limits::MQTT_RETAINED_OWN_SHARE;
+        if fits {
+            *added = total;
+        }
+        fits
+    }
+
+    /// A value that has expired, and still takes up the budget.
+    pub(super) fn expired(&mut self, now: Uptime) -> Option<Arc<Publication>> {
+        self.expiry.filter(|expiry| *expiry <= now)?;
+        let mut next = None;
+        for RetainedEntry { message, .. } in
+            self.entries.iter().filter(|entry| !entry.message.payload.is_empty())
+        {
+            if message.is_expired(now) {
+                return Some(message.clone());
+            }
+            next = Uptime::first(next, message.expires);
+        }
+        self.expiry = next;
+        None
+    }
+
+    /// Keeps a message, or returns the later one that it has.
+    pub(super) fn insert(
+        &mut self,
+        message: &Arc<Publication>,
+        version: Version,
+        is_own: bool,
+    ) -> Option<RetainedEntry> {
+        let kind = match is_own {
+            _ if message.payload.is_empty() => Kind::Deletion,
+            true => Kind::Own,
+            false => Kind::Foreign,
+        };
+        let new = RetainedEntry { message: message.clone(), version, serial: self.serial, kind };
+        match self.find(&message.topic) {
+            Ok(at) if version < self.entries[at].version => return Some(self.entries[at].clone()),
+            Ok(at) => {
+                let old = std::mem::replace(&mut self.entries[at], new);
+                self.bytes[old.kind as usize] -= self.cost(&old.message);
+            }
+            Err(at) => self.entries.insert(at, new),
+        }
+        self.bytes[kind as usize] += self.cost(message);
+        self.expiry = Uptime::first(self.expiry, message.expires.filter(|_| !message.payload.is_empty()));
+        self.serial += 1;
+        None
+    }
+
+    /// The room has the envelope of a number.
+    pub(super) fn on_stored(&mut self, topic: &str, number: u32, version: Version) {
+        if let Ok(at) = self.find(topic)
+            && self.entries[at].version == Version::Pending(number)
+        {
+            self.entries[at].version = version;
+        }
+    }
+
+    /// Whether it is time for [`Self::keep_only`]: the room may have dropped some, since other members write, too.
+    pub(super) fn is_overfull(&self) -> bool {
+        let most = self.budget.max(self.checked_bytes + self.budget / limits::HISTORY_EVICTED);
+        self.bytes.iter().sum::<usize>() > most
+    }
+
+    /// Forgets what the room did not have at a serial, and tells `evicted` the topic of each such value. `subjects`: the hashes of
+    /// those that it had, in ascending order.
+    pub(super) fn keep_only(&mut self, subjects: &[u64], serial: u64, evicted: &mut dyn FnMut(&str)) {
+        let mut entries = std::mem::take(&mut self.entries);
+        entries.retain(|RetainedEntry { message, version, serial: own, kind }| {
+            let is_there = |subject: Subject| subjects.binary_search(&subject.hash()).is_ok();
+            let stays = *own >= serial
+                || matches!(version, Version::Pending(_))
+                || message.topic.parse().is_ok_and(is_there);
+            if !stays {
+                self.bytes[*kind as usize] -= self.cost(message);
+                if !message.payload.is_empty() {
+                    (self.has_lost, self.has_evicted) = (true, true);
+                    evicted(&message.topic);
+                }
+            }
+            stays
+        });
+        (self.entries, self.checked_bytes) = (entries, self.bytes.iter().sum());
+    }
+
+    fn find(&self, topic: &str) -> Result<usize, usize> {
+        self.entries.binary_search_by(|entry| entry.message.topic.as_str().cmp(topic))
+    }
+
+    /// Bytes of the room's budget, at most.
+    fn cost(&self, message: &Publication) -> usize {
+        let [inside, outside] = limits::MQTT_RETAINED_EXTRA_BYTES;
+        let size = message.value().size() + inside;
+        let padded = limits::FRAME_SIZES.into_iter().find(|padded| !self.is_unpadded && size <= *padded);
+        padded.map_or(size, |padded| padded + outside) + limits::HISTORY_ENTRY_BYTES
+    }
+}
+
+impl Replays {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// A subscription has none of its own yet: see [`Self::cancel`].
+    pub(super) fn push(&mut self, subscription: Subscription, retained: &Retained) {
+        self.waiting.push_back((subscription, retained.serial));
+    }
+
+    /// A subscription ends, or begins again.
+    pub(super) fn cancel(&mut self, filter: &str) {
+        if let Some(at) = self.waiting.iter().position(|(other, _)| other.filter.as_str() == filter) {
+            self.waiting.remove(at);
+            self.passed.take_if(|_| at == 0);
+        }
+    }
+
+    /// The one that [`Self::next`] has returned a value for.
+    pub(super) fn subscription(&self) -> Option<&Subscription> {
+        self.waiting.front().map(|(subscription, _)| subscription)
+    }
+
+    /// The next value to send. Without one, there may be more in the next turn.
+    pub(super) fn next(
+        &mut self,
+        retained: &Retained,
+        rights: &Rights,
+        work: &mut usize,
+    ) -> Option<Arc<Publication>> {
+        for _ in 0..limits::MQTT_REPLAY_PASSED {
+            let (subscription, serial) = self.waiting.front()?;
+            *work += limits::MQTT_ITEM_BYTES;
+            let filter = subscription.filter.as_str();
+            // `a/#` matches `a`, too.
+            let prefix = filter.bytes().position(|byte| matches!(byte, b'+' | b'#'));
+            let prefix = prefix.map(|at| &filter[..at.saturating_sub(1)]);
+            let at = match &self.passed {
+                Some(passed) => retained.find(&passed.topic).map_or_else(|at| at, |at| at + 1),
+                None => retained.find(prefix.unwrap_or(filter)).unwrap_or_else(|at| at),
+            };
+            let is_near = |topic: &str| prefix.map_or(topic == filter, |prefix| topic.starts_with(prefix));
+            let entry = retained.entries.get(at).filter(|entry| is_near(&entry.message.topic));
+            self.passed = entry.map(|entry| entry.message.clone());
+            let Some(RetainedEntry { message, serial: own, .. }) = entry else {
+                self.waiting.pop_front();
+                if self.waiting.is_empty() {
+                    self.waiting = VecDeque::new();
+                }
+                continue;
+            };
+            if own < serial
+                && !message.payload.is_empty()
+                && subscription.matches(&message.topic)
+                && rights.may_read(&message.topic)
+            {
+                return Some(message.clone());
+            }
+        }
+        None
+    }
+}

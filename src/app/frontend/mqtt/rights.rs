@@ -1,0 +1,109 @@
+//! Which topics a client may read and write, as mosquitto decides it by its ACL file. Pure.
+
+use super::{packet::has_wildcard, subscriptions};
+use crate::{base::model::Pattern, engine::settings::AclLine};
+
+/// Filters with the rights that they give. The first one that decides counts. The default, without an ACL, allows all.
+#[derive(Default)]
+pub(super) struct Rights(Option<Vec<(Pattern, u8)>>);
+
+impl Rights {
+    /// `user`: empty for a client without one. `client`: its identifier.
+    pub(super) fn new(acl: Option<&[AclLine]>, user: &str, client: &str) -> Self {
+        let Some(acl) = acl else { return Rights(None) };
+        let mut rules = Vec::new();
+        // A user's topics come before the patterns, and in each of the two the denials come first.
+        'rounds: for (owner, denies) in [(Some(user), true), (Some(user), false), (None, true), (None, false)]
+        {
+            for line in
+                acl.iter().filter(|line| line.user.as_deref() == owner && (line.rights == 0) == denies)
+            {
+                let text = line.filter.as_str();
+                let filter = match owner {
+                    Some(_) => Some(line.filter.clone()),
+                    // Such a name would widen the pattern.
+                    None if has_wildcard(user) || has_wildcard(client) => None,
+                    None if user.is_empty() && text.contains("%u") => continue,
+                    None => text.replace("%c", client).replace("%u", user).parse().ok(),
+                };
+                match filter {
+                    Some(filter) => rules.push((filter, line.rights)),
+                    // Nothing is granted behind a denial that cannot be checked.
+                    None if denies => break 'rounds,
+                    None => {}
+                }
+            }
+        }
+        Rights(Some(rules))
+    }
+
+    pub(super) fn may_read(&self, topic: &str) -> bool {
+        self.decide(topic, AclLine::READ) == Some(true)
+    }
+
+    pub(super) fn may_write(&self, topic: &str) -> bool {
+        self.decide(topic, AclLine::WRITE) == Some(true)
+    }
+
+    /// Only the subscription to a single topic that a line denies is refused. Others just get nothing that they may not read.
+    pub(super) fn may_subscribe(&self, filter: &str) -> bool {
+        has_wildcard(filter) || self.decide(filter, AclLine::READ) != Some(false)
+    }
+
+    /// `None`: no line grants or denies it.
+    fn decide(&self, topic: &str, wanted: u8) -> Option<bool> {
+        let Some(rules) = &self.0 else { return Some(true) };
+        let mut deciding = rules.iter().filter(|(_, rights)| *rights == 0 || rights & wanted != 0);
+        deciding.find(|(filter, _)| subscriptions::matches(filter, topic)).map(|(_, rights)| *rights != 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BOTH: u8 = AclLine::READ | AclLine::WRITE;
+
+    #[test]
+    fn the_first_line_that_decides_counts_in_the_order_of_mosquitto() {
+        let acl = [
+            (Some(""), AclLine::READ, "#"),
+            (Some("ada"), BOTH, "home/#"),
+            (Some("ada"), 0, "home/safe"),
+            (Some("ada"), AclLine::READ, "$SYS/#"),
+            (None, BOTH, "own/%u/#"),
+            (None, AclLine::WRITE, "state/%c"),
+            (None, 0, "+/+/key"),
+        ]
+        .map(|(user, rights, filter): (Option<&str>, _, _)| AclLine {
+            user: user.map(Into::into),
+            rights,
+            filter: filter.parse().expect("a filter"),
+        });
+        for (user, client, topic, expected) in [
+            ("", "c", "home/door", (true, false)),
+            ("", "c", "$SYS/uptime", (false, false)),
+            ("", "c", "own//x", (true, false)),
+            ("", "c", "state/c", (true, true)),
+            ("bob", "c", "home/door", (false, false)),
+            ("ada", "c", "home/door", (true, true)),
+            ("ada", "c", "home/safe", (false, false)),
+            ("ada", "c", "$SYS/uptime", (true, false)),
+            ("ada", "c", "home/door/key", (true, true)),
+            ("ada", "c", "own/ada/key", (false, false)),
+            ("ada", "c", "own/ada/x", (true, true)),
+            ("ada", "c", "own/bob/x", (false, false)),
+            ("+", "c", "own/bob/x", (false, false)),
+            ("ada", "#", "state/c", (false, false)),
+            ("ada", "#", "home/door", (true, true)),
+        ] {
+            let rights = Rights::new(Some(&acl), user, client);
+            assert_eq!(
+                (rights.may_read(topic), rights.may_write(topic)),
+                expected,
+                "{user} {client} {topic}"
+            );
+        }
+        assert!(!Rights::new(Some(&[]), "ada", "c").may_read("t") && Rights::default().may_write("t"));
+    }
+}

@@ -1,0 +1,263 @@
+//! What the server keeps of a client, also between its connections (4.1). Pure.
+
+mod choosing;
+mod record;
+
+use std::{collections::VecDeque, sync::Arc};
+
+pub(super) use self::{choosing::Sources, record::put};
+use super::{
+    Uptime,
+    connection::Connection,
+    counts::{Count, Counts},
+    large::{Download, Request},
+    losses::Loss,
+    packet::{self, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL},
+    publication::Publication,
+    retained::Replays,
+    rights::Rights,
+    subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription, Subscriptions},
+};
+use crate::{base::limits, engine::api::current::Body};
+
+/// The default is a free slot.
+#[derive(Default)]
+pub(super) struct Session {
+    /// The client identifier. Empty: the slot is free.
+    pub(super) name: String,
+    /// The name of its user, or empty. One user cannot take over the session of another one.
+    pub(super) user: String,
+    /// The number of its latest connection.
+    pub(super) connection: u32,
+    /// That connection had to wait, and has not caught up: a takeover would discard its packets.
+    pub(super) is_behind: bool,
+    /// Since when it has none.
+    pub(super) offline: Option<Uptime>,
+    /// Seconds for which it outlasts a connection.
+    pub(super) expiry: u32,
+    pub(super) will: Option<Arc<Publication>>,
+    /// Seconds.
+    pub(super) will_delay: u32,
+    pub(super) subscriptions: Subscriptions,
+    /// Packet identifiers of the client's messages at QoS 2 that it has not released.
+    pub(super) unreleased: Vec<u16>,
+    pub(super) queue: Queue,
+    /// It has outlasted a restart, and gets what was said since the stop.
+    pub(super) is_restored: bool,
+}
+
+/// Messages for a client, in order.
+#[derive(Default)]
+pub(super) struct Queue {
+    /// Those of the client. What it may not read is neither queued nor, after a reload, sent.
+    pub(super) rights: Rights,
+    pub(super) replays: Replays,
+    waiting: VecDeque<Delivery>,
+    /// Sent over this connection, and not acknowledged.
+    in_flight: VecDeque<Delivery>,
+    /// Of both.
+    pub(super) bytes: usize,
+    /// Messages that were dropped and are not reported yet.
+    pub(super) dropped: usize,
+    latest_id: u16,
+}
+
+struct Delivery {
+    message: Arc<Publication>,
+    terms: Terms,
+    /// The packet identifier. 0: it was never sent.
+    id: u16,
+    /// At QoS 2: the client has the message.
+    is_released: bool,
+}
+
+/// How a client gets a message, by all of its subscriptions that match (3.3.4).
+#[derive(Default)]
+pub(super) struct Terms {
+    qos: u8,
+    is_retained: bool,
+    /// It does not wait for the retained values of new subscriptions: it is one of them, or was queued before.
+    is_ahead: bool,
+    /// Its large payload, while it waits for that.
+    body: Option<Request>,
+    /// It has waited for that in vain, and goes on while it is the retained value.
+    is_overdue: bool,
+    /// Subscription identifiers, as properties.
+    properties: Vec<u8>,
+}
+
+impl Terms {
+    pub(super) fn add(&mut self, subscription: &Subscription, message: &Publication) {
+        self.qos = self.qos.max(message.qos.min(subscription.options & QOS));
+        self.is_retained |= message.is_retained && subscription.options & RETAIN_AS_PUBLISHED != 0;
+        if subscription.id != 0 {
+            self.properties.push(packet::SUBSCRIPTION_ID);
+            packet::write_variable(&mut self.properties, subscription.id as usize);
+        }
+    }
+}
+
+impl Session {
+    /// Queues a message if the client has subscribed to it. `is_own`: it has published it.
+    pub(super) fn offer(&mut self, message: &Arc<Publication>, is_own: bool) {
+        let mut terms = None::<Terms>;
+        self.subscriptions.for_matching(&message.topic, &mut |subscription| {
+            if !is_own || subscription.options & NO_LOCAL == 0 {
+                terms.get_or_insert_default().add(subscription, message);
+            }
+        });
+        if let Some(terms) = terms
+            && (terms.qos > 0 || self.offline.is_none())
+        {
+            self.queue.push(message, terms);
+        }
+    }
+
+    /// Whether its client is connected, and has subscribed to the broker's figures.
+    pub(super) fn reads_figures(&self) -> bool {
+        self.offline.is_none() && self.subscriptions.of_figures > 0
+    }
+
+    /// When its will is published, or else when it ends.
+    pub(super) fn due(&self) -> Option<Uptime> {
+        let seconds = if self.will.is_some() { self.will_delay.min(self.expiry) } else { self.expiry };
+        Some(Uptime(self.offline?.0 + 1000 * u64::from(seconds)))
+    }
+}
+
+impl Queue {
+    pub(super) fn push(&mut self, message: &Arc<Publication>, terms: Terms) {
+        if !self.rights.may_read(&message.topic) {
+            return;
+        }
+        let delivery = Delivery { message: message.clone(), terms, id: 0, is_released: false };
+        self.bytes += delivery.size();
+        self.waiting.push_back(delivery);
+        if self.bytes > limits::MQTT_QUEUE_BYTES {
+            self.drop_latest();
+        }
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Returns the bytes that this frees.
+    pub(super) fn drop_latest(&mut self) -> usize {
+        let Some(latest) = self.waiting.pop_back().or_else(|| self.in_flight.pop_back()) else { return 0 };
+        self.bytes -= latest.size();
+        self.dropped += 1;
+        latest.size()
+    }
+
+    /// What was not acknowledged is sent again (4.4). What has QoS 0 is dropped, since the client may be back much later.
+    pub(super) fn rewind(&mut self) {
+        self.waiting.iter_mut().for_each(|delivery| delivery.terms.body = None);
+        while let Some(delivery) = self.in_flight.pop_back() {
+            self.waiting.push_front(delivery);
+        }
+        self.waiting.retain(|delivery| {
+            self.bytes -= if delivery.terms.qos == 0 { delivery.size() } else { 0 };
+            delivery.terms.qos > 0
+        });
+    }
+
+    /// Handles a PUBACK, PUBREC or PUBCOMP.
+    pub(super) fn acknowledge(&mut self, kind: u8, id: u16) {
+        let Some(at) = self.in_flight.iter().position(|delivery| delivery.id == id) else { return };
+        match kind {
+            PUBREC => self.in_flight[at].is_released = true,
+            PUBACK | PUBCOMP => self.bytes -= self.in_flight.remove(at).map_or(0, |done| done.size()),
+            _ => {}
+        }
+    }
+
+    /// Writes as many messages as the connection takes.
+    pub(super) fn send(
+        &mut self,
+        to: &mut Connection,
+        now: Uptime,
+        counts: &mut Counts,
+        mut sources: Sources<'_>,
+    ) {
+        while to.output.len() < limits::MQTT_CHUNK_BYTES
+            && to.download.is_none()
+            && let Some((at, payload)) = self.choose(to, &mut sources)
+            && let Some(next) = self.waiting.get(at)
+        {
+            let id = self.latest_id.checked_add(1).unwrap_or(1);
+            // Identifiers are given out in order, so only the oldest can be in the way.
+            let is_taken = next.id == 0 && self.in_flight.front().is_some_and(|oldest| oldest.id == id);
+            if next.terms.qos > 0 && is_taken {
+                break;
+            }
+            let Some(mut next) = self.waiting.remove(at) else { break };
+            let is_repeated = next.id != 0;
+            if !is_repeated && next.terms.qos > 0 {
+                (next.id, self.latest_id) = (id, id);
+            }
+            let is_allowed = next.is_released || self.rights.may_read(&next.message.topic);
+            let is_sent = is_allowed
+                && (is_repeated || !next.message.is_expired(now))
+                && payload
+                    .and_then(|body| next.write(is_repeated, body, to, now))
+                    .map_err(|loss| sources.losses.add(loss, 1, &next.message.topic))
+                    .is_ok();
+            if is_sent {
+                counts.add(Count::PacketsOut, 1);
+                counts.add(Count::MessagesOut, 1);
+                counts.add(Count::PayloadOut, next.message.payload_bytes());
+            }
+            match is_sent && next.terms.qos > 0 {
+                true => self.in_flight.push_back(next),
+                false => self.bytes -= next.size(),
+            }
+        }
+    }
+
+    /// Releases the memory that a burst needed.
+    pub(super) fn shrink(&mut self) {
+        if self.bytes == 0 {
+            (self.waiting, self.in_flight) = Default::default();
+        }
+    }
+}
+
+impl Delivery {
+    fn size(&self) -> usize {
+        self.message.size() + self.terms.properties.len()
+    }
+
+    /// Fails if the client wants no packet that large (3.1.2.11.4).
+    fn write(
+        &self,
+        is_repeated: bool,
+        body: Option<Body>,
+        to: &mut Connection,
+        now: Uptime,
+    ) -> Result<(), Loss> {
+        let Delivery { message, terms, .. } = self;
+        if self.is_released {
+            to.reply(PUBREL, self.id);
+            return Ok(());
+        }
+        let (mut properties, mut length) = (Vec::new(), Vec::new());
+        if to.is_v5 {
+            properties.extend_from_slice(&terms.properties);
+            message.write_properties(&mut properties, now);
+            packet::write_variable(&mut length, properties.len());
+        }
+        let first = PUBLISH | u8::from(is_repeated) << 3 | terms.qos << 1 | u8::from(terms.is_retained);
+        let id = &self.id.to_be_bytes()[..if terms.qos > 0 { 2 } else { 0 }];
+        let (topic, before) = (message.topic.as_bytes(), to.output.len());
+        let (payload, missing) = body.as_ref().map_or((&message.payload[..], 0), |body| (&[], body.len()));
+        let parts = [&(topic.len() as u16).to_be_bytes(), topic, id, &length, &properties, payload];
+        packet::write_head(&mut to.output, first, &parts, missing);
+        if to.output.len() - before + missing > to.most_bytes {
+            to.output.truncate(before);
+            return Err(Loss::TooLarge);
+        }
+        to.download = body.map(|body| Download::new(std::mem::take(&mut to.output), body, now));
+        Ok(())
+    }
+}

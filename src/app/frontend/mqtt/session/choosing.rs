@@ -1,0 +1,123 @@
+//! Which message a client gets next: retained values before later messages, and none waits for the body of another topic.
+
+use std::{sync::Arc, task::Poll, time::Duration};
+
+use super::{Delivery, Queue, Terms};
+use crate::{
+    app::frontend::mqtt::{
+        connection::Connection,
+        large::Bodies,
+        losses::{Loss, Losses},
+        publication::Publication,
+        retained::Retained,
+        subscriptions::Subscription,
+    },
+    base::{limits, model::large::Large},
+    engine::api::current::{Body, Refusal},
+};
+
+/// What a queue needs of the broker to send.
+pub(in crate::app::frontend::mqtt) struct Sources<'a> {
+    pub(in crate::app::frontend::mqtt) retained: &'a Retained,
+    pub(in crate::app::frontend::mqtt) bodies: &'a Bodies,
+    pub(in crate::app::frontend::mqtt) losses: &'a mut Losses,
+    pub(in crate::app::frontend::mqtt) work: &'a mut usize,
+}
+
+/// What is to be written behind the head of a packet.
+pub(super) type Payload = Result<Option<Body>, Loss>;
+
+impl Queue {
+    /// A subscription gets the retained values, behind the messages that wait already.
+    pub(in crate::app::frontend::mqtt) fn replay(&mut self, subscription: Subscription, retained: &Retained) {
+        if self.replays.is_empty() {
+            for delivery in self.waiting.iter_mut().rev().take_while(|delivery| !delivery.terms.is_ahead) {
+                delivery.terms.is_ahead = true;
+            }
+        }
+        self.replays.push(subscription, retained);
+    }
+
+    /// The place of the first message that can be written.
+    pub(super) fn choose(&mut self, to: &Connection, sources: &mut Sources<'_>) -> Option<(usize, Payload)> {
+        let is_full = self.in_flight.len() >= to.most_in_flight;
+        let mut blocked: Vec<Arc<Publication>> = Vec::new();
+        for at in 0..limits::MQTT_OVERTAKEN {
+            if !self.replays.is_empty()
+                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.terms.is_ahead)
+            {
+                if is_full
+                    || self.in_flight.iter().map(Delivery::size).sum::<usize>() > limits::MQTT_REPLAY_BYTES
+                {
+                    return None;
+                }
+                match self.replays.next(sources.retained, &self.rights, sources.work) {
+                    Some(message) => {
+                        let mut terms = Terms { is_ahead: true, ..Terms::default() };
+                        terms.add(self.replays.subscription()?, &message);
+                        let delivery = Delivery { message, terms, id: 0, is_released: false };
+                        self.bytes += delivery.size();
+                        self.waiting.insert(at, delivery);
+                    }
+                    None if self.replays.is_empty() => {}
+                    None => return None,
+                }
+            }
+            let next = self.waiting.get_mut(at)?;
+            if blocked.iter().any(|other| other.topic == next.message.topic) {
+                continue;
+            }
+            if is_full && next.terms.qos > 0 {
+                // The node cannot drop a body that waits here, and the client may never take it.
+                self.waiting
+                    .iter_mut()
+                    .take(limits::MQTT_OVERTAKEN)
+                    .for_each(|next| next.let_go(sources.bodies));
+                return None;
+            }
+            match next.poll_payload(to, sources, blocked.len() < limits::MQTT_FETCHES / 2) {
+                Poll::Ready(payload) => return Some((at, payload)),
+                Poll::Pending if blocked.len() < limits::MQTT_FETCHES => blocked.push(next.message.clone()),
+                Poll::Pending => return None,
+            }
+        }
+        None
+    }
+}
+
+impl Delivery {
+    /// `may_stay`: it may wait for as long as the other home is away.
+    fn poll_payload(&mut self, to: &Connection, sources: &Sources<'_>, may_stay: bool) -> Poll<Payload> {
+        let Some(large) = Large::of(&self.message.payload).filter(|_| !self.is_released) else {
+            return Poll::Ready(Ok(None));
+        };
+        if large.size > to.most_bytes {
+            return Poll::Ready(Err(Loss::TooLarge));
+        }
+        let (Sources { retained, bodies, .. }, terms) = (sources, &mut self.terms);
+        let is_current = retained
+            .get(&self.message.topic)
+            .is_some_and(|last| last.message.payload == self.message.payload);
+        let mut pause = Duration::ZERO;
+        while !terms.is_overdue || is_current && may_stay {
+            let result =
+                std::task::ready!(bodies.poll(terms.body.get_or_insert_with(|| bodies.fetch(&large, pause))));
+            terms.body = None;
+            match result {
+                Ok((body, _)) => {
+                    terms.is_overdue = false;
+                    return Poll::Ready(Ok(Some(body)));
+                }
+                Err(Refusal::TooLarge { .. }) => return Poll::Ready(Err(Loss::TooLarge)),
+                Err(Refusal::NoBody(_)) => (terms.is_overdue, pause) = (true, limits::MQTT_REFETCH),
+                Err(_) => break,
+            }
+        }
+        Poll::Ready(Err(Loss::NoBody))
+    }
+
+    /// Gives up a body that has arrived. It is asked for again.
+    fn let_go(&mut self, bodies: &Bodies) {
+        self.terms.body.take_if(|request| bodies.poll(request).is_ready());
+    }
+}

@@ -1,0 +1,138 @@
+//! A session as it is stored. Pure.
+//!
+//! ```text
+//! session  = name, user, expiry, will delay, latest packet identifier, list(unreleased identifier), list(will: message),
+//!            list(filter, options, subscription identifier), list(delivery)
+//! delivery = message, subscription identifiers as properties, QoS, retain flag, packet identifier, whether it is released
+//! message  = topic, properties, payload, QoS, flags: 1 retain, 2 the payload is the reference to a large one
+//! ```
+//! A number has four bytes, big-endian. Other fields are behind their length, and lists behind their count.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{Delivery, Session, Terms};
+use crate::{
+    app::frontend::mqtt::{
+        Uptime,
+        packet::{self, Properties, Reader, Reason},
+        publication::Publication,
+        subscriptions::Subscription,
+    },
+    base::model::large::{Large, reference_in},
+    engine::rooms::series::Value,
+};
+
+/// Appends fields, and then numbers.
+pub(in crate::app::frontend::mqtt) fn put(out: &mut Vec<u8>, fields: &[&[u8]], numbers: &[u32]) {
+    for field in fields {
+        put(out, &[], &[field.len() as u32]);
+        out.extend_from_slice(field);
+    }
+    numbers.iter().for_each(|number| out.extend_from_slice(&number.to_be_bytes()));
+}
+
+impl<'a> Reader<'a> {
+    pub(in crate::app::frontend::mqtt) fn word(&mut self) -> Result<u32, Reason> {
+        self.number(4)
+    }
+
+    fn field(&mut self) -> Result<&'a [u8], Reason> {
+        let length = self.word()?;
+        self.take(length as usize)
+    }
+
+    pub(in crate::app::frontend::mqtt) fn string(&mut self) -> Result<&'a str, Reason> {
+        str::from_utf8(self.field()?).map_err(|_| Reason::Malformed)
+    }
+
+    fn message(&mut self, age: Duration, now: Uptime) -> Result<Arc<Publication>, Reason> {
+        let (subject, properties, bytes) = (self.string()?, self.field()?, self.field()?);
+        let (qos, flags) = (self.word()?.min(2) as u8, self.word()?);
+        let large = Large::decode(bytes).filter(|_| flags & 2 != 0).map(|large| large.to_bytes());
+        let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
+        Properties::new(properties, packet::OF_PUBLISH)?;
+        let message = Publication::new(&value, flags & 1 != 0, age, now);
+        packet::is_topic(subject).then_some(message).ok_or(Reason::Topic)
+    }
+}
+
+impl Session {
+    /// The queued messages whose payloads a record does not hold.
+    pub(in crate::app::frontend::mqtt) fn references(&self) -> usize {
+        self.queue.waiting.iter().filter(|next| reference_in(next.message.value().bytes).is_some()).count()
+    }
+
+    /// Appends its record, with the times that are left. It has no connection, so nothing is in flight.
+    pub(in crate::app::frontend::mqtt) fn write(&self, out: &mut Vec<u8>, now: Uptime) {
+        let Session { name, user, queue, subscriptions, .. } = self;
+        let away = ((now.0 - self.offline.unwrap_or(now).0) / 1000) as u32;
+        let (expiry, delay) = (self.expiry.saturating_sub(away), self.will_delay.saturating_sub(away));
+        put(out, &[name.as_bytes(), user.as_bytes()], &[expiry, delay, queue.latest_id.into()]);
+        put(out, &[], &[self.unreleased.len() as u32]);
+        self.unreleased.iter().for_each(|id| put(out, &[], &[(*id).into()]));
+        put(out, &[], &[self.will.is_some().into()]);
+        if let Some(will) = &self.will {
+            // Its expiry has not begun.
+            put_message(out, will, &will.properties);
+        }
+        put(out, &[], &[subscriptions.iter().count() as u32]);
+        for Subscription { filter, options, id } in subscriptions.iter() {
+            put(out, &[filter.as_str().as_bytes()], &[(*options).into(), *id]);
+        }
+        put(out, &[], &[queue.waiting.len() as u32]);
+        for Delivery { message, terms, id, is_released } in &queue.waiting {
+            let mut properties = Vec::new();
+            message.write_properties(&mut properties, now);
+            put_message(out, message, &properties);
+            let numbers = [terms.qos.into(), terms.is_retained.into(), (*id).into(), (*is_released).into()];
+            put(out, &[&terms.properties], &numbers);
+        }
+    }
+
+    /// Reads a record that was written `age` ago.
+    pub(in crate::app::frontend::mqtt) fn read(
+        from: &mut Reader<'_>,
+        age: Duration,
+        now: Uptime,
+    ) -> Result<Self, Reason> {
+        let mut session = Session { offline: Some(now), is_restored: true, ..Session::default() };
+        (session.name, session.user) = (from.string()?.into(), from.string()?.into());
+        let seconds = age.as_secs().min(u32::MAX.into()) as u32;
+        session.expiry = from.word()?.saturating_sub(seconds);
+        session.will_delay = from.word()?.saturating_sub(seconds);
+        session.queue.latest_id = from.word()? as u16;
+        for _ in 0..from.word()? {
+            session.unreleased.push(from.word()? as u16);
+        }
+        for _ in 0..from.word()? {
+            session.will = Some(from.message(age, now)?);
+        }
+        for _ in 0..from.word()? {
+            let text = from.string()?;
+            let filter = text.parse().map_err(|_| Reason::Malformed)?;
+            let subscription = Subscription { filter, options: from.word()? as u8, id: from.word()? };
+            session.subscriptions.set(text, Some(subscription));
+        }
+        for _ in 0..from.word()? {
+            let (message, properties) = (from.message(age, now)?, from.field()?.to_vec());
+            let terms = Terms {
+                properties,
+                qos: from.word()?.min(2) as u8,
+                is_retained: from.word()? != 0,
+                ..Terms::default()
+            };
+            let delivery =
+                Delivery { message, terms, id: from.word()? as u16, is_released: from.word()? != 0 };
+            session.queue.bytes += delivery.size();
+            session.queue.waiting.push_back(delivery);
+        }
+        Ok(session)
+    }
+}
+
+fn put_message(out: &mut Vec<u8>, message: &Publication, properties: &[u8]) {
+    let Value { subject, bytes, qos, .. } = message.value();
+    let reference = reference_in(bytes);
+    let flags = u32::from(message.is_retained) | u32::from(reference.is_some()) << 1;
+    put(out, &[subject.as_bytes(), properties, reference.unwrap_or(bytes)], &[qos.into(), flags]);
+}

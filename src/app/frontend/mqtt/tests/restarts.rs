@@ -1,0 +1,221 @@
+//! Stored sessions, the stop, late messages and `$SYS`.
+
+use libp2p::PeerId;
+
+use super::*;
+use crate::{
+    app::frontend::mqtt::losses::Loss,
+    base::model::cursor::{Cursor, Position},
+    engine::api::current::WholeEnvelope,
+};
+
+/// A time that a clock which has been set may show.
+const WALL_MS: u64 = limits::CLOCK_FLOOR * 1000;
+const PRESENT: [u8; 4] = [0x20, 2, 1, 0];
+
+fn record(broker: &mut Broker, clients: &mut [&mut Connection], most: usize) -> Vec<u8> {
+    broker.begin(broker.now, WALL_MS);
+    broker.begin_stop((broker.now, 0), true);
+    clients.iter_mut().for_each(|client| broker.close(client, Reason::Stopping));
+    broker.sessions_record(&"den".parse().expect("a room"), &Cursor::default(), most).expect("sessions")
+}
+
+/// A broker that starts so many seconds after the stop.
+fn restored(record: &[u8], seconds: u64) -> Broker {
+    let mut broker = broker(3);
+    broker.begin(broker.now, WALL_MS + 1000 * seconds);
+    assert!(matches!(broker.restore(&"den".parse().expect("a room"), record), Ok(Some(_))));
+    broker
+}
+
+fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_earlier: bool) {
+    let position = Some(Position::default());
+    broker.on_envelope(&WholeEnvelope { message: message.clone(), position, age, is_earlier });
+}
+
+/// The CONNECT of MQTT 5 for a session of 60 s.
+fn hello_5() -> Vec<u8> {
+    packet(0x10, &[&text("MQTT"), &[5, 0, 0, 0, 5, 0x11, 0, 0, 0, 60], &text("a")])
+}
+
+fn has(bytes: &[u8], part: &[u8]) -> bool {
+    bytes.windows(part.len()).any(|window| window == part)
+}
+
+#[test]
+fn both_sides_of_an_exchange_at_qos_2_go_on_after_a_restart() {
+    let before = &mut broker(1);
+    let subscription = packet(0x82, &[&[0, 1], &text("t"), &[2]]);
+    let reader = &mut connect(before, &[hello("a"), subscription]);
+    let writer = &mut connect(before, &[hello("p"), publish(4, "t", b"x"), publish(QOS_1, "t", b"y")]);
+    talk(before, reader, &[]).expect("both messages");
+    talk(before, reader, &[0x50, 2, 0, 1]).expect("a release");
+    let after = &mut restored(&record(before, &mut [reader, writer], usize::MAX), 5);
+
+    connect(after, &[hello("p"), publish(4 | 8, "t", b"x"), publish(QOS_1, "t", b"z")]);
+    let message = |first, id, payload: &[u8]| packet(first, &[&text("t"), &[0, id], payload]);
+    let rest = [PRESENT.to_vec(), vec![0x62, 2, 0, 1], message(0x3a, 2, b"y"), message(0x32, 3, b"z")];
+    assert_eq!(talk(after, &mut Connection::default(), &hello("a")), Ok(rest.concat()));
+}
+
+#[test]
+fn options_outlast_a_restart_and_its_time_counts_for_every_expiry() {
+    let before = &mut broker(1);
+    // The identifier 7; QoS 1, No Local and Retain As Published.
+    let client =
+        &mut connect(before, &[hello_5(), packet(0x82, &[&[0, 1, 2, 0x0b, 7], &text("t"), &[0x0d]])]);
+    before.close(client, Reason::Closed);
+    let expiring = |seconds| packet(0x33, &[&text("t"), &[0, 1, 5, 2, 0, 0, 0, seconds], b"x"]);
+    let other = packet(0x10, &[&text("MQTT"), &[5, 2, 0, 0, 0], &text("p")]);
+    let writer = &mut connect(before, &[other, expiring(25), expiring(50)]);
+    before.now = Uptime(10_000);
+    let record = record(before, &mut [writer], usize::MAX);
+
+    let (after, client) = (&mut restored(&record, 20), &mut Connection::default());
+    let got = talk(after, client, &hello_5()).expect("a session");
+    let left = packet(0x33, &[&text("t"), &[0, 2, 7, 0x0b, 7, 2, 0, 0, 0, 20], b"x"]);
+    assert_eq!((got[2], &got[2 + usize::from(got[1])..]), (1, &left[..]));
+    assert_eq!(talk(after, client, &packet(0x30, &[&text("t"), &[0], b"own"])), Ok(vec![]));
+    let late = talk(&mut restored(&record, 50), &mut Connection::default(), &hello_5());
+    assert_eq!(late.expect("a new session")[2], 0);
+}
+
+#[test]
+fn a_delayed_will_waits_over_a_restart_and_without_a_disk_is_sent_at_the_stop() {
+    let before = &mut broker(1);
+    let heir = &mut connect(before, &[hello("a"), subscribe("t")]);
+    let client = &mut connect(before, &[hello_with_will()]);
+    let after = &mut restored(&record(before, &mut [heir, client], usize::MAX), 2);
+    let heir = &mut Connection::default();
+    assert_eq!(talk(after, heir, &hello("a")), Ok(PRESENT.to_vec()));
+    after.now = after.rest().expect("a timeout");
+    assert_eq!((after.now.0, talk(after, heir, &[])), (3000, Ok(publish(0, "t", b"gone"))));
+
+    connect(after, &[hello_with_will()]);
+    after.begin_stop((after.now, 0), false);
+    assert_eq!(talk(after, heir, &[]), Ok(publish(0, "t", b"gone")));
+}
+
+#[test]
+fn a_record_is_bounded_belongs_to_its_room_and_may_be_cut_anywhere() {
+    let before = &mut broker(1);
+    let client =
+        &mut connect(before, &[hello("a"), subscribe("t"), publish(QOS_1, "t", &[0; 900]).repeat(9)]);
+    let record = record(before, &mut [client], 3000);
+    assert!((2700..3000).contains(&record.len()), "{}", record.len());
+    assert_eq!(before.losses.count(Loss::QueueFull), 6);
+    let other = &mut broker(2);
+    assert!(matches!(other.restore(&"other".parse().expect("a room"), &record), Ok(None)));
+    for end in (0..record.len()).step_by(7) {
+        let _ = other.restore(&"den".parse().expect("a room"), &record[..end]);
+    }
+    assert_eq!(talk(other, &mut Connection::default(), &hello("a")), Ok(vec![0x20, 2, 0, 0]));
+}
+
+#[test]
+fn only_restored_sessions_get_what_was_said_meanwhile_and_a_retained_value_once() {
+    let before = &mut broker(1);
+    let client = &mut connect(before, &[hello("a"), subscribe("t")]);
+    let after = &mut restored(&record(before, &mut [client], usize::MAX), 60);
+    after.local = Some(PeerId::random());
+    let [old, new] = &mut ["a", "b"].map(|name| connect(after, &[hello(name), subscribe("t")]));
+    let ([command], [_, value]) = (envelopes(QOS_1), envelopes(QOS_1 | RETAIN));
+    let own = Message { author: after.local, ..command.clone() };
+    for message in [&own, &command, &value] {
+        // The room has a value before its envelope has its turn.
+        after.on_retained(&value, false);
+        arrive(after, message, Duration::from_secs(60), true);
+    }
+    let second = packet(0x32, &[&text("t"), &[0, 2, 1]]);
+    assert_eq!(talk(after, old, &[]), Ok([publish(QOS_1, "t", &[0]), second].concat()));
+    assert_eq!(talk(after, new, &[]), Ok(publish(QOS_1, "t", &[1])));
+}
+
+#[test]
+fn of_a_late_envelope_only_qos_0_that_is_not_retained_is_dropped() {
+    let far = &mut broker(2);
+    let (command, event, value) =
+        (publish(0, "t", b"open"), publish(QOS_1, "t", b"x"), publish(0, "t", b"21"));
+    connect(far, &[hello("p"), command.clone(), event.clone(), publish(RETAIN, "t", b"21")]);
+    let envelopes = [store(far, 0), store(far, 0)];
+    for (age, first) in [(limits::MQTT_STALE, vec![]), (limits::MQTT_STALE / 2, command)] {
+        let broker = &mut broker(1);
+        let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
+        envelopes.iter().for_each(|envelope| arrive(broker, envelope, age, false));
+        assert_eq!(broker.losses.count(Loss::Stale), usize::from(first.is_empty()));
+        assert_eq!(talk(broker, client, &[]), Ok([first, event.clone(), value.clone()].concat()));
+    }
+}
+
+#[test]
+fn an_expiry_counts_the_time_on_the_way() {
+    let far = &mut broker(2);
+    let expiring = |seconds| packet(0x30, &[&text("t"), &[5, 2, 0, 0, 0, seconds]]);
+    connect(far, &[hello_5(), expiring(3), expiring(9)]);
+    let broker = &mut broker(1);
+    let client = &mut connect(broker, &[hello_5(), packet(0x82, &[&[0, 1, 0], &text("t"), &[0]])]);
+    arrive(broker, &store(far, 0), Duration::from_secs(4), false);
+    assert_eq!(talk(broker, client, &[]), Ok(expiring(5)));
+}
+
+#[test]
+fn qos_0_does_not_wait_for_a_client_that_is_away() {
+    let broker = &mut broker(1);
+    let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
+    connect(broker, &[hello("p"), publish(0, "t", b"open")]);
+    broker.close(client, Reason::Silent);
+    assert_eq!(talk(broker, &mut Connection::default(), &hello("a")), Ok(PRESENT.to_vec()));
+}
+
+#[test]
+fn figures_are_computed_only_while_a_client_reads_them() {
+    let broker = &mut broker(1);
+    let all = &mut connect(broker, &[hello("all"), subscribe("#"), subscribe("+/broker/#")]);
+    let first = [hello("p"), publish(RETAIN, "t", b"21")];
+    connect(broker, &first);
+    assert!(broker.rest().is_none());
+    let reader = &mut connect(broker, &[hello("a")]);
+    let got = talk(broker, reader, &subscribe("$SYS/#")).expect("the figures");
+    let figure =
+        |flags, name: &str, value: &str| publish(flags, &format!("$SYS/broker/{name}"), value.as_bytes());
+    for (name, value) in [
+        ("uptime", "0 seconds"),
+        ("clients/connected", "3"),
+        ("clients/total", "3"),
+        ("messages/received", "6"),
+        ("publish/messages/received", "1"),
+        ("publish/bytes/received", "2"),
+        ("subscriptions/count", "2"),
+        ("retained messages/count", "1"),
+    ] {
+        assert!(has(&got, &figure(RETAIN, name, value)), "{name}: {}", got.escape_ascii());
+    }
+    broker.now = broker.rest().expect("a timeout");
+    let got = talk(broker, reader, &[]).expect("what has changed");
+    assert!(has(&got, &figure(0, "uptime", "10 seconds")) && !has(&got, b"version"));
+    assert_eq!(talk(broker, all, &[]), Ok(publish(0, "t", b"21")));
+    broker.close(reader, Reason::Closed);
+    assert!(broker.rest().is_some_and(|due| due.0 > 3_600_000), "only its session ends");
+}
+
+#[test]
+fn under_sys_a_client_publishes_nothing_but_the_state_of_a_bridge() {
+    let (broker, peer) = (&mut broker(1), PeerId::random());
+    let [own, home] = ["pi.bridge", "a_b"].map(|name| format!("$SYS/broker/connection/{name}/state"));
+    broker.on_home(peer, &"a/b".parse().expect("a nickname"), true);
+    let will = packet(0x10, &[&text("MQTT"), &[4, 0x2e, 0, 0], &text("pi.bridge"), &text(&own), &text("0")]);
+    let bridge = &mut connect(broker, &[will]);
+    for (topic, payload) in [("$SYS/broker/uptime", b"9"), (&home, b"0"), (&own, b"1")] {
+        assert_eq!(talk(broker, bridge, &publish(QOS_1 | RETAIN, topic, payload)), Ok(vec![0x40, 2, 0, 1]));
+    }
+    let reader = &mut connect(broker, &[hello("a")]);
+    let got = talk(broker, reader, &packet(0x82, &[&[0, 1], &text("$SYS/broker/connection/#"), &[0]]));
+    assert_eq!(
+        got,
+        Ok([vec![0x90, 3, 0, 1, 0], publish(RETAIN, &home, b"1"), publish(RETAIN, &own, b"1")].concat())
+    );
+    broker.close(bridge, Reason::Closed);
+    broker.on_presence(&peer, false);
+    assert_eq!(talk(broker, reader, &[]), Ok([publish(0, &own, b"0"), publish(0, &home, b"0")].concat()));
+    assert!(broker.outbox.is_empty() && broker.rest().is_none());
+}

@@ -1,0 +1,90 @@
+//! Which clients may connect. Pure.
+
+use std::net::IpAddr;
+
+use ring::{digest, pbkdf2};
+
+use super::{Uptime, rights::Rights};
+use crate::{
+    base::limits,
+    engine::settings::{AclLine, MqttUser},
+};
+
+#[derive(Default)]
+pub(super) struct Users {
+    /// Empty: all clients may.
+    pub(super) known: Vec<MqttUser>,
+    /// `None`: they may use all topics.
+    pub(super) acl: Option<Vec<AclLine>>,
+    /// Addresses that gave a wrong password, and may not try again before `pardon`.
+    suspects: Vec<Option<IpAddr>>,
+    /// Addresses that gave a right password, the latest last. They do not pause for the guesses of others.
+    proven: Vec<Option<IpAddr>>,
+    pub(super) pardon: Option<Uptime>,
+}
+
+impl Users {
+    pub(super) fn new(known: Vec<MqttUser>) -> Self {
+        Users { known, ..Users::default() }
+    }
+
+    pub(super) fn poll(&mut self, now: Uptime) {
+        if self.pardon.take_if(|pardon| *pardon <= now).is_some() {
+            self.suspects.clear();
+        }
+    }
+
+    /// Whether a password from an address is checked now.
+    pub(super) fn may_try(&self, from: Option<IpAddr>) -> bool {
+        (self.suspects.len() < limits::MQTT_SUSPECTS || self.proven.contains(&from))
+            && !self.suspects.contains(&from)
+    }
+
+    pub(super) fn rights(&self, user: &str, client: &str) -> Rights {
+        Rights::new(self.acl.as_deref(), user, client)
+    }
+
+    /// Whether a password that was right for the users `before` a reload still is.
+    pub(super) fn still_admits(&self, name: &str, password: &[u8], before: &[MqttUser]) -> bool {
+        self.known.is_empty()
+            || find(&self.known, name).is_some_and(|user| {
+                find(before, name).is_some_and(|old| old.hash == user.hash) || verify(user, password)
+            })
+    }
+
+    /// The user of the client's session, if the password is right. Names mean nothing without either file.
+    pub(super) fn check<'a>(
+        &mut self,
+        name: &'a str,
+        password: &[u8],
+        from: Option<IpAddr>,
+        now: Uptime,
+    ) -> Option<&'a str> {
+        let Some(first) = self.known.first() else { return Some(if self.acl.is_some() { name } else { "" }) };
+        let known = find(&self.known, name);
+        // An unknown name takes as long as a known one.
+        let user = (verify(known.unwrap_or(first), password) && known.is_some()).then_some(name);
+        if user.is_none() {
+            self.suspects.push(from);
+            self.pardon.get_or_insert(now.after(limits::MQTT_RETRY));
+        } else if !self.proven.contains(&from) {
+            if self.proven.len() >= limits::MQTT_CONNECTIONS {
+                self.proven.remove(0);
+            }
+            self.proven.push(from);
+        }
+        user
+    }
+}
+
+fn find<'a>(users: &'a [MqttUser], name: &str) -> Option<&'a MqttUser> {
+    users.iter().find(|user| user.name == name)
+}
+
+fn verify(MqttUser { iterations, salt, hash, .. }: &MqttUser, password: &[u8]) -> bool {
+    if *iterations != MqttUser::SALTED_SHA512 {
+        return pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA512, *iterations, salt, password, hash).is_ok();
+    }
+    // The time that this takes tells of the hash at most, which is of no use without the salt.
+    digest::digest(&digest::SHA512, &[password, salt].concat()).as_ref() == hash
+}

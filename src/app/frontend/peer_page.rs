@@ -1,0 +1,74 @@
+//! The client with which a browser is a peer: one HTML file beside the program or inside it, into which a node writes its
+//! addresses.
+
+use std::{
+    env,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+use super::json;
+use crate::base::{files, limits};
+
+/// What the configuration replaces.
+const MARK: &str = "<!--config-->";
+
+/// Where the file is, from the directory of the program: in its prefix, in a package, in a checkout.
+const PLACES: [&str; 3] =
+    ["../share/warren/peer.html", "/usr/share/warren/peer.html", "../../browser/peer.html"];
+
+/// The file as `build.rs` has made it.
+#[cfg(feature = "member-page")]
+const BUILT_IN: Option<&str> = Some(include_str!(concat!(env!("OUT_DIR"), "/peer.html")));
+#[cfg(not(feature = "member-page"))]
+const BUILT_IN: Option<&str> = None;
+
+pub(super) struct PeerPage {
+    html: String,
+    /// Where [`MARK`] begins.
+    mark: usize,
+}
+
+impl PeerPage {
+    /// Reads the file at `$WARREN_PAGE`, or else takes [`BUILT_IN`], or else reads the first one of [`PLACES`].
+    pub(super) fn load() -> Result<Self, String> {
+        let named = env::var_os("WARREN_PAGE").filter(|path| !path.is_empty()).map(PathBuf::from);
+        // Before the places, where the file of an older version may lie.
+        if let (None, Some(html)) = (&named, BUILT_IN) {
+            return Self::new(html.into())
+                .map_err(|e| format!("the built-in client for browsers is unusable: {e}"));
+        }
+        // Without /proc, only the absolute place is left.
+        let program = env::current_exe().unwrap_or_else(|_| "/usr/bin/warren".into());
+        let mut places = PLACES.iter().map(|place| program.with_file_name(place));
+        let path = named.or_else(|| places.find(|path| path.exists())).unwrap_or_else(|| PLACES[1].into());
+        Self::read(&path).map_err(|e| {
+            format!(
+                "cannot read the client for browsers at '{}': {e}; install peer.html there, name it by $WARREN_PAGE, \
+                 or build warren with the feature member-page",
+                path.display()
+            )
+        })
+    }
+
+    fn read(path: &Path) -> io::Result<Self> {
+        let mut html = String::new();
+        if files::open(path)?.take(limits::PAGE_BYTES + 1).read_to_string(&mut html)? as u64
+            > limits::PAGE_BYTES
+        {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        Self::new(html)
+    }
+
+    fn new(html: String) -> io::Result<Self> {
+        let mark = html.find(MARK).ok_or_else(|| io::Error::other("it lacks <!--config-->"))?;
+        Ok(PeerPage { html, mark })
+    }
+
+    pub(super) fn configured(&self, addrs: &[&str], invitation: Option<&str>) -> String {
+        let config = json::page_config(addrs, invitation).replace('<', "\\u003c");
+        let (before, after) = (&self.html[..self.mark], &self.html[self.mark + MARK.len()..]);
+        [before, r#"<script type="application/json" id="config">"#, &config, "</script>", after].concat()
+    }
+}

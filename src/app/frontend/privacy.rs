@@ -1,0 +1,65 @@
+//! Adds to JSON lines which rooms are private. Events and answers name a room without that, so [`json`](super::json) cannot.
+
+use tinyjson::JsonValue;
+
+use crate::{
+    base::model::Room,
+    engine::api::current::{Answer, Event, Handle, Refusal},
+};
+
+/// `lines`: the event in JSON.
+pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
+    match event {
+        Event::Started(me) => with_list(&lines, &me.rooms, node),
+        Event::Message(message) | Event::Said(message) | Event::Data(message) => {
+            with_flag(lines, &message.room, node)
+        }
+        Event::Gap { room, .. } => with_flag(lines, room, node),
+        Event::At(event, _) => of_event(lines, event, node),
+        Event::History(messages) => match messages.first() {
+            Some(first) => with_flag(lines, &first.room, node),
+            None => lines,
+        },
+        _ => lines,
+    }
+}
+
+/// `line`: the answer in JSON.
+pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &Handle) -> String {
+    match answer {
+        Ok(Answer::WhoAmI(me) | Answer::Status(me, ..)) => with_list(&line, &me.rooms, node),
+        Ok(
+            Answer::History(room, _)
+            | Answer::Following(room, _)
+            | Answer::Sent { room, .. }
+            | Answer::SentLines { room, .. },
+        ) => with_flag(line, room, node),
+        _ => line,
+    }
+}
+
+fn with_flag(lines: String, room: &Room, node: &Handle) -> String {
+    if node.is_private(room) { with_field(&lines, "\"private\":true") } else { lines }
+}
+
+fn with_list(line: &str, rooms: &[Room], node: &Handle) -> String {
+    let mut names = Vec::new();
+    for room in rooms {
+        if node.is_private(room) {
+            names.push(JsonValue::String(room.as_str().into()));
+        }
+    }
+    // Only a number can fail to be written.
+    let names = JsonValue::Array(names).stringify().unwrap_or_default();
+    with_field(line, &format!("\"privateRooms\":{names}"))
+}
+
+/// Each line is an object, and a line break within a string is escaped.
+fn with_field(lines: &str, field: &str) -> String {
+    let mut all = String::with_capacity(lines.len() + field.len() + 2);
+    for line in lines.split('\n') {
+        all.extend([line.strip_suffix('}').unwrap_or(line), ",", field, "}\n"]);
+    }
+    all.pop();
+    all
+}

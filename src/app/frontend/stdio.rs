@@ -1,0 +1,327 @@
+//! Standard input and output without threads, and without blocking the node's loop.
+//!
+//! The reactor waits for terminals and pipes, which are then read or written in blocking mode. They are not made
+//! non-blocking, because that flag belongs to the open file, which the shell and other programs share. Regular files
+//! and `/dev/null` are always ready.
+
+use std::{
+    future::poll_fn,
+    io,
+    os::fd::{AsFd, BorrowedFd, OwnedFd},
+};
+
+use rustix::{
+    event::{PollFd, PollFlags, Timespec},
+    fs::FileType,
+    io::Errno,
+};
+
+use crate::{
+    base::{delay::Delay, limits, text_input::Splitter},
+    net::transport::readiness::Polled,
+};
+
+/// Lines of an input, such as standard input.
+pub struct Lines {
+    file: File,
+    splitter: Splitter,
+    /// Bytes that count towards the next pause. Less than 0 after a message.
+    since_pause: isize,
+    /// Whether every input is throttled, for one of several clients. Otherwise only input that contains no command is:
+    /// blank lines, and the rest of a line that is too long.
+    is_throttled: bool,
+}
+
+/// One line.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Line {
+    /// Its text, without the newline.
+    Text(String),
+    /// It had more than [`limits::LINE_BYTES`] bytes and was skipped.
+    TooLong,
+    /// It was neither UTF-8 nor UTF-16.
+    NotText,
+}
+
+/// Standard output.
+pub struct Output {
+    file: File,
+    /// Bytes that it takes without blocking, once it is ready.
+    most: usize,
+}
+
+/// A file with or without support for polling.
+enum File {
+    Polled(Polled<OwnedFd>),
+    Direct(OwnedFd),
+}
+
+/// A pipe that is ready accepts this much without blocking (POSIX `PIPE_BUF` on Linux).
+const WRITE_BYTES: usize = 4096;
+
+/// Bytes read at once.
+const READ_BYTES: usize = 16 * 1024;
+
+impl Lines {
+    /// Lines of this process's standard input.
+    pub fn stdin() -> io::Result<Self> {
+        Ok(Self::new(io::stdin().as_fd().try_clone_to_owned()?))
+    }
+
+    /// Lines of any open file.
+    pub fn new(fd: OwnedFd) -> Self {
+        Self {
+            file: File::new(fd),
+            splitter: Splitter::new(limits::LINE_BYTES),
+            since_pause: 0,
+            is_throttled: false,
+        }
+    }
+
+    /// Lines of one of several clients: one that writes without end is slowed down by pauses.
+    pub fn throttled(fd: OwnedFd) -> Self {
+        Self { is_throttled: true, ..Self::new(fd) }
+    }
+
+    /// Neither what was read so far nor one more line brings a pause nearer.
+    pub(super) fn excuse(&mut self) {
+        self.since_pause = -limits::LINE_BYTES.cast_signed();
+    }
+
+    /// Whether the next line has been read already.
+    pub(super) fn has_line(&self) -> bool {
+        self.splitter.has_line()
+    }
+
+    /// Whether the input is a terminal.
+    pub fn is_terminal(&self) -> bool {
+        rustix::termios::isatty(self.file.fd())
+    }
+
+    /// Returns what can be read now, whole lines or not; nothing at the end.
+    pub async fn bytes(&mut self) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; WRITE_BYTES];
+        let read = self.file.read(&mut bytes).await?;
+        bytes.truncate(read);
+        Ok(bytes)
+    }
+
+    /// Returns the next line; `None` at the end. It can be dropped while it waits for a terminal, and called again.
+    pub async fn next(&mut self) -> io::Result<Option<Line>> {
+        loop {
+            if let Some(line) = self.splitter.next() {
+                return Ok(Some(match line.map(|place| str::from_utf8(self.splitter.line(place))) {
+                    Ok(Ok(text)) => Line::Text(text.into()),
+                    Ok(Err(_)) => Line::NotText,
+                    Err(_) => Line::TooLong,
+                }));
+            }
+            if self.splitter.has_ended() {
+                return Ok(None);
+            }
+            self.file.wait(PollFlags::IN).await?;
+            let is_hurried = self.splitter.is_skipping() && !self.is_throttled;
+            let (most, burst) = match is_hurried {
+                true => (limits::LINES_READ_BYTES, limits::LINE_SKIP_BURST_BYTES),
+                false => (READ_BYTES, READ_BYTES),
+            };
+            let (read, is_blank) = self.splitter.read(self.file.fd(), most)?;
+            // No answer slows a client down whose input contains no command. Yielding is not enough: the executor runs a
+            // task that is always ready many times before the node runs again.
+            if self.is_throttled || is_hurried || is_blank {
+                self.since_pause += read.cast_signed();
+            }
+            if self.since_pause >= burst.cast_signed() {
+                self.since_pause = 0;
+                Delay::new(limits::READ_PAUSE).await;
+            }
+        }
+    }
+}
+
+impl Output {
+    /// This process's standard output.
+    pub fn stdout() -> io::Result<Self> {
+        Ok(Self::new(io::stdout().as_fd().try_clone_to_owned()?))
+    }
+
+    /// Any open file.
+    pub fn new(fd: OwnedFd) -> Self {
+        let file = File::new(fd);
+        Self { most: if matches!(file, File::Direct(_)) { usize::MAX } else { WRITE_BYTES }, file }
+    }
+
+    /// One whose writes never block.
+    pub(super) fn non_blocking(fd: OwnedFd) -> Self {
+        Self { most: usize::MAX, ..Self::new(fd) }
+    }
+
+    /// Whether the output is a terminal.
+    pub fn is_terminal(&self) -> bool {
+        rustix::termios::isatty(self.file.fd())
+    }
+
+    /// Writes all bytes, and waits while the reader is slow.
+    pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let chunk = &bytes[..bytes.len().min(self.most)];
+            let written = self.file.write(chunk).await?;
+            bytes = &bytes[written..];
+        }
+        Ok(())
+    }
+}
+
+impl File {
+    fn new(fd: OwnedFd) -> Self {
+        // epoll refuses regular files. It also fails if the system is out of memory, and then blocking I/O still works.
+        let polled = match rustix::fs::fstat(&fd).map(|stat| FileType::from_raw_mode(stat.st_mode)) {
+            Ok(FileType::RegularFile) | Err(_) => None,
+            Ok(_) => fd.try_clone().ok().and_then(|fd| Polled::unchanged(fd).ok()),
+        };
+        polled.map_or(Self::Direct(fd), Self::Polled)
+    }
+
+    fn fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Self::Polled(file) => file.get_ref().as_fd(),
+            Self::Direct(file) => file.as_fd(),
+        }
+    }
+
+    async fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            self.wait(PollFlags::IN).await?;
+            match rustix::io::read(self.fd(), &mut *buffer) {
+                Err(Errno::AGAIN | Errno::INTR) => {}
+                result => return Ok(result?),
+            }
+        }
+    }
+
+    async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
+        loop {
+            self.wait(PollFlags::OUT).await?;
+            match rustix::io::write(self.fd(), bytes) {
+                Err(Errno::AGAIN | Errno::INTR) => {}
+                result => return Ok(result?),
+            }
+        }
+    }
+
+    /// Waits until a read or a write does not block. The kernel is asked after each event, because another program may
+    /// share the file, and a blocking call would stop the whole node.
+    async fn wait(&self, flags: PollFlags) -> io::Result<()> {
+        let Self::Polled(file) = self else { return Ok(()) };
+        let check = |_: &OwnedFd| self.is_ready(flags)?.then_some(()).ok_or(Errno::AGAIN.into());
+        let is_read = flags.contains(PollFlags::IN);
+        poll_fn(|cx| if is_read { file.poll_read(cx, check) } else { file.poll_write(cx, check) }).await
+    }
+
+    /// Polls the file without waiting.
+    fn is_ready(&self, flags: PollFlags) -> io::Result<bool> {
+        let fd = self.fd();
+        let mut fds = [PollFd::new(&fd, flags)];
+        Ok(rustix::event::poll(&mut fds, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))? > 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    fn lines(input: &[u8]) -> Vec<Line> {
+        let (reader, mut writer) = io::pipe().expect("pipe");
+        let input = input.to_vec();
+        let feeder = std::thread::spawn(move || writer.write_all(&input));
+        let lines = smol::block_on(async {
+            let mut lines = Lines::new(reader.into());
+            let mut all = Vec::new();
+            while let Some(line) = lines.next().await.expect("reads") {
+                all.push(line);
+            }
+            all
+        });
+        feeder.join().expect("feeder").expect("writes");
+        lines
+    }
+
+    fn text(text: &str) -> Line {
+        Line::Text(text.into())
+    }
+
+    #[test]
+    fn lines_are_read_as_they_were_written() {
+        assert_eq!(lines(b"one\ntwo\r\n\nlast"), [text("one"), text("two"), text(""), text("last")]);
+        assert_eq!(lines(b""), []);
+    }
+
+    #[test]
+    fn a_line_that_is_too_long_is_skipped_and_the_next_one_read() {
+        let mut input = vec![b'x'; 3 * limits::LINE_BYTES];
+        input.extend(b"\nnext\n");
+        assert_eq!(lines(&input), [Line::TooLong, text("next")]);
+    }
+
+    /// Checks that another task runs ten times while these lines are read.
+    fn does_not_starve_others(lines: &mut Lines) {
+        let reader = async {
+            loop {
+                let line = lines.next().await.expect("reads");
+                assert_eq!(line, Some(text("")), "nothing else is in it");
+            }
+        };
+        let others = async {
+            for _ in 0..10 {
+                Delay::new(limits::READ_PAUSE).await;
+            }
+        };
+        smol::block_on(smol::future::or(reader, others));
+    }
+
+    #[test]
+    fn a_line_without_end_does_not_starve_others() {
+        let mut lines = Lines::new(std::fs::File::open("/dev/zero").expect("is there").into());
+        assert_eq!(smol::block_on(lines.next()).expect("reads"), Some(Line::TooLong));
+        does_not_starve_others(&mut lines);
+    }
+
+    #[test]
+    fn empty_lines_without_end_do_not_starve_others() {
+        let (reader, mut writer) = io::pipe().expect("pipe");
+        // Ends when the pipe has no reader any more.
+        let feeder = std::thread::spawn(move || while writer.write_all(&[b'\n'; READ_BYTES]).is_ok() {});
+        let mut lines = Lines::new(reader.into());
+        does_not_starve_others(&mut lines);
+        drop(lines);
+        feeder.join().expect("feeder");
+    }
+
+    #[test]
+    fn the_longest_line_is_read_whole() {
+        let mut input = vec![b'x'; limits::LINE_BYTES];
+        input.push(b'\n');
+        assert_eq!(lines(&input), [text(&"x".repeat(limits::LINE_BYTES))]);
+    }
+
+    #[test]
+    fn a_line_that_is_not_utf_8_is_reported() {
+        assert_eq!(lines(b"a\n\xff\xfe\nb\n"), [text("a"), Line::NotText, text("b")]);
+    }
+
+    #[test]
+    fn a_regular_file_is_read_too() {
+        let path = std::env::temp_dir().join(format!("warren-lines-{}", std::process::id()));
+        std::fs::write(&path, "a\nb\n").expect("writes");
+        let file = std::fs::File::open(&path).expect("opens");
+        std::fs::remove_file(&path).expect("removes");
+        smol::block_on(async {
+            let mut lines = Lines::new(file.into());
+            assert_eq!(lines.next().await.expect("reads"), Some(text("a")));
+            assert_eq!(lines.next().await.expect("reads"), Some(text("b")));
+            assert_eq!(lines.next().await.expect("reads"), None);
+        });
+    }
+}

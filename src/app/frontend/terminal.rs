@@ -1,0 +1,355 @@
+//! The chat at a terminal: each typed line is sent to the current room, and received messages are printed.
+//!
+//! At a terminal the line that is being typed stays below the messages: see `interactive`. From a pipe, and in builds
+//! without the line editor, each line is read as it comes.
+
+mod input;
+#[cfg_attr(not(feature = "terminal"), path = "terminal/inert.rs")]
+mod interactive;
+mod parse;
+mod question;
+mod render;
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use async_channel::{Receiver, Sender};
+use smol::future;
+
+pub(crate) use self::interactive::history_file;
+use self::{
+    input::{Input, Source},
+    interactive::Interactive,
+    parse::ParsedLine,
+    question::Question,
+    render::render,
+};
+use super::{
+    commands::{Asked, Order},
+    stdio::{Lines, Output},
+    text,
+};
+use crate::{
+    base::{
+        delay::Delay,
+        features, limits,
+        model::{Invitation, Room},
+    },
+    engine::api::current::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal},
+};
+
+/// What a command changes on the screen.
+enum Shown {
+    Text(String),
+    /// Typed lines go to this room from now on.
+    Room(Option<Room>),
+    /// Whether the next line may answer a question.
+    Asking(bool),
+    /// A typed line that the editor may keep in its file.
+    Keep(String),
+}
+
+/// The format of the output.
+#[derive(Clone, Copy)]
+struct Style<'a> {
+    /// It knows which rooms are private.
+    node: &'a Handle,
+    /// The output is a terminal: clear its line before writing.
+    terminal: bool,
+    /// Names are coloured.
+    colour: bool,
+    /// The output is probably a log that others read, so it has no texts of direct messages.
+    is_log: bool,
+    /// Addresses and connections are not shown.
+    is_calm: bool,
+    /// The user has dialled an address, so the next connection is shown even then.
+    is_dialling: &'a AtomicBool,
+}
+
+impl Style<'_> {
+    /// The name of a room. At a terminal it says whether the room is private; a pipe gets what scripts expect.
+    fn room(self, room: &Room) -> String {
+        let joined = self.node.room(Some(room)).filter(|_| self.terminal);
+        text::room_name(room.as_str(), joined.map(|(_, is_private)| is_private))
+    }
+
+    /// The answer to a command; empty if it is not shown.
+    fn answer(self, asked: &Asked, answer: Answer) -> String {
+        let text = asked.in_chat(answer, self.node, self.terminal);
+        if text.is_empty() { text } else { format!("* {text}") }
+    }
+
+    fn is_calm(self) -> bool {
+        features::EDITOR.is_built && self.is_calm
+    }
+
+    fn line(self, text: &str) -> String {
+        let start = if self.terminal { "\r\x1b[K" } else { "" };
+        format!("{start}{text}\n")
+    }
+}
+
+/// Serves a terminal until the node ends. `events` must have been subscribed before the node runs. `history`: the file that
+/// keeps typed lines.
+pub async fn run(
+    handle: Handle,
+    events: EventReader,
+    input: Option<Lines>,
+    output: Output,
+    history: Option<PathBuf>,
+) -> io::Result<()> {
+    serve(handle, events, input, output, history, false).await
+}
+
+/// The same. `is_calm`: a terminal shows no addresses and connections.
+pub(crate) async fn serve(
+    handle: Handle,
+    events: EventReader,
+    input: Option<Lines>,
+    output: Output,
+    history: Option<PathBuf>,
+    is_calm: bool,
+) -> io::Result<()> {
+    events.want_chat();
+    let terminal = output.is_terminal();
+    let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let (is_log, is_calm) = (input.is_none() && !terminal, is_calm && terminal);
+    let style =
+        Style { node: &handle, terminal, colour, is_log, is_calm, is_dialling: &AtomicBool::new(false) };
+    let (replies, shown) = async_channel::bounded(limits::COMMANDS);
+    let Some(input) = input else { return write(style, events, shown, output).await };
+    match Interactive::open(&input, output, style, history) {
+        Ok(interactive) => {
+            let (typed, lines) = async_channel::bounded(limits::COMMANDS);
+            let edit = interactive.run(handle.clone(), input, typed, events, shown);
+            let notice = notice_solitude(style, replies.clone());
+            future::or(edit, future::or(read(style, Source::Editor(lines), replies), notice)).await
+        }
+        Err(output) => {
+            future::or(write(style, events, shown, output), read(style, Source::Stdin(input), replies)).await
+        }
+    }
+}
+
+async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::Result<()> {
+    let mut question = Question::new(matches!(source, Source::Editor(_)));
+    let (handle, mut input) = (style.node, Input::new(source));
+    let mut current: Option<Room> = None;
+    let (mut shown, mut sent) = (Vec::new(), Vec::new());
+    // An order that has succeeded. The inner `None` is the start of the node.
+    let mut done = Some(None);
+    loop {
+        if sent.len() >= limits::SENDS || !input.is_ready() {
+            await_sent(&mut sent, handle, &mut shown).await;
+        }
+        if features::MAINLINE.is_built
+            && let Some(order) = done.take()
+        {
+            let raised = features::run_if(|| features::MAINLINE.is_built, question.raise(order, handle));
+            shown.extend(raised.await.flatten());
+        }
+        if features::MAINLINE.is_built && done.is_none() {
+            question.news(&mut shown);
+        }
+        for reply in shown.drain(..) {
+            if replies.send(reply).await.is_err() {
+                return future::pending().await;
+            }
+        }
+        let parsed = match question.repeated.take_if(|_| features::MAINLINE.is_built) {
+            Some(order) => ParsedLine::Order(order),
+            None => {
+                let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
+                let parsed = unless_astray(question.close(parsed, &line), &input, handle, current.as_ref());
+                if is_kept(&parsed, handle.room(current.as_ref())) && style.terminal {
+                    // The terminal may have ended.
+                    let _ = replies.send(Shown::Keep(line)).await;
+                }
+                parsed
+            }
+        };
+        if style.is_calm() && matches!(parsed, ParsedLine::Order(Order { command: Command::Connect(_), .. }))
+        {
+            style.is_dialling.store(true, Ordering::Relaxed);
+        }
+        if let ParsedLine::Order(Order { command: command @ Command::Send { .. }, .. }) = parsed {
+            sent.extend(handle.enqueue(command).await);
+            continue;
+        }
+        await_sent(&mut sent, handle, &mut shown).await;
+        let before = current.clone();
+        shown.push(Shown::Text(match parsed {
+            ParsedLine::Nothing => continue,
+            ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
+            ParsedLine::Order(order) => match handle.request(order.command.clone()).await {
+                Ok(answer) => {
+                    input.is_astray &= !matches!(
+                        order.command,
+                        Command::Join(_) | Command::Accept(_) | Command::Invite { role: Some(_), .. }
+                    );
+                    let text = answered(&order.command, &order.asked, answer, style, &mut current);
+                    done = features::MAINLINE.is_built.then_some(Some(order));
+                    text
+                }
+                Err(refusal) => refused(&order.command, &refusal, &mut current),
+            },
+        }));
+        if current != before {
+            shown.push(Shown::Room(current.clone()));
+        }
+    }
+    // End of input. Nothing waits for the answer.
+    let _ = handle.enqueue(Command::Quit).await;
+    future::pending().await
+}
+
+/// Refuses a line that would go to a public room because the room that it is meant for could not be joined.
+fn unless_astray(parsed: ParsedLine, input: &Input, handle: &Handle, current: Option<&Room>) -> ParsedLine {
+    match parsed {
+        ParsedLine::Order(Order { command: Command::Send { .. }, .. })
+            if input.is_astray && matches!(handle.room(current), Some((_, false))) =>
+        {
+            ParsedLine::Bad("not sent: the room for this line was not joined; /join ROOM chooses one".into())
+        }
+        parsed => parsed,
+    }
+}
+
+/// Waits for the answers to lines that were sent one behind the other, and shows the refusals.
+async fn await_sent(
+    sent: &mut Vec<Receiver<Result<Answer, Refusal>>>,
+    handle: &Handle,
+    shown: &mut Vec<Shown>,
+) {
+    for answer in sent.drain(..) {
+        let Ok(Err(refusal)) = answer.recv().await else { continue };
+        let advice = if matches!(refusal, Refusal::NoPeers(_)) { advice(handle).await } else { None };
+        let advice = advice.map(|advice| format!("\n* {advice}"));
+        shown.push(Shown::Text(format!("! {refusal}{}", advice.unwrap_or_default())));
+    }
+}
+
+/// Whether a line may be written to a file: nothing that is typed in a private room, and no direct message. An invalid line
+/// may be a direct message with a slip in its command.
+fn is_kept(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
+    if let ParsedLine::Order(Order { command: Command::Pair(_), .. }) = parsed {
+        return false;
+    }
+    !matches!(room, Some((_, true)))
+        && !matches!(
+            parsed,
+            ParsedLine::Bad(_)
+                | ParsedLine::Order(Order { command: Command::Mail(MailCommand::Send(..)), .. })
+        )
+}
+
+/// Says that the node waits for members, and why none is there, if that is so after a while.
+async fn notice_solitude(style: Style<'_>, replies: Sender<Shown>) -> io::Result<()> {
+    let late = Delay::new(limits::SOLITUDE);
+    Delay::new(limits::SILENT_WAIT).await;
+    if style.is_calm() && advice(style.node).await.is_some() {
+        // The terminal may have ended, here and below.
+        let _ = replies
+            .send(Shown::Text("* waiting for others; /invite lets them in, /status says what works".into()))
+            .await;
+    }
+    late.await;
+    if let Some(advice) = advice(style.node).await {
+        let _ = replies.send(Shown::Text(format!("* {advice}"))).await;
+    }
+    future::pending().await
+}
+
+/// What to do, if no peer is in the node's rooms.
+async fn advice(handle: &Handle) -> Option<String> {
+    match handle.request(Command::Status).await {
+        Ok(Answer::Status(_, _, diagnosis, ..)) if diagnosis.members == 0 => Some(diagnosis.advice),
+        _ => None,
+    }
+}
+
+/// Shows an answer. After a command that enters or leaves a room, typed lines go to another one.
+fn answered(
+    command: &Command,
+    asked: &Asked,
+    answer: Answer,
+    style: Style<'_>,
+    current: &mut Option<Room>,
+) -> String {
+    if let (_, Answer::Joined { room, .. }) | (Command::Invite { room: Some(room), role: Some(_) }, _) =
+        (command, &answer)
+    {
+        *current = Some(room.clone());
+    }
+    let text = style.answer(asked, answer);
+    if style.is_calm() && matches!(command, Command::Accept(_)) {
+        return text + "\n* waiting for a member; /status says what works";
+    }
+    let Command::Leave(room) = command else { return text };
+    if current.as_ref().is_none_or(|current| current == room) {
+        *current = style.node.room(None).map(|(first, _)| first);
+    }
+    match current {
+        Some(next) => text + "; what you type goes to " + &style.room(next),
+        None => text + ", and are in no room now; /join ROOM enters one",
+    }
+}
+
+/// Shows a refusal. If a room that is or may be private could not be stored or joined, the next lines are still meant for it,
+/// and must not go to the room before.
+fn refused(command: &Command, refusal: &Refusal, current: &mut Option<Room>) -> String {
+    if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) = refusal
+        && let Command::Join(room)
+        | Command::Accept(Invitation { room, .. })
+        | Command::Invite { room: Some(room), role: Some(_) } = command
+    {
+        *current = Some(room.clone());
+    }
+    format!("! {refusal}")
+}
+
+async fn write(
+    style: Style<'_>,
+    events: EventReader,
+    replies: Receiver<Shown>,
+    output: Output,
+) -> io::Result<()> {
+    events.want_batches();
+    while let Some(next) = next(&events, &replies, style).await {
+        let Shown::Text(first) = next else { continue };
+        // Events that are ready are written together.
+        let (mut lines, mut next) = (String::new(), Some(first));
+        while let Some(text) = next {
+            if !text.is_empty() {
+                lines += &style.line(&text);
+            }
+            let goes_on = lines.len() < limits::TEXT_BYTES && replies.is_empty();
+            next = goes_on.then(|| events.try_recv()).flatten().map(|item| shown(&item, style));
+        }
+        output.write_all(lines.as_bytes()).await?;
+    }
+    Ok(())
+}
+
+/// The next reply, or the next event as text. `None` when the node has ended.
+async fn next(events: &EventReader, replies: &Receiver<Shown>, style: Style<'_>) -> Option<Shown> {
+    let reply = async {
+        match replies.recv().await {
+            Ok(reply) => Some(reply),
+            Err(_) => future::pending().await,
+        }
+    };
+    let event = async { Some(Shown::Text(shown(&events.recv().await?, style))) };
+    future::or(reply, event).await
+}
+
+/// An event as text; empty if it is not shown.
+fn shown(item: &Item, style: Style<'_>) -> String {
+    match item {
+        Item::Event(event) => render(event, style).unwrap_or_default(),
+        Item::Missed(missed) => format!("! {missed} events were dropped: this terminal is too slow"),
+    }
+}

@@ -1,0 +1,143 @@
+//! The file that keeps typed lines over restarts.
+
+use std::{
+    fs,
+    io::{Read, Seek, SeekFrom, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::PathBuf,
+};
+
+use rustix::fs::OFlags;
+
+use crate::base::{files, limits, model::Invitation};
+
+/// The path of the file. `former`: its path in 0.2, which `--history` may name as a directory. A file there is renamed; if
+/// that fails, as on a read-only disk, it is used where it is.
+pub(crate) fn history_file(former: PathBuf) -> PathBuf {
+    let mut path = former.clone().into_os_string();
+    path.push(".typed");
+    let path = PathBuf::from(path);
+    files::remove_leftovers(&path);
+    // After a downgrade there are both, and neither may replace the other. A link to /dev/null keeps its effect.
+    let is_taken_over = fs::metadata(&former).is_ok_and(|there| !there.is_dir()) && !path.exists();
+    if is_taken_over && files::durable::rename(&former, &path).is_err() && !path.exists() {
+        former
+    } else {
+        path
+    }
+}
+
+pub(super) struct LineHistory {
+    /// `None`: nothing is kept.
+    path: Option<PathBuf>,
+}
+
+impl LineHistory {
+    /// Opens the file. Returns the latest lines, too, the oldest of them first.
+    pub(super) fn load(path: Option<PathBuf>) -> (Self, Vec<String>) {
+        let history = LineHistory { path };
+        let lines = history.read().unwrap_or_default();
+        (history, lines)
+    }
+
+    fn read(&self) -> Option<Vec<String>> {
+        let path = self.path.as_ref()?;
+        let mut file = files::open(path).ok()?;
+        let size = file.metadata().ok()?.len();
+        let limit = limits::EDITOR_BYTES as u64;
+        file.seek(SeekFrom::Start(size.saturating_sub(limit))).ok()?;
+        let mut bytes = Vec::new();
+        file.take(limit).read_to_end(&mut bytes).ok()?;
+        let text = String::from_utf8_lossy(&bytes);
+        // The first line may have lost its beginning.
+        let lines: Vec<&str> = text.lines().skip(usize::from(size > limit)).collect();
+        let kept = &lines[lines.len().saturating_sub(limits::EDITOR_LINES)..];
+        if size > limit {
+            // Otherwise it would grow without end. If this fails, the next start tries again.
+            let _ = files::write_atomically(path, (kept.join("\n") + "\n").as_bytes());
+        } else if !text.is_empty() && !text.ends_with('\n') {
+            // The file was cut short, and the next line must not continue its last one.
+            self.write("");
+        }
+        Some(kept.iter().map(|line| (*line).to_owned()).collect())
+    }
+
+    /// Adds a line. One that cannot be written is only in memory, and so are a paste of several and the key of a private room.
+    pub(super) fn append(&self, line: &str) {
+        let line = line.trim_end_matches('\n');
+        if !line.trim().is_empty() && !line.contains('\n') && Invitation::hide_secrets(line) == line {
+            self.write(line);
+        }
+    }
+
+    fn write(&self, line: &str) {
+        let Some(path) = &self.path else { return };
+        // To open a pipe would wait for its reader.
+        let flags = OFlags::NONBLOCK.bits().cast_signed();
+        let file =
+            fs::OpenOptions::new().append(true).create(true).mode(0o600).custom_flags(flags).open(path);
+        let _ = file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()));
+    }
+}
+
+/// Typing does not wait for the disk, so the lines are synced when the chat ends.
+impl Drop for LineHistory {
+    fn drop(&mut self) {
+        if let Some(path) = &self.path {
+            // No line may have been typed yet.
+            let _ = files::open(path).and_then(|file| files::durable::settle(&file, path));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::files::TestDir;
+
+    #[test]
+    fn the_latest_lines_are_kept() {
+        let dir = TestDir::new();
+        let path = dir.0.join("history");
+        let (history, lines) = LineHistory::load(Some(path.clone()));
+        assert!(lines.is_empty());
+        let long = "x".repeat(1000);
+        for number in 0..limits::EDITOR_BYTES / 1000 + 10 {
+            history.append(&format!("{number} {long}"));
+        }
+        history.append("last");
+        history.append("  ");
+        history.append("/join warren:den?a=x#SECRET");
+        let (_, lines) = LineHistory::load(Some(path.clone()));
+        assert_eq!(lines.last().map(String::as_str), Some("last"));
+        assert!(lines.len() > 10 && lines.iter().rev().skip(1).all(|line| line.ends_with(&long)));
+        assert!(fs::metadata(&path).expect("there").len() <= limits::EDITOR_BYTES as u64);
+    }
+
+    #[test]
+    fn a_file_that_is_empty_or_cut_short_loses_no_line() {
+        let dir = TestDir::new();
+        let path = dir.0.join("typed");
+        for (bytes, lines) in [(&b""[..], &["new"][..]), (b"one\ntw\xc3", &["one", "tw\u{fffd}", "new"])] {
+            fs::write(&path, bytes).expect("writes");
+            LineHistory::load(Some(path.clone())).0.append("new");
+            assert_eq!(LineHistory::load(Some(path.clone())).1, lines);
+        }
+    }
+
+    #[test]
+    fn only_a_file_is_taken_over_and_it_replaces_none() {
+        let dir = TestDir::new();
+        let former = dir.0.join("history");
+        fs::create_dir(&former).expect("creates");
+        let path = history_file(former.clone());
+        assert!(former.is_dir() && !path.exists());
+        fs::remove_dir(&former).expect("empty");
+        for text in ["of 0.2\n", "after a downgrade\n"] {
+            fs::write(&former, text).expect("writes");
+            assert_eq!(history_file(former.clone()), path);
+            assert_eq!(fs::read_to_string(&path).expect("there"), "of 0.2\n");
+        }
+        assert_eq!(fs::read_to_string(&former).expect("there"), "after a downgrade\n");
+    }
+}

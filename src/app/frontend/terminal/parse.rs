@@ -1,0 +1,163 @@
+//! Parses a typed line.
+
+use std::time::Instant;
+
+use crate::{
+    app::frontend::commands::{Order, chat},
+    base::{
+        features,
+        model::{Collector, Content, Invitation, InvitationError, Room, is_filler},
+    },
+    engine::api::current::Command,
+};
+
+/// A parsed line.
+#[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
+pub(super) enum ParsedLine {
+    /// A command for the node.
+    Order(Order),
+    /// Nothing.
+    Nothing,
+    /// An invalid line, with the error.
+    Bad(String),
+}
+
+const NO_WHOLE_INVITATION: &str = "this has a part of an invitation, and was not sent. To join, paste the whole invitation \
+    alone, from 'warren:' to its end, and press Enter; to pass it on, use /msg";
+
+const HAS_CODE: &str = "not sent: this looks like a pairing code. /pair CODE pairs; /msg passes it on";
+
+/// What to do with lines that arrived together, if they have an invitation or a part of one. The text around it is dropped.
+/// `is_typed`: they come from a terminal.
+pub(super) fn invitation(
+    text: &str,
+    current: Option<&Room>,
+    is_typed: bool,
+    collector: &mut Collector,
+) -> Option<ParsedLine> {
+    let is_passed_on = text.starts_with("//") || text.starts_with("/msg");
+    let bare = text.strip_prefix("/join").unwrap_or(text).trim_start_matches(is_filler).trim_end();
+    let is_in_sentence = bare.contains(' ') && !bare.contains('\n') && !Invitation::begins(bare);
+    // Anybody may read an invitation to a public room, so it can be said in a sentence, and a program may send one.
+    let has_public = is_typed && !is_passed_on && !is_in_sentence;
+    let found = collector.feed(text, has_public, Instant::now())?;
+    Some(match found.parse() {
+        _ if is_passed_on => parse(text, current, is_typed),
+        Ok(invitation) if !(is_in_sentence && text.contains("warren:")) => accept(invitation),
+        Err(error @ (InvitationError::NotBuilt | InvitationError::Room(_))) => bad(error),
+        _ => ParsedLine::Bad(NO_WHOLE_INVITATION.into()),
+    })
+}
+
+/// Parses a line in which [`invitation`] has found nothing, or a paste of several. `current`: the room that typed lines go to.
+pub(super) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> ParsedLine {
+    // A slip of the finger must not make a direct message public.
+    let line = if is_typed && line.trim_start().starts_with("/msg ") { line.trim() } else { line.trim_end() };
+    if line.trim_start().is_empty() {
+        return ParsedLine::Nothing;
+    }
+    let send = |text: &str| {
+        ParsedLine::Order(Order::of(Command::Send {
+            room: current.cloned(),
+            content: Content::Text(text.into()),
+        }))
+    };
+    if features::PAIRING.is_built
+        && is_typed
+        && !line.starts_with("/pair")
+        && !line.starts_with("/msg")
+        && crate::base::model::code::Code::is_in(line)
+    {
+        return ParsedLine::Bad(HAS_CODE.into());
+    }
+    if Invitation::begins(line) {
+        match line.parse::<Invitation>() {
+            Ok(invitation) if is_typed || !invitation.addrs.is_empty() => return accept(invitation),
+            Err(error) if is_typed => return bad(error),
+            // A program's line, such as `warren:started`, is data.
+            _ => {}
+        }
+    }
+    match line.strip_prefix('/') {
+        None => send(line),
+        Some(text) if text.starts_with('/') => send(text),
+        Some(command) => chat::parse(command, current.map(Room::as_str))
+            .map_or_else(|bad| ParsedLine::Bad(bad.message), ParsedLine::Order),
+    }
+}
+
+fn accept(invitation: Invitation) -> ParsedLine {
+    ParsedLine::Order(Order::of(Command::Accept(invitation)))
+}
+
+fn bad(error: InvitationError) -> ParsedLine {
+    ParsedLine::Bad(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The command of a line, or its error.
+    fn parsed(line: &str, is_typed: bool) -> Result<Command, String> {
+        match parse(line, None, is_typed) {
+            ParsedLine::Order(order) => Ok(order.command),
+            ParsedLine::Nothing => Err(String::new()),
+            ParsedLine::Bad(why) => Err(why),
+        }
+    }
+
+    fn is_text(line: &str, wanted: &str) -> bool {
+        matches!(parsed(line, true), Ok(Command::Send { content: Content::Text(text), .. }) if text == wanted)
+    }
+
+    #[test]
+    fn several_lines_are_one_text_and_no_command() {
+        assert!(is_text("one\n/quit\n", "one\n/quit"));
+        for text in ["/quit\nnow", "/mgs bob one\ntwo"] {
+            assert!(parsed(text, true).expect_err(text).contains("nothing was sent"), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_terminal_joins_by_an_invitation_without_an_address() {
+        assert!(matches!(parsed("warren:den", true), Ok(Command::Accept(_))));
+        for line in ["warren:den", "warren:two words", "warren:pump?a=1"] {
+            assert!(matches!(parsed(line, false), Ok(Command::Send { .. })), "{line}");
+        }
+    }
+
+    #[test]
+    fn lines_are_sent_and_commands_are_parsed() {
+        assert!(is_text("hello", "hello") && is_text("//etc", "/etc"));
+        assert!(matches!(parsed("/me waves", true), Ok(Command::Send { content: Content::Action(_), .. })));
+        assert!(matches!(parsed("/join den", true), Ok(Command::Join(room)) if room.as_str() == "den"));
+        assert!(matches!(parse("  ", None, true), ParsedLine::Nothing));
+        assert!(matches!(parsed("/quit", true), Ok(Command::Quit)));
+    }
+
+    #[test]
+    #[cfg(feature = "pairing")]
+    fn a_typed_pairing_code_does_not_reach_a_room() {
+        let code = "K7QD-M2XW-9HTF-4BNR";
+        for before in ["", "warren pair ", " /pair ", "/me has ", "/nick ", "/join ", "one\n"] {
+            assert_eq!(parsed(&format!("{before}{code}"), true).expect_err(before), HAS_CODE);
+        }
+        assert!(matches!(parsed(&format!("/pair {code}"), true), Ok(Command::Pair(Some(_)))));
+        assert!(matches!(parsed(code, false), Ok(Command::Send { .. })), "a program's line is data");
+    }
+
+    #[test]
+    fn errors_quote_the_input() {
+        for (line, part) in [
+            ("/dance", "/dance"),
+            ("/connect nowhere", "nowhere"),
+            ("/join a b", "a b"),
+            ("/nick", "/nick"),
+            ("/leave", "/leave ROOM"),
+        ] {
+            let why = parsed(line, true).expect_err(line);
+            assert!(why.contains(part), "{line}: {why}");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Asks the user of a chat whether the node may use the mainline DHT. The question stops nothing: a line that is no
+//! answer has its usual effect, and withdraws it.
+
+use super::{
+    Shown,
+    parse::{ParsedLine, parse},
+};
+use crate::{
+    app::frontend::{
+        commands::Order,
+        mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
+    },
+    base::features,
+    engine::api::current::{Answer, Command, Handle},
+};
+
+#[derive(Default)]
+pub(super) struct Question {
+    /// A person reads and types.
+    has_user: bool,
+    /// The next line may answer it.
+    is_open: bool,
+    /// The prompt says so.
+    is_shown: bool,
+    /// A line that was no answer has closed it, and the user does not know yet.
+    is_withdrawn: bool,
+    /// The order that has raised it, if that is to be repeated after a yes.
+    invite: Option<Order>,
+    /// That order, once the answer is yes.
+    pub(super) repeated: Option<Order>,
+}
+
+impl Question {
+    pub(super) fn new(has_user: bool) -> Self {
+        Question { has_user, ..Question::default() }
+    }
+
+    /// What to say at the start, or after an order that has succeeded.
+    pub(super) async fn raise(&mut self, after: Option<Order>, node: &Handle) -> Option<Shown> {
+        let mut is_pairing = false;
+        let is_invite = match after.as_ref().map(|order| &order.command) {
+            _ if !(features::MAINLINE.is_built && features::EDITOR.is_built && self.has_user) => return None,
+            Some(Command::Invite { .. }) => true,
+            Some(Command::Accept(invitation)) if invitation.has_mark() => false,
+            Some(Command::Pair(Some(_))) => {
+                is_pairing = true;
+                false
+            }
+            None => false,
+            Some(_) => return None,
+        };
+        let Ok(Answer::Mainline { choice, is_wanted, is_local }) =
+            node.request(Command::MainlineChoice).await
+        else {
+            return None;
+        };
+        let why = match (is_invite, is_pairing) {
+            (true, _) => is_local.then_some(TO_INVITE)?,
+            (_, true) => TO_PAIR,
+            _ => is_wanted.then_some(TO_JOIN)?,
+        };
+        if choice.is_some() {
+            // The node itself warns those that join.
+            return is_invite.then(|| Shown::Text("* /mainline on, or --relay, lets other homes in".into()));
+        }
+        (self.is_open, self.invite) = (true, after.filter(|_| is_invite));
+        Some(Shown::Text(format!("* {why}\n  {QUESTION}")))
+    }
+
+    /// Adds what the terminal does not show yet.
+    pub(super) fn news(&mut self, shown: &mut Vec<Shown>) {
+        if std::mem::take(&mut self.is_withdrawn) && !self.is_open {
+            shown.push(Shown::Text(
+                "* the question about the DHT is dropped; /mainline on turns it on".into(),
+            ));
+        }
+        if std::mem::replace(&mut self.is_shown, self.is_open) != self.is_open {
+            shown.push(Shown::Asking(self.is_open));
+        }
+    }
+
+    /// What a typed line means, now that it may be an answer.
+    pub(super) fn close(&mut self, parsed: ParsedLine, line: &str) -> ParsedLine {
+        if !features::MAINLINE.is_built || matches!(parsed, ParsedLine::Nothing) || !self.is_open {
+            return parsed;
+        }
+        self.is_open = false;
+        self.is_withdrawn = answer(line).is_none() && !line.starts_with("/mainline");
+        let Some(is_on) = answer(line) else { return parsed };
+        self.repeated = self.invite.take().filter(|_| is_on);
+        parse(if is_on { "/mainline on" } else { "/mainline off" }, None, true)
+    }
+}

@@ -1,0 +1,210 @@
+//! Events as text for the terminal.
+
+use std::sync::atomic::Ordering;
+
+use libp2p::PeerId;
+
+use super::Style;
+use crate::{
+    app::frontend::{
+        commands::Asked,
+        display, json,
+        text::{self, printable, short},
+    },
+    base::{
+        features, limits,
+        model::{Message, Nick},
+    },
+    engine::api::current::{Answer, Event, MailEvent, Transfer, TransferState},
+};
+
+/// Formats an event; `None` if it is not shown.
+pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
+    Some(match event {
+        _ if style.is_calm() && is_detail(event, style) => return None,
+        Event::Started(me) => {
+            let rooms: Vec<_> = me.rooms.iter().map(|room| style.room(room)).collect();
+            let rooms = if rooms.is_empty() { "no room".into() } else { rooms.join(", ") };
+            format!("* you are {} in {rooms}; /help lists commands\n* peer ID {}", me.nick, me.peer)
+        }
+        Event::Listening(addr) => format!("* listening on {addr}"),
+        Event::ListeningStopped(addr) => format!("* no longer listening on {addr}"),
+        Event::PeerConnected { peer, addr, .. } => format!("* connected to {} at {addr}", short(peer)),
+        Event::PathChanged { peer, addr, is_relayed: false } => {
+            format!("* connected to {} directly, at {addr}", short(peer))
+        }
+        Event::PathChanged { peer, addr, is_relayed: true } => {
+            format!("* connected to {} through a relay only, at {addr}", short(peer))
+        }
+        // libp2p words even an orderly end as an error. The log has the cause.
+        Event::PeerDisconnected { peer, .. } => format!("* disconnected from {}", short(peer)),
+        Event::Transfer { transfer, is_progress: false } if features::TRANSFERS.is_built => {
+            self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?), style)
+        }
+        Event::Transfer { .. } => return None,
+        Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
+        Event::Reachability { verdict, .. } => format!("* {}", verdict.sentence()),
+        Event::RoomFounded(room) => {
+            format!("* you founded the private room {room}; to type there: /join {room}")
+        }
+        Event::RoomOpened(room) => format!("* a member was reached: {} is open", style.room(room)),
+        Event::MemberJoined { room, peer, nick } => {
+            format!("* {} is in {}", label(peer, nick.as_ref(), style), style.room(room))
+        }
+        Event::MemberRenamed { room, peer, nick } => {
+            format!("* {} in {} is {}", short(peer), style.room(room), label(peer, Some(nick), style))
+        }
+        Event::MemberLeft { room, peer, nick } => {
+            format!("* {} left {}", label(peer, nick.as_ref(), style), style.room(room))
+        }
+        Event::Message(message) => {
+            let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
+            said(message, author, style)
+        }
+        // The latest ones: a terminal has few lines, and /history shows more.
+        Event::History(messages) => {
+            let mut latest = messages.clone();
+            latest.retain(|message| message.content.is_conversation());
+            latest.drain(..latest.len().saturating_sub(limits::HISTORY_JOINED));
+            style.answer(&Asked::history(), Answer::History(latest.first()?.room.clone(), latest))
+        }
+        Event::Data(_) if !features::HAS_LARGE => return None,
+        Event::Data(message) => {
+            let large = message.content.attachment()?;
+            let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
+            let words = text::attachment(&large.name, large.size as u64, &message.handle());
+            text::message(&style.room(&message.room), author, true, &words)
+        }
+        Event::Said(message) => said(message, Some("you".into()), style),
+        Event::Gap { room, peer, nick, count } => {
+            let author = peer.as_ref().map(|peer| label(peer, nick.as_ref(), style));
+            format!("! {}", text::gap(&style.room(room), author, *count))
+        }
+        Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
+        Event::Pairing(outcome) if features::PAIRING.is_built => paired(outcome),
+        Event::Mail(_) | Event::Pairing(_) => return None,
+        Event::Problem(text) => format!("! {}", printable(text)),
+        // These are for programs.
+        Event::RoomTyping { .. }
+        | Event::At(..)
+        | Event::RetainedEnd(_)
+        | Event::Envelope(_)
+        | Event::Broker(..)
+        | Event::Stopped => {
+            return None;
+        }
+    })
+}
+
+fn paired(outcome: &crate::engine::api::current::PairOutcome) -> String {
+    let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
+    let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));
+    let mark = if outcome.contact.is_some() { '*' } else { '!' };
+    format!("{mark} {}{}", lines.join("\n  "), hint.unwrap_or_default())
+}
+
+/// A line for each text of a message.
+fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
+    let heading = text::message(&style.room(&message.room), author, message.content.text().1, "");
+    let mut lines = String::new();
+    message.unpack(&mut |line| lines.extend([&heading, &printable(line.content.text().0), "\n"]));
+    lines.pop();
+    lines
+}
+
+/// Whether an event is about the network, which `/status`, `/whoami` and `/peers` show when they are asked.
+fn is_detail(event: &Event, style: Style<'_>) -> bool {
+    match event {
+        Event::PeerConnected { inbound, .. } => *inbound || !style.is_dialling.swap(false, Ordering::Relaxed),
+        Event::Listening(_)
+        | Event::ListeningStopped(_)
+        | Event::PathChanged { .. }
+        | Event::PeerDisconnected { .. }
+        | Event::Nat(_)
+        | Event::Reachability { .. } => true,
+        _ => false,
+    }
+}
+
+/// A transfer in a new state, of which `line` tells.
+fn transfer(transfer: &Transfer, line: &str, style: Style<'_>) -> String {
+    let number = transfer.number;
+    match transfer.state {
+        TransferState::Offered if transfer.is_inbound => {
+            let line = format!("* {line}; /accept {number} or /cancel {number}");
+            // Nobody can type there.
+            if style.is_log { format!("{line}\n* in a shell: warren files --accept {number}") } else { line }
+        }
+        TransferState::Waiting if style.is_calm() && transfer.cause.is_empty() => {
+            format!("* {line} for the peer")
+        }
+        TransferState::Failed => format!("! {line}"),
+        _ => format!("* {line}"),
+    }
+}
+
+fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
+    match event {
+        MailEvent::Direct(message) if style.is_log => message.state.is_received().then(|| {
+            format!(
+                "* a direct message from {}; 'warren ctl inbox' shows it",
+                label(&message.peer, message.nick.as_ref(), style)
+            )
+        }),
+        MailEvent::Direct(message) => Some(text::direct(
+            message.state.word(),
+            &label(&message.peer, message.nick.as_ref(), style),
+            &message.text,
+        )),
+        MailEvent::Typing(peer, nick) => {
+            style.terminal.then(|| format!("* {} is typing", label(peer, nick.as_ref(), style)))
+        }
+        MailEvent::Unread(count) => Some(format!("* unread direct messages: {count}; /inbox lists them")),
+    }
+}
+
+/// A nickname with the end of the peer ID, in a colour that depends on the peer.
+fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
+    let text = text::label(peer, nick.map_or("", Nick::as_str), nick.is_some_and(Nick::is_taken));
+    if !style.colour {
+        return text;
+    }
+    let sum =
+        peer.to_bytes().iter().fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte)));
+    // Six colours that are readable on black and on white.
+    format!("\x1b[{}m{text}\x1b[0m", 31 + sum % 6)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        base::model::{Content, Message},
+        engine::api::current::{EventBus, Handle},
+    };
+
+    #[test]
+    fn a_message_shows_its_author_and_room() {
+        let peer = PeerId::random();
+        let message = Message {
+            room: "lobby".parse().expect("valid"),
+            author: Some(peer),
+            nick: Some("ada".parse().expect("valid")),
+            content: Content::Text("hi".into()),
+            time_ms: 0,
+            id: [0; 32],
+        };
+        let bus = EventBus::default();
+        let (node, _inbox) = Handle::new(bus.clone());
+        for (terminal, is_private, room) in
+            [(false, true, "lobby"), (true, true, "lobby (private)"), (true, false, "lobby (public)")]
+        {
+            bus.set_rooms(vec![(message.room.clone(), is_private)]);
+            let is_dialling = &false.into();
+            let style =
+                Style { node: &node, terminal, colour: false, is_log: false, is_calm: false, is_dialling };
+            let shown = render(&Event::Message(message.clone()), style).expect("shown");
+            assert_eq!(shown, format!("[{room}] ada ({}): hi", short(&peer)));
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! A web page that shows and controls a node: `--web`.
+//!
+//! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries the JSON
+//! lines of the other faces, one object per text frame. A client of that socket can do everything that the node's
+//! user can, except name a path. So the handshake requires the token. A browser must also send the page's own `Origin` and no foreign
+//! `Host` (DNS rebinding). A program that sends `Authorization`, which no page can, need not.
+
+mod compact;
+mod socket;
+mod token;
+mod wording;
+
+use std::{
+    convert::Infallible,
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::Path,
+    sync::Arc,
+};
+
+use async_channel::Sender;
+use sha1::{Digest, Sha1};
+use smol::Executor;
+
+// For `tests/fuzz`.
+#[doc(hidden)]
+pub use self::socket::{Frames, Next};
+use self::{compact::include_compact, token::Token};
+use super::{
+    http::{HttpServer, Outcome, Request, Response, Upgrade},
+    peer_page::PeerPage,
+};
+use crate::{
+    base::{base64, features, limits, task},
+    engine::api::current::{Answer, Command, Handle},
+    net::transport,
+};
+
+/// The rows of [`FILES`], with one for each of these modules of the page.
+macro_rules! with_scripts {
+    ($($name:literal)*) => {
+        &[
+            ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
+            ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
+            ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
+            $((
+                concat!("/", $name, ".js"),
+                "text/javascript; charset=utf-8",
+                include_compact!(concat!("web/page/", $name, ".js")),
+            )),*
+        ]
+    };
+}
+
+/// The page's files: path, media type, content.
+const FILES: &[(&str, &str, &[u8])] = with_scripts!(
+    "app" "attachments" "banners" "bytes" "commands" "compose" "dom" "files" "invite" "log"
+    "messages" "names" "network" "node" "pairing" "people" "photo" "privacy" "rooms" "state"
+);
+
+/// The subprotocol of the page's WebSocket. The token follows it as `token.HEX`, because a page can add nothing else to
+/// the handshake.
+const PROTOCOL: &str = "warren";
+
+/// The listening server.
+pub struct WebServer {
+    server: HttpServer,
+    site: Site,
+}
+
+/// What the responses depend on.
+struct Site {
+    /// Where the server listens. The `Host` of a request must have this port.
+    addr: SocketAddr,
+    /// The token that clients must have.
+    token: Token,
+}
+
+/// Each WebSocket holds a copy, and the server one, so their number is that of the clients. Nothing is sent over it.
+type Slots = Sender<Infallible>;
+
+impl WebServer {
+    /// Listens at this address, and logs the URL of the page. `token`: the file that keeps the token over restarts.
+    ///
+    /// # Errors
+    /// The address is in use or not of this machine, or there are no random numbers for a token.
+    pub fn open(addr: SocketAddr, token: Option<&Path>) -> io::Result<Self> {
+        let server = HttpServer::bind(addr)?;
+        let addr = server.local_addr()?;
+        let token = Token::load(token)?;
+        for addr in external_addrs(addr) {
+            // A browser does not send the part after '#'. Nothing follows the URL, so that it can be copied to the end.
+            log::warn!("whoever has this URL controls the node; the page is at http://{addr}/#token={token}");
+        }
+        Ok(Self { server, site: Site { addr, token } })
+    }
+
+    /// Serves requests until the node has ended and all pages have received the last events.
+    pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
+        let Self { server, site } = self;
+        let (slots, closed) = async_channel::bounded(1);
+        // One copy for the server, however many connections it has.
+        let slots: Arc<Slots> = Arc::new(slots);
+        let site = Arc::new(site);
+        let (spawner, node) = (executor.clone(), handle.clone());
+        let handler = move |request: Request| {
+            let answer = match site.wants_peer_page(&request) {
+                true => Err(handle.clone()),
+                false => Ok(site.answer(&request, &slots, &handle, &spawner)),
+            };
+            async move {
+                match answer {
+                    Ok(outcome) => outcome,
+                    Err(node) => peer_page(node.request(Command::WhoAmI).await.ok()),
+                }
+            }
+        };
+        smol::future::or(node.ended(), server.run(executor, handler)).await;
+        // Nothing is ever sent: the channel closes with the last slot.
+        let _: Result<Infallible, _> = closed.recv().await;
+    }
+}
+
+impl Site {
+    /// That page needs no token: it has only addresses, as each peer learns them by identify.
+    fn wants_peer_page(&self, request: &Request) -> bool {
+        features::HAS_BROWSERS
+            && request.path() == "/peer"
+            && matches!(request.method(), "GET" | "HEAD")
+            && authority(request, self.addr.port()).is_some()
+    }
+
+    fn answer(
+        &self,
+        request: &Request,
+        slots: &Arc<Slots>,
+        handle: &Handle,
+        executor: &Arc<Executor<'static>>,
+    ) -> Outcome {
+        let is_program = self.is_program(request);
+        let host = match authority(request, self.addr.port()) {
+            Some(host) => host,
+            None if is_program => "",
+            None => {
+                return refuse(
+                    421,
+                    "this page is opened by an IP address or as localhost, with its own port\n",
+                );
+            }
+        };
+        if !matches!(request.method(), "GET" | "HEAD") {
+            return Outcome::Response(secured(
+                Response::text(405, "only GET and HEAD are supported\n").with("allow", "GET, HEAD"),
+                host,
+            ));
+        }
+        // For the links that the page gives to phones, also when it was opened as localhost.
+        if is_program && request.path() == "/hosts" {
+            let hosts: String = external_addrs(self.addr).iter().map(|addr| addr.to_string() + " ").collect();
+            return Outcome::Response(secured(Response::text(200, &hosts), ""));
+        }
+        if request.path() != "/ws" {
+            let file = FILES.iter().find(|(path, ..)| *path == request.path());
+            return match file {
+                Some((_, media_type, content)) => {
+                    Outcome::Response(secured(Response::new(200, media_type, *content), host))
+                }
+                None => refuse(404, "only the page and /ws are served\n"),
+            };
+        }
+        let mut protocols = elements(request, "sec-websocket-protocol");
+        let is_page =
+            protocols.any(|word| word.strip_prefix("token.").is_some_and(|word| self.token.is(word)));
+        if !is_program && !is_page {
+            return refuse(401, "the token is missing or wrong; open the URL in the node's log\n");
+        }
+        if slots.sender_count() > limits::WEB_CLIENTS {
+            return refuse(503, "the page is open in too many browsers; close one\n");
+        }
+        let origin = format!("http://{host}");
+        let has_origin = || request.header("origin").is_some_and(|other| other.eq_ignore_ascii_case(&origin));
+        if !is_program && !has_origin() {
+            return refuse(403, "only the node's own page can connect; its Origin is http:// and the Host\n");
+        }
+        match accept(request) {
+            Ok(response) => {
+                let (slot, handle, executor) = (Slots::clone(slots), handle.clone(), executor.clone());
+                let upgrade: Upgrade = Box::new(move |stream, early| {
+                    task::spawn(&executor, socket::serve(stream, early, handle, slot)).detach();
+                });
+                Outcome::Upgrade(response, upgrade)
+            }
+            Err((status, why)) => refuse(status, why),
+        }
+    }
+
+    /// Whether a request has the token as `Authorization: Bearer HEX`, which no page of another site can send.
+    fn is_program(&self, request: &Request) -> bool {
+        let token = request.header("authorization").and_then(|value| value.split_once(' '));
+        let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| token);
+        token.is_some_and(|token| self.token.is(token))
+    }
+}
+
+/// The client with which a browser is a peer itself. The file has its own content security policy.
+fn peer_page(me: Option<Answer>) -> Outcome {
+    let Some(Answer::WhoAmI(me)) = me else { return refuse(503, "the node has ended\n") };
+    let addrs: Vec<String> = me.browsers.iter().map(ToString::to_string).collect();
+    let addrs: Vec<&str> = addrs.iter().map(String::as_str).collect();
+    match PeerPage::load() {
+        Ok(page) => {
+            let response = Response::new(200, "text/html; charset=utf-8", page.configured(&addrs, None));
+            Outcome::Response(with_policy(response, "frame-ancestors 'none'".into()))
+        }
+        Err(why) => refuse(404, &(why + "\n")),
+    }
+}
+
+/// The response that completes the handshake (RFC 6455, section 4.2), or the reason for a refusal. The page repeats a
+/// refused request without an upgrade to learn the reason, because browsers do not report it.
+fn accept(request: &Request) -> Result<Response, (u16, &'static str)> {
+    let has_word = |name, word: &str| elements(request, name).any(|other| other.eq_ignore_ascii_case(word));
+    let key = request.header("sec-websocket-key").and_then(base64::decode);
+    let Some(key) = key.filter(|key| key.len() == 16) else {
+        return Err((426, "this is a WebSocket endpoint\n"));
+    };
+    if !has_word("upgrade", "websocket")
+        || !has_word("connection", "upgrade")
+        || !has_word("sec-websocket-version", "13")
+        || request.method() != "GET"
+    {
+        return Err((426, "this is a WebSocket endpoint, version 13\n"));
+    }
+    let response = Response::text(101, "")
+        .with("upgrade", "websocket")
+        .with("connection", "Upgrade")
+        .with("sec-websocket-accept", accept_key(&key));
+    Ok(match has_word("sec-websocket-protocol", PROTOCOL) {
+        true => response.with("sec-websocket-protocol", PROTOCOL),
+        false => response,
+    })
+}
+
+/// The elements of a header field that is a list.
+fn elements<'a>(request: &'a Request, name: &str) -> impl Iterator<Item = &'a str> {
+    request.header(name).unwrap_or_default().split(',').map(str::trim)
+}
+
+/// The `Host` of a request, if it is an IP address or `localhost` with this port. A foreign name that was made to
+/// resolve to this machine (DNS rebinding) is refused.
+fn authority(request: &Request, port: u16) -> Option<&str> {
+    let host = request.header("host")?;
+    let (name, named) = match host.rsplit_once(':') {
+        Some((name, word)) if !word.ends_with(']') => (name, word.parse().ok()?),
+        _ => (host, 80),
+    };
+    let is_ip = match name.strip_prefix('[') {
+        Some(rest) => rest.strip_suffix(']')?.parse::<Ipv6Addr>().is_ok(),
+        None => name.parse::<Ipv4Addr>().is_ok(),
+    };
+    (named == port && (is_ip || name.eq_ignore_ascii_case("localhost"))).then_some(host)
+}
+
+fn refuse(status: u16, why: &str) -> Outcome {
+    Outcome::Response(secured(Response::text(status, why), ""))
+}
+
+/// Adds security headers: the page may load only its own files and connect only to its own node, and no other page may
+/// embed it, and no cache keep it.
+fn secured(response: Response, host: &str) -> Response {
+    let policy = format!(
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; \
+         connect-src 'self' ws://{host}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+         require-trusted-types-for 'script'; trusted-types 'none'"
+    );
+    let policy = if host.is_empty() { "default-src 'none'; frame-ancestors 'none'".into() } else { policy };
+    with_policy(response, policy)
+}
+
+fn with_policy(response: Response, policy: String) -> Response {
+    response
+        .with("content-security-policy", policy)
+        .with("x-content-type-options", "nosniff")
+        .with("referrer-policy", "no-referrer")
+        .with("cross-origin-resource-policy", "same-origin")
+        .with("cache-control", "no-store")
+}
+
+/// The `Sec-WebSocket-Accept` for a decoded key (RFC 6455, section 4.2.2).
+fn accept_key(key: &[u8]) -> String {
+    const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
+    base64::encode(&Sha1::new().chain_update(base64::encode(key)).chain_update(GUID).finalize())
+}
+
+/// The addresses at which other machines can open the page that listens at `addr`: those of this machine if it listens
+/// at all interfaces. A machine without any gets its loopback address, since browsers may refuse to open 0.0.0.0.
+fn external_addrs(addr: SocketAddr) -> Vec<SocketAddr> {
+    if !addr.ip().is_unspecified() {
+        return vec![addr];
+    }
+    let is_fit = |ip: &IpAddr| !ip.is_loopback() && (ip.is_ipv4() || addr.is_ipv6());
+    // If the kernel does not list them, the operator knows the address.
+    let own = transport::local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip).filter(is_fit);
+    let own: Vec<_> = own.take(limits::WEB_URLS).map(|ip| SocketAddr::new(ip, addr.port())).collect();
+    let loopback = if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+    if own.is_empty() { vec![SocketAddr::new(loopback, addr.port())] } else { own }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_handshake_is_that_of_the_rfc() {
+        let key = base64::decode("dGhlIHNhbXBsZSBub25jZQ==").expect("base64");
+        assert_eq!(accept_key(&key), "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
+    }
+
+    #[test]
+    fn a_page_on_all_interfaces_has_the_addresses_of_the_machine() {
+        let given: SocketAddr = "192.0.2.1:80".parse().expect("valid");
+        assert_eq!(external_addrs(given), [given]);
+        let own = external_addrs("0.0.0.0:8080".parse().expect("valid"));
+        assert!(!own.is_empty() && own.iter().all(|addr| addr.port() == 8080 && addr.is_ipv4()), "{own:?}");
+    }
+}

@@ -1,0 +1,318 @@
+//! A WebSocket (RFC 6455) that carries JSON lines: each text message is a line.
+//!
+//! tungstenite encodes and decodes the frames. Its handshake, which brings most of its dependencies, is left out, since
+//! [`super`] has one. tungstenite uses a non-blocking socket, and this module waits for it.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    convert::Infallible,
+    io::{self, Read, Write},
+    net::{Shutdown, TcpStream},
+    sync::MutexGuard,
+    time::Duration,
+};
+
+use async_channel::Sender;
+use async_io::Async;
+use tungstenite::{
+    Error, Message, WebSocket,
+    protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode},
+};
+
+use crate::{
+    app::frontend::{
+        json_lines::{self, Carrier, LineSource, Sink},
+        stdio::Line,
+    },
+    base::{delay::Delay, limits, mutex::Mutex, timeout::timeout},
+    engine::api::current::{Command, Handle},
+};
+
+/// Serves one client until it disconnects or the node ends. Then `slot` is free again.
+pub(super) async fn serve(
+    stream: Async<TcpStream>,
+    early: Vec<u8>,
+    handle: Handle,
+    slot: Sender<Infallible>,
+) {
+    let is_local = stream.get_ref().peer_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
+    let handle = handle.granting(is_local);
+    let events = handle.subscribe_limited(limits::WEB_EVENT_BYTES);
+    events.listen();
+    // Otherwise an answer waits until the last one is acknowledged. If this fails, answers are only slower.
+    let _ = stream.get_ref().set_nodelay(true);
+    let socket = match stream.get_ref().try_clone() {
+        Ok(copy) => SharedSocket { stream, frames: Mutex::new(Frames::new(copy, early)) },
+        Err(e) => return log::debug!("a WebSocket has failed: {e}"),
+    };
+    let input = LineReader { socket: &socket, is_pinged: false };
+    let run =
+        json_lines::run(&handle, events, Some(input), LineWriter { socket: &socket }, Carrier::Remote).await;
+    if let Err(e) = &run {
+        log::debug!("a WebSocket has failed: {e}");
+    }
+    // The node may have ended.
+    let _ = handle.request(Command::Disconnected).await;
+    // The client may be gone, or may not read it.
+    timeout(limits::WEB_CLOSE, socket.close(close_frame(&run))).await;
+    drop(slot);
+}
+
+/// The reason for closing, for the client. `None`: the client knows it, or is gone.
+fn close_frame(run: &io::Result<()>) -> Option<CloseFrame> {
+    let (code, reason) = match run {
+        Ok(()) => (CloseCode::Away, "the node ends"),
+        Err(e) => match e.get_ref()?.downcast_ref::<Error>()? {
+            Error::Capacity(_) => (CloseCode::Size, "a message is too long"),
+            Error::Utf8(_) => (CloseCode::Invalid, "a text is not UTF-8"),
+            Error::Protocol(_) => (CloseCode::Protocol, "the client violates the WebSocket protocol"),
+            _ => return None,
+        },
+    };
+    Some(CloseFrame { code, reason: reason.into() })
+}
+
+/// A connection, shared by its reader and its writer. Both are parts of one task, so the lock is always free.
+struct SharedSocket {
+    stream: Async<TcpStream>,
+    frames: Mutex<Frames<TcpStream>>,
+}
+
+impl SharedSocket {
+    fn frames(&self) -> MutexGuard<'_, Frames<TcpStream>> {
+        self.frames.lock()
+    }
+
+    /// Waits until everything is written.
+    async fn flush(&self) -> io::Result<()> {
+        loop {
+            let is_written = self.frames().flush()?;
+            if is_written {
+                return Ok(());
+            }
+            self.stream.writable().await?;
+        }
+    }
+
+    /// Sends a close frame and reads until the client closes the connection: if it were closed with unread bytes, it
+    /// would be reset, and the last messages might be lost.
+    async fn close(&self, last: Option<CloseFrame>) -> io::Result<()> {
+        self.frames().close(last)?;
+        // This returns an error when the close frame is written.
+        let _ = self.flush().await;
+        self.stream.get_ref().shutdown(Shutdown::Write)?;
+        let mut bytes = [0; 1024];
+        loop {
+            match self.stream.get_ref().read(&mut bytes) {
+                Ok(0) => return Ok(()),
+                // A client that sends without end must not starve other tasks.
+                Ok(_) => Delay::new(limits::READ_PAUSE).await,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.stream.readable().await?,
+                Err(e) => return Err(e),
+            }
+        }
+    }
+}
+
+/// Lines from the client.
+struct LineReader<'a> {
+    socket: &'a SharedSocket,
+    /// A ping was sent, and nothing has arrived since.
+    is_pinged: bool,
+}
+
+impl LineSource for LineReader<'_> {
+    async fn next(&mut self) -> io::Result<Option<Line>> {
+        loop {
+            let next = self.socket.frames().read()?;
+            let wait = match next {
+                Next::Line(line) => {
+                    self.is_pinged = false;
+                    return Ok(Some(line));
+                }
+                Next::Closed => return Ok(None),
+                Next::Alive => {
+                    self.is_pinged = false;
+                    continue;
+                }
+                Next::Pause => {
+                    Delay::new(limits::READ_PAUSE).await;
+                    self.socket.frames().end_pause();
+                    continue;
+                }
+                Next::WaitRead => wait(&self.socket.stream, true),
+                // A client that does not read is not read either, so that the pongs to it do not pile up.
+                Next::WaitWrite => wait(&self.socket.stream, false),
+            };
+            let limit = if self.is_pinged { limits::WEB_PONG } else { limits::WEB_PING };
+            match in_time(limit, wait).await {
+                Err(e) if e.kind() == io::ErrorKind::TimedOut && !self.is_pinged => {
+                    self.is_pinged = true;
+                    self.socket.frames().ping()?;
+                }
+                other => other?,
+            }
+        }
+    }
+}
+
+async fn wait(stream: &Async<TcpStream>, is_reader: bool) -> io::Result<()> {
+    if is_reader { stream.readable().await } else { stream.writable().await }
+}
+
+/// Lines to the client.
+struct LineWriter<'a> {
+    socket: &'a SharedSocket,
+}
+
+impl Sink for LineWriter<'_> {
+    async fn write_lines(&self, lines: &str) -> io::Result<()> {
+        for line in lines.split_terminator('\n') {
+            self.socket.frames().push(&super::wording::for_page(line))?;
+        }
+        in_time(limits::WEB_WRITE, self.socket.flush()).await
+    }
+}
+
+async fn in_time(time: Duration, part: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    let late = || Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not respond"));
+    timeout(time, part).await.unwrap_or_else(late)
+}
+
+/// WebSocket frames on a non-blocking stream. It has no clock.
+pub struct Frames<S> {
+    ws: WebSocket<Throttled<S>>,
+}
+
+/// The result of a read.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Next {
+    Line(Line),
+    /// A frame that is not a line, such as a pong.
+    Alive,
+    /// Wait until the stream is readable.
+    WaitRead,
+    /// Wait until the stream is writable.
+    WaitWrite,
+    /// Pause, because other tasks must run.
+    Pause,
+    /// The client has closed the connection.
+    Closed,
+}
+
+impl<S: Read + Write> Frames<S> {
+    /// `early`: bytes that were read already.
+    pub fn new(stream: S, early: Vec<u8>) -> Self {
+        let config = WebSocketConfig::default()
+            .read_buffer_size(limits::WEB_READ_BYTES)
+            // Written frames wait for a flush. The callers limit them.
+            .write_buffer_size(usize::MAX - 1)
+            .max_message_size(Some(limits::WEB_MESSAGE_BYTES))
+            .max_frame_size(Some(limits::WEB_MESSAGE_BYTES));
+        let stream = Throttled { stream, left: limits::WEB_TURN_BYTES, is_blocked: false };
+        Self { ws: WebSocket::from_partially_read(stream, early, Role::Server, Some(config)) }
+    }
+
+    pub fn read(&mut self) -> io::Result<Next> {
+        match self.ws.read() {
+            Ok(Message::Text(text)) if text.len() > limits::LINE_BYTES => Ok(Next::Line(Line::TooLong)),
+            Ok(Message::Text(text)) => Ok(Next::Line(Line::Text(text.as_str().into()))),
+            Ok(Message::Binary(_)) => Ok(Next::Line(Line::NotText)),
+            Ok(Message::Close(_)) | Err(Error::ConnectionClosed) => Ok(Next::Closed),
+            Ok(_) => Ok(Next::Alive),
+            Err(e) if would_block(&e) => {
+                let stream = self.ws.get_ref();
+                Ok(match (stream.is_blocked, stream.left) {
+                    (true, _) if !self.flush()? => Next::WaitWrite,
+                    (_, 0) => Next::Pause,
+                    _ => Next::WaitRead,
+                })
+            }
+            Err(e) => Err(failed(e)),
+        }
+    }
+
+    /// The pause is over.
+    pub fn end_pause(&mut self) {
+        self.ws.get_mut().left = limits::WEB_TURN_BYTES;
+    }
+
+    /// Queues a line. The next [`Self::flush`] writes what the stream accepts.
+    pub fn push(&mut self, line: &str) -> io::Result<()> {
+        unless_blocked(self.ws.write(Message::text(line)))
+    }
+
+    fn ping(&mut self) -> io::Result<()> {
+        unless_blocked(self.ws.send(Message::Ping(Default::default())))
+    }
+
+    /// Returns whether everything is written.
+    pub fn flush(&mut self) -> io::Result<bool> {
+        match self.ws.flush() {
+            Ok(()) => Ok(true),
+            Err(e) if would_block(&e) => Ok(false),
+            Err(e) => Err(failed(e)),
+        }
+    }
+
+    fn close(&mut self, last: Option<CloseFrame>) -> io::Result<()> {
+        match last {
+            Some(_) => unless_blocked(self.ws.close(last)),
+            None => Ok(()),
+        }
+    }
+}
+
+fn would_block(e: &Error) -> bool {
+    matches!(e, Error::Io(e) if e.kind() == io::ErrorKind::WouldBlock)
+}
+
+/// Ignores that the stream would block: unwritten frames stay queued.
+fn unless_blocked(result: Result<(), Error>) -> io::Result<()> {
+    match result {
+        Err(e) if !would_block(&e) => Err(failed(e)),
+        _ => Ok(()),
+    }
+}
+
+fn failed(e: Error) -> io::Error {
+    match e {
+        Error::Io(e) => e,
+        other => io::Error::other(other),
+    }
+}
+
+/// A stream that is read only up to a limit per turn, and not at all while it accepts no writes.
+struct Throttled<S> {
+    stream: S,
+    /// Bytes until the next pause.
+    left: usize,
+    /// The last write would have blocked.
+    is_blocked: bool,
+}
+
+impl<S: Read> Read for Throttled<S> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.left == 0 || self.is_blocked {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let most = buffer.len().min(self.left);
+        let length = self.stream.read(&mut buffer[..most])?;
+        self.left -= length;
+        Ok(length)
+    }
+}
+
+impl<S: Write> Write for Throttled<S> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.stream.write(bytes);
+        self.is_blocked = matches!(&written, Err(e) if e.kind() == io::ErrorKind::WouldBlock);
+        written
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.flush()
+    }
+}

@@ -1,0 +1,102 @@
+//! The token that clients need.
+
+use std::{fmt, fs, io, os::unix::fs::MetadataExt, path::Path};
+
+use subtle::ConstantTimeEq;
+
+use crate::{
+    app::frontend::json::hex,
+    base::{limits, random, store::StateFile, text_input},
+};
+
+pub(super) struct Token {
+    /// Random bytes in hexadecimal.
+    word: String,
+    /// A write that has failed is tried again for as long as this lives.
+    _file: StateFile,
+}
+
+impl Token {
+    /// The token in a file, which is created if it is missing. Without a file each start has a new token.
+    pub(super) fn load(path: Option<&Path>) -> io::Result<Self> {
+        // A longer file is no token.
+        let (file, bytes) = StateFile::open_cache(path, limits::WEB_TOKEN_FILE_BYTES);
+        if let (Some(path), Some(bytes)) = (path, bytes) {
+            let text = text_input::decode(&bytes);
+            let word =
+                text_input::entries(&text).next().map_or("", |(_, line)| text_input::without_comment(line));
+            let is_token =
+                word.len() == 2 * limits::WEB_TOKEN_BYTES && word.bytes().all(|b| b.is_ascii_hexdigit());
+            if is_token && fs::metadata(path).is_ok_and(|file| file.mode() & 0o077 == 0) {
+                return Ok(Self { word: word.into(), _file: file });
+            }
+            let name = path.display();
+            log::warn!("a new token replaces the one in '{name}', which is invalid or open to other users");
+            if !is_token && !word.is_empty() {
+                file.set_damaged();
+            }
+        }
+        let token = Self::new()?;
+        file.write_now(format!("{token}\n").into_bytes());
+        Ok(Self { _file: file, ..token })
+    }
+
+    /// Generates a token.
+    fn new() -> io::Result<Self> {
+        let bytes: [u8; limits::WEB_TOKEN_BYTES] = random::bytes()?;
+        Ok(Self { word: hex(&bytes), _file: StateFile::default() })
+    }
+
+    /// Compares in constant time, so that the duration reveals only the length.
+    pub(super) fn is(&self, word: &str) -> bool {
+        self.word.as_bytes().ct_eq(word.as_bytes()).into()
+    }
+}
+
+impl fmt::Display for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.word)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+    use crate::base::files::TestDir;
+
+    #[test]
+    fn the_file_keeps_the_token_while_it_is_private_and_whole() {
+        let dir = TestDir::new();
+        let path = dir.0.join("web-token");
+        let load = || Token::load(Some(&path)).expect("a token").to_string();
+        let first = load();
+        assert_eq!(fs::metadata(&path).expect("there").mode() & 0o777, 0o600);
+        assert_eq!(load(), first);
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).expect("chmod");
+        let second = load();
+        assert_ne!(second, first, "others could read it");
+        assert_eq!(load(), second);
+        for broken in ["", "x", &second[1..], &format!("{second}{second}")] {
+            fs::write(&path, broken).expect("writes");
+            assert_ne!(load(), second, "{broken}");
+        }
+        assert_ne!(Token::load(None).expect("random").to_string(), load());
+        let nowhere = path.join("web-token");
+        assert!(Token::load(Some(&nowhere)).is_ok(), "a page without a file is better than none");
+    }
+
+    #[test]
+    fn tokens_differ_and_only_the_whole_token_is_valid() {
+        let (one, other) = (Token::new().expect("random"), Token::new().expect("random"));
+        let word = one.to_string();
+        assert_eq!(word.len(), 2 * limits::WEB_TOKEN_BYTES);
+        assert!(one.is(&word) && !other.is(&word) && one.word != other.word);
+        for wrong in
+            ["", &word[1..], &word.to_ascii_uppercase().replace(char::is_numeric, "A"), &format!("{word}0")]
+        {
+            assert!(!one.is(wrong), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The node's own sentences, as the page gets them: without a shell's commands for what the page has a button for. Pure.
+
+use std::borrow::Cow;
+
+/// The beginnings of the lines that have such sentences, and no texts of peers.
+const LINES: [&str; 6] = [
+    r#"{"event":"error""#,
+    r#"{"event":"file""#,
+    r#"{"event":"pairing_failed""#,
+    r#"{"event":"ok","cmd":"status""#,
+    r#"{"event":"ok","cmd":"files""#,
+    r#"{"event":"ok","cmd":"cancel_file""#,
+];
+
+/// All from the first text to the end of the second one becomes the third.
+const PHRASES: [[&str; 3]; 8] = [
+    [
+        "on that machine, type 'warren allow ",
+        "--allow-files",
+        "its user can give you the right to send files",
+    ],
+    ["; 'warren contacts' lists them", "makes one", "; pair with it first"],
+    ["'warren contacts remove ", "'\"", "remove that contact\""],
+    [": --mainline or /mainline on turns", " it on", "; turn it on"],
+    ["it is off, or lacks", " --mainline", "it is off, or has that turned off"],
+    ["the DHT (", "--mainline)", "BitTorrent's DHT"],
+    [
+        "no bootstrap peer was named, and none",
+        "type an invitation",
+        "invite others, or join by an invitation",
+    ],
+    ["; leave --room out", ": the end", ": the end"],
+];
+
+pub(super) fn for_page(line: &str) -> Cow<'_, str> {
+    let mut line = Cow::from(line);
+    if LINES.iter().any(|start| line.starts_with(start)) {
+        for [first, last, new] in PHRASES {
+            // Within one string, whatever a file is called.
+            while let Some((before, rest)) = line.split_once(first)
+                && let Some((_, after)) = rest.split_once(last).filter(|(between, _)| !between.contains('"'))
+            {
+                line = [before, new, after].concat().into();
+            }
+        }
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_sentences_of_the_node_are_changed() {
+        let cause =
+            r#""cause":"no; on that machine, type 'warren allow X files', or configure --allow-files"}"#;
+        assert_eq!(
+            for_page(&format!(r#"{{"event":"file",{cause}"#)),
+            r#"{"event":"file","cause":"no; its user can give you the right to send files"}"#
+        );
+        let message = format!(r#"{{"event":"message",{cause}"#);
+        assert_eq!(for_page(&message), message);
+        let named = r#"{"event":"file","name":"the DHT (","cause":"--mainline)"}"#;
+        assert_eq!(for_page(named), named);
+    }
+
+    #[test]
+    fn each_phrase_is_one_that_the_node_says() {
+        let sources = [
+            include_str!("../../../engine/api/advice.rs"),
+            include_str!("../../../engine/directory/paired.rs"),
+            include_str!("../../../engine/meeting/obstacle.rs"),
+            include_str!("../../../engine/node/contacts.rs"),
+            include_str!("../../../engine/node/meeting.rs"),
+            include_str!("../../../engine/node/pairing.rs"),
+            include_str!("../../../engine/transfers/service.rs"),
+        ];
+        let lines = sources.concat();
+        let all: String = lines.split("\\\n").map(str::trim_start).collect();
+        for [first, last, _] in PHRASES {
+            assert!(all.split_once(first).is_some_and(|(_, rest)| rest.contains(last)), "{first}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The examination behind `warren nat`: STUN requests from a socket of its own, and one port mapping as a test.
+
+use std::{
+    future::poll_fn,
+    net::SocketAddr,
+    task::{Poll, ready},
+    time::Instant,
+};
+
+use heapless::LinearMap;
+use libp2p::{Transport as _, core::transport::ListenerId, identity::Keypair};
+use smol::Executor;
+
+use super::NatReport;
+use crate::{
+    base::{limits, metrics::DialOutcome, task, timeout::timeout},
+    engine::{api::advice::remedy, settings::NatConfig},
+    net::{
+        named_hosts::NamedHost,
+        nat::{
+            portmap,
+            report::NatSummary,
+            stun::{
+                Family,
+                driver::{self, Event},
+                verdict::{Filtering, Verdict},
+            },
+            uplinks::Uplinks,
+        },
+        transport::{
+            self,
+            quic::{self, DatagramKind},
+        },
+    },
+};
+
+/// The verdict on the NAT of each IP family.
+type Verdicts = LinearMap<Family, Verdict, { limits::FAMILIES }>;
+
+/// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without IPv4.
+///
+/// # Errors
+/// There is no socket, or the system has no random numbers. The error is a message for humans.
+pub fn run(config: &NatConfig) -> Result<NatReport, String> {
+    let executor = Executor::new();
+    smol::future::block_on(executor.run(examine(config, &executor)))
+}
+
+async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<NatReport, String> {
+    let interfaces = transport::local_networks().unwrap_or_default();
+    let mut uplinks = Uplinks::start();
+    let found = poll_fn(|cx| {
+        while uplinks.lacks_nat64() {
+            ready!(uplinks.poll(cx));
+        }
+        Poll::Ready(())
+    });
+    timeout(limits::NAT64_REPORT, found).await;
+    let (mut quic, driver) = quic::Transport::new(&Keypair::generate_ed25519()).map_err(|e| e.to_string())?;
+    let quic_task = task::spawn(executor, driver);
+    for addr in &config.listen {
+        // A machine without IPv6 still has IPv4.
+        if let Err(e) = quic.listen_on(ListenerId::next(), addr.clone()) {
+            log::info!("no STUN requests from {addr}: {e}");
+        }
+    }
+    let with = driver::Config {
+        servers: config.servers.clone(),
+        named: config.servers.len(),
+        ..driver::Config::default()
+    };
+    let (driver, stun) = driver::new(quic.datagrams(DatagramKind::Stun), with).map_err(|e| e.to_string())?;
+    let stun_task = task::spawn(executor, driver);
+    stun.addresses_changed();
+    let mut verdicts = Verdicts::new();
+    let begun = Instant::now();
+    if !config.servers.is_empty() {
+        timeout(limits::NAT_REPORT, collect_verdicts(&stun.events, &mut verdicts)).await;
+    }
+    let port = quic.datagrams(DatagramKind::Punch).local_addrs().first().map(SocketAddr::port);
+    let routers = match port.filter(|_| config.portmap) {
+        Some(port) => {
+            portmap::probe(port, executor, limits::NAT_REPORT.saturating_sub(begun.elapsed())).await
+        }
+        None => Vec::new(),
+    };
+    log::debug!("the examination took {:.1} s", begun.elapsed().as_secs_f64());
+    let hosts = stun.named.report(Instant::now());
+    let is_unknown =
+        |host: &NamedHost| host.cause.as_ref().is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
+    let has_no_servers = hosts.iter().all(is_unknown);
+    drop((quic_task, stun_task));
+    Ok(NatReport {
+        interfaces,
+        uplinks: uplinks.infos(),
+        lacks_nat64: uplinks.lacks_nat64(),
+        nats: Family::ALL.iter().filter_map(|family| verdicts.get(family)).map(NatSummary::of).collect(),
+        has_no_servers,
+        routers,
+        advice: hosts.first().filter(|_| has_no_servers).map(remedy),
+    })
+}
+
+/// Collects verdicts until each IP family has a complete one.
+async fn collect_verdicts(events: &async_channel::Receiver<Event>, verdicts: &mut Verdicts) {
+    while let Ok(event) = events.recv().await {
+        let Event::Verdict(verdict) = event else { continue };
+        // The table has a slot for each family.
+        let _ = verdicts.insert(verdict.family, *verdict);
+        let is_known = |verdict: &Verdict| verdict.filtering != Filtering::Unknown;
+        if verdicts.is_full() && verdicts.values().all(is_known) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Starts other programs for `warren ssh` and `warren serve`.
+
+use std::{
+    io,
+    os::{fd::BorrowedFd, unix::process::CommandExt as _},
+    process::Command,
+};
+
+use rustix::process::Pid;
+
+use super::os_text::decode;
+
+/// Replaces this process by ssh, and returns if that fails. `words` begins with the program's name.
+pub(super) fn ssh(words: &[String]) -> io::Error {
+    Command::new("ssh").args(words.iter().skip(1).map(decode)).exec()
+}
+
+/// See [`warren::face::ctl::Spawn`].
+pub(super) fn spawn(
+    words: &[String],
+    variable: &str,
+    [input, output]: [BorrowedFd<'_>; 2],
+) -> io::Result<Pid> {
+    let (program, args) = words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+    let child = Command::new(decode(program))
+        .args(args.iter().map(decode))
+        .envs(variable.split_once('='))
+        .stdin(input.try_clone_to_owned()?)
+        .stdout(output.try_clone_to_owned()?)
+        .process_group(0)
+        .spawn()?;
+    Ok(Pid::from_child(&child))
+}

@@ -1,0 +1,478 @@
+//! The subcommands: each runs with a valid configuration until it ends.
+
+pub(crate) mod clients;
+mod named;
+pub(crate) mod pairing;
+mod shared;
+
+use std::{
+    io::{self, IsTerminal},
+    net::SocketAddr,
+    sync::Arc,
+};
+
+use smol::{Executor, Task, future};
+
+use self::named::Named;
+use crate::{
+    app::{
+        cli::{self, current::NodeOptions},
+        frontend::{
+            control::{Control, ControlError},
+            ctl, fleet, json,
+            json_lines::{self, Carrier},
+            metrics::MetricsServer,
+            mqtt::MqttServer,
+            stdio::{Lines, Output},
+            terminal,
+            web::WebServer,
+        },
+        nat_report,
+    },
+    base::{
+        accounts::Account,
+        bell::WhenWoken,
+        delay::Delay,
+        faults::{Kind, faults},
+        features,
+        identity::{self, IdentityError},
+        limits,
+        logs::{self, LogConfig},
+        model::spelling,
+        on_thread,
+        signals::Signals,
+        standard_streams::{print, print_error, waiting},
+        task,
+        timeout::timeout,
+    },
+    embed::Host,
+    engine::{
+        api::current::{Command, Handle},
+        node::{Node, StartFault},
+        ports,
+        settings::{
+            self,
+            current::{Config, ConfigError, IdConfig, IdentitySource, NatConfig},
+            name_notes::NameNotes,
+        },
+        state_dir::{NoKey, token_rights},
+    },
+};
+
+/// Why the program ends without success.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Fault {
+    /// The command line or a configuration file is wrong.
+    #[error("{0}")]
+    Usage(#[from] ConfigError),
+    #[error("{0}")]
+    Completions(#[from] cli::NoCompletions),
+    #[error("{0}")]
+    Identity(#[from] IdentityError),
+    #[error("another warren uses the identity file '{0}'; give this one its own with --identity")]
+    InUse(String),
+    #[error("{0}")]
+    Start(#[from] StartFault),
+    #[error("--{option} '{addr}' cannot be used: {why}; give --{option} another address")]
+    Bind { option: &'static str, addr: SocketAddr, why: io::Error },
+    #[error("standard input or output failed: {0}")]
+    Stdio(io::Error),
+    #[error("cannot examine the NAT of this machine: {0}")]
+    Nat(String),
+    #[error("cannot start a thread: {0}; a limit on processes or memory is too low for this program")]
+    Threads(io::Error),
+    #[error("cannot receive signals: {0}")]
+    Signals(io::Error),
+    /// There is no control socket, although the operator named one.
+    #[error("{0}")]
+    Control(String),
+    #[error("the node has ended without saving all: {0}")]
+    Unsaved(String),
+    #[error(
+        "there is no home directory for a key, so no node would have this peer ID; give --identity or --state-dir"
+    )]
+    NoHome,
+    /// `warren ctl` failed.
+    #[error("{why}")]
+    Ctl { code: u8, why: String },
+}
+
+impl Fault {
+    /// The exit code. docs/configuration.md lists them.
+    pub(crate) fn code(&self) -> u8 {
+        match self {
+            Fault::Usage(_) | Fault::Completions(_) => 2,
+            Fault::Ctl { code, .. } => *code,
+            _ => 1,
+        }
+    }
+}
+
+impl From<NoKey> for Fault {
+    fn from(why: NoKey) -> Self {
+        match why {
+            NoKey::File(e) => Fault::Identity(e),
+            NoKey::InUse(path) => Fault::InUse(path),
+        }
+    }
+}
+
+/// `warren run` and `warren relay`. `trim` gives freed memory back to the system.
+pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
+    let is_check = args.check;
+    let config = configure(args)?;
+    // A node warns of a room when it joins it.
+    for room in config.rooms.iter().filter(|_| is_check).chain(&config.batch_texts) {
+        spelling::doubt("room", room.as_str()).inspect(|doubt| print_error(doubt));
+    }
+    if let Some(nick) = config.nick.as_ref().filter(|nick| nick.as_str().starts_with(spelling::is_quote)) {
+        spelling::doubt("nickname", nick.as_str()).inspect(|doubt| print_error(doubt));
+    }
+    if is_check {
+        return Ok(());
+    }
+    // A node that has nothing to say still starts: it may be the only way into its machine.
+    let has_input = config.stdin && (config.rooms.is_empty() || !config.json && !io::stdin().is_terminal());
+    if let Some(file) = config.source.empty_file.as_ref().filter(|_| has_input || !config.publish.is_empty())
+    {
+        let why = "it names no room; put a room or an invitation into it, or give --room".into();
+        return Err(ConfigError::RoomFile { file: file.into(), why }.into());
+    }
+    node(config, trim, None)
+}
+
+/// The configuration of a node that a user starts.
+fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
+    let found = settings::user_file().filter(|_| args.config.is_none() && args.mode == cli::Mode::Run);
+    if found.is_some() {
+        args.config.clone_from(&found);
+    }
+    let mut config = Config::read(args, found.is_some())?;
+    let is_chat = features::EDITOR.is_built && config.stdin && !config.json;
+    config.is_interactive = is_chat && io::stdin().is_terminal() && io::stdout().is_terminal();
+    if let Some(file) = found {
+        let note = format!("options are read from '{file}'");
+        logs::set(config.log);
+        // Without -v the log has only warnings, and nobody may have this file in mind.
+        if config.is_interactive { print_error(&note) } else { log::warn!("{note}") }
+    }
+    Ok(config)
+}
+
+/// `warren id`.
+pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
+    let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
+    // It is the identity that `warren run` has.
+    if let (true, config @ Some(_)) = (is_usual, settings::user_file()) {
+        let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
+        (args.identity, args.state_dir) = of_file.source.key_options();
+    }
+    let config = IdConfig::check(args)?;
+    logs::set(LogConfig::default());
+    let key = match &config.identity {
+        IdentitySource::File(path) | IdentitySource::State(path) => {
+            identity::load_or_create(path, config.generate)?
+        }
+        IdentitySource::Seed(seed) => identity::from_seed(*seed),
+        IdentitySource::Temporary if config.identity_out.is_none() => return Err(Fault::NoHome),
+        IdentitySource::Temporary => (config.generate)(),
+    };
+    if let Some(path) = &config.identity_out {
+        identity::save(&key, path)?;
+    }
+    let public = key.public();
+    let (peer, encoded) = (public.to_peer_id(), public.encode_protobuf());
+    // Other commands go to a service, whose key is elsewhere.
+    if features::CONTROL.is_built
+        && is_usual
+        && let Some(running) = ctl::of_running_node("peerId").filter(|running| *running != peer.to_base58())
+    {
+        print_error(&format!(
+            "the node that runs here has another key than this one; its peer ID is {running}"
+        ));
+    }
+    let kind = identity::kind(&key);
+    let text = match config.json {
+        true => json::identity(&peer, kind, &encoded) + "\n",
+        false if config.is_short => format!("{peer}\n"),
+        false => format!("peer ID     {peer}\npublic key  {kind} {}\n", json::hex(&encoded)),
+    };
+    print(&text).map_err(Fault::Stdio)
+}
+
+/// `warren nat`.
+pub(crate) fn show_nat(args: cli::current::Nat) -> Result<(), Fault> {
+    let config = NatConfig::check(args)?;
+    logs::set(LogConfig::default());
+    on_thread::start_reactor().map_err(Fault::Threads)?;
+    let _waiting = waiting(&"answers of the router and of STUN servers");
+    let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
+    let running = features::CONTROL.is_built.then(ctl::advice).flatten();
+    found.advice = found.advice.take().or(running).or_else(|| found.relay_advice());
+    let text = if config.json { json::nat_report(&found) + "\n" } else { found.to_string() };
+    print(&text).map_err(Fault::Stdio)
+}
+
+/// `warren completions`.
+pub(crate) fn show_completions(args: cli::current::Completions) -> Result<(), Fault> {
+    print(args.script()?).map_err(Fault::Stdio)
+}
+
+/// What a running node does before its terminal begins. If the result is `false`, it ends instead.
+type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
+
+fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
+    logs::set(config.log);
+    on_thread::start_reactor().map_err(Fault::Threads)?;
+    if features::HAS_TUNNELS {
+        ports::raise_file_limit();
+    }
+    let host = Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT)?;
+    config.name_notes = NameNotes::of(&config);
+    if features::HISTORY.is_built {
+        config.settle_memory();
+    }
+    if let Some(path) = &config.identity_out {
+        identity::save(&host.key, path)?;
+    }
+    run_node(config, &host, trim, prelude)
+}
+
+/// Runs a node with its faces and servers until it ends.
+fn run_node(
+    mut config: Config,
+    host: &Host,
+    trim: Option<fn()>,
+    prelude: Option<Prelude>,
+) -> Result<(), Fault> {
+    let executor = &host.executor;
+    // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
+    let is_reloadable = config.source.is_reloadable();
+    let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
+    let hangups = is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
+    let control = open_control(&config.control)?;
+    let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
+    let output = Output::stdout().map_err(Fault::Stdio)?;
+    let metrics = bind("metrics", config.metrics, MetricsServer::bind)?;
+    let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
+    let web = bind("web", config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
+    // Before the node starts, since `--history` may name the former path of this file.
+    let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
+    let (node, handle) = host.start(&config)?;
+    open_mqtt(&mut config, host, &handle)?;
+    if let Some(metrics) = metrics {
+        when_open(executor, &handle, metrics, MetricsServer::run).detach();
+    }
+    if features::FLEET.is_built {
+        task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
+    }
+    if let Some(trim) = trim {
+        task::spawn(executor, keep_trimming(trim)).detach();
+    }
+    handle.set_live_default(config.live);
+    let events = handle.subscribe();
+    if input.is_some() {
+        events.listen();
+    }
+    let control = control
+        .filter(|_| features::CONTROL.is_built)
+        .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
+    let web = web.map(|web| when_open(executor, &page_handle(&config, &handle), web, WebServer::run));
+    if let Some(hangups) = hangups {
+        task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
+    }
+    let stop = handle_signals(signals, handle.clone());
+    let ending = handle.clone();
+    // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.
+    let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
+    let face = async {
+        if features::PAIRING.is_built
+            && let Some(prelude) = prelude
+            && !prelude(handle.clone()).await
+        {
+            return Ok(());
+        }
+        match config.json {
+            true => json_lines::run(&handle, events, input, output, Carrier::Stdio).await,
+            false => terminal::serve(handle, events, input, output, history, is_calm).await,
+        }
+    };
+    let mut result = Ok(false);
+    host.run(Box::pin(async {
+        result = run_to_end(node, &ending, face, stop).await;
+        if matches!(result, Ok(true) | Err(Fault::Unsaved(_))) {
+            // The clients of the servers receive the last events, unless they do not read.
+            let finished = async {
+                for server in [control, web].into_iter().flatten() {
+                    server.await;
+                }
+            };
+            timeout(limits::GOODBYE, finished).await;
+        }
+    }));
+    result.map(drop)
+}
+
+/// The handle of the node's page, with the rights of its token.
+fn page_handle(config: &Config, handle: &Handle) -> Handle {
+    let has_grants = config.source.has_web_grants();
+    let limited = config.kept.as_ref().filter(|kept| !has_grants && token_rights::is_limited(kept));
+    if let Some(kept) = limited {
+        log::warn!(
+            "the page's token may be from warren 0.2, so the page cannot pair, grant rights or download files; for that, \
+             delete '{}' and restart",
+            kept.web_token.display()
+        );
+    }
+    handle.clone().granting(has_grants).limited(limited.is_some())
+}
+
+/// Starts the MQTT server, if there is one.
+fn open_mqtt(config: &mut Config, host: &Host, handle: &Handle) -> Result<(), Fault> {
+    if features::MQTT.is_built
+        && let Some(mqtt) = config.mqtt.take()
+        && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
+    {
+        let (bytes, _entered) = (config.keep.retained_bytes(), Account::Mqtt.enter());
+        let (stored, files, origins) = (
+            crate::app::frontend::mqtt::SessionFile::new(config, &host.key),
+            config.mqtt_files.clone(),
+            config.web_origins.clone(),
+        );
+        when_open(&host.executor, handle, server, move |server, _, handle| {
+            let server = server.guarded(files, origins).storing(stored);
+            server.serve(mqtt, bytes, handle)
+        })
+        .detach();
+    }
+    Ok(())
+}
+
+async fn keep_trimming(trim: fn()) {
+    loop {
+        Delay::new(limits::HEAP_TRIM).await;
+        trim();
+    }
+}
+
+/// Runs a server as soon as it is open, unless the node has ended before.
+fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
+    executor: &Arc<Executor<'static>>,
+    handle: &Handle,
+    server: Named<T>,
+    serve: impl FnOnce(T, Arc<Executor<'static>>, Handle) -> F + Send + 'static,
+) -> Task<()> {
+    let (spawner, handle) = (executor.clone(), handle.clone());
+    task::spawn(executor, async move {
+        if let Some(server) = server.opened(&handle).await {
+            serve(server, spawner, handle).await;
+        }
+    })
+}
+
+/// Listens at the address of an option, if it was given.
+fn bind<T: Send + 'static>(
+    option: &'static str,
+    addr: Option<SocketAddr>,
+    listen: impl Fn(SocketAddr) -> io::Result<T> + Send + 'static,
+) -> Result<Option<Named<T>>, Fault> {
+    let Some(addr) = addr else { return Ok(None) };
+    let is_permanent = |e: &io::Error| e.kind() == io::ErrorKind::PermissionDenied;
+    Named::open(format!("--{option} {addr}"), move || listen(addr), is_permanent)
+        .map(Some)
+        .map_err(|why| Fault::Bind { option, addr, why })
+}
+
+/// Opens the control socket. A failure that does not pass is fatal only if the operator named the path.
+fn open_control(wanted: &settings::ControlSocket) -> Result<Option<Named<Control>>, Fault> {
+    match wanted {
+        _ if !features::CONTROL.is_built => Ok(None),
+        settings::ControlSocket::At(path) => {
+            let (option, path) = (format!("--control {}", path.display()), path.clone());
+            Named::open(option, move || Control::new(&path), ControlError::is_permanent)
+                .map(Some)
+                .map_err(|e| Fault::Control(e.to_string()))
+        }
+        settings::ControlSocket::Usual(path) => Ok(Control::new(path)
+            .inspect_err(|e| {
+                let message = format!("{e}; this node runs without a control socket");
+                faults!(Kind::Unavailable).begin(&path.display(), message);
+            })
+            .ok()
+            .map(Named::from)),
+        settings::ControlSocket::Off => Ok(None),
+    }
+}
+
+/// Runs the node and its face. After the node has ended, the face may take a little longer to write the last events. If
+/// the face ends first, for example because its output was closed, the node says goodbye to its peers and ends, too.
+/// Returns whether the node has ended in an orderly way.
+async fn run_to_end(
+    node: Node,
+    handle: &Handle,
+    face: impl Future<Output = io::Result<()>>,
+    stop: impl Future<Output = ()>,
+) -> Result<bool, Fault> {
+    let face = std::pin::pin!(face);
+    // Face and node share a task, and each would be polled for the wake-ups of the other.
+    let mut face = WhenWoken::new(face);
+    let saved = node.saved();
+    let until_saved = || async {
+        while saved.get().is_none() {
+            Delay::new(limits::DELIVERY_LOOK).await;
+        }
+    };
+    let (ended, has_node_ended) = {
+        let node = async {
+            node.run().await;
+            None
+        };
+        let closed = async { Some((&mut face).await) };
+        let stop = async {
+            stop.await;
+            // Some supervisors signal both the process and its group.
+            timeout(limits::GOODBYE, until_saved()).await;
+            None
+        };
+        let node = std::pin::pin!(future::or(node, stop));
+        let mut node = WhenWoken::new(node);
+        match future::or(closed, &mut node).await {
+            Some(result) => {
+                handle.stop();
+                let late = async {
+                    until_saved().await;
+                    Delay::new(limits::GOODBYE).await;
+                    false
+                };
+                (result, future::or(async { node.await.is_none() }, late).await)
+            }
+            None => (timeout(limits::GOODBYE, face).await.unwrap_or(Ok(())), true),
+        }
+    };
+    let cut = saved.get().is_none().then(|| "a second signal came before its files were written".into());
+    if let Some(why) = handle.faults.why_unsaved().or(cut) {
+        return Err(Fault::Unsaved(why));
+    }
+    match ended {
+        Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(Fault::Stdio(e)),
+        _ => Ok(has_node_ended),
+    }
+}
+
+/// The first signal stops the node in an orderly way, the second one at once.
+async fn handle_signals(signals: Signals, handle: Handle) {
+    signals.next().await;
+    handle.stop();
+    signals.next().await;
+}
+
+/// SIGHUP reloads the files of the configuration.
+async fn keep_reloading(hangups: Signals, handle: Handle) {
+    loop {
+        hangups.next().await;
+        // All that have come so far would read the same files.
+        while hangups.take() {}
+        // The node logs the result.
+        drop(handle.request(Command::Reload).await);
+    }
+}

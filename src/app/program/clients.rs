@@ -1,0 +1,256 @@
+//! The subcommands that are clients of a node, and the node that some of them run if there is none.
+
+use std::{env, io, net::Shutdown, os::unix::net::UnixStream, thread::JoinHandle, time::Instant};
+
+use smol::future;
+
+pub(crate) use super::shared::SPAWN;
+use super::{
+    Fault, handle_signals,
+    shared::{self, Place},
+};
+use crate::{
+    app::{
+        cli::current as cli,
+        frontend::{
+            control::{self, Control},
+            ctl::{self, CtlError, OwnNode},
+        },
+    },
+    base::{
+        features::{self, Feature},
+        identity, limits, logs,
+        mutex::Mutex,
+        on_thread,
+        signals::Signals,
+        standard_streams::print,
+    },
+    embed::Host,
+    engine::{
+        api::Handle,
+        ports,
+        settings::current::{Config, IdentitySource, MainlineConfig, user_file},
+        state_dir::NoKey,
+    },
+};
+
+/// The node of this process, if its client has upgraded and so cannot ask it to quit.
+static OWN_NODE: Mutex<Option<(Handle, JoinHandle<()>)>> = Mutex::new(None);
+
+/// `warren ctl`, and its commands that work without that word.
+pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
+    let name = given.path.last().copied().unwrap_or_default();
+    client(features::CONTROL, || {
+        ctl::run_command(&cli::Ctl::new(&given.shared), name, &given.own, users_node)
+    })
+}
+
+/// `warren invite`.
+pub(crate) fn invite(args: cli::Invite) -> Result<(), Fault> {
+    client(features::CONTROL, || ctl::print_invitation(args))
+}
+
+/// `warren page`.
+pub(crate) fn page(args: cli::Page) -> Result<(), Fault> {
+    client(if features::HAS_BROWSERS { features::CONTROL } else { features::WEBSOCKET }, || {
+        ctl::print_page(args)
+    })
+}
+
+/// `warren pub`.
+pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
+    client(features::CONTROL, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::send_to_room(args, &|wanted| own_node(wanted, &options))
+    })
+}
+
+/// `warren sub`.
+pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
+    client(features::CONTROL, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::print_room(args, &|wanted| own_node(wanted, &options))
+    })
+}
+
+/// `warren forward`.
+pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
+    if features::HAS_TUNNELS && args.ports.is_empty() && env::var_os(shared::VARIABLE).is_some() {
+        let cli::Forward { bootstrap, mainline, mainline_node, .. } = args;
+        let options = cli::NodeOptions { bootstrap, mainline, mainline_node, ..cli::NodeOptions::default() };
+        return run_shared(options).or_else(|why| print(&why)).map_err(Fault::Stdio);
+    }
+    client(features::FORWARD, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::forward_port(args, &|wanted| own_node(wanted, &options))
+    })
+}
+
+/// `warren ssh`. `execute` replaces this process by `ssh` with these arguments, or returns why it cannot.
+pub(crate) fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Fault> {
+    client(features::FORWARD, || {
+        let error = execute(&ctl::ssh_arguments(args)?);
+        Err(CtlError::Failed(format!("cannot run 'ssh': {error}; install OpenSSH, or use 'warren forward'")))
+    })
+}
+
+/// `warren serve`.
+pub(crate) fn serve(args: cli::Serve, spawn: ctl::Spawn) -> Result<(), Fault> {
+    client(features::REQUESTS, || ctl::answer_requests(args, spawn))
+}
+
+/// `warren ask`.
+pub(crate) fn ask(args: cli::Ask) -> Result<(), Fault> {
+    client(features::REQUESTS, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::ask_peer(args, &|wanted| own_node(wanted, &options))
+    })
+}
+
+/// Inlined, so that a build without the feature has none of `run`.
+#[inline(always)]
+pub(crate) fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Fault> {
+    match feature.is_built {
+        true => finish(run()),
+        false => Err(Fault::Ctl { code: 1, why: format!("this warren was built without {}", feature.noun) }),
+    }
+}
+
+fn finish(result: Result<(), CtlError>) -> Result<(), Fault> {
+    let node = OWN_NODE.lock().take();
+    if let Some((handle, thread)) = node {
+        handle.stop();
+        // It fails only after a panic, which was reported.
+        let _ = thread.join();
+    }
+    if features::HAS_TUNNELS {
+        shared::leave();
+    }
+    ctl::unless_closed(result).map_err(|e| Fault::Ctl { code: e.code(), why: e.to_string() })
+}
+
+/// The options of a command that are those of the node that it may run.
+fn node_options(mainline: bool, nodes: &[String]) -> Result<cli::NodeOptions, CtlError> {
+    let options = cli::NodeOptions { mainline, mainline_node: nodes.to_vec(), ..cli::NodeOptions::default() };
+    options.check_built().map_err(|e| CtlError::Usage(e.to_string()))?;
+    MainlineConfig::new(&options).map_err(|e| CtlError::Usage(e.to_string()))?;
+    Ok(options)
+}
+
+/// Runs a node for one client, whose end of the connection is returned. It ends with the program.
+fn own_node(wanted: OwnNode, options: &cli::NodeOptions) -> Result<UnixStream, String> {
+    start_node(wanted, options, false)
+}
+
+/// The same for a command without options for a node.
+fn users_node(is_offline: bool) -> Result<UnixStream, String> {
+    let wanted = OwnNode { bootstrap: Vec::new(), identity: None, is_user: true };
+    start_node(wanted, &cli::NodeOptions::default(), is_offline)
+}
+
+/// `is_offline`: it is only there to read and write its files.
+fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> Result<UnixStream, String> {
+    let OwnNode { bootstrap, identity, is_user } = wanted;
+    let has_identity = is_user || identity.is_some();
+    let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
+    let args = cli::NodeOptions { bootstrap, identity, ..options.clone() };
+    let mut words = if args.mainline { vec!["--mainline".to_owned()] } else { Vec::new() };
+    for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
+        values.iter().for_each(|value| words.push(format!("--{option}={value}")));
+    }
+    let mut config = configure(args, is_user)?;
+    if features::HAS_TUNNELS
+        && is_user
+        && let Some(node) = Place::of(&config).and_then(|place| place.join((!is_offline).then_some(words)))
+    {
+        return node;
+    }
+    let host = match has_identity {
+        true => Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT).map_err(|why| no_key(why, is_user))?,
+        false => Host::with_key(&mut config, identity::generate()),
+    };
+    if is_offline {
+        (config.listen, config.bootstrap, config.relays, config.stun_servers) = Default::default();
+        (config.mainline, config.remembers) = Default::default();
+        (config.mdns, config.portmap, config.dht, config.no_discovery) = (false, false, None, true);
+    }
+    on_thread::start_reactor().map_err(|e| format!("the system refuses a thread ({e})"))?;
+    let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
+    let (ours, theirs) = UnixStream::pair().map_err(|e| e.to_string())?;
+    // So that an interrupted command says goodbye, too. ssh ends its ProxyCommand by SIGHUP.
+    let signals = Signals::stop(is_user).map_err(|e| e.to_string())?;
+    let ending = handle.clone();
+    let run = move || {
+        let stop = handle_signals(signals, handle.clone());
+        let served = async {
+            future::zip(node.run(), control::serve_client(theirs, handle)).await;
+        };
+        host.run(Box::pin(future::or(served, stop)));
+    };
+    let thread = Host::thread(Box::new(run)).map_err(|e| format!("the system refuses a thread ({e})"))?;
+    if is_user {
+        *OWN_NODE.lock() = Some((ending, thread));
+    }
+    Ok(ours)
+}
+
+/// The configuration of a command's node.
+fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
+    // With the user's identity go the user's options, but not the rooms and what is said there.
+    let args = cli::NodeOptions { config: user_file().filter(|_| is_user), ..args };
+    let mut config = Config::new(args).map_err(|e| e.to_string())?;
+    (config.rooms, config.publish, config.inviters) = Default::default();
+    config.drop_forwards();
+    // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.
+    (config.history, config.remembers) = (None, is_user && !config.source.forbids_memory());
+    config.mail.is_off = true;
+    logs::set(config.log);
+    // A temporary identity would have no rights.
+    if let IdentitySource::State(path) = &config.identity
+        && is_user
+    {
+        config.identity = IdentitySource::File(path.clone());
+    }
+    Ok(config)
+}
+
+/// Runs the node that commands share, until the last of them has ended.
+fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
+    let mut config = configure(options, true)?;
+    // Without a place or a socket, the command runs a node itself.
+    let (Some(place), began) = (Place::of(&config), Instant::now()) else { return Ok(()) };
+    let host = loop {
+        match Host::open(&mut config, limits::CONTROL_LOCK) {
+            Ok(host) => break host,
+            Err(_) if UnixStream::connect(&place.socket).is_ok() => return Ok(()),
+            Err(NoKey::InUse(_)) if began.elapsed() < limits::KEY_LOCK_OF_CLIENT => {}
+            Err(why) => return Err(no_key(why, true)),
+        }
+    };
+    ports::raise_file_limit();
+    let signals = Signals::stop(true).map_err(|e| e.to_string())?;
+    let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
+    let Ok(control) = Control::new(&place.socket) else { return Ok(()) };
+    let ending = handle.clone();
+    on_thread::detach(move || {
+        place.wait_until_unused();
+        ending.stop();
+    })
+    .map_err(|e| e.to_string())?;
+    socket2::SockRef::from(&io::stdout()).shutdown(Shutdown::Write).map_err(|e| e.to_string())?;
+    let stop = handle_signals(signals, handle.clone());
+    let served = async {
+        future::zip(node.run(), control.serve(handle)).await;
+    };
+    host.run(Box::pin(future::or(served, stop)));
+    Ok(())
+}
+
+fn no_key(why: NoKey, is_user: bool) -> String {
+    match why {
+        NoKey::InUse(path) if is_user => {
+            format!("another warren uses '{path}'; name its control socket with --control")
+        }
+        why => Fault::from(why).to_string(),
+    }
+}

@@ -1,0 +1,85 @@
+//! What the operator named with an option, and what may be there only later: an address that DHCP assigns after the
+//! start, or a port that another program still uses.
+
+use std::fmt::Display;
+
+use smol::future;
+
+use crate::{
+    base::{
+        backoff::Backoff,
+        delay::Delay,
+        faults::{Kind, faults},
+        limits,
+    },
+    engine::api::Handle,
+};
+
+/// Between attempts to open it.
+const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
+
+/// Opened, or to be opened as soon as that works.
+pub(super) struct Named<T> {
+    /// The option with its value.
+    option: String,
+    opened: Result<T, String>,
+    open: Box<dyn FnMut() -> Result<T, String> + Send>,
+}
+
+impl<T> From<T> for Named<T> {
+    /// Something that is open already.
+    fn from(opened: T) -> Self {
+        let open = Box::new(|| Err("it was open".into()));
+        Self { option: String::new(), opened: Ok(opened), open }
+    }
+}
+
+impl<T> Named<T> {
+    /// Opens it, or reports why that does not work yet.
+    ///
+    /// # Errors
+    /// `is_permanent` is true for the error.
+    pub(super) fn open<E: Display>(
+        option: String,
+        open: impl Fn() -> Result<T, E> + Send + 'static,
+        is_permanent: impl Fn(&E) -> bool,
+    ) -> Result<Self, E> {
+        let opened = match open() {
+            Ok(opened) => Ok(opened),
+            Err(e) if is_permanent(&e) => return Err(e),
+            Err(e) => Err(e.to_string()),
+        };
+        report(&option, opened.as_ref().err());
+        Ok(Self { option, opened, open: Box::new(move || open().map_err(|e| e.to_string())) })
+    }
+
+    /// Waits until it is open. `None`: the node has ended before.
+    pub(super) async fn opened(self, node: &Handle) -> Option<T> {
+        let Self { option, mut opened, mut open } = self;
+        let retry = async {
+            let mut delay = RETRY.first;
+            loop {
+                if let Ok(opened) = opened {
+                    return Some(opened);
+                }
+                Delay::new(RETRY.advance(&mut delay)).await;
+                opened = open();
+                report(&option, opened.as_ref().err());
+                if opened.is_ok() {
+                    log::info!("{option} works now");
+                }
+            }
+        };
+        let ended = async {
+            node.ended().await;
+            None
+        };
+        future::or(retry, ended).await
+    }
+}
+
+/// `why`: it does not work.
+fn report(option: &str, why: Option<&String>) {
+    let message = |why| format!("{option} does not work yet ({why}): free that address, or give another one");
+    faults!(Kind::NotListening).set(&option, why.map(message));
+}

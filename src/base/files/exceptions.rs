@@ -1,0 +1,99 @@
+//! The files of a folder that do not arrive as they were offered, in words.
+
+use std::fmt::{self, Display};
+
+use super::os_text;
+use crate::base::{limits, model::unprintable};
+
+/// Why a file is left out. The numbers are part of the protocol and of checkpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason {
+    Changed = 1,
+    Vanished = 2,
+    Unreadable = 3,
+    TooDeep = 4,
+    TooLarge = 5,
+    /// The receiver no longer has the beginning of the file, which arrived before an interruption.
+    Lost = 6,
+}
+
+#[derive(Default)]
+pub(crate) struct Exceptions {
+    /// The first ones: at most [`limits::EXCEPTIONS_BYTES`].
+    pub(crate) named: String,
+    /// How many more there are. They are logged.
+    pub(crate) unnamed: u64,
+}
+
+impl Reason {
+    pub(crate) fn decode(number: u8) -> Option<Self> {
+        let all =
+            [Self::Changed, Self::Vanished, Self::Unreadable, Self::TooDeep, Self::TooLarge, Self::Lost];
+        all.into_iter().find(|reason| *reason as u8 == number)
+    }
+
+    pub(crate) fn words(self) -> &'static str {
+        match self {
+            Self::Changed => "it has changed",
+            Self::Vanished => "it has vanished",
+            Self::Unreadable => "it cannot be read",
+            Self::TooDeep => "it is nested too deeply",
+            Self::TooLarge => "it is too large for the disk",
+            Self::Lost => "its beginning was lost",
+        }
+    }
+}
+
+impl Exceptions {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.named.is_empty() && self.unnamed == 0
+    }
+
+    pub(crate) fn on_left_out(&mut self, path: &[u8], reason: Reason) {
+        self.add(&format!("'{}' is left out ({})", printable(path), reason.words()));
+    }
+
+    pub(crate) fn on_renamed(&mut self, path: &[u8], name: &[u8]) {
+        self.add(&format!("'{}' is renamed to '{}' to suit the disk", printable(path), printable(name)));
+    }
+
+    fn add(&mut self, text: &str) {
+        let comma = if self.named.is_empty() { "" } else { ", " };
+        if self.named.len() + comma.len() + text.len() <= limits::EXCEPTIONS_BYTES {
+            self.named.extend([comma, text]);
+        } else {
+            log::warn!("in the transfer of a folder, {text}");
+            self.unnamed = self.unnamed.saturating_add(1);
+        }
+    }
+}
+
+impl Display for Exceptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&*self.named, self.unnamed) {
+            (named, 0) => f.write_str(named),
+            ("", count) => write!(f, "{count}, which the receiver's log names"),
+            (named, count) => write!(f, "{named}, and {count} more, which the receiver's log names"),
+        }
+    }
+}
+
+/// Bytes of a peer or a file system, as text that can stand in a line.
+pub(crate) fn printable(bytes: &[u8]) -> String {
+    os_text::with_mark(bytes, "\\x").replace(unprintable, "\u{fffd}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_is_one_bounded_line_that_counts_what_it_does_not_name() {
+        let mut exceptions = Exceptions::default();
+        (0..1000).for_each(|_| exceptions.on_left_out(b"caf\xe9\n", Reason::Vanished));
+        let text = exceptions.to_string();
+        let named = text.matches("'caf\\xE9\u{fffd}' is left out (it has vanished)").count();
+        assert!(named > 50 && text.contains(&format!("and {} more", 1000 - named)), "{text}");
+        assert!(exceptions.named.len() <= limits::EXCEPTIONS_BYTES);
+    }
+}

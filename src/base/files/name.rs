@@ -1,0 +1,72 @@
+//! The names that received files get in the receiver's directory. What is inside a folder keeps its name if the disk takes it.
+//! Pure.
+
+use crate::base::{limits, model::is_invisible};
+
+/// A name that is one entry of a directory, also on FAT, is not hidden, is no option of a command, and looks like what it is.
+/// Other characters become `_`. One that is too long keeps its extension.
+pub(crate) fn safe(name: &str) -> String {
+    let (mut safe, mut before) = (String::new(), ' ');
+    for c in name.chars() {
+        // Joiners, variation selectors and tags belong to the spelling of Persian, Indic and Mongolian words, and of emoji.
+        let is_spelling = matches!(c, '\u{180b}'..='\u{180f}' | '\u{200c}' | '\u{200d}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e01ef}')
+            && (!before.is_ascii() || c == '\u{fe0f}' && matches!(before, '#' | '0'..='9'));
+        let is_bad = is_invisible(c) && !is_spelling
+            || "/\\:*?\"<>|".contains(c)
+            || safe.is_empty() && ".- ".contains(c);
+        before = if is_bad { '_' } else { c };
+        safe.push(before);
+    }
+    let (stem, extension) = split(if safe.is_empty() { "_" } else { &safe });
+    [&stem[..stem.floor_char_boundary(limits::FILE_NAME_BYTES - extension.len())], extension].concat()
+}
+
+/// A short form of a [safe] name in ASCII, for a disk that refuses even the safe one.
+pub(crate) fn plain(name: &str) -> String {
+    let name = name.trim_end_matches('.').replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "_");
+    let (stem, extension) = split(&name);
+    // Windows reserves names such as `aux.c`.
+    ["_", &stem[..stem.len().min(limits::PLAIN_STEM_BYTES)], extension].concat()
+}
+
+/// The stem, and an extension such as `.pdf` or `.tar.gz`.
+pub(crate) fn split(name: &str) -> (&str, &str) {
+    let dot = name.rfind('.').filter(|dot| name.len() - dot <= limits::FILE_EXTENSION_BYTES);
+    let stem = &name[..dot.unwrap_or(name.len())];
+    name.split_at(stem.strip_suffix(".tar").unwrap_or(stem).len())
+}
+
+/// The path that a file gets at an attempt, from 1 on, to find one that is free.
+pub(crate) fn numbered(dir: &str, (stem, extension): (&str, &str), attempt: u32) -> String {
+    let number = if attempt == 1 { String::new() } else { format!("-{attempt}") };
+    format!("{dir}/{stem}{number}{extension}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_keeps_its_script() {
+        for name in [
+            "отчёт.pdf",
+            "報告書.docx",
+            "تقرير.txt",
+            "می\u{200c}خواهم.txt",
+            "Cafe\u{301}.jpg",
+            "👨\u{200d}👩\u{200d}👧 ❤\u{fe0f} 1\u{fe0f}\u{20e3}.png",
+            "🏴\u{e0067}\u{e0062}\u{e0073}\u{e0063}\u{e0074}\u{e007f}",
+        ] {
+            assert_eq!(safe(name), name);
+        }
+        assert_eq!(safe("\u{200d}a\u{200d}b я\u{202e}fdp.exe"), "_a_b я_fdp.exe");
+    }
+
+    #[test]
+    fn a_name_keeps_its_extension() {
+        assert_eq!(safe(&("я".repeat(200) + ".tar.gz")), "я".repeat(116) + ".tar.gz");
+        assert_eq!(safe(&("a.".to_owned() + &"b".repeat(300))).len(), limits::FILE_NAME_BYTES);
+        assert_eq!(split("Dr. Who 1.2.mkv"), ("Dr. Who 1.2", ".mkv"));
+        assert_eq!(split("README"), ("README", ""));
+    }
+}

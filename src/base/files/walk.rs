@@ -1,0 +1,108 @@
+//! Finds the entries of a folder's [archive](super::archive), in the order of the file system. Blocks.
+
+use std::{
+    fs::{self, DirEntry, ReadDir},
+    io,
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+};
+
+use rustix::io::Errno;
+
+use super::{
+    archive::{Entry, Head},
+    exceptions::{Reason, printable},
+    traits::Traits,
+};
+use crate::base::limits;
+
+pub(crate) struct Walk {
+    /// The folders that are being read, the innermost last, with their paths in the archive.
+    folders: Vec<(ReadDir, PathBuf, Traits)>,
+    /// The number of links and special files so far.
+    skipped: u64,
+    first_skipped: String,
+}
+
+impl Walk {
+    pub(crate) fn new(root: &Path) -> io::Result<Self> {
+        let folders = vec![(fs::read_dir(root)?, PathBuf::new(), Traits::default())];
+        Ok(Walk { folders, skipped: 0, first_skipped: String::new() })
+    }
+
+    /// Returns `None` at the end.
+    pub(crate) fn next_head(&mut self) -> io::Result<Option<Head>> {
+        while let Some((entries, folder, traits)) = self.folders.last_mut() {
+            let (mut path, traits) = (folder.clone(), *traits);
+            let found = match entries.next() {
+                Some(Ok(entry)) => {
+                    path.push(entry.file_name());
+                    self.examine(&entry, &path)
+                }
+                Some(Err(e)) => {
+                    // The rest of this folder is unknown.
+                    path.push("*");
+                    self.folders.pop();
+                    Err(e)
+                }
+                None => {
+                    self.folders.pop();
+                    Ok((!self.folders.is_empty()).then_some((Entry::Present(traits), 0)))
+                }
+            };
+            if let Some((entry, size)) =
+                found.or_else(|e| reason_of(e).map(|why| Some((Entry::LeftOut(why), 0))))?
+            {
+                let mut path = path.as_os_str().as_bytes().to_vec();
+                // The system opens no longer path, so this shortens only one that is left out.
+                path.truncate(limits::FILE_PATH_BYTES);
+                return Ok(Some(Head { entry, size, path }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Says which links and special files were passed so far. Empty: none.
+    pub(crate) fn skipped(&self) -> String {
+        match self.skipped {
+            0 => String::new(),
+            count => {
+                format!("links and special files are skipped: {count}, such as '{}'", self.first_skipped)
+            }
+        }
+    }
+
+    /// What a name stands for, with its size, unless it is skipped. A folder is entered.
+    fn examine(&mut self, entry: &DirEntry, path: &Path) -> io::Result<Option<(Entry, u64)>> {
+        let kind = entry.file_type()?;
+        if kind.is_file() {
+            let about = super::open(&entry.path())?.metadata()?;
+            return Ok(Some((Entry::Present(Traits::of(&about)), about.len())));
+        }
+        if !kind.is_dir() {
+            if self.skipped == 0 {
+                self.first_skipped = printable(path.as_os_str().as_bytes());
+            }
+            self.skipped += 1;
+            return Ok(None);
+        }
+        if self.folders.len() >= limits::FOLDER_DEPTH {
+            return Ok(Some((Entry::LeftOut(Reason::TooDeep), 0)));
+        }
+        let traits = Traits::of(&fs::metadata(entry.path())?);
+        self.folders.push((fs::read_dir(entry.path())?, path.into(), traits));
+        Ok(Some((Entry::Present(Traits { modified: None, ..traits }), 0)))
+    }
+}
+
+/// What an error says about one file. An error that any other file would have too is returned.
+pub(super) fn reason_of(error: io::Error) -> io::Result<Reason> {
+    match Errno::from_io_error(&error) {
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
+        Some(Errno::NOENT | Errno::NOTDIR) => Ok(Reason::Vanished),
+        Some(Errno::NAMETOOLONG) => Ok(Reason::TooDeep),
+        // It has another size or time, or is no regular file any more.
+        Some(Errno::LOOP) | None => Ok(Reason::Changed),
+        Some(_) => Ok(Reason::Unreadable),
+    }
+}

@@ -1,0 +1,234 @@
+//! The log on standard error. Each record is one line, whatever it quotes.
+
+use std::{
+    env,
+    io::{self, Write},
+    os::fd::AsFd,
+    sync::{PoisonError, RwLock},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use async_channel::Sender;
+use env_logger::{Builder, Logger};
+use log::{Level, LevelFilter, Log, Metadata, Record};
+
+use crate::base::model::{Invitation, unprintable};
+
+/// Log level and format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogConfig {
+    /// 0 warnings, 1 info, 2 debug, 3 trace; `RUST_LOG` takes precedence.
+    pub verbosity: u8,
+    /// The format of a line.
+    pub format: Format,
+}
+
+/// The format of a line.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// `[INFO  warren::node] text`.
+    #[default]
+    Full,
+    /// `2026-11-21T22:43:14.123Z [INFO  warren::node] text`, for a file.
+    Timed,
+    /// `info: text`, for syslog and logread, which add the time and the program.
+    Plain,
+    /// `<6>text`: the level as in sd-daemon(3), which the journal reads and removes.
+    Journal,
+}
+
+impl Format {
+    /// [`Self::Journal`] if standard error is connected to the journal, else [`Self::Full`].
+    pub fn usual() -> Self {
+        let is_journal = || {
+            let stat = rustix::fs::fstat(io::stderr().as_fd()).ok()?;
+            Some(env::var("JOURNAL_STREAM").ok()? == format!("{}:{}", stat.st_dev, stat.st_ino))
+        };
+        if is_journal().unwrap_or(false) { Format::Journal } else { Format::Full }
+    }
+
+    /// One line, with its newline.
+    fn line(self, level: Level, target: &str, text: &str, now: SystemTime) -> String {
+        let mut line = match self {
+            Format::Full => format!("[{level:<5} {target}] "),
+            Format::Timed => format!("{} [{level:<5} {target}] ", utc(now)),
+            Format::Plain => format!("{}: ", level.as_str().to_ascii_lowercase()),
+            Format::Journal => format!("<{}>", priority(level)),
+        };
+        for c in Invitation::hide_secrets(text).chars() {
+            match unprintable(c) {
+                true => line.extend(c.escape_default()),
+                false => line.push(c),
+            }
+        }
+        line.push('\n');
+        line
+    }
+}
+
+/// The logger of this process, which [`set`] can replace, and the format of its lines.
+struct Current(RwLock<Option<(Logger, Format)>>);
+
+static CURRENT: Current = Current(RwLock::new(None));
+
+/// Where lines go instead of standard error.
+static REDIRECTED: RwLock<Option<Sender<String>>> = RwLock::new(None);
+
+/// As long as this lives, log lines go to a receiver that shows them.
+pub(crate) struct Redirected(());
+
+/// Sends log lines to a receiver, if standard error is a terminal. One that it has no room for is written as usual.
+pub(crate) fn redirect(lines: Sender<String>) -> Option<Redirected> {
+    if !rustix::termios::isatty(io::stderr()) {
+        return None;
+    }
+    *REDIRECTED.write().unwrap_or_else(PoisonError::into_inner) = Some(lines);
+    Some(Redirected(()))
+}
+
+impl Drop for Redirected {
+    fn drop(&mut self) {
+        *REDIRECTED.write().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
+
+/// Installs the logger, or replaces it.
+pub fn set(config: LogConfig) {
+    let level = match config.verbosity {
+        0 => LevelFilter::Warn,
+        1 => LevelFilter::Info,
+        2 => LevelFilter::Debug,
+        _ => LevelFilter::Trace,
+    };
+    let write = move |to: &mut env_logger::fmt::Formatter, record: &Record<'_>| {
+        let text = record.args().to_string();
+        to.write_all(config.format.line(record.level(), record.target(), &text, SystemTime::now()).as_bytes())
+    };
+    let logger = Builder::new().filter_level(level).parse_default_env().format(write).build();
+    log::set_max_level(logger.filter());
+    *CURRENT.0.write().unwrap_or_else(PoisonError::into_inner) = Some((logger, config.format));
+    // This fails from the second call on, when `CURRENT` is installed already.
+    let is_first = log::set_logger(&CURRENT).is_ok();
+    let filter = env::var("RUST_LOG").unwrap_or_default();
+    if is_first && let Some(target) = missing(&filter) {
+        log::warn!(
+            "RUST_LOG names '{target}', whose lines this build leaves out; --features libp2p-log has them"
+        );
+    }
+}
+
+/// The first target of a filter whose lines are traces, if this build has none.
+fn missing(filter: &str) -> Option<&str> {
+    let targets = filter.split(',').map(|rule| rule.split('=').next().unwrap_or_default().trim());
+    let is_traced =
+        |target: &&str| ["libp2p", "multistream_select", "quinn"].iter().any(|name| target.starts_with(name));
+    if cfg!(feature = "libp2p-log") { None } else { targets.into_iter().find(is_traced) }
+}
+
+impl Current {
+    fn with(&self, act: impl FnOnce(&Logger, Format)) {
+        if let Some((logger, format)) = self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref() {
+            act(logger, *format);
+        }
+    }
+}
+
+impl Log for Current {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        let mut is_enabled = false;
+        self.with(|logger, _| is_enabled = logger.enabled(metadata));
+        is_enabled
+    }
+
+    fn log(&self, record: &Record<'_>) {
+        self.with(|logger, format| {
+            let redirected = REDIRECTED.read().unwrap_or_else(PoisonError::into_inner);
+            let is_shown = redirected.as_ref().is_some_and(|lines| {
+                let text = record.args().to_string();
+                let line = || format.line(record.level(), record.target(), &text, SystemTime::now());
+                !logger.matches(record) || lines.try_send(line().trim_end().to_owned()).is_ok()
+            });
+            if !is_shown {
+                logger.log(record);
+            }
+        });
+    }
+
+    fn flush(&self) {
+        self.with(|logger, _| logger.flush());
+    }
+}
+
+/// The priority of syslog(3).
+fn priority(level: Level) -> u8 {
+    match level {
+        Level::Error => 3,
+        Level::Warn => 4,
+        Level::Info => 6,
+        Level::Debug | Level::Trace => 7,
+    }
+}
+
+/// RFC 3339 with milliseconds.
+fn utc(now: SystemTime) -> String {
+    // A clock before 1970 counts as 1970.
+    let since = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+    let (days, second) = (since.as_secs() / 86_400, since.as_secs() % 86_400);
+    let (year, month, day) = date(days);
+    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", since.subsec_millis())
+}
+
+/// The Gregorian date of a day since 1970. Years begin in March here, so that a leap day is the last day of its year.
+pub(crate) fn date(days: u64) -> (u64, u64, u64) {
+    const ERA: u64 = 146_097; // days of 400 years
+    let days = days + 719_468; // from the first of March of the year 0
+    let (era, day) = (days / ERA, days % ERA);
+    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let (day, month) = (day - (153 * month + 2) / 5 + 1, (month + 2) % 12 + 1);
+    (era * 400 + year + u64::from(month <= 2), month, day)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> SystemTime {
+        UNIX_EPOCH + Duration::from_millis(seconds * 1000 + 7)
+    }
+
+    #[test]
+    fn a_line_is_one_line_whatever_it_quotes() {
+        let text = "it says 'a\n<0>b\u{1b}[2J'";
+        let line = |format: Format| format.line(Level::Warn, "warren::node", text, at(0));
+        assert_eq!(line(Format::Full), "[WARN  warren::node] it says 'a\\n<0>b\\u{1b}[2J'\n");
+        assert_eq!(line(Format::Plain), "warn: it says 'a\\n<0>b\\u{1b}[2J'\n");
+        assert_eq!(line(Format::Journal), "<4>it says 'a\\n<0>b\\u{1b}[2J'\n");
+        assert!(line(Format::Timed).starts_with("1970-01-01T00:00:00.007Z [WARN  warren::node] it"));
+    }
+
+    #[test]
+    fn a_filter_for_lines_that_are_left_out_is_noticed() {
+        let named = |filter| if cfg!(feature = "libp2p-log") { None } else { Some(filter) };
+        assert_eq!(missing("warren=debug,libp2p_swarm::handler=trace"), named("libp2p_swarm::handler"));
+        assert_eq!(missing("libp2p"), named("libp2p"));
+        assert_eq!(missing("info,warren::libp2p=debug"), None);
+    }
+
+    #[test]
+    fn times_match_the_calendar() {
+        // By `date -u -d @N`.
+        for (seconds, text) in [
+            (951_782_399, "2000-02-28T23:59:59.007Z"),
+            (951_782_400, "2000-02-29T00:00:00.007Z"),
+            (951_868_800, "2000-03-01T00:00:00.007Z"),
+            (1_709_164_800, "2024-02-29T00:00:00.007Z"),
+            (1_735_689_599, "2024-12-31T23:59:59.007Z"),
+            (4_107_542_400, "2100-03-01T00:00:00.007Z"),
+        ] {
+            assert_eq!(utc(at(seconds)), text);
+        }
+    }
+}

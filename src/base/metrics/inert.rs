@@ -1,0 +1,35 @@
+//! The same interface for a build without the feature `metrics`: nothing is counted.
+
+use std::time::Duration;
+
+use super::{DialOutcome, PunchMethod, PunchOutcome, Recall, Validation};
+use crate::base::model::Room;
+
+#[derive(Default)]
+pub struct Metrics(());
+
+impl Metrics {
+    pub fn joined(&mut self, _: &Room) {}
+
+    pub fn left(&mut self, _: &Room) {}
+
+    pub fn published(&mut self, _: &Room, _: usize) {}
+
+    pub fn validated(&mut self, _: &Room, _: Validation) {}
+
+    pub(crate) fn lost(&mut self, _: &Room, _: u32) {}
+
+    pub(crate) fn losses(&self) -> Vec<(Room, u64)> {
+        Vec::new()
+    }
+
+    pub fn dialled(&mut self, _: DialOutcome) {}
+
+    pub fn pinged(&mut self, _: Duration) {}
+
+    pub fn punched(&mut self, _: PunchMethod, _: PunchOutcome) {}
+
+    pub fn recalled(&mut self, _: Recall) {}
+
+    pub fn queried(&mut self, _: bool, _: bool) {}
+}

@@ -1,0 +1,176 @@
+//! The nouns that all layers share: names of rooms and peers, what is said, invitations, and times. Pure.
+
+pub(crate) mod code;
+mod content;
+pub(crate) mod cursor;
+pub(crate) mod invitation;
+mod keep;
+pub(crate) mod large;
+mod message;
+pub(crate) mod names;
+pub(crate) mod post;
+pub(crate) mod relation;
+mod role;
+pub(crate) mod spans;
+pub(crate) mod spelling;
+pub(crate) mod timestamp;
+
+use std::{fmt, str::FromStr, sync::Arc};
+
+pub use self::{
+    content::{Content, Data, Pattern, Subject},
+    invitation::{Invitation, InvitationError, secret::Secret},
+    keep::Keep,
+    message::{Message, MessageId},
+    names::{MuteError, PeerName, PeerNameError, is_invisible},
+    role::Role,
+    timestamp::Timestamp,
+};
+pub(crate) use self::{
+    invitation::{Collector, is_filler, is_fragment},
+    keep::Reach,
+};
+use crate::base::limits;
+
+/// The name of a room: 1 to [`limits::ROOM_NAME_BYTES`] bytes of UTF-8 without white space or control
+/// characters. It is the gossipsub topic.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Room(Arc<str>);
+
+/// A nickname: 1 to [`limits::NICK_BYTES`] bytes of UTF-8 without control characters, trimmed. Nicknames are not
+/// unique: only the peer ID identifies a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Nick {
+    word: Arc<str>,
+    is_taken: bool,
+}
+
+/// Why a string is not a valid room name or nickname.
+#[derive(Debug, PartialEq, Eq)]
+pub enum NameError {
+    /// It is empty.
+    Empty { what: &'static str },
+    /// It is longer than `most` bytes.
+    Long { what: &'static str, word: String, most: usize },
+    /// It contains `bad`, which would garble lists and logs.
+    Character { what: &'static str, word: String, bad: char },
+    /// `+` or `#` is not a whole level, or `#` is not the last one.
+    Pattern(String),
+}
+
+impl FromStr for Room {
+    type Err = NameError;
+
+    fn from_str(word: &str) -> Result<Self, NameError> {
+        check("room name", word, limits::ROOM_NAME_BYTES, |c| c.is_whitespace() || unprintable(c))?;
+        Ok(Self(word.into()))
+    }
+}
+
+impl FromStr for Nick {
+    type Err = NameError;
+
+    fn from_str(word: &str) -> Result<Self, NameError> {
+        let word = word.trim();
+        check("nickname", word, limits::NICK_BYTES, unprintable)?;
+        Ok(Self { word: word.into(), is_taken: false })
+    }
+}
+
+impl Room {
+    /// A name as a user gives it. What no name can have is left out at its ends.
+    pub(crate) fn read(text: &str) -> Result<Self, NameError> {
+        text.trim_matches(|c: char| c.is_whitespace() || unprintable(c) && !c.is_control()).parse()
+    }
+
+    /// The name.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl Nick {
+    /// The nickname.
+    pub fn as_str(&self) -> &str {
+        &self.word
+    }
+
+    /// Whether another member of the room used it first, or one that looks like it.
+    pub fn is_taken(&self) -> bool {
+        self.is_taken
+    }
+
+    /// The same nickname, with or without that mark.
+    pub(crate) fn marked(self, is_taken: bool) -> Self {
+        Nick { is_taken, ..self }
+    }
+}
+
+impl fmt::Display for Room {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl fmt::Display for Nick {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.word)
+    }
+}
+
+impl fmt::Display for NameError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Empty { what } => write!(f, "a {what} cannot be empty"),
+            Self::Long { what, word, most } => {
+                let start = spelling::shortened(word);
+                write!(f, "the {what} '{start}' has {} bytes; at most {most} fit", word.len())
+            }
+            Self::Character { what, word, bad } => {
+                write!(f, "the {what} '{}' contains {bad:?}; leave it out", word.escape_debug())
+            }
+            Self::Pattern(word) => {
+                write!(f, "'{word}' selects no subjects: '+' is one whole level, and '#' all at the end")
+            }
+        }
+    }
+}
+
+impl std::error::Error for NameError {}
+
+/// Characters that could move a terminal's cursor, hide text or reverse it: control characters, and the bidirectional
+/// and invisible formatting characters.
+pub fn unprintable(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+}
+
+fn check(what: &'static str, word: &str, most: usize, bad: impl Fn(char) -> bool) -> Result<(), NameError> {
+    if word.is_empty() {
+        return Err(NameError::Empty { what });
+    }
+    if let Some(bad) = word.chars().find(|c| bad(*c)).filter(|_| word.len() <= limits::COMMAND_WORD_BYTES) {
+        return Err(NameError::Character { what, word: word.into(), bad });
+    }
+    if word.len() > most {
+        return Err(NameError::Long { what, word: word.into(), most });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_checked_where_they_enter() {
+        assert_eq!("lobby".parse::<Room>().map(|r| r.to_string()), Ok("lobby".into()));
+        assert!("größe-🦫".parse::<Room>().is_ok());
+        assert!("two words".parse::<Room>().is_err());
+        assert!("".parse::<Room>().is_err());
+        assert!("x".repeat(limits::ROOM_NAME_BYTES + 1).parse::<Room>().is_err());
+        assert_eq!(" Ada L. ".parse::<Nick>().map(|n| n.to_string()), Ok("Ada L.".into()));
+        assert!("a\u{1b}[2J".parse::<Nick>().is_err());
+        assert!("a\u{202e}b".parse::<Nick>().is_err());
+    }
+}

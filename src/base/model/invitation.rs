@@ -1,0 +1,325 @@
+//! Invitations: a room and ways to it on one line, `warren:ROOM?a=ADDR&a=ADDR`, or to a private one `warren:ROOM?p&a=ADDR#SECRET`.
+//!
+//! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without padding. Unknown
+//! parameters are ignored. What follows a `#` is a secret, and never part of an error.
+//!
+//! A node that can be found in the mainline DHT puts its *mark* first: `m=ADDR`, whose address is the peer ID alone.
+
+pub(crate) mod secret;
+mod url;
+mod wrapped;
+
+use std::{fmt, str::FromStr};
+
+use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+
+use self::secret::Secret;
+pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
+use super::{NameError, Room, spelling};
+use crate::base::{
+    base64::{decode_url, encode_url},
+    features, limits,
+};
+
+const SCHEME: &str = "warren:";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Invitation {
+    pub room: Room,
+    /// Addresses of members, each with its peer ID. A bare `/p2p/PEER` is not for dialling: that member can be found in
+    /// the mainline DHT.
+    pub addrs: Vec<Multiaddr>,
+    /// What opens a private room.
+    pub secret: Option<Secret>,
+}
+
+/// Why a line is not an invitation.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvitationError {
+    #[error("an invitation begins with 'warren:' and the name of a room; copy all of it")]
+    Scheme,
+    #[error("{0}")]
+    Room(#[from] NameError),
+    #[error("the room's name in the invitation is not percent-encoded UTF-8; copy the whole line again")]
+    Encoding,
+    #[error("'a={0}' in the invitation is no address with a peer ID; copy the whole line again")]
+    Address(String),
+    #[error(
+        "the invitation is damaged at its end; copy the whole line again, and put it in quotes on a command line"
+    )]
+    Damaged,
+    #[error("the invitation is for a private room, and this warren was built without them")]
+    NotBuilt,
+}
+
+impl Invitation {
+    /// Whether a text is meant to be an invitation, which may be wrapped or quoted. A member called warren can still be
+    /// addressed: `warren: come here`.
+    pub fn is_meant(line: &str) -> bool {
+        Self::begins(&unframed(line)) || wrapped::find(line).is_some()
+    }
+
+    /// Whether a line begins as an invitation does.
+    pub(crate) fn begins(line: &str) -> bool {
+        after_scheme(line).is_some_and(|rest| rest.starts_with(|c: char| !c.is_whitespace()))
+            || url::has_encoded_scheme(line.trim_start())
+    }
+
+    /// The room of an invitation to a private room in a text, even if its end is damaged.
+    pub(crate) fn private_room(text: &str) -> Option<Room> {
+        let (line, _) =
+            wrapped::find(text.trim_end_matches(spelling::is_quote)).filter(|(_, is_public)| !is_public)?;
+        decode_percent(url::without_slashes(after_scheme(&line)?.split_once('?')?.0, true))?.parse().ok()
+    }
+
+    /// A text without the keys of private rooms, and without pairing codes: for errors, which quote what was typed, and for files.
+    pub fn hide_secrets(text: &str) -> String {
+        let text = wrapped::hide(text);
+        let text = if features::PAIRING.is_built { super::code::Code::hide(&text) } else { text };
+        let (mut hidden, mut rest) = (String::new(), text.as_str());
+        while let Some(at) = rest.to_ascii_lowercase().find(SCHEME) {
+            let (before, invitation) = rest.split_at(at);
+            let is_end = |c: char| c.is_whitespace() || matches!(c, '\'' | '"');
+            let (invitation, after) =
+                invitation.split_at(invitation.find(is_end).unwrap_or(invitation.len()));
+            let (public, secret) = split_secret(invitation);
+            hidden.extend([before, public, if secret.is_none() { "" } else { "#…" }]);
+            rest = after;
+        }
+        hidden + rest
+    }
+
+    /// Whether a text has the secret of an invitation, perhaps wrapped, or without its beginning.
+    pub fn has_secret(text: &str) -> bool {
+        wrapped::has_secret(text)
+    }
+
+    /// Removes the mark from the addresses, and returns its peer.
+    pub(crate) fn take_mark(addrs: &mut Vec<Multiaddr>) -> Option<PeerId> {
+        let at = addrs.iter().position(|addr| marked(addr).is_some())?;
+        marked(&addrs.remove(at))
+    }
+
+    /// Whether the inviting node can be found in the mainline DHT.
+    pub(crate) fn has_mark(&self) -> bool {
+        self.addrs.iter().any(|addr| marked(addr).is_some())
+    }
+}
+
+/// The peer of an address that is a mark.
+fn marked(addr: &Multiaddr) -> Option<PeerId> {
+    match features::MAINLINE.is_built.then(|| addr.iter().next())? {
+        Some(Protocol::P2p(peer)) => Some(peer),
+        _ => None,
+    }
+}
+
+/// Bytes at the beginning of a text that base64url may have.
+fn letters(text: &str) -> usize {
+    text.find(|c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))).unwrap_or(text.len())
+}
+
+/// Divides an invitation before its secret. Some programs write its `#` as `%23`, as it is in the name of a room.
+fn split_secret(line: &str) -> (&str, Option<&str>) {
+    let parameters = line.find('?').unwrap_or(line.len());
+    let encoded = line[parameters..].find("%23").map(|at| (parameters + at, 3));
+    let plain = line.find('#').map(|at| (at, 1));
+    match [plain, encoded].into_iter().flatten().min() {
+        Some((at, length)) => (&line[..at], Some(&line[at + length..])),
+        None => (line, None),
+    }
+}
+
+/// A word without the quotes, brackets or page's address around it. Without parameters, nothing else shows where an
+/// invitation begins and ends.
+fn unframed(text: &str) -> String {
+    if Invitation::begins(text) {
+        return text.into();
+    }
+    let bare = spelling::bare(text);
+    match bare.split_once('#') {
+        Some((page, fragment)) if page.contains("://") => fragment.into(),
+        _ => bare,
+    }
+}
+
+/// What follows `warren:`. As in any URI, its case does not matter: a phone may begin a line with a capital letter.
+fn after_scheme(line: &str) -> Option<&str> {
+    let (scheme, rest) = line.trim().split_at_checked(SCHEME.len())?;
+    scheme.eq_ignore_ascii_case(SCHEME).then_some(rest)
+}
+
+impl fmt::Display for Invitation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(SCHEME)?;
+        for byte in self.room.as_str().bytes() {
+            match byte {
+                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
+                    write!(f, "{}", byte as char)?
+                }
+                _ => write!(f, "%{byte:02X}")?,
+            }
+        }
+        if self.secret.is_some() {
+            f.write_str("?p")?;
+        }
+        for (number, addr) in self.addrs.iter().enumerate() {
+            let separator = if number == 0 && self.secret.is_none() { '?' } else { '&' };
+            let name = if marked(addr).is_some() { 'm' } else { 'a' };
+            write!(f, "{separator}{name}={}", encode_url(addr.as_ref()))?;
+        }
+        if features::PRIVATE.is_built
+            && let Some(secret) = &self.secret
+        {
+            write!(f, "#{secret}")?;
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for Invitation {
+    type Err = InvitationError;
+
+    /// Takes an invitation that is wrapped, quoted or among other text, too.
+    fn from_str(text: &str) -> Result<Self, InvitationError> {
+        let Some((mut line, is_public)) = wrapped::find(text) else {
+            return Self::from_line(&url::decoded(unframed(text)));
+        };
+        let whole = Self::from_line(&line);
+        // The last address of a public one may run into the text that follows it.
+        while is_public && whole.is_err() && line.pop().is_some() && !line.ends_with('=') {
+            if let Ok(invitation) = Self::from_line(&line) {
+                return Ok(invitation);
+            }
+        }
+        whole
+    }
+}
+
+impl Invitation {
+    fn from_line(line: &str) -> Result<Self, InvitationError> {
+        let rest = after_scheme(line).ok_or(InvitationError::Scheme)?;
+        let (public, secret) = split_secret(rest);
+        let secret: Option<Secret> = secret.map(str::parse).transpose()?;
+        let (room, parameters) = public.split_once('?').unwrap_or((public, ""));
+        let parameters = decode_percent(parameters).unwrap_or_else(|| parameters.into());
+        // Its end is lost: it must not become an invitation to a public room of that name.
+        let is_private =
+            |parameter: &str| parameter.split(|c: char| !c.is_alphanumeric()).next() == Some("p");
+        if secret.is_none()
+            && (public.ends_with('?') && parameters.is_empty() || parameters.split('&').any(is_private))
+        {
+            return Err(InvitationError::Damaged);
+        }
+        let room = url::without_slashes(room, !parameters.is_empty());
+        let room = decode_percent(room).ok_or(InvitationError::Encoding)?.parse()?;
+        let addrs = parameters.split('&').filter_map(|parameter| match parameter.as_bytes() {
+            [b'a', b'=', ..] => parameter.get(2..),
+            [b'm', b'=', ..] if features::MAINLINE.is_built => parameter.get(2..),
+            _ => None,
+        });
+        let addrs = addrs.take(limits::INVITATION_ADDRESSES).map(address).collect::<Result<_, _>>()?;
+        Ok(Invitation { room, addrs, secret })
+    }
+}
+
+fn address(word: &str) -> Result<Multiaddr, InvitationError> {
+    let bytes = decode_url(word);
+    let addr = bytes.and_then(|bytes| Multiaddr::try_from(bytes).ok());
+    let addr = addr.filter(|addr| matches!(addr.iter().last(), Some(Protocol::P2p(_))));
+    addr.ok_or_else(|| InvitationError::Address(word.chars().take(120).collect()))
+}
+
+/// Decodes `%20`.
+fn decode_percent(word: &str) -> Option<String> {
+    let mut parts = word.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let byte = part.get(..2).filter(|hex| hex.bytes().all(|digit| digit.is_ascii_hexdigit()))?;
+        bytes.push(u8::from_str_radix(byte, 16).ok()?);
+        bytes.extend_from_slice(&part.as_bytes()[2..]);
+    }
+    String::from_utf8(bytes).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn an_invitation_is_read_as_it_was_written() {
+        let peer = PeerId::random();
+        let addrs = ["/ip4/192.0.2.7/tcp/4001", "/dns4/home.example.net/udp/4001/quic-v1"];
+        let addrs = addrs.map(|addr| addr.parse::<Multiaddr>().expect("valid").with(Protocol::P2p(peer)));
+        for room in ["den", "größe/1#2?&=%"] {
+            let invitation =
+                Invitation { room: room.parse().expect("valid"), addrs: addrs.to_vec(), secret: None };
+            let line = invitation.to_string();
+            assert!(line.is_ascii() && !line.contains(' ') && line.len() < 200, "{line}");
+            assert_eq!(format!(" {line}\n").parse(), Ok(invitation.clone()));
+            assert_eq!(line.replace('?', "?later=1&").parse(), Ok(invitation));
+        }
+    }
+
+    #[test]
+    #[cfg(feature = "mainline")]
+    fn the_mark_is_a_parameter_of_its_own_and_no_address() {
+        let peer = PeerId::random();
+        let addr = "/ip4/192.0.2.7/tcp/4001".parse::<Multiaddr>().expect("valid").with(Protocol::P2p(peer));
+        let addrs = vec![Protocol::P2p(peer).into(), addr.clone()];
+        let invitation = Invitation { room: "den".parse().expect("valid"), addrs, secret: None };
+        let line = invitation.to_string();
+        assert!(line.starts_with("warren:den?m=") && line.matches("a=").count() == 1, "{line}");
+        let mut read: Invitation = line.parse().expect("valid");
+        assert!(read == invitation && read.has_mark());
+        assert_eq!(Invitation::take_mark(&mut read.addrs), Some(peer));
+        assert_eq!((Invitation::take_mark(&mut read.addrs), read.addrs), (None, vec![addr]));
+    }
+
+    #[test]
+    fn a_secret_is_never_quoted() {
+        for line in [
+            "warren:den?p",
+            "warren:den?p%23SECRET",
+            "warren:den#SECRET",
+            "warren:#SECRET",
+            "warren:den?a=x#SECRET",
+            "warren:%#SECRET",
+        ] {
+            let error = line.parse::<Invitation>().expect_err("it is damaged");
+            assert!(!error.to_string().contains("SECRET"), "{error}");
+        }
+    }
+
+    #[test]
+    fn secrets_within_a_text_are_hidden() {
+        for (text, hidden) in [
+            ("--room 'warren:den?a=x#KEY' is wrong", "--room 'warren:den?a=x#…' is wrong"),
+            ("Warren:den#KEY warren:attic#KEY", "Warren:den#… warren:attic#…"),
+            ("#1 of warren: #2, é warren:", "#1 of warren: #2, é warren:"),
+            ("warren:a%23b?p&a=x%23KEY", "warren:a%23b?p&a=x#…"),
+            (&format!("a=x#{} #1", "K".repeat(72)), "a=x#… #1"),
+        ] {
+            assert_eq!(Invitation::hide_secrets(text), hidden);
+        }
+    }
+
+    #[test]
+    fn a_line_is_meant_to_be_an_invitation_however_it_was_pasted() {
+        assert!([" warren:den", "Warren:den?a=x", "WARREN:den two"].into_iter().all(Invitation::is_meant));
+        assert!(
+            !["warren: come here", "warren", "den", "é", "warren:"].into_iter().any(Invitation::is_meant)
+        );
+        assert_eq!("Warren:den".parse::<Invitation>().expect("valid").room.as_str(), "den");
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_is_read_or_refused(text: String) {
+            let _ = text.parse::<Invitation>();
+            let _ = format!("warren:{text}").parse::<Invitation>();
+        }
+    }
+}

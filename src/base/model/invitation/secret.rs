@@ -1,0 +1,153 @@
+//! The secret part of an invitation, behind its `#`: base64url of 54 bytes.
+//!
+//! ```text
+//!   1   what its holder becomes: 1 a member, 2 an owner, 3 a keeper
+//!   4   when it was made, in seconds since 1970
+//!   16  the room
+//!   16  the seed of the invitation's keys
+//!   14  the beginning of the SHA-256 of the owners' public key
+//!   3   the beginning of the SHA-256 of all before it
+//! ```
+//! Pure.
+
+use std::{fmt, str::FromStr};
+
+use super::InvitationError;
+use crate::base::{base64, features, hash::sha256, limits, model::Role};
+
+const BYTES: usize = 54;
+const OWNER_BYTES: usize = 14;
+
+/// A private room, for as long as it exists: a random number.
+pub type RoomId = [u8; 16];
+
+/// What opens a private room once.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret {
+    pub(crate) role: Role,
+    /// In seconds since 1970.
+    pub(crate) issued: u32,
+    pub(crate) room: RoomId,
+    pub(crate) seed: Seed,
+    owner: [u8; OWNER_BYTES],
+}
+
+/// What the keys of an invitation follow from.
+pub(crate) type Seed = [u8; 16];
+
+/// The part of an invitation that a node needs for as long as the room does not list it.
+#[derive(Clone, Copy)]
+pub struct Ticket {
+    pub(crate) role: Role,
+    pub(crate) seed: Seed,
+}
+
+impl Ticket {
+    pub(crate) fn is_keeper(&self) -> bool {
+        self.role == Role::Keeper
+    }
+}
+
+impl Secret {
+    pub(crate) fn new(role: Role, issued: u32, room: RoomId, seed: Seed, owner: &[u8]) -> Self {
+        Secret { role, issued, room, seed, owner: fingerprint(owner) }
+    }
+
+    /// Until when it admits, in seconds since 1970. 0: a keeper's does not expire.
+    pub(crate) fn expires(&self) -> u32 {
+        let is_keeper = self.role == Role::Keeper;
+        if is_keeper { 0 } else { self.issued.saturating_add(limits::INVITATION_AGE.as_secs() as u32) }
+    }
+
+    pub(crate) fn ticket(&self) -> Ticket {
+        Ticket { role: self.role, seed: self.seed }
+    }
+
+    /// Whether the owners' public key is the right one.
+    pub(crate) fn is_of(&self, owner: &[u8]) -> bool {
+        self.owner == fingerprint(owner)
+    }
+}
+
+fn fingerprint<const LENGTH: usize>(bytes: &[u8]) -> [u8; LENGTH] {
+    let mut first = [0; LENGTH];
+    first.copy_from_slice(&sha256(bytes)[..LENGTH]);
+    first
+}
+
+/// Only an invitation shows it.
+impl fmt::Display for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut bytes = vec![self.role as u8];
+        bytes.extend(self.issued.to_be_bytes());
+        bytes.extend([&self.room[..], &self.seed, &self.owner].concat());
+        bytes.extend(fingerprint::<3>(&bytes));
+        f.write_str(&base64::encode_url(&bytes))
+    }
+}
+
+/// Without the secret: commands and configurations are logged.
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret").field("role", &self.role).finish_non_exhaustive()
+    }
+}
+
+impl FromStr for Secret {
+    type Err = InvitationError;
+
+    fn from_str(text: &str) -> Result<Self, InvitationError> {
+        if !features::PRIVATE.is_built {
+            return Err(InvitationError::NotBuilt);
+        }
+        let bytes = base64::decode_url(text).and_then(|bytes| <[u8; BYTES]>::try_from(bytes).ok());
+        let parse = |bytes: [u8; BYTES]| {
+            let (all, sum) = bytes.split_last_chunk::<3>()?;
+            let (role, rest) = all.split_first()?;
+            let (issued, rest) = rest.split_first_chunk::<4>()?;
+            let (room, rest) = rest.split_first_chunk()?;
+            let (seed, owner) = rest.split_first_chunk()?;
+            let role = Role::ALL.into_iter().find(|known| *known as u8 == *role)?;
+            let secret = Secret {
+                role,
+                issued: u32::from_be_bytes(*issued),
+                room: *room,
+                seed: *seed,
+                owner: owner.try_into().ok()?,
+            };
+            (*sum == fingerprint::<3>(all)).then_some(secret)
+        };
+        bytes.and_then(parse).ok_or(InvitationError::Damaged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn secret() -> Secret {
+        Secret::new(Role::Owner, 1_800_000_000, [1; 16], [2; 16], b"a key")
+    }
+
+    #[test]
+    fn it_is_read_as_it_was_written_and_never_logged() {
+        let secret = secret();
+        let text = secret.to_string();
+        assert_eq!((text.len(), text.parse()), (72, Ok(secret.clone())));
+        assert!(secret.is_of(b"a key") && !secret.is_of(b"another"));
+        assert_eq!(format!("{secret:?}"), "Secret { role: Owner, .. }");
+    }
+
+    proptest! {
+        #[test]
+        fn a_wrong_letter_is_found(at in 0..72usize, letter in "[A-Za-z0-9_-]") {
+            let text = secret().to_string();
+            let mut wrong = text.clone();
+            wrong.replace_range(at..=at, &letter);
+            prop_assert!(wrong == text || wrong.parse::<Secret>() == Err(InvitationError::Damaged));
+            prop_assert_eq!(text[..at].parse::<Secret>(), Err(InvitationError::Damaged));
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Invitations as they come out of a mail: broken into lines, behind quote marks, among other text.
+//!
+//! An invitation has neither white space nor quote marks, so a text is searched without them. A secret ends after
+//! [`LETTERS`] letters and has a checksum, so no text that follows is taken for a part of it. Pure.
+
+use std::time::Instant;
+
+use super::{Invitation, SCHEME, letters, url};
+use crate::base::{base64::decode_url, hash::sha256, limits, model::unprintable, scan};
+
+/// Letters of a secret.
+const LETTERS: usize = 72;
+
+/// Fewer letters in a row are no secret, nor most of one.
+const MOST_LETTERS: usize = 40;
+
+/// A wrapped line has at least so many characters, unless it is the last one: 20 columns less `> > `.
+const LINE_LETTERS: usize = 16;
+
+/// Recognises the parts of an invitation in texts that arrive one after the other.
+#[derive(Default)]
+pub(crate) struct Collector {
+    /// The invitation so far, squeezed. Otherwise the end of the latest texts, in which one may have begun.
+    text: String,
+    /// An invitation has begun, and its rest is expected until then.
+    until: Option<Instant>,
+    /// It is to a public room, so that no secret marks its end.
+    is_public: bool,
+}
+
+impl Collector {
+    /// If `text` has a part of an invitation, returns all that has arrived of it, for [`Invitation::from_str`].
+    /// `has_public`: an invitation without a secret counts, too.
+    ///
+    /// [`Invitation::from_str`]: std::str::FromStr::from_str
+    pub(crate) fn feed(&mut self, text: &str, has_public: bool, now: Instant) -> Option<String> {
+        if self.until.is_some_and(|until| until <= now) {
+            // The text stays, since the checksum still shows the last line of a secret that waited long for Enter.
+            (self.until, self.is_public) = (None, false);
+        }
+        if self.text.len() > 2 * limits::INVITATION_BYTES {
+            let cut = self.text.floor_char_boundary(self.text.len() - limits::INVITATION_BYTES);
+            self.text = self.text[cut..].into();
+        }
+        let (before, was_open) = (self.text.len(), self.until.is_some());
+        squeeze(text, &mut self.text);
+        if self.text.len() == before {
+            return None;
+        }
+        // Most lines of a pipe end here.
+        let end = &self.text.as_bytes()[before.saturating_sub(LETTERS)..];
+        if !was_open && scan::plain_length(end, *b"A??", false) == end.len() {
+            return None;
+        }
+        // A line may end within `?a=` or `#AW`.
+        let from = if was_open { before } else { self.text.floor_char_boundary(before.saturating_sub(2)) };
+        let begun = match beginning(&self.text, from) {
+            Some((_, true)) if !has_public => None,
+            None if !was_open && is_secret_line(text, &self.text[from..]) => Some((from, false)),
+            begun => begun,
+        };
+        if let Some((_, is_public)) = begun {
+            (self.until, self.is_public) = (Some(now + limits::INVITATION_REST), is_public);
+        }
+        let start = begun.map_or(if was_open { 0 } else { before }, |(start, _)| start);
+        let is_part = begun.is_some() || was_open && is_fragment(text);
+        // No checksum shows that the right letters have completed an address, so a sentence must not do that.
+        let may_end_address = self.is_public && (is_part || !text.trim().contains(' '));
+        let is_whole = secret_end(&self.text, before.saturating_sub(LETTERS - 1)).is_some()
+            || may_end_address && self.text[start..].parse::<Invitation>().is_ok();
+        if !is_whole && !is_part {
+            // Another client may speak between two lines of an invitation.
+            if was_open {
+                self.text.truncate(before);
+            }
+            return None;
+        }
+        let found = self.text[start..].to_owned();
+        match is_whole {
+            true => *self = Self::default(),
+            false => self.text.clone_from(&found),
+        }
+        Some(found)
+    }
+}
+
+/// The last invitation with parameters in a text, or the one with the first secret, and whether it is to a public room.
+/// An invitation to a public room has no mark at its end, so the text that follows it is still there.
+pub(super) fn find(text: &str) -> Option<(String, bool)> {
+    let mut found = String::new();
+    squeeze(text, &mut found);
+    let mut found = url::decoded(found);
+    let (start, is_public) = match secret_end(&found, 0) {
+        Some(end) => {
+            found.truncate(end);
+            (found.to_ascii_lowercase().rfind(SCHEME).unwrap_or(0), false)
+        }
+        None => beginning(&found, 0)?,
+    };
+    let end = found.floor_char_boundary(start + limits::INVITATION_BYTES);
+    // What HTML, twice too, and JSON make of an ampersand.
+    let escapes = ["&amp;", "&amp;", "&#38;", "&#x26;", "\\u0026"];
+    Some((
+        escapes.iter().fold(found[start..end].into(), |line: String, escape| line.replace(escape, "&")),
+        is_public,
+    ))
+}
+
+/// Whether a text has a whole secret.
+pub(super) fn has_secret(text: &str) -> bool {
+    let mut squeezed = String::new();
+    squeeze(text, &mut squeezed);
+    secret_end(&squeezed, 0).is_some()
+}
+
+/// Replaces each secret by an ellipsis, also a wrapped one, and one that is cut short behind its `#`.
+pub(super) fn hide(text: &str) -> String {
+    let (mut hidden, mut rest, mut is_behind_mark) = (String::new(), text, false);
+    while let Some(first) = rest.chars().next() {
+        let mut end = if hidden.ends_with('#') && letters(rest) >= MOST_LETTERS { letters(rest) } else { 0 };
+        if first == 'A' {
+            let (word, length) = secret_letters(rest);
+            let is_likely =
+                || has_head(word.as_bytes()) && word.len() >= LINE_LETTERS || hidden.contains("?p");
+            if is_secret(&word) || is_behind_mark && is_likely() {
+                end = end.max(length);
+            }
+        }
+        hidden.push(if end == 0 { first } else { '…' });
+        rest = &rest[end.max(first.len_utf8())..];
+        is_behind_mark = first == '#' || is_behind_mark && is_filler(first);
+    }
+    hidden
+}
+
+/// Whether a text may be further lines of an invitation, rather than a word that somebody says.
+pub(crate) fn is_fragment(text: &str) -> bool {
+    let line = text.trim_start_matches(is_filler);
+    let is_marked = line.len() < text.len() || text.len() >= LINE_LETTERS;
+    letters(line) >= LINE_LETTERS || capitals(text).is_some_and(|capitals| capitals >= 2 || is_marked)
+}
+
+/// Whether a text is nothing but wrapped lines, in which a secret begins. Links and most hashtags are not.
+fn is_secret_line(text: &str, squeezed: &str) -> bool {
+    let bytes = squeezed.as_bytes();
+    (1..bytes.len()).any(|at| bytes[at - 1] == b'#' && has_head(&bytes[at..]))
+        && text.len() >= LINE_LETTERS
+        && capitals(text).is_some_and(|capitals| capitals >= 2)
+}
+
+/// The number of capital letters, if each line is one word that the parameters of an invitation may have.
+fn capitals(text: &str) -> Option<usize> {
+    let mut capitals = 0;
+    for line in text.split('\n') {
+        for byte in line.trim_start_matches(is_filler).trim_end().bytes() {
+            match byte {
+                b'A'..=b'Z' => capitals += 1,
+                b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'&' | b';' | b'=' | b'#' | b'%' => {}
+                _ => return None,
+            }
+        }
+    }
+    Some(capitals)
+}
+
+/// What mail programs put around the lines of a text, and the invisible marks at which others break a long word.
+pub(crate) fn is_filler(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '>' | '|' | '\u{ad}') || !c.is_ascii() && unprintable(c)
+}
+
+fn squeeze(mut text: &str, squeezed: &mut String) {
+    loop {
+        // Markdown escapes these.
+        if squeezed.ends_with('\\') && text.starts_with(['_', '-', '&', '#']) {
+            squeezed.pop();
+        }
+        let (plain, rest) = text.split_at(scan::plain_length(text.as_bytes(), *b">|\\", true));
+        *squeezed += plain;
+        let mut rest = rest.chars();
+        let Some(c) = rest.next() else { return };
+        if !is_filler(c) {
+            squeezed.push(c);
+        }
+        text = rest.as_str();
+    }
+}
+
+/// Where the last `warren:ROOM?p`, `?a=` or `?m=` begins whose `?` is not before `from`, and whether it is public.
+fn beginning(squeezed: &str, from: usize) -> Option<(usize, bool)> {
+    let bytes = squeezed.as_bytes();
+    for at in (from..bytes.len()).rev() {
+        let is_public = match &bytes[at..] {
+            [b'?', b'p'] | [b'?', b'p', b'&' | b'#' | b'%' | b'=', ..] => false,
+            [b'?', b'a' | b'm', b'=', ..] => true,
+            _ => continue,
+        };
+        // Each byte of the name may be percent-encoded.
+        let mut name = (at.saturating_sub(3 * limits::ROOM_NAME_BYTES + ":///".len())..at).rev();
+        if let Some(colon) = name.find(|at| bytes[*at] == b':')
+            && let Some(start) = (colon + 1).checked_sub(SCHEME.len())
+            && bytes[start..=colon].eq_ignore_ascii_case(SCHEME.as_bytes())
+        {
+            return Some((start, is_public));
+        }
+    }
+    None
+}
+
+/// The end of the first secret that does not begin before `from`.
+fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
+    let bytes = squeezed.as_bytes();
+    for at in from..bytes.len() {
+        // Few places pass this, so that a long text in base64 costs few hashes.
+        let is_likely =
+            bytes[at] == b'A' && (has_head(&bytes[at..]) || matches!(bytes[..at], [.., b'#' | b'3']));
+        if is_likely && squeezed.get(at..at + LETTERS).is_some_and(is_secret) {
+            return Some(at + LETTERS);
+        }
+    }
+    None
+}
+
+/// Whether letters begin as a secret does: with one of the three roles, and a time from 2021 to 2046. One that a machine
+/// without a clock made is known by the `#` or `%23` before it.
+fn has_head(letters: &[u8]) -> bool {
+    matches!(letters, [b'A', b'W'..=b'Y' | b'm'..=b'o' | b'2'..=b'4', ..])
+}
+
+/// Checks the sum without `Secret`, since a build without private rooms must not publish a secret either.
+fn is_secret(word: &str) -> bool {
+    let bytes = if word.len() == LETTERS { decode_url(word) } else { None };
+    let parts = bytes.as_ref().and_then(|bytes| bytes.split_last_chunk::<3>());
+    parts.is_some_and(|(all, sum)| sha256(all).starts_with(sum))
+}
+
+/// The letters that a secret at the beginning of a text would have, and the bytes of the text up to the last of them.
+fn secret_letters(text: &str) -> (String, usize) {
+    let (mut word, mut end, mut last) = (String::new(), 0, ' ');
+    for (at, c) in text.char_indices() {
+        // An error quotes a line break as `\n`.
+        if !(is_filler(c) || c == '\\' || last == '\\') {
+            if word.len() == LETTERS || letters(&text[at..at + c.len_utf8()]) == 0 {
+                break;
+            }
+            word.push(c);
+            end = at + 1;
+        }
+        last = c;
+    }
+    (word, end)
+}
+
+#[cfg(test)]
+mod tests;

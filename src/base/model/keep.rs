@@ -1,0 +1,31 @@
+//! How much of its rooms a node remembers.
+
+use std::time::Duration;
+
+/// How much is remembered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Keep {
+    /// The greatest age of a message.
+    pub age: Duration,
+    /// Bytes of the messages of all rooms.
+    pub bytes: usize,
+}
+
+/// How far back the history of a room reaches.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Reach {
+    /// The time of the oldest message, in milliseconds since 1970.
+    pub(crate) oldest_ms: Option<u64>,
+    /// Messages up to this time were dropped for want of room, before their age was over.
+    pub(crate) whole_since_ms: Option<u64>,
+    pub(crate) messages: usize,
+    /// What it takes of the budget.
+    pub(crate) bytes: usize,
+}
+
+impl Keep {
+    /// Bytes of the retained values of all rooms. One room may have them all.
+    pub fn retained_bytes(&self) -> usize {
+        self.bytes - (self.bytes / 4).min(crate::base::limits::RETAINED_SPARED_BYTES)
+    }
+}

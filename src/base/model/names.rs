@@ -1,0 +1,278 @@
+//! Nicknames: which of them look alike, and which peer a user means by one. Pure.
+
+use std::{
+    cell::RefCell,
+    fmt,
+    hash::{DefaultHasher, Hash, Hasher},
+    str::FromStr,
+};
+
+use libp2p::PeerId;
+
+use super::{Nick, spelling, unprintable};
+use crate::base::limits;
+
+/// A peer as a user names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PeerName {
+    Id(PeerId),
+    /// A nickname, or the end of a peer ID.
+    Word(Nick),
+}
+
+/// Why it is not clear which peer is meant.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeerNameError {
+    #[error("'{0}' is neither a peer ID nor a nickname")]
+    Malformed(String),
+    #[error("no peer here is called '{0}'; give its peer ID, or wait until it has announced its name")]
+    Unknown(Nick),
+    /// With their peer IDs.
+    #[error("several peers are called '{0}'; name one by its peer ID: {1}")]
+    Several(Nick, String),
+}
+
+/// Why a peer is not muted, or still is.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MuteError {
+    #[error("{0}")]
+    Name(#[from] PeerNameError),
+    #[error("{0} is this node itself")]
+    Itself(PeerId),
+    #[error("{most} peers are muted already; unmute one first", most = limits::MUTED)]
+    Full,
+    #[error("the peer '{0}' is not muted")]
+    NotMuted(String),
+}
+
+impl FromStr for PeerName {
+    type Err = PeerNameError;
+
+    fn from_str(word: &str) -> Result<Self, PeerNameError> {
+        let word = word.trim();
+        let malformed = || PeerNameError::Malformed(word.chars().take(limits::PEER_ID_CHARS).collect());
+        // Short words can be peer IDs, too, but not of honest peers.
+        if let Some(peer) = spelling::peer(word).filter(|peer| peer.to_base58().len() > limits::NICK_BYTES) {
+            return Ok(PeerName::Id(peer));
+        }
+        // Faces show a peer as "ada (…RzfL4S)".
+        let word = word.rsplit_once('…').map_or(word, |(_, end)| end.trim_end_matches(')'));
+        word.parse().map(PeerName::Word).map_err(|_| malformed())
+    }
+}
+
+impl fmt::Display for PeerName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            PeerName::Id(peer) => peer.fmt(f),
+            PeerName::Word(word) => word.fmt(f),
+        }
+    }
+}
+
+impl PeerName {
+    /// The peer that is meant, among `known` ones with their nicknames. A peer ID needs not be known.
+    ///
+    /// # Errors
+    /// No name, or that of several peers, looks like this one.
+    pub fn resolve<'a>(
+        &self,
+        known: &mut dyn Iterator<Item = (&'a PeerId, Option<&'a Nick>)>,
+    ) -> Result<PeerId, PeerNameError> {
+        let word = match self {
+            PeerName::Id(peer) => return Ok(*peer),
+            PeerName::Word(word) => word,
+        };
+        let shown = look(word.as_str());
+        let is_end = |peer: &PeerId| {
+            word.as_str().len() >= limits::PEER_ID_END && peer.to_base58().ends_with(word.as_str())
+        };
+        let mut found: Vec<PeerId> = Vec::new();
+        for (peer, nick) in known {
+            let is_called = nick.is_some_and(|nick| look(nick.as_str()) == shown);
+            if !found.contains(peer) && (is_called || is_end(peer)) {
+                found.push(*peer);
+            }
+        }
+        match &found[..] {
+            [] => Err(PeerNameError::Unknown(word.clone())),
+            [peer] => Ok(*peer),
+            all => {
+                let listed = all.iter().take(limits::NAMESAKES).map(|peer| peer.to_base58());
+                let mut list = listed.collect::<Vec<_>>().join(", ");
+                if let Some(more @ 1..) = all.len().checked_sub(limits::NAMESAKES) {
+                    list += &format!(" and {more} more");
+                }
+                Err(PeerNameError::Several(word.clone(), list))
+            }
+        }
+    }
+}
+
+/// The latest nicknames of a member, each with when it used it first. So a name stays taken when its member has another one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UsedNames(Vec<(Look, u32)>);
+
+/// A number for [`look`].
+pub(crate) type Look = u64;
+
+impl UsedNames {
+    /// The member is called so now. `order`: of all changes of nicknames in the room.
+    pub(crate) fn add(&mut self, nick: &Nick, order: u32) {
+        let look = look_of(nick);
+        let before = self.0.iter().position(|(other, _)| *other == look).map(|at| self.0.remove(at));
+        if self.0.len() >= limits::NAMES_HELD {
+            self.0.remove(0);
+        }
+        self.0.push(before.unwrap_or((look, order)));
+    }
+
+    /// When the member used a name first. `None`: it did not.
+    pub(crate) fn since(&self, look: Look) -> Option<u32> {
+        self.0.iter().find(|(other, _)| *other == look).map(|(_, order)| *order)
+    }
+}
+
+pub(crate) fn look_of(nick: &Nick) -> Look {
+    thread_local! {
+        /// Each message has its nickname compared, and often it is that of the last one.
+        static LATEST: RefCell<(String, Look)> = const { RefCell::new((String::new(), 0)) };
+    }
+    LATEST.with_borrow_mut(|latest| {
+        if latest.0 != nick.as_str() {
+            let mut hasher = DefaultHasher::new();
+            look(nick.as_str()).hash(&mut hasher);
+            *latest = (nick.as_str().into(), hasher.finish());
+        }
+        latest.1
+    })
+}
+
+/// Letters in lower case of other alphabets, and digits, before the Latin letter that each looks like. The web page has the
+/// same.
+const TWINS: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβbεeηhιlκkμmνvοoρpτtυuχxılil1l|l0oøołl5s";
+
+/// How a nickname looks at a glance: two with the same look are taken for each other.
+pub(crate) fn look(nick: &str) -> String {
+    let mut look = String::with_capacity(nick.len());
+    for c in nick.chars().map(plain_form).flat_map(char::to_lowercase).filter(|c| !is_ignored(*c)) {
+        let mut pairs = TWINS.chars();
+        look.push(loop {
+            match (pairs.next(), pairs.next()) {
+                (Some(twin), Some(latin)) if twin == c => break latin,
+                (None, _) => break c,
+                _ => {}
+            }
+        });
+    }
+    let look = look.replace("rn", "m").replace("vv", "w");
+    // A name of signs only is compared as it is.
+    if look.is_empty() { nick.into() } else { look }
+}
+
+/// What a reader overlooks: spaces, punctuation, accents that follow their letter, and invisible characters.
+fn is_ignored(c: char) -> bool {
+    let is_sign = c.is_ascii_punctuation() && c != '|';
+    is_sign
+        || c.is_whitespace()
+        || is_invisible(c)
+        || matches!(c, '\u{300}'..='\u{36f}' | '\u{2010}'..='\u{205f}')
+}
+
+/// The ASCII letter or digit of a full-width one, and the letter of those for formulas, such as a bold one.
+fn plain_form(c: char) -> char {
+    let code = u32::from(c);
+    let plain = match code {
+        0xff01..=0xff5e => code - 0xfee0,
+        0x1d400..=0x1d6a3 => match (code - 0x1d400) % 52 {
+            upper @ 0..26 => upper + u32::from('A'),
+            lower => lower - 26 + u32::from('a'),
+        },
+        _ => code,
+    };
+    char::from_u32(plain).unwrap_or(c)
+}
+
+/// Unicode's `Default_Ignorable_Code_Point`, control characters, and the empty Braille pattern.
+pub fn is_invisible(c: char) -> bool {
+    let is_ignorable = matches!(
+        c,
+        '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
+            | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1bca0}'..='\u{1bca3}'
+            | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}'
+    );
+    is_ignorable || unprintable(c) || c == '\u{2800}'
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::nick;
+
+    #[test]
+    fn names_that_look_alike_have_one_look() {
+        for other in ["Ada", "ada.", "a d a", "аdа", "ａｄａ", "𝐀𝐝𝐚", "a\u{3164}da", "a\u{301}da", "(ada)"]
+        {
+            assert_eq!(look(other), look("ada"), "{other}");
+        }
+        assert_eq!(look("warren"), look("vvarren"));
+        assert_eq!(["Łucja", "Žofie", "İda"].map(look), ["łucja", "žofie", "ida"].map(look));
+        assert_eq!(look("morn1ng"), look("momlng"));
+        for other in ["adam", "bob", "🦫", "...", "größe"] {
+            assert_ne!(look(other), look("ada"), "{other}");
+        }
+        assert_ne!(look("🦫"), look("🦊"));
+        assert_ne!(look("..."), look("!!!"));
+    }
+
+    #[test]
+    fn a_peer_is_found_by_each_of_its_names() {
+        let (ada, bob) = (PeerId::random(), PeerId::random());
+        let (id, names) = (ada.to_base58(), [nick("Ada L."), nick("bob")]);
+        let end = &id[id.len() - limits::PEER_ID_END..];
+        let known = || [(&ada, Some(&names[0])), (&bob, Some(&names[1])), (&ada, None)].into_iter();
+        let found = |word: &str| word.parse::<PeerName>().and_then(|name| name.resolve(&mut known()));
+        for word in [&id, "ada l.", &format!("…{end}"), &format!("Ada L. (…{end})"), end] {
+            assert_eq!(found(word), Ok(ada), "{word}");
+        }
+        let stranger = PeerId::random();
+        assert_eq!(found(&stranger.to_base58()), Ok(stranger), "a peer ID needs no member");
+        assert_eq!(found("eve"), Err(PeerNameError::Unknown(nick("eve"))));
+        assert!(matches!(found(&end[1..]), Err(PeerNameError::Unknown(_))), "too short for a peer ID");
+        for wrong in ["", "\u{7}", &"x".repeat(9000)] {
+            assert!(matches!(found(wrong), Err(PeerNameError::Malformed(_))), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_name_of_several_peers_is_refused_with_their_peer_ids() {
+        let (peers, names) = ([(); 12].map(|()| PeerId::random()), [nick("ada"), nick("Ada")]);
+        let known = |count| peers.iter().take(count).zip(names.iter().cycle().map(Some));
+        let refused = |count| nick_error(PeerName::Word(nick("ada")).resolve(&mut known(count)));
+        let two = refused(2);
+        assert!(peers[..2].iter().all(|peer| two.contains(&peer.to_base58())), "{two}");
+        assert!(refused(12).ends_with(" and 4 more"), "{}", refused(12));
+        assert!(!refused(limits::NAMESAKES).contains("more"));
+    }
+
+    #[test]
+    fn the_latest_names_are_held_since_their_first_use() {
+        let mut names = UsedNames::default();
+        let since = |names: &UsedNames, word: &str| names.since(look_of(&nick(word)));
+        for (order, word) in ["ada", "bob", "Ada"].into_iter().enumerate() {
+            names.add(&nick(word), order as u32);
+        }
+        assert_eq!(
+            (since(&names, "ADA"), since(&names, "bob"), since(&names, "eve")),
+            (Some(0), Some(1), None)
+        );
+        for order in 3..2 + limits::NAMES_HELD {
+            names.add(&nick(&format!("name {order}")), order as u32);
+        }
+        assert_eq!((since(&names, "ada"), since(&names, "bob")), (Some(0), None), "nobody holds many names");
+    }
+
+    fn nick_error(found: Result<PeerId, PeerNameError>) -> String {
+        found.expect_err("it is not clear").to_string()
+    }
+}

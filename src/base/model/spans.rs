@@ -1,0 +1,117 @@
+//! Which lines of an author's run a node has, as ranges of their numbers. Pure.
+
+use std::ops::Range;
+
+use super::cursor::Place;
+use crate::base::limits;
+
+/// Lines that follow each other in one run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) first: Place,
+    pub(crate) lines: u32,
+}
+
+/// A set of lines of one run. With more than [`limits::SPANS`] ranges it forgets the earliest.
+#[derive(Debug, Default)]
+pub(crate) struct Spans {
+    run: u64,
+    /// In ascending order, with at least one number between two of them.
+    ranges: Vec<Range<u32>>,
+}
+
+impl Span {
+    /// The place, and 4 bytes for the lines, big-endian.
+    pub(crate) fn encode(self) -> Vec<u8> {
+        [&self.first.encode()[..], &self.lines.to_be_bytes()].concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Span> {
+        let (place, lines) = bytes.split_last_chunk()?;
+        Some(Span { first: Place::decode(place), lines: u32::from_be_bytes(*lines) })
+            .filter(|span| span.first.run != 0)
+    }
+
+    fn numbers(self) -> Range<u32> {
+        self.first.number..self.first.after(self.lines).number
+    }
+}
+
+impl Spans {
+    pub(crate) fn run(&self) -> u64 {
+        self.run
+    }
+
+    /// Empties the set, unless it is of this run already.
+    pub(crate) fn set_run(&mut self, run: u64) {
+        if std::mem::replace(&mut self.run, run) != run {
+            self.ranges.clear();
+        }
+    }
+
+    /// Adds lines, unless they are of another run.
+    pub(crate) fn insert(&mut self, span: Span) {
+        if span.first.run != self.run || span.lines == 0 {
+            return;
+        }
+        let mut new = span.numbers();
+        self.ranges.retain(|old| {
+            let is_apart = old.end < new.start || new.end < old.start;
+            if !is_apart {
+                new = new.start.min(old.start)..new.end.max(old.end);
+            }
+            is_apart
+        });
+        self.ranges.insert(self.ranges.partition_point(|old| old.start < new.start), new);
+        if self.ranges.len() > limits::SPANS {
+            self.ranges.remove(0);
+        }
+    }
+
+    /// How many lines of a span are not in the set.
+    pub(crate) fn missing(&self, span: Span) -> u32 {
+        let wanted = span.numbers();
+        let shared =
+            |range: &Range<u32>| range.end.min(wanted.end).saturating_sub(range.start.max(wanted.start));
+        span.lines - if span.first.run == self.run { self.ranges.iter().map(shared).sum() } else { 0 }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Span> {
+        self.ranges.iter().map(|range| Span {
+            first: Place { run: self.run, number: range.start },
+            lines: range.end - range.start,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn span(run: u64, number: u32, lines: u32) -> Span {
+        Span { first: Place { run, number }, lines }
+    }
+
+    #[test]
+    fn lines_in_any_order_join_and_those_of_another_run_do_not_count() {
+        let mut spans = Spans::default();
+        spans.set_run(7);
+        [span(7, 6, 4), span(7, 0, 2), span(8, 2, 4), span(7, 7, 1)]
+            .into_iter()
+            .for_each(|one| spans.insert(one));
+        assert_eq!([span(7, 0, 10), span(7, 7, 3), span(8, 0, 2)].map(|one| spans.missing(one)), [4, 0, 2]);
+        spans.insert(span(7, 2, 4));
+        assert!(spans.iter().eq([span(7, 0, 10)]));
+    }
+
+    #[test]
+    fn any_numbers_leave_the_set_bounded() {
+        let mut spans = Spans::default();
+        spans.set_run(7);
+        (0..1000).for_each(|number| spans.insert(span(7, 2 * number, 1)));
+        let last = span(7, u32::MAX - 1, u32::MAX);
+        spans.insert(last);
+        assert_eq!(spans.iter().count(), limits::SPANS);
+        assert_eq!((Span::decode(&last.encode()), Span::decode(&[1; 15])), (Some(last), None));
+    }
+}

@@ -1,0 +1,73 @@
+//! What the subcommands print. `println!` and `eprintln!` panic when a write fails, as on a full disk; these do not.
+
+use std::{
+    fmt::Display,
+    io::{self, IsTerminal, Write},
+    sync::Arc,
+    thread,
+};
+
+use crate::base::{
+    features,
+    files::os_text,
+    limits,
+    model::{Invitation, unprintable},
+    on_thread,
+};
+
+/// Prints a text to standard output. A reader that has closed its end, such as `head`, has read enough: that is no
+/// error.
+///
+/// # Errors
+/// The text was not written, or not all of it.
+pub fn print(text: &str) -> io::Result<()> {
+    match write(text) {
+        Err(e) if e.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
+}
+
+/// Writes to standard output, for callers that end when the reader has closed its end.
+///
+/// # Errors
+/// Those of the write, `BrokenPipe` among them.
+pub fn write(bytes: impl AsRef<[u8]>) -> io::Result<()> {
+    let mut output = io::stdout().lock();
+    output.write_all(bytes.as_ref()).and_then(|()| output.flush())
+}
+
+/// Prints one line to standard error. The message may quote any input, so characters that would start a new line or
+/// control the terminal are escaped, and the keys of private rooms left out.
+pub fn print_error(message: &str) {
+    let mut line = String::from("warren: ");
+    for c in Invitation::hide_secrets(&os_text::shown(message)).chars() {
+        match unprintable(c) {
+            true => line.extend(c.escape_default()),
+            false => line.push(c),
+        }
+    }
+    line.push('\n');
+    // There is no other place to report it; the exit code remains.
+    let _ = io::stderr().write_all(line.as_bytes());
+}
+
+/// A command waits for as long as this lives.
+pub(crate) struct Waiting {
+    _alive: Option<Arc<()>>,
+}
+
+/// Says what a command waits for, if that takes long and standard error is a terminal.
+pub(crate) fn waiting(what: &dyn Display) -> Waiting {
+    let alive = (features::CONTROL.is_built && io::stderr().is_terminal()).then(|| Arc::new(()));
+    if let Some(alive) = alive.clone() {
+        let line = format!("waiting for {what}");
+        // Without a thread the command waits in silence.
+        let _ = on_thread::detach(move || {
+            thread::sleep(limits::SILENT_WAIT);
+            if Arc::strong_count(&alive) > 1 {
+                print_error(&line);
+            }
+        });
+    }
+    Waiting { _alive: alive }
+}

@@ -1,0 +1,127 @@
+//! The store for a node's state: one policy for all files beside the key.
+//!
+//! - A write is atomic, and runs on a thread. Whoever waits for it learns the result. One that fails is a standing fault, and is
+//!   tried again until it works or a later write replaces it.
+//! - A damaged file is never overwritten: the write that replaces it first renames it to `NAME.damaged`.
+//! - A file of a later version, or one that cannot be read, is left alone. Every write to it is refused.
+//!
+//! A format names its version in its first line, as `warren private rooms 1` or `# warren clock 1`. The formats without such a
+//! line are of version 1, and gain the line with version 2.
+
+mod file;
+mod retry;
+
+use std::{
+    fs,
+    io::{self, Read, Write},
+    os::fd::AsFd,
+    path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
+};
+
+use rustix::{fs::FlockOperation, io::Errno};
+
+pub(crate) use self::{file::StateFile, retry::Retry};
+use crate::base::{
+    faults::{Kind, Reporter, faults},
+    files, limits, text_input,
+};
+
+/// Bytes in which the first line of a file has ended if it names a version, even in UTF-16.
+const VERSION_LINE_BYTES: usize = 256;
+
+/// Another process holds a lock.
+pub(crate) struct InUse;
+
+/// Locks a file or a directory until the result is dropped. A file system without locks is not an error.
+pub(crate) fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
+    let Ok(file) = fs::File::open(path) else { return Ok(None) };
+    let began = Instant::now();
+    while rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
+    {
+        if began.elapsed() >= patience {
+            return Err(InUse);
+        }
+        thread::sleep(limits::CONTROL_LOCK);
+    }
+    Ok(Some(file))
+}
+
+/// Reads at most `most` bytes of a regular file.
+pub(crate) fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    files::open(path)?.take(most).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Adds bytes to a file. After a failure, its end is in doubt.
+pub(crate) fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = fs::OpenOptions::new().append(true).open(path)?;
+    file.write_all(bytes)?;
+    files::durable::sync(&file)
+}
+
+/// Whether anything has this name, even a broken link.
+pub(crate) fn exists(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok()
+}
+
+/// Whether the first line of a file names a version after 1.
+pub(crate) fn is_later(bytes: &[u8]) -> bool {
+    let start = text_input::decode(&bytes[..bytes.len().min(VERSION_LINE_BYTES)]);
+    let line = start.as_bytes().split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let version = line.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
+    line.strip_prefix(b"# ").unwrap_or(line).starts_with(b"warren ")
+        && version.iter().all(u8::is_ascii_digit)
+        && version > b"1".as_slice()
+}
+
+/// The path with something behind its name.
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+/// Renames a damaged file to `NAME.damaged`, or to `NAME.damaged-2` and so on. It replaces no other file.
+pub(crate) fn set_aside(path: &Path) -> io::Result<()> {
+    match find_aside(path, false) {
+        _ if !exists(path) => Ok(()),
+        Some(aside) => files::durable::rename(path, &aside),
+        None => Err(io::Error::other("too many of its damaged copies are beside it; remove them")),
+    }
+}
+
+/// A file that [`set_aside`] has made of this one, and that the user has not removed yet.
+pub(crate) fn damaged_copy(path: &Path) -> Option<PathBuf> {
+    find_aside(path, true)
+}
+
+/// Reports a damaged file. The fault stands until the file has changed and the user has removed its damaged copies.
+pub(crate) fn report_damage(reporter: &Reporter, path: &Path, message: String) {
+    let stamp = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
+    let (file, damaged) = (path.to_owned(), stamp(path));
+    let stands = move || damaged.is_some() && stamp(&file) == damaged || damaged_copy(&file).is_some();
+    reporter.begin_while(&path.display(), message, stands);
+}
+
+/// Reports what an earlier run has set aside of a file, until the user removes it.
+fn report_damaged_copy(path: &Path) {
+    if let Some(copy) = damaged_copy(path) {
+        let (name, copy, file) = (path.display(), copy.display(), path.to_owned());
+        let message = format!("'{name}' was damaged; restore what is missing, and remove '{copy}'");
+        faults!(Kind::Damaged).begin_while(&name, message, move || damaged_copy(&file).is_some());
+    }
+}
+
+fn find_aside(path: &Path, is_taken: bool) -> Option<PathBuf> {
+    let aside = |number| match number {
+        1 => with_suffix(path, ".damaged"),
+        _ => with_suffix(path, &format!(".damaged-{number}")),
+    };
+    (1..limits::DAMAGED_COPIES + 1).map(aside).find(|aside| exists(aside) == is_taken)
+}
+
+#[cfg(test)]
+mod tests;

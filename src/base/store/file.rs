@@ -1,0 +1,279 @@
+//! One file of the store, and the thread that writes it.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Condvar, MutexGuard, PoisonError},
+    time::Instant,
+};
+
+use async_channel::Receiver;
+
+use super::Retry;
+use crate::base::{
+    faults::{Kind, Reporter, faults},
+    files,
+    mutex::Mutex,
+    on_thread,
+};
+
+/// Receives why a file lacks the latest write, if it does.
+type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
+
+/// A file that only this node writes. The default is no file: the state of a temporary identity, whose writes do nothing.
+#[derive(Default)]
+pub(crate) struct StateFile {
+    writer: Option<Arc<Writer>>,
+    /// Why nothing may be written.
+    obstacle: Option<String>,
+}
+
+/// What the node shares with the thread, which runs only while there is something to write.
+struct Writer {
+    path: PathBuf,
+    /// For writes that fail.
+    faults: Reporter,
+    queue: Mutex<Queue>,
+    /// Ends the thread's pause after a failure.
+    wake: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// The next write. A later one replaces or extends it, so a slow disk costs no memory.
+    bytes: Option<Vec<u8>>,
+    is_appended: bool,
+    /// They are told when all writes before them have ended.
+    waiters: Vec<Waiter>,
+    /// Why the latest write failed.
+    failure: Option<String>,
+    /// The next write sets the present file aside.
+    is_damaged: bool,
+    has_thread: bool,
+    /// The node has ended, and another one may own the file: nothing is tried again.
+    is_closed: bool,
+}
+
+impl StateFile {
+    /// Reads a file of at most `most` bytes. Returns no bytes if it is missing, unreadable or of a later version; the last two
+    /// are a standing fault, and an [obstacle](Self::obstacle).
+    pub(crate) fn open(path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotStored, path, most)
+    }
+
+    /// The same for a file that the next start can do without: a node that could not write it still stops with success.
+    pub(crate) fn open_cache(path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotCached, path, most)
+    }
+
+    /// `unwritten`: the fault that a failed write is.
+    fn open_as(unwritten: Kind, path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
+        let Some(path) = path else { return (Self::default(), None) };
+        let name = path.display();
+        let (bytes, obstacle) = match super::read(path, most + 1) {
+            Ok(bytes) if super::is_later(&bytes) => {
+                (None, Some(format!("'{name}' is of a later warren, and is left alone; upgrade this one")))
+            }
+            Ok(bytes) => (Some(bytes), None),
+            Err(e) if is_missing(path, &e) => (None, None),
+            Err(e) => (None, Some(format!("'{name}' cannot be read, and is left alone: {e}"))),
+        };
+        if let Some(why) = obstacle {
+            faults!(Kind::Unreadable).begin(&name, format!("{why}; the next start reads it again"));
+            return (Self::refusing(why), None);
+        }
+        super::report_damaged_copy(path);
+        let faults = faults!(unwritten);
+        let writer = Writer { path: path.into(), faults, queue: Mutex::default(), wake: Condvar::new() };
+        let file = StateFile { writer: Some(Arc::new(writer)), obstacle: None };
+        if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > most) {
+            file.set_damaged();
+        }
+        (file, bytes)
+    }
+
+    /// A file that the node should have, and cannot.
+    pub(crate) fn refusing(why: String) -> Self {
+        StateFile { writer: None, obstacle: Some(why) }
+    }
+
+    /// Why every write is refused, in a sentence.
+    pub(crate) fn obstacle(&self) -> Option<&str> {
+        self.obstacle.as_deref()
+    }
+
+    /// Whether writes go to a disk.
+    pub(crate) fn is_on_disk(&self) -> bool {
+        self.writer.is_some()
+    }
+
+    /// The owner could not read all of the file. It stays in its place until its successor is complete, so that what is left of
+    /// it can be read again after a start with a full disk.
+    pub(crate) fn set_damaged(&self) {
+        if let Some(writer) = &self.writer
+            && !std::mem::replace(&mut writer.queue.lock().is_damaged, true)
+        {
+            let name = writer.path.display();
+            let message = format!(
+                "'{name}' is damaged; the node reads what it can, and keeps it as '{name}.damaged' until you remove that"
+            );
+            super::report_damage(&faults!(Kind::Damaged), &writer.path, message);
+        }
+    }
+
+    /// Begins to replace the file.
+    pub(crate) fn write(&self, bytes: Vec<u8>) {
+        self.enqueue(Some((bytes, false)), None);
+    }
+
+    /// Begins to add to the file. If that fails, it is not tried again, and the owner has to [write](Self::write) all.
+    pub(crate) fn append(&self, bytes: Vec<u8>) {
+        self.enqueue(Some((bytes, true)), None);
+    }
+
+    /// Calls `waiter`, perhaps on another thread, when all writes so far have ended. A failed one is tried again first.
+    pub(crate) fn when_written(&self, waiter: Waiter) {
+        match self.writer {
+            Some(_) => self.enqueue(None, Some(waiter)),
+            None => waiter(self.obstacle()),
+        }
+    }
+
+    /// The same for a loop: the receiver gets one result.
+    pub(crate) fn written(&self) -> Receiver<io::Result<()>> {
+        let (sender, receiver) = async_channel::bounded(1);
+        self.when_written(Box::new(move |failure| {
+            // The receiver may be gone.
+            let _ = sender.try_send(failure.map_or(Ok(()), |why| Err(io::Error::other(why))));
+        }));
+        receiver
+    }
+
+    /// Waits until all writes have ended, as a node does before it ends.
+    pub(crate) async fn flush(&self) {
+        // A failure is a standing fault.
+        let _ = self.written().recv().await;
+    }
+
+    /// Replaces the file, and blocks until that has ended: for the start, and for what must not be sent before it is stored.
+    pub(crate) fn write_now(&self, bytes: Vec<u8>) {
+        self.write(bytes);
+        // A failure is a standing fault.
+        let _ = self.written().recv_blocking();
+    }
+
+    fn enqueue(&self, write: Option<(Vec<u8>, bool)>, waiter: Option<Waiter>) {
+        let Some(writer) = &self.writer else { return };
+        let mut queue = writer.queue.lock();
+        match (write, &mut queue.bytes) {
+            (Some((more, true)), Some(bytes)) => bytes.extend_from_slice(&more),
+            (Some((bytes, is_appended)), _) => (queue.bytes, queue.is_appended) = (Some(bytes), is_appended),
+            (None, _) => {}
+        }
+        if let Some(waiter) = waiter {
+            queue.waiters.push(waiter);
+        }
+        writer.wake.notify_all();
+        if !std::mem::replace(&mut queue.has_thread, true) {
+            drop(queue);
+            let shared = writer.clone();
+            // If the system refuses a thread, a node that stands still for a write is better than one that forgets.
+            if on_thread::detach(move || shared.work(true)).is_err() {
+                writer.work(false);
+            }
+        }
+    }
+}
+
+/// Whether an error means that there is no file. A directory that cannot be searched may have one. If even the directory
+/// cannot be seen, as in another user's home, it is not this user's.
+fn is_missing(path: &Path, error: &io::Error) -> bool {
+    let is_absent = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
+    !super::exists(path) && (is_absent || !path.parent().is_some_and(super::exists))
+}
+
+impl Drop for StateFile {
+    fn drop(&mut self) {
+        if let Some(writer) = &self.writer {
+            writer.queue.lock().is_closed = true;
+            writer.wake.notify_all();
+        }
+    }
+}
+
+impl Writer {
+    /// Writes until the queue is empty. `may_pause`: after a failure it waits, and tries again.
+    fn work(&self, may_pause: bool) {
+        let (mut queue, mut retry) = (self.queue.lock(), None);
+        while queue.bytes.is_some() || !queue.waiters.is_empty() {
+            let waiters = std::mem::take(&mut queue.waiters);
+            let mut is_repeated = false;
+            if let Some(bytes) = queue.bytes.take() {
+                let (is_appended, is_damaged) = (queue.is_appended, queue.is_damaged);
+                drop(queue);
+                let failure = self.write(&bytes, is_appended, is_damaged);
+                self.faults.set(&self.path.display(), failure.clone());
+                queue = self.queue.lock();
+                queue.is_damaged &= failure.is_some();
+                is_repeated = failure.is_some() && !is_appended && queue.bytes.is_none();
+                if is_repeated {
+                    (queue.bytes, queue.is_appended) = (Some(bytes), false);
+                }
+                queue.failure = failure;
+            }
+            for waiter in waiters {
+                waiter(queue.failure.as_deref());
+            }
+            if is_repeated && queue.waiters.is_empty() {
+                if may_pause && !queue.is_closed {
+                    let next = Retry::after(retry.take(), Instant::now());
+                    queue = self.pause(queue, retry.insert(next));
+                }
+                if !may_pause || queue.is_closed {
+                    break;
+                }
+            }
+        }
+        queue.has_thread = false;
+    }
+
+    /// Waits until the next attempt is due, somebody waits for it, or the node has ended.
+    fn pause<'a>(&'a self, mut queue: MutexGuard<'a, Queue>, retry: &mut Retry) -> MutexGuard<'a, Queue> {
+        while queue.waiters.is_empty() && !queue.is_closed {
+            let rest = retry.next.saturating_duration_since(Instant::now());
+            queue = self.wake.wait_timeout(queue, rest).unwrap_or_else(PoisonError::into_inner).0;
+            let bytes = queue.bytes.as_ref().map_or(0, Vec::len);
+            // The disk may be slow to answer, and the node must not wait for that.
+            drop(queue);
+            let is_due = retry.is_due(&self.path, bytes, Instant::now());
+            queue = self.queue.lock();
+            if is_due {
+                break;
+            }
+        }
+        queue
+    }
+
+    /// Returns why it failed.
+    fn write(&self, bytes: &[u8], is_appended: bool, is_damaged: bool) -> Option<String> {
+        let result = match is_appended {
+            true => super::append(&self.path, bytes),
+            false => files::replace(&self.path, bytes, is_damaged.then_some(super::set_aside)),
+        };
+        result.err().map(|e| format!("'{}' cannot be written: {e}", self.path.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::files::TestDir;
+
+    #[test]
+    fn a_directory_that_cannot_be_searched_may_have_the_file() {
+        let (dir, denied) = (TestDir::new(), io::ErrorKind::PermissionDenied.into());
+        assert!(is_missing(&dir.0.join("keys"), &io::ErrorKind::NotFound.into()));
+        assert!(!is_missing(&dir.0.join("keys"), &denied));
+        assert!(is_missing(&dir.0.join("unseen/keys"), &denied));
+    }
+}

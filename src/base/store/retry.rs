@@ -1,0 +1,42 @@
+//! When a write that has failed is tried again.
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use crate::base::{backoff::Backoff, limits};
+
+const PAUSES: Backoff = Backoff { first: limits::STORE_RETRY, most: limits::STORE_RETRY_MOST };
+
+/// A series of failures.
+pub(crate) struct Retry {
+    /// When the latest write failed.
+    failed: Instant,
+    pause: Duration,
+    /// When to call [`Self::is_due`].
+    pub(crate) next: Instant,
+}
+
+impl Retry {
+    /// A write has failed, perhaps after others.
+    pub(crate) fn after(earlier: Option<Retry>, now: Instant) -> Self {
+        let pause = PAUSES.after(earlier.map_or(Duration::ZERO, |earlier| earlier.pause));
+        Retry { failed: now, pause, next: now + pause }
+    }
+
+    /// Whether to write so many bytes to a path now. If not, [`Self::next`] is in the future.
+    pub(crate) fn is_due(&mut self, path: &Path, bytes: usize, now: Instant) -> bool {
+        if now >= self.next && now < self.failed + limits::STORE_RETRY_FULL && lacks_room(path, bytes) {
+            self.pause = PAUSES.after(self.pause);
+            self.next = now + self.pause;
+        }
+        now >= self.next
+    }
+}
+
+/// Some file systems report no size at all.
+fn lacks_room(path: &Path, bytes: usize) -> bool {
+    let disk = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
+    disk.is_some_and(|disk| disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) <= bytes as u64)
+}

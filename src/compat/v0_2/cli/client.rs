@@ -1,0 +1,34 @@
+//! Subcommands that are clients of a node. A build without the control socket has neither their parsers nor their help.
+
+use argh::{ArgsInfo, CommandInfo, CommandInfoWithArgs, EarlyExit, FromArgs, SubCommand};
+
+use crate::base::features;
+
+/// The options of such a subcommand.
+#[derive(Debug)]
+pub struct Client<T>(pub T);
+
+impl<T: FromArgs> FromArgs for Client<T> {
+    fn from_args(name: &[&str], args: &[&str]) -> Result<Self, EarlyExit> {
+        match features::CONTROL.is_built {
+            true => T::from_args(name, args).map(Client),
+            false => {
+                let output = format!("this warren was built without {}", features::CONTROL.noun);
+                Err(EarlyExit { output, status: Err(()) })
+            }
+        }
+    }
+}
+
+impl<T: SubCommand> SubCommand for Client<T> {
+    const COMMAND: &'static CommandInfo = match features::CONTROL.is_built {
+        true => T::COMMAND,
+        false => &CommandInfo { description: "Not in this build.", ..*T::COMMAND },
+    };
+}
+
+impl<T: ArgsInfo> ArgsInfo for Client<T> {
+    fn get_args_info() -> CommandInfoWithArgs {
+        T::get_args_info()
+    }
+}

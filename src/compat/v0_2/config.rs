@@ -1,0 +1,156 @@
+//! The configuration of 0.2.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::cli::{Id, Nat, NodeOptions};
+use crate::{
+    base::{
+        logs::LogConfig,
+        model::{Keep, Nick, Room, Secret},
+    },
+    engine::settings::{
+        ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdConfig, IdentitySource, Kept,
+        MailConfig, MqttConfig, NatConfig, TunnelConfig, current,
+    },
+    net::{relay::RelayLimits, scope::Prefix, server_name::ServerName, transport::TransportSet},
+};
+
+/// A node's configuration.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Addresses to listen on.
+    pub listen: Vec<Multiaddr>,
+    /// The operator named them. Otherwise they are all interfaces, and a machine without IPv6 is fine.
+    pub is_listen_named: bool,
+    /// The transports to use.
+    pub transports: TransportSet,
+    /// Peers to connect and reconnect to.
+    pub bootstrap: Vec<Multiaddr>,
+    /// STUN servers to use besides the relays and bootstrap peers.
+    pub stun_servers: Vec<ServerName>,
+    /// Relays at which to reserve a slot, with their addresses.
+    pub relays: Vec<(PeerId, Multiaddr)>,
+    /// External addresses that the operator named.
+    pub external: Vec<Multiaddr>,
+    /// Rooms to join. A message without a room goes to the first.
+    pub rooms: Vec<Room>,
+    /// What opens the private ones among them.
+    pub secrets: Vec<(Room, Secret)>,
+    /// The nickname. The default is the end of the peer ID.
+    pub nick: Option<Nick>,
+    /// Local networks in addition to those of the interfaces.
+    pub lan: Vec<Prefix>,
+    /// The DHT in which to find the members of rooms, if any.
+    pub dht: Option<DhtNetwork>,
+    /// Request port mappings from the router.
+    pub portmap: bool,
+    /// Dial only the peers that the operator named.
+    pub no_discovery: bool,
+    /// If there are some, only these peers may connect, and those that the operator named.
+    pub allow: Vec<PeerId>,
+    /// Peers that may not connect, and whose messages are ignored.
+    pub deny: Vec<PeerId>,
+    /// Messages a second that are accepted from each author.
+    pub author_rate: Option<u32>,
+    /// Messages to one peer.
+    pub mail: MailConfig,
+    /// The peers that may send files.
+    pub file_rules: Vec<FileRule>,
+    /// What peers may use through tunnels, and the fleet.
+    pub tunnels: TunnelConfig,
+    /// Run as a relay.
+    pub is_relay: bool,
+    /// Limits on what a relay gives to its peers.
+    pub relay_limits: RelayLimits,
+    /// The files beside the key; none for a temporary identity.
+    pub kept: Option<Kept>,
+    /// Where the private rooms are that this user has, also if another node uses the files.
+    pub private_rooms: Option<PathBuf>,
+    /// Where the key comes from.
+    pub identity: IdentitySource,
+    /// The node does not start without a file for its key: others have its address, or its directory was named.
+    pub needs_key_file: bool,
+    /// Where to write a copy of the key.
+    pub identity_out: Option<PathBuf>,
+    /// Texts to send to the first room as soon as another member is there.
+    pub publish: Vec<String>,
+    /// Whether to read commands from standard input.
+    pub stdin: bool,
+    /// Use JSON lines instead of the chat.
+    pub json: bool,
+    /// Send bare text in StrictSign messages instead of envelopes.
+    pub plain: bool,
+    /// How much of what is said in its rooms the node remembers.
+    pub keep: Keep,
+    /// Where it also writes that. `None`: to memory only.
+    pub history: Option<PathBuf>,
+    /// Use mDNS, in a build that has it.
+    pub mdns: bool,
+    /// The verbosity and the format of the log.
+    pub log: LogConfig,
+    /// Where the control socket is.
+    pub control: ControlSocket,
+    /// The options that this was made of.
+    pub source: ConfigSource,
+    /// Where to serve metrics, if anywhere.
+    pub metrics: Option<SocketAddr>,
+    /// Where to serve the web page, if anywhere.
+    pub web: Option<SocketAddr>,
+    /// Sites whose pages may open a WebSocket, as browsers write them in `Origin`.
+    pub web_origins: Vec<String>,
+    /// The MQTT server, if there is one.
+    pub mqtt: Option<MqttConfig>,
+}
+
+impl Config {
+    /// Checks the options of a command line, and those of the configuration file that it names.
+    pub fn new(given: NodeOptions) -> Result<Self, ConfigError> {
+        current::Config::new(given.into()).map(Self::from)
+    }
+
+    pub(super) fn to_current(&self) -> current::Config {
+        self.clone().into()
+    }
+}
+
+impl ConfigSource {
+    /// Reads the file from the disk again. The options of the command line still take precedence.
+    ///
+    /// # Errors
+    /// Those of a start; and there is no file, or it is not a regular one, which may never end.
+    pub fn reread(&self) -> Result<Config, ConfigError> {
+        if !self.has_file() {
+            return Err(ConfigError::NoFile);
+        }
+        self.read_again().map(Config::from)
+    }
+}
+
+twins! {
+    struct Config, current::Config {
+        listen, is_listen_named, transports, bootstrap, stun_servers, relays, external, rooms, secrets, nick,
+        lan, dht, portmap, no_discovery, allow, deny, author_rate, mail, file_rules, tunnels, is_relay,
+        relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
+        plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
+        live: false, mainline: Default::default(), relays_for_members: true,
+        name_notes: Default::default(),
+        inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
+        forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: crate::base::limits::MESH,
+    }
+}
+
+impl IdConfig {
+    /// `warren id`.
+    pub fn new(options: Id) -> Result<Self, ConfigError> {
+        Self::check(options.into())
+    }
+}
+
+impl NatConfig {
+    /// `warren nat`.
+    pub fn new(options: Nat) -> Result<Self, ConfigError> {
+        Self::check(options.into())
+    }
+}

@@ -1,0 +1,156 @@
+//! The queues between a node and its faces, with the types of 0.2.
+
+use std::sync::Arc;
+
+use async_channel::{Receiver, Sender};
+use smol::future;
+
+use super::api::{Answer, Command, Event, Item, LATER_COMMAND, Refusal, Request};
+use crate::{
+    base::model::{Data, Message},
+    engine::api::{EventBus, EventReader, Handle, Requests, current},
+};
+
+impl Handle {
+    /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
+    /// paces a publisher.
+    pub async fn ask(&self, command: Command) -> Result<Answer, Refusal> {
+        answer(self.request(command.into()).await)
+    }
+
+    /// Sends a command and returns the receiver of its answer, so that a face can send the next command earlier.
+    /// Answers arrive in the order of the commands.
+    pub fn submit(
+        &self,
+        command: Command,
+    ) -> impl Future<Output = Result<Receiver<Result<Answer, Refusal>>, Refusal>> {
+        self.submit_as(command, false)
+    }
+
+    /// The same for a face whose users may be on other machines: see [`Request::is_remote`].
+    pub async fn submit_as(
+        &self,
+        command: Command,
+        is_remote: bool,
+    ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
+        let (sender, receiver) = async_channel::bounded(1);
+        forward(self.enqueue_as(command.into(), is_remote).await?, sender, answer);
+        Ok(receiver)
+    }
+}
+
+impl EventBus {
+    /// Sends an event to every reader.
+    pub fn publish(&self, event: Event) {
+        self.emit(event.into());
+    }
+
+    /// Sends an event to the readers of all clients but one, unless that one wants its own messages, too.
+    pub fn publish_except(&self, client: Option<u32>, event: Event) {
+        self.emit_except(client, event.into());
+    }
+}
+
+impl EventReader {
+    /// Returns the next event; `None` when the node has ended and all events are read.
+    pub async fn next(&self) -> Option<Item> {
+        loop {
+            if let Some(item) = item(self.recv().await?) {
+                return Some(item);
+            }
+        }
+    }
+
+    /// Returns the next event if there is one now.
+    pub fn try_next(&self) -> Option<Item> {
+        std::iter::from_fn(|| self.try_recv()).find_map(item)
+    }
+}
+
+impl Requests {
+    /// The next request; `None` if there are no clients any more. `is_blocked`: a message waits for a slow peer.
+    pub async fn next(&mut self, is_blocked: bool) -> Option<Request> {
+        loop {
+            if let Some(request) = request(self.recv(is_blocked).await?) {
+                return Some(request);
+            }
+        }
+    }
+
+    /// Accepts no more requests, and returns those that are left.
+    pub fn close(&mut self) -> impl Iterator<Item = Request> {
+        self.drain().filter_map(request)
+    }
+}
+
+/// Converts the result of a command, in either direction.
+pub(super) fn convert<A, R>(result: Result<impl Into<A>, impl Into<R>>) -> Result<A, R> {
+    result.map(Into::into).map_err(Into::into)
+}
+
+/// The result of a command for a program of 0.2, which knows no large values.
+fn answer(mut result: Result<current::Answer, current::Refusal>) -> Result<Answer, Refusal> {
+    match &mut result {
+        Ok(current::Answer::History(_, messages)) => messages.retain(|message| !is_large(message)),
+        Err(current::Refusal::TooLarge { size, .. }) => return Err(Refusal::TooLong(*size)),
+        _ => {}
+    }
+    convert(result)
+}
+
+fn is_large(message: &Message) -> bool {
+    message.content.data().is_some_and(Data::is_large)
+}
+
+/// `None`: 0.2 has no such event.
+fn item(item: current::Item) -> Option<Item> {
+    match item {
+        current::Item::Event(event) => match Arc::unwrap_or_clone(event) {
+            current::Event::Gap { count, .. } => Some(Item::Missed(count as usize)),
+            current::Event::Data(message) if is_large(&message) => Some(Item::Missed(1)),
+            current::Event::History(mut messages) if messages.iter().any(is_large) => {
+                messages.retain(|message| !is_large(message));
+                Some(if messages.is_empty() {
+                    Item::Missed(1)
+                } else {
+                    Item::Event(Arc::new(Event::History(messages)))
+                })
+            }
+            event => Option::from(event).map(Arc::new).map(Item::Event),
+        },
+        current::Item::Missed(count) => Some(Item::Missed(count)),
+    }
+}
+
+/// `None`: 0.2 has no such command, and it is refused.
+fn request(request: current::Request) -> Option<Request> {
+    let current::Request { command, answer: asker, client, is_remote, .. } = request;
+    let Some(command) = command.into() else {
+        // The client may be gone.
+        let _ = asker.try_send(Err(current::Refusal::NotAdmitted(LATER_COMMAND.into())));
+        return None;
+    };
+    let (answer, answers) = async_channel::bounded(1);
+    forward(answers, asker, convert);
+    Some(Request { command, answer, client, is_remote })
+}
+
+/// Joins two queues until either is closed, and closes the other then, which is how a tunnel ends.
+///
+/// The signatures of 0.2 name the queue's type, which cannot convert, and they pass no executor. So this is a task of
+/// smol's global executor.
+pub(super) fn forward<T: Send + 'static, U: Send + 'static>(
+    from: Receiver<T>,
+    to: Sender<U>,
+    convert: fn(T) -> U,
+) {
+    let task = async move {
+        let pass = async {
+            while let Ok(value) = from.recv().await
+                && to.send(convert(value)).await.is_ok()
+            {}
+        };
+        future::or(pass, to.closed()).await;
+    };
+    smol::spawn(task).detach();
+}

@@ -1,0 +1,48 @@
+//! The start of a node, with the types of 0.2.
+
+use std::sync::Arc;
+
+use libp2p::{Multiaddr, identity::Keypair};
+use smol::Executor;
+
+use super::{api::Refusal, config::Config};
+use crate::{
+    base::model::Room,
+    engine::{
+        api::Handle,
+        node::{Node, StartFault},
+    },
+};
+
+/// Why a node could not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cannot listen on {addr}: {why}")]
+    Listen { addr: Multiaddr, why: String },
+    #[error("cannot set up the transport: {0}")]
+    Transport(String),
+    #[error("cannot join room '{room}': {why}")]
+    Room { room: Room, why: Refusal },
+}
+
+impl Node {
+    /// A node that listens, and is in its rooms. Connections run as tasks on `executor`.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn new(
+        config: &Config,
+        key: Keypair,
+        executor: Arc<Executor<'static>>,
+    ) -> Result<(Self, Handle), StartError> {
+        crate::base::faults::FaultList::default().make_current();
+        Ok(Self::from_config(&config.to_current(), key, executor)?)
+    }
+}
+
+twins! {
+    enum StartError, StartFault {
+        Listen { addr, why }, Transport(a), Room { room, why },
+    }
+    later => StartError: StartError::Transport(later.to_string())
+}

@@ -1,0 +1,297 @@
+//! The methods of a node's subsystems that had a frozen type in their signature.
+
+use std::{collections::BTreeSet, time::Instant};
+
+use async_channel::Sender;
+use libp2p::{Multiaddr, PeerId, identify, identity::Keypair, swarm::ConnectionId};
+
+use super::{
+    api::{Answer, Refusal},
+    config::Config,
+    handle::{convert, forward},
+};
+use crate::{
+    base::model::{Content, Nick, PeerName, Role, Room, Secret, Timestamp},
+    engine::{
+        api::{Earlier, EventBus},
+        directory::{Directory, Seen},
+        node::settings,
+        peering::Connections,
+        rooms::{
+            Context, Rooms,
+            clock::PersistentClock,
+            private::{Change, Incoming, PrivateRooms},
+        },
+    },
+    net::{
+        Introduction,
+        connections::{
+            access::AccessLists,
+            address_book::{Book, store::Store},
+            pruning::{self, Link, PruneVerdict},
+            table::ConnectionTable,
+        },
+        nat::{
+            Action, Traversal, View,
+            autonat::AutoNat,
+            hole_punch::HolePunch,
+            portmap::PortMapping,
+            stun::{self, StunService},
+            uplinks::Uplinks,
+        },
+        protocols::Streams,
+        transport::{Datagrams, Side},
+    },
+};
+
+impl AccessLists {
+    /// As the configuration says.
+    pub fn new(config: &Config) -> Self {
+        settings::access(&config.to_current())
+    }
+}
+
+impl Store {
+    /// Fills the book from its file, and returns the peers to dial.
+    pub fn open(config: &Config, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
+        Self::load(settings::connections(&config.to_current()).book_file, book, now)
+    }
+}
+
+impl Connections {
+    /// As the configuration says.
+    pub fn new(
+        config: &Config,
+        local: PeerId,
+        bootstrap: impl Iterator<Item = Multiaddr>,
+        streams: &Streams,
+        now: Instant,
+    ) -> Self {
+        Self::from_settings(settings::connections(&config.to_current()), local, bootstrap, streams, now)
+    }
+
+    /// Identify has received information from a peer, over this connection.
+    pub fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info, now: Instant) {
+        self.on_introduced(peer, id, &introduction(info), now);
+    }
+}
+
+impl ConnectionTable {
+    /// The relays through which peers are connected.
+    pub fn relays(&self) -> BTreeSet<PeerId> {
+        self.relays_in_use().iter().copied().collect()
+    }
+}
+
+/// The connections to close even below the limits. `rooms`: the neighbours in each room.
+pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneVerdict {
+    let rooms: Vec<_> = rooms.iter().map(|room| room.iter().copied().collect()).collect();
+    pruning::surplus(links, &rooms, now)
+}
+
+impl Traversal {
+    /// As the configuration says.
+    pub fn new(config: &Config, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
+        Self::from_settings(&settings::nat(&config.to_current()), key, side, streams)
+    }
+}
+
+impl AutoNat {
+    /// As the configuration says.
+    pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
+        Self::from_settings(&settings::nat(&config.to_current()), key, streams)
+    }
+
+    /// A peer may be a server.
+    pub fn on_identified(&mut self, peer: PeerId, info: &identify::Info, view: &View<'_>) {
+        self.on_introduced(peer, &introduction(info), view);
+    }
+}
+
+fn introduction(info: &identify::Info) -> Introduction {
+    let identify::Info { agent_version, listen_addrs, protocols, .. } = info.clone();
+    Introduction { agent_version, listen_addrs, protocols }
+}
+
+impl PortMapping {
+    /// As the configuration says.
+    pub fn new(config: &Config, streams: &Streams) -> Self {
+        Self::from_settings(&settings::nat(&config.to_current()), None, streams)
+    }
+}
+
+impl StunService {
+    /// As the configuration says.
+    pub fn new(config: &Config, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
+        Self::from_settings(&settings::nat(&config.to_current()), datagrams, streams)
+    }
+
+    /// Handles an event of [`Self::next`].
+    pub fn on_event(
+        &mut self,
+        event: stun::Event,
+        hole_punch: &mut HolePunch,
+        view: &View<'_>,
+        actions: &mut Vec<Action>,
+    ) {
+        hole_punch.on_stun(&event, view);
+        self.record(event, actions);
+    }
+
+    /// Applies a configuration that was read again.
+    pub fn set_named_servers(&mut self, config: &Config) {
+        self.reconfigure(&settings::nat(&config.to_current()));
+    }
+}
+
+impl Uplinks {
+    /// As the configuration says.
+    pub fn of_node(config: &Config) -> Option<Self> {
+        Self::from_settings(&settings::nat(&config.to_current()))
+    }
+
+    /// Applies a configuration that was read again.
+    pub fn set_named(&mut self, config: &Config) {
+        self.reconfigure(&settings::nat(&config.to_current()));
+    }
+}
+
+impl PersistentClock {
+    /// As the configuration says.
+    pub fn new(config: &Config) -> Self {
+        Self::from_settings(&settings::rooms(&config.to_current()))
+    }
+}
+
+impl PrivateRooms {
+    /// As the configuration says.
+    pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
+        Self::from_settings(&settings::rooms(&config.to_current()), key, streams)
+    }
+
+    /// Takes the secret of an invitation, and returns the name that its room has here.
+    pub fn accept(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
+        convert(self.redeem(name, secret, time))
+    }
+
+    /// Handles an event of [`Self::next`].
+    pub fn on_event(&mut self, event: Incoming) {
+        self.on_stream(event, Instant::now());
+    }
+
+    /// Makes a room that this node owns.
+    pub fn found(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
+        convert(self.found_room(name, time))
+    }
+
+    /// Returns the secret of a new invitation.
+    pub fn invite(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
+        convert(self.invite_to(name, role, time))
+    }
+
+    /// Changes a room that this node owns.
+    pub fn change(&mut self, name: &Room, change: &Change, time: Timestamp) -> Result<(), Refusal> {
+        convert(self.amend(name, change, time))
+    }
+}
+
+impl Rooms {
+    /// As the configuration says.
+    pub fn new(config: &Config, key: &Keypair, nick: Nick, streams: &Streams, event_bus: EventBus) -> Self {
+        Self::from_settings(
+            &settings::rooms(&config.to_current()),
+            key,
+            nick,
+            streams,
+            event_bus,
+            Instant::now(),
+        )
+    }
+
+    /// Applies a configuration that was read again.
+    pub fn set_authors(&mut self, config: &Config) {
+        self.configure_authors(&settings::rooms(&config.to_current()));
+    }
+
+    /// Joins a room.
+    pub fn join(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        convert(self.join_room(room, cx))
+    }
+
+    /// Joins a room until the client disconnects.
+    pub fn visit(&mut self, room: Room, client: u32, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        convert(self.visit_room(room, client, false, cx))
+    }
+
+    /// Leaves a room.
+    pub fn leave(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        convert(self.leave_room(room, cx))
+    }
+
+    /// Joins the private room of an invitation, and returns the name that it has here.
+    pub fn accept(&mut self, name: &Room, secret: &Secret, cx: &mut Context<'_>) -> Result<Room, Refusal> {
+        convert(self.accept_secret(name, secret, cx))
+    }
+
+    /// Returns the secret of a new invitation, if the room is private.
+    pub fn invite(
+        &mut self,
+        name: &Room,
+        role: Option<Role>,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Secret>, Refusal> {
+        convert(self.invite_to(name, role, cx))
+    }
+
+    /// Removes a member of a private room.
+    pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
+        let peer = Directory::new(self, &mut Seen::default()).to_remove(name, peer);
+        convert(peer.and_then(|peer| self.expel(name, &peer)))
+    }
+
+    /// Ends the open invitations to a private room, or the work of its keepers.
+    pub fn revoke(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
+        convert(self.revoke_invitations(name, keepers))
+    }
+
+    /// Hides the messages of a peer.
+    pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
+        let peer = Directory::new(self, &mut Seen::default()).to_mute(name);
+        convert(peer.and_then(|peer| self.mute_peer(peer)))
+    }
+
+    /// Shows them again.
+    pub fn unmute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
+        let peer = Directory::new(self, &mut Seen::default()).to_unmute(name);
+        convert(peer.and_then(|peer| self.unmute_peer(peer)))
+    }
+
+    /// Returns the other peer that a name means.
+    pub fn resolve(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        convert(Directory::new(self, &mut Seen::default()).address(name))
+    }
+
+    /// Returns the latest messages of a room.
+    pub fn history(
+        &mut self,
+        room: Option<Room>,
+        before: Option<u64>,
+        limit: usize,
+        wanted: &Earlier,
+    ) -> Result<Answer, Refusal> {
+        convert(self.list_history(room, before, limit, (wanted, Default::default())))
+    }
+
+    /// Sends a message of a client, and answers when it has left.
+    pub fn send(
+        &mut self,
+        room: Option<Room>,
+        content: Content,
+        (client, answer): (u32, Sender<Result<Answer, Refusal>>),
+        cx: &mut Context<'_>,
+    ) {
+        let (sender, answers) = async_channel::bounded(1);
+        forward(answers, answer, convert);
+        self.send_message(room, content, (client, sender), cx);
+    }
+}

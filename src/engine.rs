@@ -1,0 +1,21 @@
+//! What a node does for its users: rooms, blobs, direct messages, transfers, tunnels and pairing, and the loop that owns
+//! their state.
+//!
+//! It may use `base` and `net`. It gets typed [`settings`], never options, and its clients reach it through [`api`] alone.
+
+pub(crate) mod api;
+pub(crate) mod blobs;
+pub(crate) mod direct;
+pub(crate) mod directory;
+#[cfg_attr(not(feature = "mainline"), path = "engine/meeting/inert.rs")]
+pub(crate) mod meeting;
+pub(crate) mod node;
+pub(crate) mod pairing;
+pub(crate) mod peering;
+pub(crate) mod ports;
+pub(crate) mod rendezvous;
+pub(crate) mod rooms;
+pub(crate) mod settings;
+pub(crate) mod state_dir;
+pub(crate) mod transfers;
+pub(crate) mod tunnels;

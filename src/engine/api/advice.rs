@@ -1,0 +1,319 @@
+//! One sentence on what to do: why no peer is there, what does not work, and what others need. Pure.
+
+use std::{fmt, net::IpAddr};
+
+use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+
+use crate::{
+    base::{features, metrics::DialOutcome, model::Room},
+    net::{
+        named_hosts::{HostKind, HostState, NamedHost},
+        nat::report::{Reachability, RouterReport, Support},
+        scope,
+    },
+};
+
+/// How the advice begins when all is well.
+pub(crate) const NOTHING_TO_DO: &str = "nothing to do";
+
+/// What the advice depends on.
+#[derive(Clone, Debug)]
+pub struct Picture<'a> {
+    pub named: &'a [NamedHost],
+    /// The first room.
+    pub room: Option<&'a Room>,
+    /// Other members of all rooms.
+    pub members: usize,
+    /// Connected peers.
+    pub peers: usize,
+    pub verdict: Reachability,
+    /// Relays at which this node has a reservation.
+    pub reservations: usize,
+    /// This node is a relay.
+    pub is_relay: bool,
+    /// The port that the router has to forward, if no peer outside can dial this node.
+    pub forwarding: Option<Forwarding>,
+    /// The best address of this node, with its peer ID.
+    pub own: Option<Multiaddr>,
+}
+
+/// A port that a router has to forward, and the address at which peers then reach this machine.
+#[derive(Clone, Debug, Default)]
+pub struct Forwarding {
+    /// The local addresses of the router and of this machine.
+    pub router: Option<IpAddr>,
+    pub own: Option<IpAddr>,
+    /// The external address.
+    pub external: Option<IpAddr>,
+    /// There is another NAT behind the router.
+    pub is_double: bool,
+    pub tcp: Option<u16>,
+    pub udp: Option<u16>,
+    pub peer: Option<PeerId>,
+}
+
+impl Picture<'_> {
+    /// What to do first.
+    pub fn advice(&self) -> String {
+        let is_in = |state| move |host: &&NamedHost| host.state == state;
+        let is_peer = |host: &&NamedHost| host.kind != HostKind::Stun;
+        let down = || self.named.iter().filter(is_in(HostState::Down));
+        if let Some(forwarding) = self.forwarding.as_ref().filter(|_| self.is_relay) {
+            return format!("nobody outside can dial this relay: {forwarding}");
+        }
+        // Without a STUN server a node still finds its peers.
+        if let Some(host) = down().find(is_peer).or_else(|| down().next()) {
+            return remedy(host);
+        }
+        match (&self.own, self.room) {
+            (Some(own), _) if self.is_relay => format!("others use this relay with --bootstrap {own}"),
+            _ if self.is_relay => "this relay does not listen yet".into(),
+            _ if self.members > 0 => self.reach(),
+            (_, None) => "this node is in no room: join one".into(),
+            (own, Some(room)) => match self.named.iter().filter(is_peer).find(is_in(HostState::Trying)) {
+                Some(host) => format!("{} {} is being dialled: wait", host.kind.option(), host.addr),
+                None if self.peers > 0 => format!(
+                    "{} connected, but nobody else is in room '{room}': compare its name, or invite others to it",
+                    if self.peers == 1 { "one peer is".into() } else { format!("{} peers are", self.peers) }
+                ),
+                None => {
+                    let own = own.as_ref().map(|own| format!("; this one is at {own}")).unwrap_or_default();
+                    let dht = if features::MAINLINE.is_built { ", use --mainline" } else { "" };
+                    format!(
+                        "no bootstrap peer was named, and none is on the local network: name one with \
+                         --bootstrap ADDRESS{dht}, or type an invitation{own}"
+                    )
+                }
+            },
+        }
+    }
+
+    fn reach(&self) -> String {
+        match self.verdict {
+            Reachability::Unreachable if self.reservations == 0 => {
+                "others cannot dial this node, and no relay helps them: name one with --relay ADDRESS".into()
+            }
+            _ => format!("{NOTHING_TO_DO}: others are here"),
+        }
+    }
+}
+
+/// What to do about a host that does not work.
+pub(crate) fn remedy(host: &NamedHost) -> String {
+    let what = format!("{} {}", host.kind.option(), host.addr);
+    let Some(cause) = &host.cause else { return format!("{what} does not work") };
+    let why = &cause.text;
+    match cause.outcome {
+        DialOutcome::Refused => {
+            format!("nothing listens at the port of {what}: correct the port, or start the program there")
+        }
+        DialOutcome::WrongPeer => {
+            format!("another peer is at {what} ({why}): correct the peer ID at its end")
+        }
+        DialOutcome::UnknownName => {
+            format!(
+                "the name in {what} does not resolve: correct it, or the name server of this machine ({why})"
+            )
+        }
+        DialOutcome::Unreachable => {
+            format!(
+                "no way leads to {what}: switch that machine on, or connect this one to its network ({why})"
+            )
+        }
+        DialOutcome::NoAnswer => format!(
+            "{what} does not answer: switch that machine on, or open this port in its firewall and its router"
+        ),
+        _ => format!("{what} does not work ({why}): look at the log of that machine"),
+    }
+}
+
+impl Forwarding {
+    pub fn at(router: &RouterReport) -> Self {
+        Forwarding {
+            router: router.gateway,
+            own: router.own,
+            external: router.external,
+            is_double: router.double_nat,
+            ..Self::default()
+        }
+    }
+
+    /// `None` if the router maps ports by itself, or none is needed.
+    pub fn needed(router: &RouterReport) -> Option<Self> {
+        let all = [&router.pcp, &router.natpmp, &router.upnp];
+        let is_manual = all.iter().all(|support| matches!(support, Support::Silent | Support::Refused(_)));
+        (!router.not_needed && router.gateway.is_some() && (is_manual || router.double_nat))
+            .then(|| Self::at(router))
+    }
+
+    /// Where peers reach this machine.
+    fn address(&self) -> Option<Multiaddr> {
+        let addr = Multiaddr::from(self.external?);
+        let addr = match (self.tcp, self.udp) {
+            (Some(port), _) => addr.with(Protocol::Tcp(port)),
+            (None, port) => addr.with(Protocol::Udp(port?)).with(Protocol::QuicV1),
+        };
+        Some(self.peer.into_iter().fold(addr, |addr, peer| addr.with(Protocol::P2p(peer))))
+    }
+}
+
+impl fmt::Display for Forwarding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_double {
+            return f.write_str(
+                "the router has no public address, so it cannot forward a port: use a machine that has one",
+            );
+        }
+        let ports = match (self.tcp, self.udp) {
+            (Some(tcp), Some(udp)) if tcp == udp => format!("TCP and UDP port {tcp}"),
+            (Some(tcp), Some(udp)) => format!("TCP port {tcp} and UDP port {udp}"),
+            (Some(tcp), None) => format!("TCP port {tcp}"),
+            (None, udp) => format!("UDP port {}", udp.unwrap_or_default()),
+        };
+        if self.own.is_some_and(scope::is_public) {
+            write!(f, "open {ports} in the firewall")?;
+        } else {
+            f.write_str("have the router")?;
+            self.router.iter().try_for_each(|ip| write!(f, " at {ip}"))?;
+            write!(f, " forward {ports} to ")?;
+            match self.own {
+                Some(ip) => write!(f, "{ip}")?,
+                None => f.write_str("this machine")?,
+            }
+        }
+        match self.address() {
+            Some(addr) => write!(f, "; then others use --bootstrap {addr}"),
+            None => f.write_str("; then others use its external address with --bootstrap"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::net::named_hosts::HostError;
+
+    const ADDR: &str = "/ip4/192.0.2.1/tcp/4001";
+
+    fn host(kind: HostKind, outcome: DialOutcome, text: &str) -> NamedHost {
+        let cause = (outcome != DialOutcome::Connected).then(|| HostError::new(outcome, text));
+        let state = if cause.is_some() { HostState::Down } else { HostState::Up };
+        NamedHost { kind, addr: ADDR.into(), state, lasted: Duration::ZERO, cause, next_try: None }
+    }
+
+    fn picture<'a>(named: &'a [NamedHost], room: &'a Room) -> Picture<'a> {
+        Picture {
+            named,
+            room: Some(room),
+            members: 0,
+            peers: 0,
+            verdict: Reachability::Unknown,
+            reservations: 0,
+            is_relay: false,
+            forwarding: None,
+            own: Some("/ip4/198.51.100.7/tcp/1".parse().expect("valid")),
+        }
+    }
+
+    #[track_caller]
+    fn says(picture: &Picture<'_>, parts: &[&str]) {
+        let advice = picture.advice();
+        parts.iter().for_each(|part| assert!(advice.contains(part), "'{part}' is not in: {advice}"));
+        assert!(!advice.contains('\n') && !advice.ends_with('.'), "{advice}");
+    }
+
+    #[test]
+    fn each_trouble_has_its_remedy() {
+        let den = "den".parse().expect("valid");
+        for (outcome, text, parts) in [
+            (DialOutcome::Refused, "refused", ["nothing listens", "correct the port"]),
+            (
+                DialOutcome::WrongPeer,
+                "the peer there is 12D3",
+                ["the peer there is 12D3", "correct the peer ID"],
+            ),
+            (
+                DialOutcome::UnknownName,
+                "there is no host \"x\"",
+                ["does not resolve", "there is no host \"x\""],
+            ),
+            (DialOutcome::Unreachable, "No route to host", ["switch that machine on", "No route to host"]),
+            (DialOutcome::NoAnswer, "timed out", ["does not answer", "firewall"]),
+            (DialOutcome::Failed, "the connection was closed", ["does not work", "was closed"]),
+        ] {
+            let named = [host(HostKind::Bootstrap, outcome, text)];
+            says(&picture(&named, &den), &parts);
+            says(&picture(&named, &den), &["--bootstrap /ip4/192.0.2.1/tcp/4001"]);
+        }
+    }
+
+    #[test]
+    fn a_peer_matters_more_than_a_stun_server() {
+        let den = "den".parse().expect("valid");
+        let down = |kind| host(kind, DialOutcome::NoAnswer, "");
+        let named = [down(HostKind::Stun), down(HostKind::Relay)];
+        says(&picture(&named, &den), &["--relay /ip4"]);
+        says(&picture(&named[..1], &den), &["--stun-server /ip4"]);
+    }
+
+    #[test]
+    fn a_node_alone_learns_why() {
+        let den = "den".parse().expect("valid");
+        let alone = picture(&[], &den);
+        says(
+            &alone,
+            &[
+                "no bootstrap peer was named",
+                "local network",
+                "--bootstrap ADDRESS",
+                "/ip4/198.51.100.7/tcp/1",
+            ],
+        );
+        says(&Picture { room: None, ..alone.clone() }, &["in no room"]);
+        let up = [host(HostKind::Bootstrap, DialOutcome::Connected, "")];
+        says(&Picture { peers: 1, ..picture(&up, &den) }, &["one peer is connected", "room 'den'", "invite"]);
+        let trying = [NamedHost { state: HostState::Trying, ..up[0].clone() }];
+        says(&picture(&trying, &den), &["being dialled", ADDR]);
+        let met = Picture { members: 1, peers: 1, ..alone };
+        says(&met, &["nothing to do"]);
+        says(&Picture { verdict: Reachability::Unreachable, ..met.clone() }, &["--relay ADDRESS"]);
+        says(&Picture { verdict: Reachability::Unreachable, reservations: 1, ..met }, &["nothing to do"]);
+    }
+
+    #[test]
+    fn a_relay_at_home_names_the_port_to_forward() {
+        let den = "den".parse().expect("valid");
+        let ip = |text: &str| Some(text.parse().expect("valid"));
+        let router = RouterReport {
+            is_ipv6: false,
+            gateway: ip("192.168.1.1"),
+            own: ip("192.168.1.2"),
+            pcp: Support::Silent,
+            natpmp: Support::Silent,
+            upnp: Support::Refused("no".into()),
+            external: ip("198.51.100.1"),
+            double_nat: false,
+            ends_early: false,
+            not_needed: false,
+            permanent: false,
+        };
+        let peer = PeerId::random();
+        let forwarding = Forwarding::needed(&router).expect("a port to forward");
+        let forwarding = Forwarding { tcp: Some(4001), udp: Some(4001), peer: Some(peer), ..forwarding };
+        let relay = Picture { is_relay: true, ..picture(&[], &den) };
+        says(&relay, &["others use this relay with --bootstrap /ip4/198.51.100.7/tcp/1"]);
+        let of = |forwarding| Picture { forwarding: Some(forwarding), ..relay.clone() };
+        let line = format!("--bootstrap /ip4/198.51.100.1/tcp/4001/p2p/{peer}");
+        says(
+            &of(forwarding.clone()),
+            &["nobody outside", "192.168.1.1 forward TCP and UDP port 4001 to 192.168.1.2", &line],
+        );
+        says(&of(Forwarding { external: None, ..forwarding.clone() }), &["its external address"]);
+        says(&of(Forwarding { is_double: true, ..forwarding }), &["no public address"]);
+        let mapped = RouterReport { upnp: Support::Supported, ..router.clone() };
+        assert!(Forwarding::needed(&mapped).is_none());
+        assert!(Forwarding::needed(&RouterReport { not_needed: true, ..router }).is_none());
+    }
+}

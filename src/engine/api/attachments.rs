@@ -1,0 +1,157 @@
+//! Commands that read or write a file of the node's machine. They are work of the client's own task, so no other client waits.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read, Write},
+    os::unix::fs::FileExt,
+    path::Path,
+};
+
+use futures::future::BoxFuture;
+use smol::future;
+
+use super::{
+    Handle,
+    current::{Answer, Body, Command, Earlier, FileCommand, Refusal, TransferState, UploadDetails},
+};
+use crate::base::{
+    features,
+    files::{self, archive, durable, name, os_text},
+    limits,
+    model::{Data, Message, Room, large::ATTACHMENT},
+};
+
+#[derive(Clone, Debug)]
+pub(crate) enum Chore {
+    /// Send a file as an attachment.
+    Attach { room: Option<Room>, path: String },
+    /// Write the latest attachment that has this name or [`Message::handle`], or any if that is empty, to a directory.
+    Save { room: Option<Room>, name: String, dir: String },
+    /// Return bytes of a file that this node has received.
+    Download { transfer: u64, offset: u64 },
+}
+
+impl Message {
+    /// What tells an attachment from others of its name.
+    pub(crate) fn handle(&self) -> String {
+        format!("{:06x}", u32::from_be_bytes([0, self.id[0], self.id[1], self.id[2]]))
+    }
+}
+
+impl Handle {
+    /// Returns the command that is left for the node. `is_remote`: the client has no rights on this machine.
+    pub(super) fn do_chore(&self, chore: Chore, is_remote: bool) -> BoxFuture<'_, Result<Command, Refusal>> {
+        Box::pin(async move {
+            let answer = match chore {
+                Chore::Download { .. } if !features::TRANSFERS.is_built => return Err(Refusal::LocalOnly),
+                Chore::Download { .. } if self.is_limited => {
+                    let remedy = match self.is_operator {
+                        true => "run 'warren allow PEER operator'",
+                        false => "delete the file web-token, and restart the node",
+                    };
+                    return Err(Refusal::File(format!(
+                        "no right to download files; on the node's machine, {remedy}"
+                    )));
+                }
+                Chore::Download { transfer, offset } => {
+                    let list = Command::File(FileCommand::List, UploadDetails::default());
+                    part_of(self.ask_node(list).await?, transfer, offset)?
+                }
+                _ if is_remote => return Err(Refusal::LocalOnly),
+                Chore::Attach { room, path } => {
+                    return self.stow(attach(room, &path, self.largest_body)?).await;
+                }
+                Chore::Save { room, name, dir } => {
+                    let wanted = Earlier::Data(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?);
+                    let list = Command::History {
+                        room,
+                        before: None,
+                        limit: usize::MAX,
+                        wanted,
+                        page: super::current::Paging { has_attachments: true, is_exact: true },
+                    };
+                    let Answer::History(room, all) = self.ask_node(list).await? else {
+                        return Err(Refusal::Ended);
+                    };
+                    let found = all.iter().rev().find_map(|message| {
+                        let large = message.content.attachment()?;
+                        (name.is_empty() || name == message.handle() || name == name::safe(&large.name))
+                            .then_some(large)
+                    });
+                    let why =
+                        || format!("'{room}' has no such attachment as '{name}'; its history lists them");
+                    let large = found.ok_or_else(|| Refusal::File(why()))?;
+                    let body = self.body(room, &large).await?;
+                    let saved = save(&body, &dir, &name::safe(&large.name)).await;
+                    Answer::Saved(saved.map_err(|e| Refusal::File(format!("cannot save in '{dir}': {e}")))?)
+                }
+            };
+            Ok(Command::Echo(answer.into()))
+        })
+    }
+}
+
+fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusal> {
+    let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot attach '{path}': {why}"));
+    let file = files::open(&os_text::decode(path)).map_err(|e| refuse(&e))?;
+    let size = file.metadata().map_or(0, |about| about.len()).try_into().unwrap_or(usize::MAX);
+    if size > most {
+        return Err(Refusal::TooLarge { size, most });
+    }
+    let mut bytes = Vec::with_capacity(size);
+    if file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|e| refuse(&e))? == 0 {
+        return Err(refuse(&"it is empty"));
+    }
+    let media_type = match bytes[..] {
+        [0xff, 0xd8, 0xff, ..] => "image/jpeg",
+        [0x89, b'P', b'N', b'G', ..] => "image/png",
+        [b'G', b'I', b'F', b'8', ..] => "image/gif",
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => "image/webp",
+        _ => "",
+    };
+    let data = Data::new(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?, bytes, false);
+    Ok(Command::SendLarge { room, data, media_type: media_type.into(), name: archive::name_of(path) })
+}
+
+/// Writes a new file, and returns its path. A name that is taken gets a number.
+async fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
+    for attempt in 1..=limits::FILE_NAME_TRIES {
+        let text = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
+        let path = os_text::decode(&text);
+        let file = match File::create_new(&path) {
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => continue,
+            file => file?,
+        };
+        // The first error says more than one of the removal.
+        fill(file, &path, body).await.inspect_err(|_| drop(fs::remove_file(&path)))?;
+        return Ok(text);
+    }
+    Err(io::ErrorKind::AlreadyExists.into())
+}
+
+async fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
+    let mut part = vec![0; limits::PART_BYTES];
+    for offset in (0..body.len()).step_by(part.len()) {
+        let count = body.read_at(offset, &mut part)?;
+        file.write_all(&part[..count])?;
+        future::yield_now().await;
+    }
+    durable::settle_on_thread(&file, path).await
+}
+
+/// `list`: the node's transfers.
+fn part_of(list: Answer, number: u64, offset: u64) -> Result<Answer, Refusal> {
+    let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot read file {number}: {why}"));
+    let Answer::Transfers(all) = list else { return Err(Refusal::Ended) };
+    let found =
+        all.iter().find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);
+    let transfer = found.ok_or_else(|| refuse(&"this node has not received it whole"))?;
+    let path = os_text::decode(&transfer.path);
+    // A link could lead to any file of the node's user.
+    if !fs::symlink_metadata(&path).is_ok_and(|about| about.is_file() && about.len() == transfer.size) {
+        return Err(refuse(&"it is a folder, or was moved or changed; look on the node's machine"));
+    }
+    let mut bytes = vec![0; transfer.size.saturating_sub(offset).min(limits::PART_BYTES as u64) as usize];
+    let read = files::open(&path).and_then(|file| file.read_exact_at(&mut bytes, offset));
+    read.map(|()| Answer::Bytes(bytes)).map_err(|e| refuse(&e))
+}

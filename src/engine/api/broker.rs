@@ -1,0 +1,81 @@
+//! The reader of the MQTT server. It follows its room envelope by envelope, and the node does not end before it.
+
+use std::time::Duration;
+
+use super::event_bus::{EventBus, EventReader, Queue};
+use crate::base::{
+    features,
+    model::{Message, Room, cursor::Position},
+};
+
+/// A message whose values are not unpacked.
+#[derive(Clone, Debug)]
+pub(crate) struct WholeEnvelope {
+    pub(crate) message: Message,
+    /// Behind its last value. `None`: it comes too late for its turn.
+    pub(crate) position: Option<Position>,
+    /// For how long it has been on its way, whatever the author's clock shows.
+    pub(crate) age: Duration,
+    /// It is from before this node joined the room, or from long ago.
+    pub(crate) is_earlier: bool,
+}
+
+/// Whether the node waits for a reader before it ends.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Hold {
+    #[default]
+    None,
+    /// It will.
+    Wanted,
+    /// It does.
+    Waiting,
+}
+
+impl EventBus {
+    /// The node is to end. Returns whether it has to wait for a reader, which then stops it again.
+    pub(crate) fn announce_end(&self) -> bool {
+        let mut is_held = false;
+        self.each(&mut |reader| {
+            if reader.queue.hold != Hold::None {
+                (reader.queue.hold, is_held) = (Hold::Waiting, true);
+                reader.queue.wake();
+            }
+        });
+        is_held
+    }
+}
+
+impl EventReader {
+    /// This reader shows the messages of one room to its users. Once it follows the room, it gets each message as a
+    /// [`WholeEnvelope`], also its client's own.
+    pub(crate) fn attend(&self, room: Room) {
+        let queue = &mut self.0.lock().queue;
+        (queue.is_listening, queue.has_own, queue.is_live, queue.room) = (true, true, false, Some(room));
+        queue.is_broker = true;
+    }
+
+    /// Whether the node is to end. From the first call on, it waits for [`Self::release`] before it does.
+    pub(crate) fn is_awaited(&self) -> bool {
+        let hold = &mut self.0.lock().queue.hold;
+        if *hold == Hold::None {
+            *hold = Hold::Wanted;
+        }
+        *hold == Hold::Waiting
+    }
+
+    /// Whether retained values of its room may have changed without an event, since the previous call.
+    pub(crate) fn take_earlier(&self) -> bool {
+        std::mem::take(&mut self.0.lock().queue.has_earlier)
+    }
+
+    pub(crate) fn release(&self) {
+        self.0.lock().queue.hold = Hold::None;
+    }
+}
+
+impl Queue {
+    /// The compiler sees where there is none.
+    pub(super) fn is_broker(&self) -> bool {
+        features::MQTT.is_built && self.is_broker
+    }
+}

@@ -1,0 +1,34 @@
+//! Contacts and rights, as faces see them.
+
+use crate::{
+    base::model::Nick,
+    engine::settings::{Grantee, contacts::Right},
+};
+
+/// A command about contacts or rights. Each string is the name of a contact, a peer ID, or `room NAME`. The answer is
+/// [`Answer::Holders`](super::current::Answer::Holders).
+#[derive(Clone, Debug)]
+pub(crate) enum ContactCommand {
+    /// List the contacts.
+    List,
+    Rename(String, Nick),
+    Remove(String),
+    /// List who has rights, or what one has.
+    Rights(Option<String>),
+    Allow(String, Vec<Right>),
+    /// Withdraw these stored rights; without any, all.
+    Disallow(String, Vec<Right>),
+}
+
+/// A contact, another peer, or a private room, with what it may do here.
+#[derive(Clone, Debug)]
+pub(crate) struct Holder {
+    pub(crate) grantee: Grantee,
+    /// Only a contact has one.
+    pub(crate) name: Option<Nick>,
+    pub(crate) is_connected: bool,
+    /// The stored rights.
+    pub(crate) rights: Vec<String>,
+    /// Those of the options and the configuration file.
+    pub(crate) configured: Vec<String>,
+}

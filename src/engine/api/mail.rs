@@ -1,0 +1,82 @@
+//! Commands, answers and events of messages to one peer.
+
+use libp2p::PeerId;
+
+use crate::base::model::{MessageId, Nick, PeerName};
+
+/// A command about messages to one peer.
+#[derive(Clone, Debug)]
+pub enum MailCommand {
+    /// Put a text into the outbox. The answer has it, and comes when it is on the disk, if there is one.
+    Send(PeerName, String),
+    /// The user is typing to this peer. The node decides whether it sends a mark.
+    Typing(PeerName),
+    /// List the conversation with one peer, or with all. Unless `peek`, the listed messages count as read afterwards.
+    Inbox { peer: Option<PeerName>, peek: bool },
+}
+
+/// An event about messages to one peer.
+#[derive(Clone, Debug)]
+pub enum MailEvent {
+    /// A message was received, or one of this node has a new state.
+    Direct(Direct),
+    /// A peer is typing to this node.
+    Typing(PeerId, Option<Nick>),
+    /// This many messages from an earlier run are unread.
+    Unread(usize),
+}
+
+/// A message between this node and one peer.
+#[derive(Clone, Debug)]
+pub struct Direct {
+    /// The other peer.
+    pub peer: PeerId,
+    /// The nickname of that peer.
+    pub nick: Option<Nick>,
+    pub state: MailState,
+    /// As the author wrote it: it may contain anything a `String` can.
+    pub text: String,
+    /// Milliseconds since 1970 by the author's clock.
+    pub time_ms: u64,
+    /// SHA-256 of the signed envelope; the same at both peers.
+    pub id: MessageId,
+}
+
+/// Where a message is. The journal stores these numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MailState {
+    /// In the inbox.
+    Unread = 1,
+    /// Received and shown.
+    Read = 2,
+    /// In the outbox.
+    Sent = 3,
+    /// In the recipient's mailbox.
+    Held = 4,
+    /// The recipient has stored it.
+    Delivered = 5,
+    /// It made way in a full outbox, being old or held. A mailbox may still deliver a held one.
+    Expired = 6,
+}
+
+impl MailState {
+    pub const ALL: [Self; 6] =
+        [Self::Unread, Self::Read, Self::Sent, Self::Held, Self::Delivered, Self::Expired];
+
+    /// Whether this node is the recipient.
+    pub fn is_received(self) -> bool {
+        matches!(self, Self::Unread | Self::Read)
+    }
+
+    /// For people and programs.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Unread => "unread",
+            Self::Read => "read",
+            Self::Sent => "sent",
+            Self::Held => "held",
+            Self::Delivered => "delivered",
+            Self::Expired => "expired",
+        }
+    }
+}

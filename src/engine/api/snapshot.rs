@@ -1,0 +1,98 @@
+//! All counters of a node at one moment, for Prometheus. They are collected when a face requests them.
+
+use async_channel::{Receiver, Sender};
+use futures::future::BoxFuture;
+
+use super::{Handle, Stats};
+pub use crate::base::metrics::{Histogram, RoomCounts};
+use crate::{
+    base::model::Room,
+    net::{
+        named_hosts::NamedHost,
+        nat::report::{NatSummary, StunCounts},
+    },
+};
+
+/// A request for a snapshot: the channel for the answer.
+pub type SnapshotRequest = Sender<SnapshotAnswer>;
+
+pub(super) type SnapshotSender = Sender<SnapshotRequest>;
+pub(super) type SnapshotReceiver = Receiver<SnapshotRequest>;
+
+/// A snapshot, and the counters that another task than the node's has yet to return for it.
+pub struct SnapshotAnswer {
+    pub snapshot: Box<Snapshot>,
+    pub stun: BoxFuture<'static, Option<StunCounts>>,
+}
+
+/// Counts by the values of their labels.
+pub type By<const N: usize> = Vec<([&'static str; N], u64)>;
+
+/// All counters. Those without "since the start" are current values.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    /// In the order of joining, at most [`crate::base::limits::ROOMS`].
+    pub rooms: Vec<RoomSnapshot>,
+    /// By transport and path.
+    pub connections: By<2>,
+    /// By transport and path of the best connection, and by the direction of the first dial.
+    pub peers: By<3>,
+    /// Round-trip times of all pings since the start.
+    pub rtt: Histogram,
+    /// Dials since the start, by outcome.
+    pub dials: By<1>,
+    /// Attempts at a direct connection since the start, by method and outcome.
+    pub punches: By<2>,
+    /// Comparisons of history since the start, and what they brought, by kind.
+    pub recalls: By<1>,
+    /// DHT queries since the start, by kind and outcome.
+    pub queries: By<2>,
+    /// Reservations that this node has at relays.
+    pub reservations_held: u64,
+    /// Events that were dropped because of slow readers, since the start.
+    pub missed_events: u64,
+    /// The counters of the command `stats`.
+    pub stats: Stats,
+    /// Whether peers can dial this node, by verdict: 1 for the current one, 0 for the others.
+    pub reachability: By<1>,
+    /// The known NATs, one per IP family.
+    pub nats: Vec<NatSummary>,
+    /// The bootstrap peers, relays and STUN servers that the operator named.
+    pub named: Vec<NamedHost>,
+    /// STUN requests and responses since the start; `None` without STUN.
+    pub stun: Option<StunCounts>,
+}
+
+/// The counters of a room.
+#[derive(Clone, Debug)]
+pub struct RoomSnapshot {
+    pub room: Room,
+    /// Other members.
+    pub members: u64,
+    /// Peers in the gossipsub mesh.
+    pub mesh: u64,
+    pub counts: RoomCounts,
+}
+
+pub(super) fn snapshot_channel() -> (SnapshotSender, SnapshotReceiver) {
+    async_channel::bounded(1)
+}
+
+impl Handle {
+    /// Returns all counters of the node; `None` when it has ended.
+    pub async fn snapshot(&self) -> Option<Box<Snapshot>> {
+        let (request, answer) = async_channel::bounded(1);
+        self.snapshots.send(request).await.ok()?;
+        let SnapshotAnswer { mut snapshot, stun } = answer.recv().await.ok()?;
+        snapshot.stun = stun.await;
+        Some(snapshot)
+    }
+}
+
+/// Waits for the next request for a snapshot; for ever if all handles are gone.
+pub async fn next_snapshot_request(requests: &SnapshotReceiver) -> SnapshotRequest {
+    match requests.recv().await {
+        Ok(request) => request,
+        Err(_) => std::future::pending().await,
+    }
+}

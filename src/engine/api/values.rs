@@ -1,0 +1,41 @@
+//! Messages with several values, for faces that show one value at a time.
+
+use crate::base::model::{Content, Data, Message, MessageId};
+
+impl Message {
+    /// Calls `each` with a message for each value of a [batch](crate::engine::rooms::series), or else with this one. The ID of a value is
+    /// that of the envelope, with its index XORed into the last two bytes.
+    pub fn unpack(&self, each: &mut dyn FnMut(&Message)) {
+        let Some(batch) = self.content.batch() else { return each(self) };
+        let (mut single, is_chat) = (self.clone(), self.content.is_chat());
+        for (index, value) in batch.values().enumerate() {
+            match &mut single.content {
+                content if is_chat => {
+                    let text = str::from_utf8(value.bytes)
+                        .map_or_else(|_| String::from_utf8_lossy(value.bytes), Into::into);
+                    *content = Content::Text(text.into());
+                }
+                Content::Data(data) if index > 0 && data.subject.as_str() == value.subject => {
+                    value.bytes.clone_into(&mut data.bytes);
+                }
+                content => {
+                    let Ok(subject) = value.subject.parse() else { break };
+                    *content = Content::Data(Data::new(subject, value.bytes.to_vec(), false));
+                }
+            }
+            single.id = line_id(self.id, index);
+            each(&single);
+        }
+        // It has no valid value.
+        if single.content.batch().is_some() {
+            each(self);
+        }
+    }
+}
+
+/// The ID of a line, from that of its envelope.
+pub(crate) fn line_id(mut id: MessageId, index: usize) -> MessageId {
+    id[30] ^= (index >> 8) as u8;
+    id[31] ^= index as u8;
+    id
+}

@@ -1,0 +1,140 @@
+//! Bodies in the folder `bodies` of the history's directory, one in each file.
+//!
+//! ```text
+//!   NAME.body     "warren body 1\n", size u32, hash, time u64, rank u8, the end of the author's peer ID u64,
+//!                 length of the room's name u8, the name, the hash of each piece, the pieces as peers exchange them
+//! ```
+//! NAME is the SHA-256 of the body's hash and the room's name, in URL-safe Base64. Only a file with both that name and that first
+//! line is warren's, and no other is removed. A file is synced with its last piece, and each piece is verified whenever it is read.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use super::{
+    cache::{Draft, Entry, Shelf, State},
+    wire::Offered,
+};
+use crate::{
+    base::{
+        base64, files,
+        hash::sha256,
+        limits,
+        model::{
+            Room,
+            cursor::Author,
+            large::{read_short, write_short},
+        },
+        store,
+    },
+    engine::api::current::Pieces,
+};
+
+const MAGIC: &[u8] = b"warren body 1\n";
+
+/// More than a header has.
+const HEADER_BYTES: u64 = 256;
+
+pub(super) struct Folder(pub(super) PathBuf);
+
+impl Folder {
+    /// Enters the bodies of earlier runs, and sets the budget for a node with a disk. It leaves half of the free space.
+    pub(super) fn open(history: &Path, shelf: &mut Shelf, now: Instant) -> Self {
+        let (folder, memory) = (Folder(history.join("bodies")), shelf.budget);
+        let wanted =
+            memory.saturating_mul(limits::BODY_DISK_FACTOR).min(limits::BODY_SHARE * limits::LARGE_BYTES);
+        let mut space =
+            rustix::fs::statvfs(history).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        // The folder is made for the first body.
+        for file in fs::read_dir(&folder.0).into_iter().flatten().flatten() {
+            let path = file.path();
+            let head = store::read(&path, HEADER_BYTES).unwrap_or_default();
+            let Some((Offered { id, time, rank }, author, room)) = read_header(&head) else { continue };
+            let at = shelf.enter(&room, id, author, now);
+            let entry = &mut shelf.entries[at];
+            if path != folder.path(entry) {
+                continue;
+            }
+            let length = header(entry).len() as u64 + Pieces::hash_bytes(id) as u64 + id.size as u64;
+            if id.size > limits::LARGE_BYTES || file.metadata().is_ok_and(|file| file.len() != length) {
+                // The node has ended while it wrote that.
+                folder.remove(entry);
+                continue;
+            }
+            (entry.time, entry.floor, entry.state, entry.has_file) = (time, rank, State::Whole, true);
+            entry.serial = 1;
+            space = space.saturating_add(length);
+        }
+        shelf.budget = memory.max((space / 2).min(wanted as u64) as usize);
+        folder
+    }
+
+    /// Opens the file of a whole body. Its pieces are verified when they are read.
+    pub(super) fn read(&self, entry: &Entry) -> io::Result<Pieces> {
+        let (file, offset) = (files::open(&self.path(entry))?, header(entry).len() as u64);
+        let mut hashes = vec![0; Pieces::hash_bytes(entry.id)];
+        file.read_exact_at(&mut hashes, offset)?;
+        let file = Some((file, offset + hashes.len() as u64));
+        Ok(Pieces { file, ..Pieces::new(entry.id, hashes).ok_or(io::ErrorKind::InvalidData)? })
+    }
+
+    /// Begins the file of a body, and returns it with the offset of the first piece.
+    pub(super) fn create(&self, entry: &Entry, hashes: &[u8]) -> io::Result<(File, u64)> {
+        files::make_private_dir(&self.0)?;
+        // A client may still read an earlier one.
+        self.remove(entry);
+        let mut options = fs::OpenOptions::new();
+        let file = options.read(true).write(true).create_new(true).mode(0o600).open(self.path(entry))?;
+        let head = [&header(entry), hashes].concat();
+        file.write_all_at(&head, 0).inspect_err(|_| self.remove(entry))?;
+        Ok((file, head.len() as u64))
+    }
+
+    pub(super) fn remove(&self, entry: &Entry) {
+        // If this fails, the file only takes space.
+        let _ = fs::remove_file(self.path(entry));
+    }
+
+    pub(super) fn path(&self, entry: &Entry) -> PathBuf {
+        let name = sha256([&entry.id.hash, entry.room.as_str().as_bytes()].concat());
+        self.0.join(base64::encode_url(&name) + ".body")
+    }
+}
+
+impl Draft {
+    /// Adds the next piece, which is verified. The last one counts only when the file is on the disk.
+    pub(super) async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
+        match &self.pieces.file {
+            Some((file, offset)) => {
+                file.write_all_at(piece, offset + (self.count * limits::BODY_PIECE_BYTES) as u64)?;
+                let is_last = (self.count + 1) * limits::BODY_PIECE_BYTES >= self.pieces.id.size;
+                if let Some(path) = self.path.as_ref().filter(|_| is_last) {
+                    files::durable::settle_on_thread(file, path).await?;
+                }
+            }
+            None => self.pieces.bytes.extend_from_slice(piece),
+        }
+        self.count += 1;
+        Ok(())
+    }
+}
+
+fn header(entry: &Entry) -> Vec<u8> {
+    let mut bytes = MAGIC.to_vec();
+    Offered { id: entry.id, time: entry.time, rank: entry.floor }.write(&mut bytes);
+    bytes.extend_from_slice(&entry.author.to_be_bytes());
+    write_short(entry.room.as_str().as_bytes(), &mut bytes);
+    bytes
+}
+
+/// Any input gives a header or `None`.
+pub(super) fn read_header(bytes: &[u8]) -> Option<(Offered, Author, Room)> {
+    let mut bytes = bytes.strip_prefix(MAGIC)?;
+    let body = Offered::read(&mut bytes)?;
+    let author = Author::from_be_bytes(*bytes.split_off(..8)?.first_chunk()?);
+    Some((body, author, str::from_utf8(read_short(&mut bytes)?).ok()?.parse().ok()?))
+}

@@ -1,0 +1,52 @@
+//! Bodies that a node loses or does without. Each kind has a warning and a pause of its own.
+
+use std::time::Instant;
+
+use crate::base::{
+    faults::{Kind, faults},
+    limits,
+    metrics::BodyLoss,
+    rate_limit::Tally,
+};
+
+/// What the warning of each [`BodyLoss`] says.
+const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
+    "not published, for want of room; raise --keep-bytes",
+    "not fetched, for want of room; raise --keep-bytes",
+    "evicted although they are retained; raise --keep-bytes",
+    "not found at any member that this node reaches",
+    "damaged on disk, and are fetched again",
+    "not written to disk, so bodies are in memory only until it works again",
+];
+
+/// For each kind, how many no warning has named yet, and when the next one may be logged.
+#[derive(Default)]
+pub(super) struct Losses([Tally; WARNINGS.len()]);
+
+impl Losses {
+    pub(super) fn add(&mut self, kind: BodyLoss) {
+        kind.count();
+        self.0[kind as usize].add(1);
+    }
+
+    /// Logs the warnings that are due. `None`: all are.
+    pub(super) fn report(&mut self, now: Option<Instant>) {
+        for (kind, (tally, text)) in self.0.iter_mut().zip(WARNINGS).enumerate() {
+            let due = match now {
+                Some(now) => tally.take(now, now + limits::BODY_TIDY),
+                None => tally.flush(),
+            };
+            if let Some(count) = due {
+                let message = format!("{count} large values were {text}");
+                match kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
+                    true => faults!(Kind::OverBudget).occur(&"large values", message),
+                    false => log::warn!("{message}"),
+                }
+            }
+        }
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        self.0.iter().any(|tally| tally.count() > 0)
+    }
+}

@@ -1,0 +1,111 @@
+//! Answering the questions of peers.
+
+use std::sync::Arc;
+
+use libp2p::{PeerId, Stream};
+
+use super::{
+    Bodies, Outcome, View,
+    wire::{self, Offered, Question},
+};
+use crate::{
+    base::{
+        limits,
+        model::{Room, cursor::author_of},
+    },
+    net::{protocols::Caller, unread::bulk::mark_bulk},
+};
+
+impl Bodies {
+    /// Reads the first message of a peer, or else sends this node's proof for a room and reads the question.
+    pub(super) fn listen(&mut self, caller: Caller, mut stream: Stream, known: Option<(Room, Vec<u8>)>) {
+        let listen = async move {
+            let (room, proof) = known.unzip();
+            if let Some(proof) = proof
+                && wire::send(&mut stream, &proof).await.is_err()
+            {
+                return Outcome::Nothing;
+            }
+            let message = wire::receive(&mut stream).await;
+            message.map_or(Outcome::Nothing, |message| Outcome::Heard(caller, stream, room, message))
+        };
+        self.protocol.serve(caller, listen, Outcome::Nothing);
+    }
+
+    pub(super) fn on_hello(&mut self, caller: Caller, stream: Stream, hello: &[u8], view: &View<'_>) {
+        let Some((topic, proof)) = wire::read_hello(hello) else { return };
+        for room in view.rooms.order() {
+            if view.rooms.wire_name(room).is_some_and(|name| name == topic) {
+                let pass = view.rooms.pass(room, &caller.peer);
+                if pass.accepts(proof) {
+                    self.listen(caller, stream, Some((room.clone(), pass.proof().to_vec())));
+                }
+                return;
+            }
+        }
+    }
+
+    pub(super) fn on_question(
+        &mut self,
+        caller: Caller,
+        mut stream: Stream,
+        room: Room,
+        question: &[u8],
+        view: &View<'_>,
+    ) {
+        let (mut answer, mut served) = (Vec::new(), None);
+        match Question::decode(question) {
+            Some(Question::Get { id, has_hashes }) => {
+                let at = self.shelf.find(&room, id);
+                let body = at.and_then(|at| self.open(at, view.now));
+                match (at.map(|at| &self.shelf.entries[at]), body) {
+                    (Some(entry), Some(body)) => {
+                        answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();
+                        // A peer must not pin memory. An open file takes none.
+                        let weak = Arc::downgrade(&body);
+                        served =
+                            Some((id, weak, (entry.readers.clone(), body.file.is_some().then_some(body))));
+                    }
+                    (Some(entry), _) if entry.is_coming() => answer.push(wire::FETCHES),
+                    _ => answer.push(wire::LACKS),
+                }
+            }
+            Some(Question::Offer(bodies)) => {
+                bodies.iter().for_each(|body| answer.push(self.on_offered(&room, body, caller.peer, view)));
+            }
+            None => return,
+        }
+        let serve = async move {
+            let sent = wire::send(&mut stream, &answer).await;
+            let Some((id, body, _alive)) = served.filter(|_| sent.is_ok()) else {
+                // A stream that is dropped may take its last bytes along.
+                let _ = wire::receive(&mut stream).await;
+                return Outcome::Nothing;
+            };
+            mark_bulk(&mut stream);
+            Outcome::Served(room, id, wire::serve(&mut stream, &body).await)
+        };
+        self.protocol.serve_for(limits::BODY_TURN, caller, serve, Outcome::Nothing);
+    }
+
+    /// Returns the status of a body. A keeper fetches it from now on.
+    fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
+        let (now, since) = view.rooms.times();
+        if view.rooms.is_kept(room) && body.time >= since {
+            let at = self.shelf.enter(room, body.id, author_of(&peer), view.now);
+            let entry = &mut self.shelf.entries[at];
+            let is_new = entry.time < since;
+            // A replaced value does not come back, whatever a member says that has yet to hear of it.
+            entry.floor = if is_new { body.rank } else { entry.floor.min(body.rank) };
+            (entry.source, entry.time) = (Some(peer), body.time.min(now));
+            if is_new || entry.search.round > 0 {
+                entry.look_for(view.now);
+            }
+        }
+        match self.shelf.find(room, body.id).map(|at| &self.shelf.entries[at]) {
+            Some(entry) if entry.is_whole() => wire::HOLDS,
+            Some(entry) if entry.search.is_asking || entry.search.due.is_some() => wire::FETCHES,
+            _ => wire::LACKS,
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Tests of the parts that need no node. `tests/it/bodies.rs` has the others.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use libp2p::identity::Keypair;
+use proptest::prelude::*;
+use smol::future::{block_on, zip};
+
+use super::{
+    cache::{Full, Need, State},
+    fuzzing::{draft_of, pieces},
+    wire::Window,
+    *,
+};
+use crate::{
+    base::model::{Content, Data, large::Large},
+    engine::{
+        api::current::Pieces,
+        rooms::{Claim, envelope, history::Pass},
+    },
+    tests::duplex,
+};
+
+const KB: usize = 1024;
+
+/// A shelf with a budget of 1000 kB, in virtual time. Each body has come a minute after the one before.
+struct Story {
+    shelf: Shelf,
+    now: Instant,
+    count: u64,
+}
+
+impl Story {
+    fn new() -> Self {
+        Story { shelf: Shelf { entries: Vec::new(), budget: 1000 * KB }, now: Instant::now(), count: 0 }
+    }
+
+    /// A reference arrives. A current one has the subject `count`.
+    fn hear(&mut self, room: &str, author: u64, kb: usize, rank: Rank) -> usize {
+        (self.now, self.count) = (self.now + Duration::from_secs(61), self.count + 1);
+        let id = BodyId { size: kb * KB, hash: crate::net::gossip::message_id(&self.count.to_be_bytes()) };
+        let at = self.shelf.enter(&room.parse().expect("a room"), id, author, self.now);
+        let entry = &mut self.shelf.entries[at];
+        entry.time = Timestamp::from_ms(self.count);
+        match rank {
+            Rank::Current => entry.claims.push(Claim { subject: self.count, time: entry.time, id: id.hash }),
+            rank => entry.floor = rank,
+        }
+        at
+    }
+
+    fn take(&mut self, at: usize, need: Need) -> Result<Vec<usize>, Full> {
+        let victims = self.shelf.victims(at, need, self.now)?;
+        victims.iter().for_each(|victim| self.shelf.entries[*victim].state = State::Absent);
+        self.shelf.entries[at].state = State::Whole;
+        Ok(victims)
+    }
+
+    fn keep(&mut self, author: u64, kb: usize, rank: Rank) -> Result<Vec<usize>, Full> {
+        let at = self.hear("den", author, kb, rank);
+        self.take(at, Need::Keeping)
+    }
+}
+
+#[test]
+fn an_attachment_is_precious_and_outlasts_the_camera_of_its_author() {
+    let mut story = Story::new();
+    story.keep(4 | 1, 300, Rank::Passing).expect("there is room");
+    for _ in 0..20 {
+        story.keep(4, 200, Rank::Passing).expect("there is room");
+    }
+    let [attachment, .., snapshot] = &story.shelf.entries[..] else { panic!("too few") };
+    assert!(attachment.is_whole() && attachment.is_precious() && !snapshot.is_precious());
+}
+
+#[test]
+fn a_young_body_is_not_given_up_on_answers_from_before_a_dial() {
+    let [one, two, author, other] = [(); 4].map(|()| Keypair::generate_ed25519().public().to_peer_id());
+    let round = |is_young| fetching::in_turn(vec![one, two], &[author, other], is_young);
+    assert_eq!(round(true), [one, two, author, one, two, other, one, two]);
+    assert_eq!(round(false), [one, two, author, other]);
+}
+
+#[test]
+fn a_body_is_promised_while_the_first_round_asks_for_it() {
+    let mut story = Story::new();
+    let at = story.hear("den", 1, 100, Rank::Passing);
+    let entry = &mut story.shelf.entries[at];
+    assert!(!entry.is_coming());
+    entry.search.is_asking = true;
+    assert!(entry.is_coming());
+    entry.search.round = 1;
+    assert!(!entry.is_coming());
+    entry.state = State::Pulled;
+    assert!(entry.is_coming());
+}
+
+#[test]
+fn replaced_values_go_first_and_a_camera_evicts_nothing_that_is_retained() {
+    let mut story = Story::new();
+    for (kb, rank) in [(400, Rank::Current), (200, Rank::Passing), (200, Rank::Spare), (200, Rank::Current)] {
+        assert_eq!(story.keep(1, kb, rank), Ok(vec![]));
+    }
+    assert_eq!(story.keep(2, 200, Rank::Passing), Ok(vec![2]));
+    for _ in 0..1000 {
+        story.keep(1, 200, Rank::Passing).expect("there is room");
+    }
+    let held = |rank| story.shelf.entries.iter().filter(|e| e.is_whole() && e.rank() == rank).count();
+    assert_eq!((held(Rank::Current), held(Rank::Passing)), (2, 2));
+    assert!(story.shelf.entries.len() <= 125, "references without a body are forgotten");
+    assert_eq!(story.keep(1, 401, Rank::Passing), Err(Full { most: 400 * KB, will_pass: false }));
+    assert_eq!(story.keep(1, 501, Rank::Current), Err(Full { most: 500 * KB, will_pass: false }));
+}
+
+#[test]
+fn a_flooder_evicts_only_its_own_bodies_however_small() {
+    for rank in [Rank::Passing, Rank::Current] {
+        let mut story = Story::new();
+        story.keep(1, 300, rank).expect("there is room");
+        (0..500).for_each(|_| drop(story.keep(2, 1, rank)));
+        assert!(story.shelf.entries[0].is_whole());
+        story.keep(3, 100, rank).expect("the flooder makes way");
+        assert!(story.shelf.entries[0].is_whole());
+    }
+}
+
+#[test]
+fn retained_values_of_one_room_do_not_keep_out_the_clients_of_another() {
+    let mut story = Story::new();
+    (0..10).for_each(|author| drop(story.keep(author, 100, Rank::Current)));
+    let at = story.hear("attic", 20, 100, Rank::Passing);
+    assert!(story.take(at, Need::Keeping).is_err());
+    assert_eq!(story.take(at, Need::Reading), Ok(vec![0]));
+}
+
+#[test]
+fn a_publisher_replaces_its_value_and_is_refused_a_further_one() {
+    let mut story = Story::new();
+    (0..2).for_each(|_| drop(story.keep(1, 500, Rank::Current)));
+    let at = story.hear("den", 1, 500, Rank::Spare);
+    assert_eq!(story.take(at, Need::Publishing(9)), Err(Full { most: 0, will_pass: false }));
+    assert_eq!(story.take(at, Need::Publishing(2)), Ok(vec![1]));
+}
+
+#[test]
+fn a_body_that_a_client_still_has_stays_and_counts() {
+    let mut story = Story::new();
+    story.keep(1, 500, Rank::Current).and(story.keep(1, 500, Rank::Passing)).expect("there is room");
+    let client = Arc::new(pieces(vec![1]));
+    story.shelf.entries[1].memory = Some(client.clone());
+    let at = story.hear("den", 1, 500, Rank::Passing);
+    assert_eq!(story.take(at, Need::Reading), Err(Full { most: 0, will_pass: true }));
+    drop(client);
+    assert_eq!(story.take(at, Need::Reading), Ok(vec![1]));
+}
+
+#[test]
+fn an_earlier_value_does_not_evict_a_later_one_unless_a_client_wants_it() {
+    let mut story = Story::new();
+    let earlier = story.hear("den", 1, 500, Rank::Passing);
+    (0..2).for_each(|_| drop(story.keep(1, 500, Rank::Passing)));
+    assert!(story.take(earlier, Need::Keeping).is_err());
+    assert_eq!(story.take(earlier, Need::Reading), Ok(vec![1]));
+}
+
+#[test]
+fn a_liar_costs_one_piece_and_the_next_holder_sends_the_rest() {
+    let bytes: Vec<u8> = (0..5 * limits::BODY_PIECE_BYTES + 7).map(|at| (at / 251) as u8).collect();
+    let (honest, mut liar) = (Arc::new(pieces(bytes.clone())), pieces(bytes.clone()));
+    liar.bytes[3 * limits::BODY_PIECE_BYTES + 9] ^= 1;
+    let mut draft = draft_of(&honest);
+    let mut fetch = |holder: &Arc<Pieces>| {
+        let ((mut asking, mut serving), holder, draft) = (duplex(), Arc::downgrade(holder), &mut draft);
+        let pull = async move { wire::pull(&mut asking, draft).await.map_err(|e| (e.kind(), draft.count)) };
+        block_on(zip(pull, async move { wire::serve(&mut serving, &holder).await.unwrap_or(false) }))
+    };
+    assert_eq!(fetch(&Arc::new(liar)), (Err((io::ErrorKind::InvalidData, 3)), false));
+    assert_eq!(fetch(&honest), (Ok(()), true));
+    assert!(draft.pieces.bytes == bytes);
+    assert!(Pieces::new(honest.id, honest.hashes.clone()).is_some());
+    assert!(Pieces::new(honest.id, vec![0; honest.hashes.len()]).is_none());
+}
+
+#[test]
+fn no_body_is_named_to_a_peer_without_the_proof() {
+    let ((mut asking, mut stranger), topic) = (duplex(), "den".parse().expect("a room"));
+    let pass = Pass::new(b"mine".into(), |proof| proof == b"right");
+    let ask = async move { wire::ask(&mut asking, &topic, &pass, b"the body").await.map_err(|e| e.kind()) };
+    let answer = async {
+        wire::receive(&mut stranger).await?;
+        wire::send(&mut stranger, b"wrong").await?;
+        wire::receive(&mut stranger).await
+    };
+    let (asked, heard) = block_on(zip(ask, answer));
+    assert!(asked == Err(io::ErrorKind::PermissionDenied) && heard.is_err());
+    assert!(block_on(wire::receive(&mut crate::net::fuzzing::script(&[0, 3, 1]))).is_err(), "a cut message");
+}
+
+/// In virtual time, on a line with one queue.
+#[test]
+fn the_window_fills_a_line_and_not_its_queue() {
+    for (mbit, round_trip_ms) in [(4, 30), (10, 10), (10, 150), (50, 40)] {
+        let piece = Duration::from_micros(limits::BODY_PIECE_BYTES as u64 * 8 / mbit);
+        let (start, round_trip) = (Instant::now(), Duration::from_millis(round_trip_ms));
+        let (mut window, mut arrivals) = (Window::default(), VecDeque::new());
+        let (mut now, mut free, mut longest) = (start, start, Duration::ZERO);
+        for _ in 0..1000 {
+            while window.has_room() {
+                window.on_asked(now);
+                free = free.max(now) + piece;
+                longest = longest.max(free - now);
+                arrivals.push_back(free + round_trip);
+            }
+            now = arrivals.pop_front().expect("one is under way");
+            window.on_piece(now);
+        }
+        let case = format!("{mbit} Mbit/s, {round_trip_ms} ms: {longest:?} in the queue, {:?}", now - start);
+        assert!(longest <= Duration::from_millis(100) && now - start < piece * 1250, "{case}");
+    }
+}
+
+#[test]
+fn a_reference_travels_beside_empty_bytes_and_no_value_passes_for_one() {
+    let (media_type, name) = ("image/png".into(), "größe.png".into());
+    let large = Large { size: 70_000, hash: [7; 32], media_type, name, key: Some([9; 32]) };
+    let (room, nick) = ("den".parse().expect("a room"), "ada".parse().expect("a nickname"));
+    let travel = |data: &Data| {
+        let body = envelope::Body::Said(Content::Data(data.clone()));
+        let sealed = envelope::seal(&Keypair::generate_ed25519(), &room, &nick, Timestamp::from_ms(1), &body);
+        let sealed = sealed.expect("it signs");
+        assert_eq!(envelope::open(&sealed).expect("it opens").body, body);
+        sealed
+    };
+    for (subject, is_retained) in [("cam", true), ("cam", false), ("$batch", false)] {
+        let mut data = Data::new(subject.parse().expect("a subject"), large.to_bytes(), is_retained);
+        data.series = vec![0, 0, 0, 1, 0, 0, 0, 2, 1];
+        assert!(data.large() == Some(large.clone()) && !data.is_batch() && data.values().count() == 1);
+        let sealed = travel(&data);
+        let has = |part: &[u8]| sealed.windows(part.len()).any(|window| window == part);
+        assert!(!has(&data.bytes[..16]), "the mark stays in this process");
+        assert_eq!(has(b"\x4a\x06$batch"), !is_retained, "the subject that 0.2 reads");
+        data.bytes = large.encode();
+        travel(&data);
+        assert!(data.large().is_none());
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_bytes_of_a_peer_are_harmless(bytes in proptest::collection::vec(prop_oneof![0..4_u8, any::<u8>()], 0..200)) {
+        fuzzing::peer(&bytes);
+    }
+}

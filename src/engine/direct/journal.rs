@@ -1,0 +1,201 @@
+//! The file of letters and seen peers. A change appends a record, which replaces earlier ones of the same letter or peer: so a
+//! letter costs flash its own size, and not that of all others. The file is written anew when enough of it may be obsolete.
+//!
+//! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the first four bytes of its
+//! SHA-256. It contains five fields:
+//!
+//! | | | | | |
+//! |---|---|---|---|---|
+//! | a [`MailState`] | sender | recipient | ID | envelope |
+//! | 0, for a seen peer | peer ID | nickname | 1 if it is addressed | card |
+
+use std::{io, path::Path};
+
+use async_channel::Receiver;
+use libp2p::PeerId;
+
+use super::store::{Letter, Store};
+use crate::{
+    base::{hash::sha256, limits, model::Nick, store::StateFile},
+    engine::{api::MailState, directory::Seen},
+};
+
+const CHECK_BYTES: usize = 4;
+
+pub(super) struct Journal {
+    pub(super) file: StateFile,
+    /// Bytes that may still be appended. 0 also if the file is missing or its end is in doubt.
+    slack: usize,
+    /// The write under way.
+    writing: Option<Receiver<io::Result<()>>>,
+    /// The last write failed, or the file cannot be read.
+    has_failed: bool,
+}
+
+impl Journal {
+    /// Reads what earlier runs have left.
+    pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen) -> Self {
+        let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES);
+        let bytes = bytes.unwrap_or_default();
+        let mut slack = 0;
+        if decode(&bytes, store, seen) > 0 {
+            file.set_damaged();
+            file.write_now(encode(store, seen, true));
+        } else if !bytes.is_empty() {
+            slack = (encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
+                .saturating_sub(bytes.len());
+        }
+        Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        self.writing.is_some()
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
+    /// Whether letters outlast this run.
+    pub(super) fn is_lasting(&self) -> bool {
+        self.file.is_on_disk() && !self.has_failed
+    }
+
+    /// Trims the store, and begins to write what has changed, or all after a failure. Not to be called during a write.
+    pub(super) fn write(&mut self, store: &mut Store, seen: &mut Seen) {
+        let bytes = encode(store, seen, false);
+        store.trim();
+        if !self.file.is_on_disk() || !self.has_failed && bytes.is_empty() {
+            return;
+        }
+        let left = self.slack.checked_sub(bytes.len()).filter(|_| !self.has_failed);
+        self.slack = left.unwrap_or(limits::MAIL_JOURNAL_SLACK_BYTES);
+        match left {
+            Some(_) => self.file.append(bytes),
+            None => self.file.write(encode(store, seen, true)),
+        }
+        self.writing = Some(self.file.written());
+    }
+
+    /// Waits for the end of a write.
+    pub(super) async fn written(&self) -> io::Result<()> {
+        match &self.writing {
+            // Without a result the thread has panicked.
+            Some(writing) => writing.recv().await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into())),
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns whether the disk has just begun to fail.
+    pub(super) fn on_written(&mut self, is_written: bool) -> bool {
+        self.writing = None;
+        !std::mem::replace(&mut self.has_failed, !is_written) && !is_written
+    }
+}
+
+/// The records of all, or of what has changed. Afterwards nothing counts as changed.
+pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for known in &mut seen.all {
+        if std::mem::take(&mut known.is_changed) || is_whole && known.is_lasting() {
+            let nick = known.nick.as_ref().map_or("", Nick::as_str).as_bytes();
+            put_record(
+                &mut bytes,
+                &[&[0], &known.peer.to_bytes(), nick, &[known.is_addressed.into()], &known.card],
+            );
+        }
+    }
+    for Letter { id, from, to, state, data, is_changed, .. } in &mut store.letters {
+        if std::mem::take(is_changed) || is_whole {
+            put_record(&mut bytes, &[&[*state as u8], &from.to_bytes(), &to.to_bytes(), id, data]);
+        }
+    }
+    bytes
+}
+
+fn put_record(bytes: &mut Vec<u8>, fields: &[&[u8]; 5]) {
+    let mut record = Vec::new();
+    fields.iter().for_each(|field| put_field(&mut record, field));
+    put_field(bytes, &record);
+    bytes.extend_from_slice(&sha256(&record)[..CHECK_BYTES]);
+}
+
+fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
+    const { assert!(2 * limits::MAIL_REQUEST_BYTES < u16::MAX as usize) };
+    bytes.extend_from_slice(&(field.len() as u16).to_be_bytes());
+    bytes.extend_from_slice(field);
+}
+
+/// Returns the number of damaged bytes. A damaged record is skipped by its length: a search for the next one would find records
+/// that a peer has forged inside a letter.
+pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
+    let mut damaged = 0;
+    while !bytes.is_empty() {
+        bytes = take_record(bytes, store, seen).unwrap_or_else(|| {
+            let mut rest = bytes;
+            let rest = take_field(&mut rest).and_then(|_| rest.get(CHECK_BYTES..)).unwrap_or_default();
+            damaged += bytes.len() - rest.len();
+            rest
+        });
+    }
+    store.trim();
+    damaged
+}
+
+/// Applies the first record, and returns what follows it.
+fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> Option<&'a [u8]> {
+    let mut record = take_field(&mut bytes)?;
+    let rest = bytes.strip_prefix(&sha256(record)[..CHECK_BYTES])?;
+    let mut field = || take_field(&mut record);
+    let (kind, peer) = (*field()?.first()?, PeerId::from_bytes(field()?).ok()?);
+    if kind == 0 {
+        let known = seen.see(peer, str::from_utf8(field()?).ok()?.parse().ok());
+        (known.is_addressed, known.card) = (field()? == [1], field()?.to_vec());
+        return Some(rest);
+    }
+    let state = *MailState::ALL.get(usize::from(kind) - 1)?;
+    let (to, id, data) = (PeerId::from_bytes(field()?).ok()?, field()?.try_into().ok()?, field()?.to_vec());
+    match store.find(&id, &to) {
+        Some(letter) => letter.state = state,
+        None => {
+            store.letters.push(Letter { id, from: peer, to, state, data, origin: None, is_changed: false })
+        }
+    }
+    Some(rest)
+}
+
+fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    let (field, rest) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
+    *bytes = rest;
+    Some(field)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cut_or_a_flipped_bit_spares_earlier_records() {
+        let (local, seen) = (PeerId::random(), &mut Seen::default());
+        let letters = vec![Letter::new(local, PeerId::random(), MailState::Sent, b"hi".to_vec())];
+        let mut store = Store { local, letters };
+        let mut bytes = encode(&mut store, seen, false);
+        let first = bytes.len();
+        assert!(encode(&mut store, seen, false).is_empty());
+        store.letters[0].set(MailState::Delivered);
+        bytes.extend(encode(&mut store, seen, false));
+        let mut read = |bytes: &[u8]| {
+            let mut store = Store { local, letters: Vec::new() };
+            let damaged = decode(bytes, &mut store, seen);
+            (store.letters.iter().map(|letter| letter.state).collect::<Vec<_>>(), damaged)
+        };
+        assert_eq!(read(&bytes), (vec![MailState::Delivered], 0));
+        for at in first..bytes.len() {
+            assert_eq!(read(&bytes[..at]), (vec![MailState::Sent], at - first));
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            assert_eq!(read(&flipped), (vec![MailState::Sent], bytes.len() - first));
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The way of the letters from one peer to another over one next hop, and when to try it again. Pure.
+//!
+//! A route carries one letter at a time, so letters arrive in order. A mailbox has a route for each sender, so one that has
+//! used up its share does not hold up the others.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use super::store::Letter;
+use crate::{
+    base::{backoff::Backoff, limits},
+    engine::api::MailState,
+};
+
+/// Between offers that fail.
+const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, limits::MAIL_RETRY_DOUBLINGS);
+
+pub(super) struct MailRoute {
+    pub(super) from: PeerId,
+    pub(super) to: PeerId,
+    /// The recipient, or its mailbox.
+    pub(super) hop: PeerId,
+    /// The end of the pause after a failure.
+    pub(super) retry: Option<Instant>,
+    /// Until when the hop is dialled.
+    pub(super) search: Option<Instant>,
+    /// Attempts since the last success.
+    pub(super) failures: u32,
+    /// Failures since the last success, or the last reason to try at once.
+    doublings: u32,
+}
+
+impl MailRoute {
+    pub(super) fn new(letter: &Letter, hop: PeerId, now: Instant) -> Self {
+        let search = Some(now + limits::MAIL_SEARCH);
+        MailRoute { from: letter.from, to: letter.to, hop, retry: None, search, failures: 0, doublings: 0 }
+    }
+
+    /// Whether a letter has yet to go this way.
+    pub(super) fn carries(&self, letter: &Letter) -> bool {
+        let is_due = if self.hop == self.to { letter.is_pending() } else { letter.state == MailState::Sent };
+        is_due && letter.from == self.from && letter.to == self.to
+    }
+
+    /// There is a reason to try at once: the hop was seen, or the user wrote again.
+    pub(super) fn wake(&mut self, now: Instant) {
+        (self.retry, self.search, self.doublings) = (None, Some(now + limits::MAIL_SEARCH), 0);
+    }
+
+    pub(super) fn on_success(&mut self) {
+        (self.failures, self.doublings) = (0, 0);
+    }
+
+    /// Returns whether to inform the user, which happens once until the next success.
+    pub(super) fn on_failure(&mut self, now: Instant) -> bool {
+        self.retry = Some(now + RETRY.nth(self.doublings));
+        self.doublings = self.doublings.saturating_add(1);
+        self.failures = self.failures.saturating_add(1);
+        self.failures == limits::MAIL_QUIET_FAILURES
+    }
+
+    /// Ends the pause and the search if their time is over, and returns when to call this again.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Instant> {
+        self.retry.take_if(|end| *end <= now);
+        self.search.take_if(|end| *end <= now);
+        self.retry.or(self.search)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_route_backs_off_reports_once_and_ends_idle() {
+        let (now, bob) = (Instant::now(), PeerId::random());
+        let mut route =
+            MailRoute::new(&Letter::new(PeerId::random(), bob, MailState::Sent, vec![1]), bob, now);
+        assert_eq!((0..40).filter(|_| route.on_failure(now)).count(), 1);
+        assert_eq!(route.poll(now), Some(now + Duration::from_secs(256)));
+        route.wake(now);
+        route.on_failure(now);
+        assert_eq!(route.poll(now), Some(now + limits::MAIL_RETRY));
+        assert_eq!(route.poll(now + limits::MAIL_SEARCH), None);
+    }
+}

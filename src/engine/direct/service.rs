@@ -1,0 +1,435 @@
+//! The letters of a node: the commands of faces, and the rule that nothing is confirmed or shown before it is on the disk.
+
+mod receiving;
+mod sending;
+
+use std::{io, path::Path, pin::Pin, time::Instant};
+
+use async_channel::Sender;
+use libp2p::{PeerId, Stream, identity::Keypair};
+use prost::Message as _;
+use smol::future;
+
+use self::sending::Courier;
+use super::{
+    journal::Journal,
+    store::{Letter, Store},
+    wire::{self, Card, Request, Verdict},
+};
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        flat::FlatMap,
+        limits,
+        model::PeerName,
+        rate_limit::{Bucket, Rate},
+    },
+    engine::{
+        api::current::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
+        directory::{Directory, Seen, SeenPeer},
+        peering::Connections,
+        rooms::{
+            Rooms,
+            envelope::{self, Body, Envelope},
+        },
+        settings::MailConfig,
+    },
+    net::protocols::{Caller, Protocol, StreamEvent, Streams},
+};
+
+pub(crate) struct Mail {
+    key: Keypair,
+    config: MailConfig,
+    /// A user or a program is at standard input and output, so a letter is read when it is shown.
+    is_attended: bool,
+    store: Store,
+    journal: Journal,
+    /// In order. The first `covered` ones wait for the write under way, the others for the next one.
+    effects: Vec<Effect>,
+    covered: usize,
+    /// A write is wanted.
+    is_unsaved: bool,
+    couriers: Vec<Courier>,
+    /// The number of the latest request. Wraps.
+    attempt: u32,
+    paces: MailRates,
+    /// When [`Self::poll`] has something to do.
+    due: Option<Instant>,
+    protocol: Protocol<Outcome>,
+    streams: Streams,
+    event_bus: EventBus,
+}
+
+/// Token buckets.
+#[derive(Default)]
+struct MailRates {
+    letters: FlatMap<PeerId, Bucket>,
+    marks_in: FlatMap<PeerId, Bucket>,
+    marks_out: FlatMap<PeerId, Bucket>,
+    card_writes: Option<Bucket>,
+}
+
+/// What happens when the journal has all changes so far.
+enum Effect {
+    Show(Direct),
+    /// The last field: the recipient is there, so the letter does not depend on the disk.
+    Answer(Sender<Result<Answer, Refusal>>, Direct, bool),
+    Acknowledge(Caller, Box<Stream>),
+}
+
+/// The result of a task on a stream.
+pub(crate) enum Outcome {
+    /// A peer waits for a verdict.
+    Asked(Caller, Box<Stream>, Request),
+    /// The attempt with this number has offered a letter.
+    Offered(u32, io::Result<Verdict>),
+    /// The mailbox of this node says that it is none.
+    Disowned,
+    /// It says that it holds mail for this node.
+    Owned,
+    Nothing,
+}
+
+/// All tasks have one type, which saves code.
+type Exchange = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+
+/// For [`Mail::on_input`].
+pub(crate) enum Input {
+    Stream(Box<StreamEvent<Outcome>>),
+    Written(io::Result<()>),
+}
+
+impl Mail {
+    /// Reads the letters and the seen peers of earlier runs from `file`.
+    pub(crate) fn new(
+        config: &MailConfig,
+        file: Option<&Path>,
+        is_attended: bool,
+        seen: &mut Seen,
+        key: &Keypair,
+        streams: &Streams,
+        event_bus: &EventBus,
+    ) -> Self {
+        let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
+        let journal = Journal::open(file, &mut store, seen);
+        Mail {
+            key: key.clone(),
+            config: config.clone(),
+            is_attended,
+            store,
+            journal,
+            effects: Vec::new(),
+            covered: 0,
+            is_unsaved: false,
+            couriers: Vec::new(),
+            attempt: 0,
+            paces: MailRates::default(),
+            due: Some(Instant::now()),
+            protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.is_off),
+            streams: streams.clone(),
+            event_bus: event_bus.clone(),
+        }
+    }
+
+    /// To be called once, when faces have subscribed, and before the first announcement.
+    pub(crate) fn begin(&self, rooms: &mut Rooms) {
+        if let Some(card) = self.card() {
+            rooms.set_card(card.encode_to_vec());
+        }
+        let is_unread =
+            |letter: &&Letter| letter.state == MailState::Unread && !rooms.is_silenced(&letter.from);
+        if let count @ 1.. = self.store.letters.iter().filter(is_unread).count() {
+            self.publish(MailEvent::Unread(count));
+        }
+    }
+
+    pub(crate) fn on_command(
+        &mut self,
+        command: MailCommand,
+        answer: Sender<Result<Answer, Refusal>>,
+        rooms: &mut Rooms,
+        seen: &mut Seen,
+    ) {
+        let now = Instant::now();
+        self.due = Some(now);
+        let result = match command {
+            MailCommand::Send(name, text) => match self.send(&name, text, rooms, seen, now) {
+                Ok(direct) => {
+                    let is_there = rooms.has_member(&direct.peer);
+                    self.defer(Effect::Answer(answer, direct.clone(), is_there));
+                    return self.defer(Effect::Show(direct));
+                }
+                Err(refusal) => Err(refusal),
+            },
+            MailCommand::Typing(name) => Directory::new(rooms, seen).recipient(&name).map(|peer| {
+                self.send_mark(peer, now);
+                Answer::Done
+            }),
+            MailCommand::Inbox { peer, peek } => self.list(peer.as_ref(), peek, &Directory::new(rooms, seen)),
+        };
+        // The client may be gone.
+        reply(&answer, result);
+    }
+
+    /// A member has announced itself, with the card of its mailbox.
+    pub(crate) fn on_card(&mut self, known: &mut SeenPeer, card: &[u8], now: Instant) {
+        const WRITES: Rate = Rate { burst: limits::MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
+        if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
+            (known.card, known.is_changed) = (card.to_vec(), true);
+            // Otherwise it is written with the next letter, or at the end.
+            if WRITES.admit(&mut self.paces.card_writes, now) {
+                (self.is_unsaved, self.due) = (true, Some(now));
+            }
+        }
+        self.wake(&known.peer, now);
+    }
+
+    pub(crate) async fn next(&mut self) -> Input {
+        let Self { journal, protocol, .. } = self;
+        let written = async { Input::Written(journal.written().await) };
+        future::or(written, async { Input::Stream(Box::new(protocol.next().await)) }).await
+    }
+
+    pub(crate) fn on_input(&mut self, input: Input, directory: &mut Directory<'_>) {
+        let now = Instant::now();
+        match input {
+            Input::Written(result) => self.on_written(result),
+            Input::Stream(event) => match *event {
+                StreamEvent::Inbound(caller, stream) => return self.accept(caller, stream),
+                StreamEvent::Done(Outcome::Asked(caller, stream, request)) => {
+                    return self.on_request(caller, stream, request, directory, now);
+                }
+                StreamEvent::Done(Outcome::Offered(attempt, result)) => {
+                    self.on_offered(attempt, result, directory, now)
+                }
+                StreamEvent::Done(Outcome::Disowned) => {
+                    let why = format!(
+                        "the node at --mailbox holds no mail for this one; start it with --mailbox-for {}",
+                        self.store.local
+                    );
+                    faults!(Kind::Configuration).shown(self.is_attended).begin(&"--mailbox", why.clone());
+                    self.event_bus.emit(Event::Problem(why));
+                }
+                StreamEvent::Done(Outcome::Owned) => return faults!(Kind::Configuration).end(&"--mailbox"),
+                StreamEvent::Done(Outcome::Nothing) => return,
+            },
+        }
+        self.due = Some(now);
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Writes what has changed, and offers the letters that are due.
+    pub(crate) fn poll(&mut self, connections: &mut Connections, seen: &mut Seen, now: Instant) {
+        if std::mem::take(&mut seen.is_unsaved) {
+            (self.is_unsaved, self.due) = (true, Some(now));
+        }
+        if self.due.take_if(|due| *due <= now).is_some() {
+            self.save(seen);
+            self.plan(connections, seen, now);
+            self.dispatch(connections, seen, now);
+        }
+    }
+
+    /// Waits until all is written.
+    pub(crate) async fn end(&mut self, seen: &mut Seen) {
+        self.is_unsaved = true;
+        self.save(seen);
+        while self.journal.is_writing() {
+            let result = self.journal.written().await;
+            self.on_written(result);
+            self.save(seen);
+        }
+        let is_waiting = |letter: &&Letter| matches!(letter.state, MailState::Sent | MailState::Unread);
+        let lost = self.store.letters.iter().filter(is_waiting).count();
+        if lost > 0 && !self.journal.is_lasting() {
+            self.report(format!(
+                "{lost} undelivered or unread direct messages end with this run; --state-dir keeps them"
+            ));
+        }
+    }
+
+    /// Puts a text into the outbox.
+    fn send(
+        &mut self,
+        name: &PeerName,
+        text: String,
+        rooms: &mut Rooms,
+        seen: &mut Seen,
+        now: Instant,
+    ) -> Result<Direct, Refusal> {
+        match text.len() {
+            0 => return Err(Refusal::EmptyText),
+            1..=limits::TEXT_BYTES => {}
+            bytes => return Err(Refusal::TooLong(bytes)),
+        }
+        let (to, time) = (Directory::new(rooms, seen).recipient(name)?, rooms.tick());
+        let directory = Directory::new(rooms, seen);
+        let refusal = |why: &str| Refusal::Mail(format!("cannot write to {to}: {why}"));
+        if to == self.store.local {
+            return Err(Refusal::Itself(to));
+        }
+        if rooms.is_silenced(&to) {
+            return Err(refusal("it is muted or denied, and could not answer"));
+        }
+        let invalid = || refusal("it is not the peer ID of a key");
+        let data = wire::sign(&self.key, &to, rooms.nick(), time, text).ok_or_else(invalid)?;
+        let letter = Letter::new(self.store.local, to, MailState::Sent, data);
+        while !self.store.has_room(&letter) {
+            let full = || refusal(Refusal::OUTBOX_FULL);
+            let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
+            self.show(expired, &directory);
+        }
+        directory.seen.address(to, rooms.nick_of(&to));
+        let direct = self.direct(&letter, &directory).ok_or_else(invalid)?;
+        self.store.letters.push(letter);
+        self.wake(&to, now);
+        Ok(direct)
+    }
+
+    fn list(
+        &mut self,
+        name: Option<&PeerName>,
+        peek: bool,
+        directory: &Directory<'_>,
+    ) -> Result<Answer, Refusal> {
+        let peer = name.map(|name| directory.recipient(name)).transpose()?;
+        let mut listed = Vec::new();
+        for at in 0..self.store.letters.len() {
+            let letter = &self.store.letters[at];
+            if peer.is_some_and(|peer| peer != *letter.peer()) {
+                continue;
+            }
+            if let Some(direct) = self.direct(letter, directory) {
+                listed.push(direct);
+            }
+            if !peek && letter.state == MailState::Unread {
+                self.store.letters[at].set(MailState::Read);
+                self.is_unsaved = true;
+            }
+        }
+        Ok(Answer::Inbox(listed))
+    }
+
+    /// The oldest unread letter, which is read from now on.
+    pub(crate) fn take_unread(&mut self, directory: &Directory<'_>) -> Option<Direct> {
+        let letters = self.store.letters.iter().enumerate();
+        let mut unread = letters.filter(|(_, letter)| letter.state == MailState::Unread);
+        let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.direct(letter, directory)?)))?;
+        self.store.letters[at].set(MailState::Read);
+        (self.is_unsaved, self.due) = (true, Some(Instant::now()));
+        Some(direct)
+    }
+
+    /// A letter for faces. `None`: it is another peer's, its peer is muted, or only its ID is left.
+    fn direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
+        let (peer, state) = (*letter.peer(), letter.state);
+        if directory.rooms.is_silenced(&peer) || !state.is_received() && letter.from != self.store.local {
+            return None;
+        }
+        let Envelope { nick, time, body: Body::Letter(text), .. } =
+            envelope::read(&letter.data).ok()?.trust()
+        else {
+            return None;
+        };
+        let nick = if state.is_received() {
+            directory.rooms.contact_name(&peer).or_else(|| Some(directory.rooms.marked(&peer, nick)))
+        } else {
+            directory.nick_of(&peer)
+        };
+        Some(Direct { peer, nick, state, text, time_ms: time.ms(), id: letter.id })
+    }
+
+    fn card(&self) -> Option<Card> {
+        Card::new(&self.key, self.config.mailbox.as_ref()?)
+    }
+
+    /// Saves a letter that is new or has changed, and then shows it.
+    fn show(&mut self, at: usize, directory: &Directory<'_>) {
+        self.is_unsaved = true;
+        if let Some(direct) = self.direct(&self.store.letters[at], directory) {
+            self.defer(Effect::Show(direct));
+        }
+    }
+
+    fn defer(&mut self, effect: Effect) {
+        self.effects.push(effect);
+        self.is_unsaved = true;
+    }
+
+    fn save(&mut self, seen: &mut Seen) {
+        if self.journal.is_writing() || !std::mem::take(&mut self.is_unsaved) {
+            return;
+        }
+        self.covered = self.effects.len();
+        self.journal.write(&mut self.store, seen);
+        if !self.journal.is_writing() {
+            self.take_effect(self.journal.file.obstacle().map(String::from));
+        }
+    }
+
+    /// A node whose disk fails goes on, but see [`Self::receipt`].
+    fn on_written(&mut self, result: io::Result<()>) {
+        let failure = result.err().map(|e| e.to_string());
+        if self.journal.on_written(failure.is_none())
+            && let Some(why) = &failure
+        {
+            self.event_bus.emit(Event::Problem(format!("{why}; direct messages end with this run")));
+            // The store repeats only a write of the whole file.
+            self.is_unsaved = true;
+        }
+        self.take_effect(failure);
+    }
+
+    /// `failure`: why the journal lacks the changes.
+    fn take_effect(&mut self, failure: Option<String>) {
+        for _ in 0..std::mem::take(&mut self.covered) {
+            match self.effects.remove(0) {
+                Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
+                Effect::Answer(answer, direct, is_there) => {
+                    let result = match failure.clone().filter(|_| !is_there) {
+                        Some(why) => Err(Refusal::NotStored(why)),
+                        None => Ok(Answer::Direct(Box::new(direct))),
+                    };
+                    // The client may be gone.
+                    reply(&answer, result);
+                }
+                Effect::Acknowledge(caller, stream) => self.reply(caller, stream, self.receipt(&caller.peer)),
+            }
+        }
+    }
+
+    /// The verdict on a letter that was taken from `hop`. While the disk fails, the hop must keep its copy until the letter is read
+    /// or handed over.
+    fn receipt(&self, hop: &PeerId) -> Verdict {
+        let is_at_risk = |letter: &Letter| match letter.state {
+            MailState::Unread => letter.from == *hop || self.config.is_mailbox(hop),
+            MailState::Sent => letter.from == *hop,
+            _ => false,
+        };
+        if self.journal.has_failed() && self.store.letters.iter().any(is_at_risk) {
+            Verdict::Full
+        } else {
+            Verdict::Taken
+        }
+    }
+
+    fn publish(&self, event: MailEvent) {
+        self.event_bus.emit(Event::Mail(Box::new(event)));
+    }
+
+    fn report(&self, problem: String) {
+        // An attended node shows the event.
+        if !self.is_attended {
+            log::warn!("{problem}");
+        }
+        self.event_bus.emit(Event::Problem(problem));
+    }
+}
+
+/// Takes a token of a peer, if it has one.
+fn take(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
+    rate.admit_key(buckets, limits::MAIL_CONTACTS, peer, now)
+}

@@ -1,0 +1,216 @@
+//! Requests of peers: which letters this node takes, for itself or as a mailbox.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Instant,
+};
+
+use futures::AsyncWriteExt;
+use libp2p::{PeerId, Stream};
+
+use super::{Effect, Exchange, Mail, Outcome, take};
+use crate::{
+    base::{limits, rate_limit::Rate, timeout::timeout},
+    engine::{
+        api::{MailEvent, MailState},
+        direct::{
+            store::Letter,
+            wire::{self, Request, Verdict},
+        },
+        directory::Directory,
+        rooms::{envelope::Envelope, private::sealed},
+    },
+    net::{
+        protocols::{Caller, frame},
+        shares::Origin,
+    },
+};
+
+const LETTERS: Rate = Rate { burst: limits::MAIL_BURST, interval: limits::MAIL_INTERVAL };
+
+/// A mark may be late, and the next one in time.
+const MARKS: Rate = Rate { burst: 2, interval: limits::TYPING_INTERVAL };
+
+/// Stands for the networks of authors behind the mailbox, which this node does not see.
+const BEHIND_MAILBOX: Origin = Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+
+impl Mail {
+    pub(super) fn accept(&mut self, caller: Caller, mut stream: Box<Stream>) {
+        let read = async move {
+            match frame::read(&mut *stream, limits::MAIL_REQUEST_BYTES).await {
+                Ok(request) => Outcome::Asked(caller, stream, request),
+                // The peer notices that the stream ends.
+                Err(_) => Outcome::Nothing,
+            }
+        };
+        self.serve(caller, Box::pin(read));
+    }
+
+    pub(super) fn on_request(
+        &mut self,
+        caller: Caller,
+        stream: Box<Stream>,
+        request: Request,
+        directory: &mut Directory<'_>,
+        now: Instant,
+    ) {
+        let has_letter = !request.letter.is_empty();
+        match self.judge(caller, request, directory, now) {
+            Verdict::Taken if has_letter => {
+                self.due = Some(now);
+                self.defer(Effect::Acknowledge(caller, stream));
+            }
+            verdict => self.reply(caller, stream, verdict),
+        }
+    }
+
+    pub(super) fn reply(&mut self, caller: Caller, mut stream: Box<Stream>, verdict: Verdict) {
+        let write = async move {
+            // A peer without a verdict asks again.
+            let _ = stream.write_all(&[verdict as u8]).await;
+            let _ = stream.close().await;
+            Outcome::Nothing
+        };
+        self.serve(caller, Box::pin(write));
+    }
+
+    fn serve(&mut self, caller: Caller, exchange: Exchange) {
+        let task = async { timeout(limits::MAIL_TIMEOUT, exchange).await.unwrap_or(Outcome::Nothing) };
+        self.protocol.serve(caller, task, Outcome::Nothing);
+    }
+
+    fn judge(
+        &mut self,
+        caller: Caller,
+        request: Request,
+        directory: &mut Directory<'_>,
+        now: Instant,
+    ) -> Verdict {
+        if self.effects.len() >= limits::MAIL_EFFECTS {
+            return Verdict::Full;
+        }
+        if request.owner.is_empty() {
+            return self.on_direct(caller, request.letter, directory, now);
+        }
+        match PeerId::from_bytes(&request.owner) {
+            Ok(owner) if owner == self.store.local => {
+                self.on_handed_over(&caller.peer, &request.letter, directory, now)
+            }
+            Ok(owner) if self.config.owners.contains(&owner) => {
+                self.on_deposit(caller, owner, request, directory, now)
+            }
+            _ => Verdict::Refused,
+        }
+    }
+
+    /// A letter or a typing mark from its author.
+    fn on_direct(
+        &mut self,
+        Caller { peer, origin }: Caller,
+        data: Vec<u8>,
+        directory: &mut Directory<'_>,
+        now: Instant,
+    ) -> Verdict {
+        let is_addressed = directory.is_addressed(&peer);
+        if directory.rooms.is_silenced(&peer) || !is_addressed && !directory.rooms.has_member(&peer) {
+            return Verdict::Refused;
+        }
+        if data.is_empty() {
+            if self.has_marks(&peer) && take(&mut self.paces.marks_in, &MARKS, peer, now) {
+                self.publish(MailEvent::Typing(peer, directory.nick_of(&peer)));
+            }
+            return Verdict::Taken;
+        }
+        if !take(&mut self.paces.letters, &LETTERS, peer, now) {
+            return Verdict::Full;
+        }
+        match wire::verify(&data, &self.store.local) {
+            Some(envelope) if envelope.author == peer => {
+                self.receive(envelope, data, origin.filter(|_| !is_addressed), directory)
+            }
+            _ => Verdict::Refused,
+        }
+    }
+
+    /// A letter from the mailbox. Its sender showed the token there, and need not be a member at this moment.
+    fn on_handed_over(
+        &mut self,
+        mailbox: &PeerId,
+        sealed: &[u8],
+        directory: &mut Directory<'_>,
+        now: Instant,
+    ) -> Verdict {
+        if !self.config.is_mailbox(mailbox) {
+            return Verdict::Refused;
+        }
+        if let Some(data) = sealed::open(&self.key, sealed)
+            && let Some(envelope) = wire::verify(&data, &self.store.local)
+            && !directory.rooms.is_silenced(&envelope.author)
+        {
+            // A holder of the token can make up authors, so all that are not addressed have one bucket and one share.
+            let is_addressed = directory.is_addressed(&envelope.author);
+            let (payer, origin) =
+                if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
+            if !take(&mut self.paces.letters, &LETTERS, payer, now) {
+                return Verdict::Full;
+            }
+            return self.receive(envelope, data, origin, directory);
+        }
+        // A refusal would leave it in the mailbox for ever.
+        log::info!("dropped a message from the mailbox that is invalid, or of a muted peer");
+        Verdict::Taken
+    }
+
+    fn on_deposit(
+        &mut self,
+        caller: Caller,
+        owner: PeerId,
+        request: Request,
+        directory: &mut Directory<'_>,
+        now: Instant,
+    ) -> Verdict {
+        if !take(&mut self.paces.letters, &LETTERS, caller.peer, now) {
+            return Verdict::Full;
+        }
+        if !wire::is_token(&request.token, &owner, &self.store.local) {
+            return Verdict::Refused;
+        }
+        if request.letter.is_empty() {
+            return Verdict::Taken;
+        }
+        let letter = Letter::new(caller.peer, owner, MailState::Sent, request.letter);
+        self.keep(Letter { origin: caller.origin, ..letter }, directory)
+    }
+
+    fn receive(
+        &mut self,
+        envelope: Envelope,
+        data: Vec<u8>,
+        origin: Origin,
+        directory: &mut Directory<'_>,
+    ) -> Verdict {
+        directory.seen.see(envelope.author, Some(envelope.nick));
+        let letter = Letter::new(envelope.author, self.store.local, MailState::Unread, data);
+        self.keep(Letter { origin, ..letter }, directory)
+    }
+
+    fn keep(&mut self, mut letter: Letter, directory: &Directory<'_>) -> Verdict {
+        if self.store.find(&letter.id, &letter.to).is_some() {
+            return Verdict::Taken;
+        }
+        // Muting a peer frees its share.
+        for other in &mut self.store.letters {
+            if other.state == MailState::Unread && directory.rooms.is_silenced(&other.from) {
+                other.set(MailState::Read);
+            }
+        }
+        if self.is_attended && letter.state == MailState::Unread {
+            letter.state = MailState::Read;
+        } else if !self.store.has_room(&letter) {
+            return Verdict::Full;
+        }
+        self.store.letters.push(letter);
+        self.show(self.store.letters.len() - 1, directory);
+        Verdict::Taken
+    }
+}

@@ -1,0 +1,236 @@
+//! Offers waiting letters to their next hops.
+
+use std::{io, time::Instant};
+
+use futures::AsyncReadExt;
+use libp2p::{Multiaddr, PeerId};
+
+use super::{Mail, Outcome, take};
+use crate::{
+    base::{limits, model::MessageId, rate_limit::Rate, timeout::io_timeout},
+    engine::{
+        api::MailState,
+        direct::{
+            route::MailRoute,
+            store::Letter,
+            wire::{Card, Request, Verdict},
+        },
+        directory::{Directory, Seen},
+        peering::Connections,
+    },
+    net::{
+        connections::address_book::Source,
+        protocols::{Lease, frame},
+    },
+};
+
+const MARKS: Rate = Rate { burst: 1, interval: limits::TYPING_INTERVAL };
+
+/// A route in use.
+pub(super) struct Courier {
+    route: MailRoute,
+    /// Has the hop dialled.
+    lease: Option<Lease>,
+    /// The letter that is being offered, with the number of the attempt. A hop is offered one at a time.
+    offered: Option<(MessageId, u32)>,
+}
+
+impl Mail {
+    /// A peer has identified itself over a new connection, which carries new streams from now on.
+    pub(crate) fn on_connected(&mut self, peer: PeerId, now: Instant) {
+        self.wake(&peer, now);
+        if !self.protocol.has_room() {
+            return;
+        }
+        // An attempt may wait on a connection that has died unnoticed.
+        for courier in self.couriers.iter_mut().filter(|courier| courier.route.hop == peer) {
+            courier.offered = None;
+        }
+        if self.config.is_mailbox(&peer)
+            && let Some(Card { token, .. }) = self.card()
+        {
+            let request = Request { letter: Vec::new(), owner: self.store.local.to_bytes(), token };
+            self.request(peer, request, |_, result| match result {
+                Ok(Verdict::Refused) => Outcome::Disowned,
+                Ok(_) => Outcome::Owned,
+                Err(_) => Outcome::Nothing,
+            });
+        }
+    }
+
+    /// Tries the routes to a peer and over it at once.
+    pub(super) fn wake(&mut self, peer: &PeerId, now: Instant) {
+        for Courier { route, lease, .. } in &mut self.couriers {
+            if route.hop == *peer || route.to == *peer {
+                route.wake(now);
+                // The next lease begins without back-off, and with the present address of the mailbox.
+                *lease = None;
+                self.due = Some(now);
+            }
+        }
+    }
+
+    /// Whether typing marks are exchanged with a peer: only in a conversation that has begun.
+    pub(super) fn has_marks(&self, peer: &PeerId) -> bool {
+        self.config.has_typing && self.store.letters.iter().any(|letter| letter.peer() == peer)
+    }
+
+    /// A mark is not worth a dial, or a second attempt.
+    pub(super) fn send_mark(&mut self, peer: PeerId, now: Instant) {
+        if self.has_marks(&peer)
+            && self.protocol.has_room()
+            && take(&mut self.paces.marks_out, &MARKS, peer, now)
+        {
+            self.request(peer, Request::default(), |_, _| Outcome::Nothing);
+        }
+    }
+
+    /// Gives each waiting letter a route to its recipient, and one to the mailbox if the recipient is away or does not take it.
+    pub(super) fn plan(&mut self, connections: &Connections, seen: &Seen, now: Instant) {
+        let Self { store, couriers, .. } = self;
+        couriers.retain(|Courier { route, offered, .. }| {
+            let is_current = route.hop == route.to
+                || card_of(seen, &route.to).is_some_and(|(_, mailbox, _)| mailbox == route.hop);
+            offered.is_some() || is_current && store.letters.iter().any(|letter| route.carries(letter))
+        });
+        for letter in store.letters.iter().filter(|letter| letter.is_pending()) {
+            let has_failed = route_for(couriers, letter, letter.to, now).failures > 0;
+            if (has_failed || !connections.table.has(&letter.to))
+                && letter.state == MailState::Sent
+                && letter.from == store.local
+                && let Some((_, mailbox, _)) = card_of(seen, &letter.to)
+                && mailbox != store.local
+            {
+                route_for(couriers, letter, mailbox, now);
+            }
+        }
+    }
+
+    /// Has hops dialled, and offers a letter to each one that is ready.
+    pub(super) fn dispatch(&mut self, connections: &mut Connections, seen: &Seen, now: Instant) {
+        for at in 0..self.couriers.len() {
+            let Courier { route, lease, .. } = &mut self.couriers[at];
+            if let Some(due) = route.poll(now) {
+                self.due = Some(self.due.map_or(due, |other| other.min(due)));
+            }
+            let hop = route.hop;
+            // The owner of a mailbox dials it.
+            if route.search.is_none() || route.from != self.store.local {
+                *lease = None;
+            } else if lease.is_none() {
+                if let Some((_, mailbox, addr)) = card_of(seen, &route.to) {
+                    // The recipient is a third party to that address.
+                    connections.book.learn(mailbox, vec![addr], Source::Dht, now);
+                }
+                *lease = Some(self.streams.lease(hop));
+            }
+            if route.retry.is_none() && connections.table.has(&hop) && self.is_free(&hop) {
+                self.offer(at, seen);
+            }
+        }
+    }
+
+    fn is_free(&self, hop: &PeerId) -> bool {
+        let mut busy = self.couriers.iter().filter(|courier| courier.offered.is_some());
+        busy.clone().count() < limits::MAIL_EXCHANGES && busy.all(|courier| courier.route.hop != *hop)
+    }
+
+    /// Offers the oldest letter of a route. `None`: it waits for the journal, or the recipient's card is of no use.
+    fn offer(&mut self, at: usize, seen: &Seen) -> Option<()> {
+        let route = &self.couriers[at].route;
+        let letter = self
+            .store
+            .letters
+            .iter()
+            .find(|letter| route.carries(letter))
+            .filter(|letter| !letter.is_changed)?;
+        let hop = route.hop;
+        let request = if hop == letter.to {
+            let owner = if letter.from == self.store.local { Vec::new() } else { hop.to_bytes() };
+            Request { letter: letter.data.clone(), owner, token: Vec::new() }
+        } else {
+            card_of(seen, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
+        };
+        self.couriers[at].offered = Some((letter.id, self.request(hop, request, Outcome::Offered)));
+        Some(())
+    }
+
+    pub(super) fn on_offered(
+        &mut self,
+        attempt: u32,
+        result: io::Result<Verdict>,
+        directory: &Directory<'_>,
+        now: Instant,
+    ) {
+        let is_it = |courier: &&mut Courier| courier.offered.is_some_and(|(_, number)| number == attempt);
+        let Some(Courier { route, offered, .. }) = self.couriers.iter_mut().find(is_it) else { return };
+        let (id, to, is_direct) = (offered.take().map(|(id, _)| id), route.to, route.hop == route.to);
+        let why: &dyn std::fmt::Display = match &result {
+            Ok(Verdict::Taken) => {
+                route.on_success();
+                // It may have arrived the other way in the meantime.
+                if let Some(at) = self
+                    .store
+                    .letters
+                    .iter()
+                    .position(|letter| Some(letter.id) == id && route.carries(letter))
+                {
+                    self.store.letters[at].set(if is_direct {
+                        MailState::Delivered
+                    } else {
+                        MailState::Held
+                    });
+                    self.show(at, directory);
+                }
+                return;
+            }
+            Ok(Verdict::Full) => &"it has no room for more",
+            Ok(Verdict::Refused) => &"it takes none from this node",
+            Err(error) => error,
+        };
+        if route.on_failure(now) {
+            let way = if is_direct { "" } else { "the mailbox of " };
+            self.report(format!("messages to {way}{to} wait, and are offered again later: {why}"));
+        }
+    }
+
+    /// Returns the number of the attempt, which `outcome` receives, too.
+    fn request(
+        &mut self,
+        peer: PeerId,
+        request: Request,
+        outcome: fn(u32, io::Result<Verdict>) -> Outcome,
+    ) -> u32 {
+        self.attempt = self.attempt.wrapping_add(1);
+        let attempt = self.attempt;
+        let open = self.protocol.open(peer);
+        let exchange = async move {
+            let (mut stream, mut verdict) = (open.await?, [0]);
+            frame::write(&mut stream, &request).await?;
+            stream.read_exact(&mut verdict).await?;
+            Ok(verdict[0].into())
+        };
+        self.protocol
+            .spawn(async move { outcome(attempt, io_timeout(limits::MAIL_TIMEOUT, exchange).await) });
+        attempt
+    }
+}
+
+fn card_of(seen: &Seen, peer: &PeerId) -> Option<(Card, PeerId, Multiaddr)> {
+    Card::read(&seen.get(peer)?.card)
+}
+
+/// Finds or adds the route of a letter over a hop.
+fn route_for<'a>(
+    couriers: &'a mut Vec<Courier>,
+    letter: &Letter,
+    hop: PeerId,
+    now: Instant,
+) -> &'a MailRoute {
+    let found = couriers.iter().position(|Courier { route, .. }| route.hop == hop && route.carries(letter));
+    let at = found.unwrap_or_else(|| {
+        couriers.push(Courier { route: MailRoute::new(letter, hop, now), lease: None, offered: None });
+        couriers.len() - 1
+    });
+    &couriers[at].route
+}

@@ -1,0 +1,151 @@
+//! The letters of a node: inbox, outbox, those that it holds as a mailbox, and the archive. Pure.
+//!
+//! A letter that waits for its reader or its next hop is never pushed out by a peer: a full box refuses the new one, and its
+//! sender tries again. In the archive, the peer with the most loses its oldest letter.
+
+use libp2p::PeerId;
+
+use crate::{
+    base::{
+        flat::FlatMap,
+        hash::sha256,
+        limits,
+        model::{MessageId, Timestamp},
+    },
+    engine::{api::MailState, rooms::envelope},
+    net::{scope::Prefix, shares::Origin},
+};
+
+/// A letter to this node, from it, or between two other peers.
+pub(super) struct Letter {
+    pub(super) id: MessageId,
+    pub(super) from: PeerId,
+    pub(super) to: PeerId,
+    pub(super) state: MailState,
+    /// The envelope; sealed, if the letter is between two other peers. Empty: only the ID is remembered.
+    pub(super) data: Vec<u8>,
+    /// Where its sender was. It is not stored.
+    pub(super) origin: Origin,
+    /// The journal lacks this state of it.
+    pub(super) is_changed: bool,
+}
+
+impl Letter {
+    pub(super) fn new(from: PeerId, to: PeerId, state: MailState, data: Vec<u8>) -> Self {
+        Letter { id: sha256(&data), from, to, state, data, origin: None, is_changed: true }
+    }
+
+    pub(super) fn set(&mut self, state: MailState) {
+        (self.state, self.is_changed) = (state, true);
+    }
+
+    /// The other peer of the conversation.
+    pub(super) fn peer(&self) -> &PeerId {
+        if self.state.is_received() { &self.from } else { &self.to }
+    }
+
+    /// Whether it is offered to its recipient. A held one is, too: a mailbox may lose it, and sends no receipt.
+    pub(super) fn is_pending(&self) -> bool {
+        matches!(self.state, MailState::Sent | MailState::Held)
+    }
+
+    fn bytes(&self) -> usize {
+        self.data.len().max(limits::MAIL_LEAST_BYTES)
+    }
+
+    fn archived_bytes(&self) -> usize {
+        let is_waiting = self.state == MailState::Unread || self.is_pending();
+        if is_waiting || self.data.is_empty() { 0 } else { self.bytes() }
+    }
+}
+
+pub(super) struct Store {
+    pub(super) local: PeerId,
+    /// In the order of their arrival.
+    pub(super) letters: Vec<Letter>,
+}
+
+impl Store {
+    pub(super) fn find(&mut self, id: &MessageId, to: &PeerId) -> Option<&mut Letter> {
+        self.letters.iter_mut().find(|letter| letter.id == *id && letter.to == *to)
+    }
+
+    /// Whether a new letter, unread or sent, fits in its box and in the shares of its peer and its network.
+    pub(super) fn has_room(&self, new: &Letter) -> bool {
+        let is_own = new.from == self.local;
+        let network = new.origin.map(Prefix::of_owner);
+        let [mut in_all, mut in_box, mut of_network, mut of_peer] = [new.bytes(); 4];
+        for letter in &self.letters {
+            let is_alike = if is_own { letter.is_pending() } else { letter.state == new.state };
+            if !is_alike || (letter.from == self.local) != is_own {
+                continue;
+            }
+            in_all += letter.bytes();
+            if is_own || letter.to == new.to {
+                in_box += letter.bytes();
+                if network.is_some() && letter.origin.map(Prefix::of_owner) == network {
+                    of_network += letter.bytes();
+                }
+                if letter.from == new.from && letter.to == new.to {
+                    of_peer += letter.bytes();
+                }
+            }
+        }
+        // Letters for the owners of earlier runs stay, too.
+        in_all <= limits::MAILBOX_OWNERS * limits::MAIL_BOX_BYTES
+            && in_box <= limits::MAIL_BOX_BYTES
+            && of_network <= limits::MAIL_NETWORK_BYTES
+            && of_peer <= limits::MAIL_SHARE_BYTES
+    }
+
+    /// Gives up an old or held letter of the outbox that is in the way of `new`, and returns its index.
+    pub(super) fn expire_for(&mut self, new: &Letter, now: Timestamp) -> Option<usize> {
+        let is_sent = |letter: &Letter| letter.is_pending() && letter.from == self.local;
+        let to_peer = self.letters.iter().filter(|letter| is_sent(letter) && letter.to == new.to);
+        let has_share = to_peer.map(Letter::bytes).sum::<usize>() + new.bytes() <= limits::MAIL_SHARE_BYTES;
+        let at = self.letters.iter().position(|letter| {
+            is_sent(letter)
+                && (has_share || letter.to == new.to)
+                && (letter.state == MailState::Held
+                    || envelope::read(&letter.data)
+                        .is_ok_and(|read| read.time() < now.back(limits::MAIL_PATIENCE)))
+        })?;
+        self.letters[at].set(MailState::Expired);
+        Some(at)
+    }
+
+    /// Brings the archive and the IDs within their bounds, and forgets what was handed over to its owner.
+    pub(super) fn trim(&mut self) {
+        let local = self.local;
+        self.letters.retain(|letter| letter.from == local || letter.state != MailState::Delivered);
+        while let Some(at) = self.surplus(Letter::archived_bytes, limits::MAIL_ARCHIVE_BYTES) {
+            match self.letters[at].state {
+                MailState::Read => self.letters[at].data = Vec::new(),
+                _ => drop(self.letters.remove(at)),
+            }
+        }
+        while let Some(at) = self.surplus(|letter| letter.data.is_empty().into(), limits::MAIL_IDS) {
+            self.letters.remove(at);
+        }
+    }
+
+    /// If all letters weigh more than `most`: the oldest one of the peer whose letters weigh most.
+    fn surplus(&self, weight: fn(&Letter) -> usize, most: usize) -> Option<usize> {
+        if self.letters.iter().map(weight).sum::<usize>() <= most {
+            return None;
+        }
+        let mut sums = FlatMap::default();
+        let mut greatest = (0, &self.local);
+        for letter in &self.letters {
+            let sum = sums.get_or_insert(*letter.peer(), 0);
+            *sum += weight(letter);
+            if *sum > greatest.0 {
+                greatest = (*sum, letter.peer());
+            }
+        }
+        self.letters.iter().position(|letter| weight(letter) > 0 && letter.peer() == greatest.1)
+    }
+}
+
+#[cfg(test)]
+mod tests;

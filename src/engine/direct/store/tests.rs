@@ -1,0 +1,74 @@
+use libp2p::identity::Keypair;
+
+use super::*;
+use crate::engine::direct::wire;
+
+fn store() -> Store {
+    Store { local: PeerId::random(), letters: Vec::new() }
+}
+
+/// Adds short letters while they fit, and returns their number.
+fn fill(store: &mut Store, from: PeerId, to: PeerId, ip: Option<[u8; 4]>) -> usize {
+    let state = if to == store.local { MailState::Unread } else { MailState::Sent };
+    let letter = || Letter { origin: ip.map(Into::into), ..Letter::new(from, to, state, vec![1]) };
+    let before = store.letters.len();
+    while store.has_room(&letter()) {
+        store.letters.push(letter());
+    }
+    store.trim();
+    store.letters.len() - before
+}
+
+#[test]
+fn a_peer_gets_a_quarter_of_the_inbox_and_a_network_half() {
+    let mut store = store();
+    let local = store.local;
+    let ips = [
+        [203, 0, 113, 1],
+        [203, 0, 113, 2],
+        [203, 0, 113, 3],
+        [192, 0, 2, 1],
+        [192, 0, 2, 2],
+        [198, 51, 100, 1],
+    ];
+    assert_eq!(ips.map(|ip| fill(&mut store, PeerId::random(), local, Some(ip))), [64, 64, 0, 64, 64, 0]);
+}
+
+#[test]
+fn each_owner_of_a_mailbox_has_its_own_box_beside_the_outbox() {
+    let mut store = store();
+    let (local, bob) = (store.local, PeerId::random());
+    assert_eq!([(); 5].map(|()| fill(&mut store, PeerId::random(), bob, None)), [64, 64, 64, 64, 0]);
+    assert_eq!([(); 5].map(|()| fill(&mut store, local, PeerId::random(), None)), [64, 64, 64, 64, 0]);
+    assert_eq!(fill(&mut store, bob, PeerId::random(), None), 64);
+}
+
+#[test]
+fn a_flood_pushes_out_only_its_own_letters_and_ids() {
+    let mut store = store();
+    let (local, eve) = (store.local, PeerId::random());
+    store.letters.push(Letter::new(PeerId::random(), local, MailState::Read, b"ada".to_vec()));
+    store
+        .letters
+        .extend((0..1200u32).map(|n| Letter::new(eve, local, MailState::Read, n.to_be_bytes().into())));
+    store.trim();
+    assert_eq!(store.letters[0].data, b"ada");
+    assert_eq!(store.letters.len(), limits::MAIL_IDS + limits::MAIL_ARCHIVE_BYTES / limits::MAIL_LEAST_BYTES);
+    assert!(store.find(&sha256(500u32.to_be_bytes()), &local).is_some_and(|letter| letter.data.is_empty()));
+}
+
+#[test]
+fn only_an_old_letter_that_is_in_the_way_expires() {
+    let mut store = store();
+    let (key, nick) = (Keypair::generate_ed25519(), "ada".parse().expect("a nickname"));
+    let (local, bob, then) = (store.local, PeerId::random(), Timestamp::from_ms(1 << 40));
+    let letter = |to| {
+        let data = wire::sign(&key, &to, &nick, then, "x".repeat(limits::TEXT_BYTES)).expect("signed");
+        Letter::new(local, to, MailState::Sent, data)
+    };
+    store.letters.extend([PeerId::random(), bob, bob, bob].map(letter));
+    assert!(!store.has_room(&letter(bob)));
+    assert_eq!(store.expire_for(&letter(bob), then.ahead(limits::MAIL_PATIENCE / 2)), None);
+    assert_eq!(store.expire_for(&letter(bob), then.ahead(limits::MAIL_PATIENCE * 2)), Some(1));
+    assert!(store.has_room(&letter(bob)));
+}

@@ -1,0 +1,121 @@
+//! `/warren/mail/1.0.0`: a peer opens a stream and writes one length-delimited [`Request`]; the other peer answers with one
+//! byte, a [`Verdict`]. Pure.
+//!
+//! | `letter` | `owner` | the request |
+//! |---|---|---|
+//! | an envelope | | delivers a letter of the requesting peer |
+//! | a sealed envelope | a peer ID | deposits a letter in that peer's mailbox; to that peer itself, its mailbox hands it over |
+//! | | a peer ID | asks whether this is that peer's mailbox |
+//! | | | is a typing mark |
+//!
+//! The [envelope] has kind 6, and the recipient's peer ID in place of a room.
+
+use libp2p::{
+    Multiaddr, PeerId, StreamProtocol,
+    identity::{Keypair, PublicKey},
+};
+use prost::Message as _;
+
+use crate::{
+    base::model::{Nick, Timestamp},
+    engine::rooms::{
+        envelope::{self, Body, Envelope},
+        private::sealed,
+    },
+    net::peer_of,
+};
+
+pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/mail/1.0.0");
+
+/// See the table above.
+#[derive(prost::Message)]
+pub struct Request {
+    #[prost(bytes = "vec", tag = "1")]
+    pub letter: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub owner: Vec<u8>,
+    /// For a mailbox: that of the owner's [`Card`].
+    #[prost(bytes = "vec", tag = "3")]
+    pub token: Vec<u8>,
+}
+
+/// The answer to a request. An unknown one counts as a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The letter is stored, now or from before.
+    Taken = 0,
+    /// The sender has used up its share, of bytes or of time, or the disk fails.
+    Full = 1,
+    /// The sender is a stranger or muted, or the request is invalid.
+    Refused = 2,
+}
+
+impl From<u8> for Verdict {
+    fn from(byte: u8) -> Self {
+        match byte {
+            0 => Verdict::Taken,
+            1 => Verdict::Full,
+            _ => Verdict::Refused,
+        }
+    }
+}
+
+/// How to write to a peer that is away. The peer announces it in its rooms.
+#[derive(prost::Message)]
+pub struct Card {
+    /// The X25519 key to which letters are sealed.
+    #[prost(bytes = "vec", tag = "1")]
+    pub seal_key: Vec<u8>,
+    /// A multiaddr that ends with the peer ID of the mailbox.
+    #[prost(bytes = "vec", tag = "2")]
+    pub mailbox: Vec<u8>,
+    /// The peer's signature over "warren-mailbox:" and that peer ID. So a mailbox needs no state to check it.
+    #[prost(bytes = "vec", tag = "3")]
+    pub token: Vec<u8>,
+}
+
+impl Card {
+    /// The card of the owner of `key`. `None`: the address has no peer ID, or the key cannot sign.
+    pub fn new(key: &Keypair, mailbox: &Multiaddr) -> Option<Self> {
+        let token = key.sign(&permit(&peer_of(mailbox)?)).ok()?;
+        Some(Card { seal_key: sealed::public_key(key)?.to_vec(), mailbox: mailbox.to_vec(), token })
+    }
+
+    /// Decodes a card, with the peer ID and the address of its mailbox.
+    pub(super) fn read(bytes: &[u8]) -> Option<(Self, PeerId, Multiaddr)> {
+        let card = Card::decode(bytes).ok()?;
+        let addr = Multiaddr::try_from(card.mailbox.clone()).ok()?;
+        Some((card, peer_of(&addr)?, addr))
+    }
+
+    /// The request that deposits a letter for the card's owner. It is the same each time, so a mailbox recognises a repeat.
+    /// `None`: nothing can be sealed to its key.
+    pub fn deposit(self, sender: &Keypair, owner: &PeerId, letter: &[u8]) -> Option<Request> {
+        Some(Request {
+            letter: sealed::seal(sender, &self.seal_key, letter)?,
+            owner: owner.to_bytes(),
+            token: self.token,
+        })
+    }
+}
+
+/// Whether `owner` made a token for this mailbox. The peer IDs of warren's keys contain the public key.
+pub(super) fn is_token(token: &[u8], owner: &PeerId, mailbox: &PeerId) -> bool {
+    PublicKey::try_decode_protobuf(owner.as_ref().digest())
+        .is_ok_and(|key| key.verify(&permit(mailbox), token))
+}
+
+fn permit(mailbox: &PeerId) -> Vec<u8> {
+    [b"warren-mailbox:", &mailbox.to_bytes()[..]].concat()
+}
+
+/// Signs a letter. `None`: the key cannot sign, or the peer ID is longer than that of any key.
+pub fn sign(key: &Keypair, to: &PeerId, nick: &Nick, time: Timestamp, text: String) -> Option<Vec<u8>> {
+    envelope::seal(key, &to.to_base58().parse().ok()?, nick, time, &Body::Letter(text)).ok()
+}
+
+/// The envelope of a letter, if its author signed it for this recipient.
+pub(super) fn verify(letter: &[u8], to: &PeerId) -> Option<Envelope> {
+    let envelope = envelope::open(letter).ok()?;
+    (matches!(envelope.body, Body::Letter(_)) && envelope.room.as_str() == to.to_base58()).then_some(envelope)
+}

@@ -1,0 +1,229 @@
+//! The directory of peers: which peer a user means by a name.
+//!
+//! The name of a contact ([`Paired`]) means that contact in every command. Otherwise, rooms know their members, and [`Seen`] the
+//! peers that are away. A command looks for a name in one list of sets after the other, until a list has it. A name that several
+//! peers of that list have is refused.
+//!
+//! | Command | Looks among | Then among |
+//! |---|---|---|
+//! | a direct message, a file, a port, a service | members, and peers that were addressed | all that were seen |
+//! | `mute` | members | the latest authors, then as for a direct message |
+//! | `unmute` | muted peers | |
+//! | `remove` | members of the room, and those that it lists | |
+
+mod paired;
+mod seen;
+
+use libp2p::PeerId;
+
+pub(crate) use self::{
+    paired::Paired,
+    seen::{Seen, SeenPeer},
+};
+use crate::{
+    base::{
+        features,
+        model::{MuteError, Nick, PeerName, PeerNameError, Room},
+    },
+    engine::{api::current::Refusal, rooms::Rooms},
+};
+
+/// All that a node knows of the names of peers.
+pub(crate) struct Directory<'a> {
+    pub(crate) rooms: &'a Rooms,
+    pub(crate) seen: &'a mut Seen,
+}
+
+/// Peers with their nicknames.
+#[derive(Clone, Copy)]
+enum Set<'a> {
+    /// Of one room, or of all.
+    Members(Option<&'a Room>),
+    /// Those that this node has addressed, or all.
+    Seen {
+        is_any: bool,
+    },
+    /// Of the latest messages. They may have left.
+    Authors,
+    /// Those that are away have no names here, but the ends of their peer IDs.
+    Listed(&'a [PeerId]),
+    Muted,
+}
+
+impl<'a> Directory<'a> {
+    pub(crate) fn new(rooms: &'a Rooms, seen: &'a mut Seen) -> Self {
+        Directory { rooms, seen }
+    }
+
+    /// The peer to write to. Addressed peers rank with members, so that a member cannot take the name of one that is away.
+    pub(crate) fn recipient(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        let among = |is_any| [Set::Members(None), Set::Seen { is_any }];
+        self.find(name, &[&among(false), &among(true)]).map_err(Refusal::PeerName)
+    }
+
+    /// The other peer for a file, a port or a service. One that is named by a word keeps that name from now on.
+    pub(crate) fn address(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
+        let peer = self.recipient(name)?;
+        if peer == self.rooms.local() {
+            return Err(Refusal::Itself(peer));
+        }
+        let is_nickname = matches!(name, PeerName::Word(_)) && self.rooms.contact_name(&peer).is_none();
+        if is_nickname && self.seen.address(peer, self.rooms.nick_of(&peer)) {
+            self.seen.is_unsaved = true;
+        }
+        Ok(peer)
+    }
+
+    pub(crate) fn to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        let found = self.find(name, &[&[Set::Members(None)], &[Set::Authors]]).map_err(MuteError::Name);
+        let local = self.rooms.local();
+        let other =
+            found.and_then(|peer| if peer == local { Err(MuteError::Itself(peer)) } else { Ok(peer) });
+        // It may be known only from a direct message.
+        other.or_else(|error| self.recipient(name).ok().filter(|peer| *peer != local).ok_or(error.into()))
+    }
+
+    pub(crate) fn to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        self.find(name, &[&[Set::Muted]]).map_err(|error| match error {
+            PeerNameError::Unknown(word) => MuteError::NotMuted(word.to_string()).into(),
+            error => MuteError::Name(error).into(),
+        })
+    }
+
+    /// The peer to remove from a private room.
+    pub(crate) fn to_remove(&self, room: &Room, name: &PeerName) -> Result<PeerId, Refusal> {
+        let listed = self.rooms.listed(room).ok_or_else(|| Refusal::NotPrivate(room.clone()))?;
+        let found = self.find(name, &[&[Set::Members(Some(room)), Set::Listed(&listed)]]);
+        Ok(found.map_err(MuteError::Name)?)
+    }
+
+    /// Notes a member with its nickname, for when it is away.
+    pub(crate) fn see(&mut self, peer: PeerId) -> &mut SeenPeer {
+        self.seen.see(peer, self.rooms.nick_of(&peer))
+    }
+
+    /// The name of a contact, or the nickname of a seen peer, marked if another member used it first.
+    pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
+        let seen = || Some(self.rooms.marked(peer, self.seen.get(peer)?.nick.clone()?));
+        self.rooms.contact_name(peer).or_else(seen)
+    }
+
+    /// Whether the user has chosen to deal with a peer, which may therefore write without a common room.
+    pub(crate) fn is_addressed(&self, peer: &PeerId) -> bool {
+        self.seen.is_addressed(peer) || self.rooms.contact_name(peer).is_some()
+    }
+
+    fn find(&self, name: &PeerName, lists: &[&[Set<'_>]]) -> Result<PeerId, PeerNameError> {
+        let word = match name {
+            PeerName::Id(peer) => return Ok(*peer),
+            PeerName::Word(word) => word,
+        };
+        if let Some(peer) = self.rooms.contact_called(word) {
+            return Ok(peer);
+        }
+        for sets in lists {
+            let mut known = Vec::new();
+            sets.iter()
+                .for_each(|set| self.visit(*set, &mut |peer, nick| known.push((*peer, nick.cloned()))));
+            match name.resolve(&mut known.iter().map(|(peer, nick)| (peer, nick.as_ref()))) {
+                Err(PeerNameError::Unknown(_)) => {}
+                found => return found,
+            }
+        }
+        Err(PeerNameError::Unknown(word.clone()))
+    }
+
+    fn visit(&self, set: Set<'_>, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
+        match set {
+            Set::Members(wanted) => {
+                for (_, members) in
+                    self.rooms.iter().filter(|(room, _)| wanted.is_none_or(|one| one == *room))
+                {
+                    members.iter().for_each(|(peer, member)| visit(peer, member.nick.as_ref()));
+                }
+            }
+            Set::Seen { is_any } => {
+                for known in self.seen.all.iter().filter(|known| is_any || known.is_addressed) {
+                    visit(&known.peer, known.nick.as_ref());
+                }
+            }
+            Set::Listed(peers) => peers.iter().for_each(|peer| visit(peer, None)),
+            Set::Authors | Set::Muted if !features::MODERATION.is_built => {}
+            Set::Authors => self.rooms.visit_authors(visit),
+            Set::Muted => self.rooms.muted_peers().iter().for_each(|(peer, nick)| visit(peer, nick.as_ref())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, time::Instant};
+
+    use libp2p::identity::Keypair;
+
+    use super::*;
+    use crate::{
+        engine::{api::EventBus, rooms::Settings},
+        net::protocols::{Streams, streams::Behaviour},
+    };
+
+    fn rooms() -> Rooms {
+        let (key, streams) =
+            (Keypair::generate_ed25519(), Streams::new(Behaviour::default().control(), Arc::default()));
+        let nick = "ada".parse().expect("a nickname");
+        Rooms::from_settings(
+            &Settings::in_memory(0),
+            &key,
+            nick,
+            &streams,
+            EventBus::default(),
+            Instant::now(),
+        )
+    }
+
+    fn see(seen: &mut Seen, nick: &str) -> PeerId {
+        seen.see(PeerId::random(), nick.parse().ok()).peer
+    }
+
+    fn name(word: &str) -> PeerName {
+        word.parse().expect("a name")
+    }
+
+    #[test]
+    fn a_peer_that_was_addressed_by_its_name_keeps_it() {
+        let (rooms, mut seen) = (rooms(), Seen::default());
+        let bob = see(&mut seen, "bob");
+        assert_eq!(Directory::new(&rooms, &mut seen).address(&name("bob")), Ok(bob));
+        assert!(seen.is_unsaved);
+        for nick in ["bob", "eve", "eve"] {
+            see(&mut seen, nick);
+        }
+        let mut directory = Directory::new(&rooms, &mut seen);
+        assert_eq!(directory.address(&name("bob")), Ok(bob));
+        assert!(matches!(
+            directory.address(&name("eve")),
+            Err(Refusal::PeerName(PeerNameError::Several(..)))
+        ));
+        assert!(matches!(directory.address(&name("pi")), Err(Refusal::PeerName(PeerNameError::Unknown(_)))));
+    }
+
+    #[test]
+    fn a_peer_id_needs_no_entry_and_makes_none() {
+        let (rooms, mut seen, peer) = (rooms(), Seen::default(), PeerId::random());
+        let (mut directory, local) = (Directory::new(&rooms, &mut seen), rooms.local());
+        assert_eq!(directory.address(&PeerName::Id(peer)), Ok(peer));
+        assert_eq!(directory.address(&PeerName::Id(local)), Err(Refusal::Itself(local)));
+        assert_eq!(directory.to_mute(&PeerName::Id(local)), Err(MuteError::Itself(local).into()));
+        assert!(seen.all.is_empty());
+    }
+
+    #[test]
+    fn each_command_looks_in_its_own_sets() {
+        let (rooms, mut seen) = (rooms(), Seen::default());
+        let (bob, den) = (see(&mut seen, "bob"), "den".parse().expect("a room"));
+        let directory = Directory::new(&rooms, &mut seen);
+        assert_eq!(directory.to_mute(&name("bob")), Ok(bob));
+        assert_eq!(directory.to_unmute(&name("bob")), Err(MuteError::NotMuted("bob".into()).into()));
+        assert_eq!(directory.to_remove(&den, &name("bob")), Err(Refusal::NotPrivate(den)));
+    }
+}

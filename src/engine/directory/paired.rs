@@ -1,0 +1,318 @@
+//! The contacts of a node and the rights that its user has granted, with the file that keeps them. Each change begins a
+//! write; the node applies it before its next event.
+
+use std::time::Instant;
+
+use async_channel::Sender;
+use libp2p::{Multiaddr, PeerId};
+
+use crate::{
+    base::{
+        features, limits,
+        model::{
+            Nick,
+            relation::{Relation, With},
+        },
+        store::StateFile,
+    },
+    engine::{
+        api::current::{Answer, Refusal},
+        settings::{
+            Grantee, Kept,
+            contacts::{self, Contact, ContactList, Right},
+        },
+    },
+    net::{
+        connections::address_book::{Book, Source},
+        scope,
+    },
+};
+
+pub(crate) struct Paired {
+    list: ContactList,
+    file: StateFile,
+    /// The node has yet to apply a change.
+    pub(crate) is_changed: bool,
+    /// When to write new addresses, and the earliest time for that.
+    save_due: Option<Instant>,
+    save_after: Option<Instant>,
+    /// Removed contacts, and when to close the connections to each. The earliest first.
+    leaving: Vec<(PeerId, Instant)>,
+}
+
+impl Paired {
+    /// Begins with the file of an earlier run.
+    pub(crate) fn open(kept: Option<&Kept>) -> Self {
+        let path = kept.filter(|_| features::PAIRING.is_built).map(Kept::contacts);
+        let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES);
+        let (list, is_damaged) = match features::PAIRING.is_built {
+            true => ContactList::parse(&bytes.unwrap_or_default()),
+            false => Default::default(),
+        };
+        if is_damaged {
+            file.set_damaged();
+        }
+        Paired { list, file, is_changed: false, save_due: None, save_after: None, leaving: Vec::new() }
+    }
+
+    pub(crate) fn list(&self) -> &ContactList {
+        &self.list
+    }
+
+    /// One for each contact.
+    pub(crate) fn relations(&self) -> impl Iterator<Item = Relation> {
+        let relation =
+            |contact: &Contact| Relation { secret: contact.secret, with: With::Peer(contact.peer) };
+        self.list.contacts.iter().map(relation)
+    }
+
+    /// Whether this peer or room has a stored right.
+    pub(crate) fn names(&self, grantee: &Grantee) -> bool {
+        self.list.rights.iter().any(|(other, _)| other == grantee)
+    }
+
+    /// Whether a peer, or a yet unknown one, can have this name.
+    pub(crate) fn check_name(&self, name: &Nick, peer: Option<&PeerId>) -> Result<(), Refusal> {
+        contacts::name(name.as_str()).map_err(Refusal::Contact)?;
+        match self.list.called(name).filter(|other| Some(&other.peer) != peer) {
+            Some(Contact { name: other, .. }) => Err(Refusal::Contact(format!(
+                "a contact is called '{other}' already; choose another name, or 'warren contacts remove {other}'"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// A name for a peer that the user has not named: the one that it has, or else one like its nickname. It is none that
+    /// another contact has or had, so a peer cannot choose the rights that a configuration gives to that.
+    pub(crate) fn free_name(&self, nick: &Nick, peer: &PeerId) -> Nick {
+        if let Some(contact) = self.list.get(peer) {
+            return contact.name.clone();
+        }
+        let word: String = nick.as_str().chars().filter(|c| contacts::is_in_name(*c)).collect();
+        let mut stem = word.trim_start_matches(['-', '.']);
+        // There is room for a number behind it.
+        if stem.is_empty() || stem.len() + 4 > limits::NICK_BYTES {
+            stem = "contact";
+        }
+        let is_free = |name: &Nick| {
+            self.list.called(name).is_none() && self.list.once_called(name).is_none_or(|other| other == *peer)
+        };
+        let numbered = |number| if number == 1 { stem.into() } else { format!("{stem}-{number}") };
+        (1..1000_u32).find_map(|number| numbered(number).parse().ok().filter(is_free)).unwrap_or(nick.clone())
+    }
+
+    /// Makes a peer a contact. If it is one already, it gets this name and secret, and keeps its rights.
+    pub(crate) fn add(&mut self, name: Nick, peer: PeerId, secret: [u8; 32]) -> Result<(), Refusal> {
+        self.check_name(&name, Some(&peer))?;
+        let addrs = self.take(&peer).map(|contact| contact.addrs).unwrap_or_default();
+        if self.list.contacts.len() >= limits::CONTACTS {
+            return Err(Refusal::Contact("there are too many contacts; remove one first".into()));
+        }
+        self.list.former.retain(|(other, _)| *other != name);
+        self.list.contacts.push(Contact { name: name.marked(false), peer, secret, addrs });
+        self.leaving.retain(|(other, _)| *other != peer);
+        self.change();
+        Ok(())
+    }
+
+    /// Forgets a contact and its rights.
+    pub(crate) fn remove(&mut self, peer: PeerId, now: Instant) {
+        self.take(&peer);
+        self.leaving.push((peer, now + limits::CONTACT_GOODBYE));
+        self.withdraw(&Grantee::Peer(peer), &[]);
+    }
+
+    /// Gives all of these rights, or none.
+    pub(crate) fn grant_all(&mut self, grantee: &Grantee, rights: &[Right]) -> Result<(), Refusal> {
+        let all = &mut self.list.rights;
+        let before = all.len();
+        for right in rights {
+            let entry = (grantee.clone(), *right);
+            if !all.contains(&entry) {
+                all.push(entry);
+            }
+            if all.len() > limits::GRANTS {
+                all.truncate(before);
+                return Err(Refusal::Contact("there are too many rights; withdraw some first".into()));
+            }
+        }
+        self.change();
+        Ok(())
+    }
+
+    /// Takes these rights away; without any, all.
+    pub(crate) fn withdraw(&mut self, grantee: &Grantee, rights: &[Right]) {
+        let is_meant = |right: &Right| rights.is_empty() || rights.contains(right);
+        self.list.rights.retain(|(other, right)| other != grantee || !is_meant(right));
+        self.change();
+    }
+
+    /// Sends an answer when the changes so far are on the disk, or else why they are not.
+    pub(crate) fn answer_when_stored(&self, answer: Answer, asker: Sender<Result<Answer, Refusal>>) {
+        self.file.when_written(Box::new(move |failure| {
+            // The client may be gone.
+            let _ = asker.try_send(failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))));
+        }));
+    }
+
+    /// For whoever else has to wait until a change is stored.
+    pub(crate) fn file(&self) -> &StateFile {
+        &self.file
+    }
+
+    /// Gives the book the last known addresses in place of those that it has saved itself. Both together could fill a
+    /// peer's record, and no report would displace them.
+    pub(crate) fn fill(&self, book: &mut Book, now: Instant) {
+        for Contact { peer, addrs, .. } in
+            self.list.contacts.iter().filter(|contact| !contact.addrs.is_empty())
+        {
+            let is_other =
+                |addr: &Multiaddr| !addrs.iter().any(|own| own.as_ref().starts_with(addr.as_ref()));
+            book.learn(*peer, addrs.clone(), Source::Saved, now);
+            let all: Vec<Multiaddr> = book.addresses(*peer).map(|(addr, _)| addr.clone()).collect();
+            for addr in all.iter().filter(|addr| is_other(addr)) {
+                book.forget_source(*peer, Some(addr), Source::Saved);
+            }
+        }
+    }
+
+    /// Keeps the best addresses that the book has of a peer, if that is a contact. The book forgets peers, and contacts
+    /// have to be found next month.
+    pub(crate) fn note_addresses(&mut self, peer: PeerId, book: &Book, now: Instant) {
+        if !features::PAIRING.is_built {
+            return;
+        }
+        let Some(contact) = self.list.contacts.iter_mut().find(|contact| contact.peer == peer) else {
+            return;
+        };
+        let mut addrs = book.dialable(peer);
+        addrs.retain(|addr| !addr.to_string().contains(char::is_whitespace));
+        // The book has relays last, but they stay when the peer's ports change.
+        if let Some(at @ 1..) = addrs.iter().position(scope::is_circuit) {
+            addrs.swap(at, at.min(limits::CONTACT_ADDRESSES - 1));
+        }
+        addrs.truncate(limits::CONTACT_ADDRESSES);
+        if addrs.iter().any(|addr| !contact.addrs.contains(addr)) {
+            contact.addrs = addrs;
+            self.save_due = Some(self.save_after.unwrap_or(now));
+        }
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.save_due.into_iter().chain(self.leaving.first().map(|(_, due)| *due)).min()
+    }
+
+    /// Writes new addresses when that is due. Returns a removed contact whose connections are to be closed now.
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<PeerId> {
+        if self.save_due.is_some_and(|due| due <= now) {
+            self.save_after = Some(now + limits::CONTACT_ADDRESSES_SAVE);
+            self.save();
+        }
+        self.leaving.first().is_some_and(|(_, due)| *due <= now).then(|| self.leaving.remove(0).0)
+    }
+
+    /// Waits until all is written.
+    pub(crate) async fn end(&mut self) {
+        if self.save_due.is_some() {
+            self.save();
+        }
+        self.file.flush().await;
+    }
+
+    /// Takes a contact out of the list. Its name is a former one from now on.
+    fn take(&mut self, peer: &PeerId) -> Option<Contact> {
+        let ContactList { contacts, former, .. } = &mut self.list;
+        let contact = contacts.remove(contacts.iter().position(|contact| contact.peer == *peer)?);
+        if former.len() >= limits::CONTACTS {
+            former.remove(0);
+        }
+        former.push((contact.name.clone(), *peer));
+        Some(contact)
+    }
+
+    fn change(&mut self) {
+        self.is_changed = true;
+        self.save();
+    }
+
+    fn save(&mut self) {
+        self.save_due = None;
+        self.file.write(self.list.text().into_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::nick;
+
+    #[test]
+    fn a_name_is_bound_to_one_key() {
+        let (mut paired, pi, eve) = (Paired::open(None), PeerId::random(), PeerId::random());
+        assert_eq!(
+            paired.add(nick("pi"), pi, [1; 32]).and(paired.grant_all(&Grantee::Peer(pi), &[Right::Files])),
+            Ok(())
+        );
+        assert!(
+            paired.add(nick("P1"), eve, [2; 32]).is_err() && paired.add(nick("a b"), eve, [2; 32]).is_err()
+        );
+        assert_eq!(paired.add(nick("nas"), pi, [3; 32]), Ok(()), "it has paired again");
+        assert!(paired.relations().map(|relation| relation.secret).eq([[3; 32]]));
+        assert!(paired.names(&Grantee::Peer(pi)));
+        for (wanted, peer, given) in [
+            ("pi", eve, "pi-2"),
+            ("nas", eve, "nas-2"),
+            ("Ada L.", eve, "AdaL."),
+            ("-", eve, "contact"),
+            ("x", pi, "nas"),
+        ] {
+            assert_eq!(paired.free_name(&nick(wanted), &peer), nick(given));
+        }
+    }
+
+    #[test]
+    fn a_removed_contact_loses_its_rights_and_then_its_connections() {
+        let (mut paired, pi, now) = (Paired::open(None), PeerId::random(), Instant::now());
+        assert_eq!(
+            paired.add(nick("pi"), pi, [1; 32]).and(paired.grant_all(&Grantee::Peer(pi), &[Right::Operator])),
+            Ok(())
+        );
+        paired.remove(pi, now);
+        assert!(!paired.names(&Grantee::Peer(pi)) && paired.relations().next().is_none());
+        let due = paired.next_timeout().expect("a time");
+        assert_eq!([now, due, due].map(|time| paired.poll(time)), [None, Some(pi), None]);
+    }
+
+    #[test]
+    fn a_contact_keeps_its_relay_and_leaves_room_for_new_addresses() {
+        let (mut paired, pi, now) = (Paired::open(None), PeerId::random(), Instant::now());
+        let at = |ports: std::ops::Range<u16>| {
+            ports.map(|port| format!("/ip4/11.0.0.1/tcp/{port}").parse::<Multiaddr>().expect("an address"))
+        };
+        let circuit = format!("/ip4/11.0.0.2/tcp/1/p2p/{}/p2p-circuit", PeerId::random());
+        let mut book = Book::new(PeerId::random());
+        book.learn(pi, at(1..7).chain(circuit.parse()), Source::Identify, now);
+        assert_eq!(paired.add(nick("pi"), pi, [1; 32]), Ok(()));
+        paired.note_addresses(pi, &book, now);
+        let mut book = Book::new(PeerId::random());
+        book.learn(pi, at(11..15), Source::Saved, now);
+        paired.fill(&mut book, now);
+        book.learn(pi, at(21..22), Source::Mdns, now);
+        let addrs = book.dialable(pi);
+        assert_eq!(addrs.len(), limits::CONTACT_ADDRESSES + 1);
+        assert!(addrs.iter().any(scope::is_circuit), "{addrs:?}");
+    }
+
+    #[test]
+    fn contacts_and_rights_have_limits() {
+        let mut paired = Paired::open(None);
+        // Digits have twins among the letters, but not among each other.
+        let mut add = |number| paired.add(nick(&format!("n{number}")), PeerId::random(), [0; 32]);
+        assert_eq!((0..2 * limits::CONTACTS).filter(|number| add(*number).is_ok()).count(), limits::CONTACTS);
+        let ports: Vec<Right> =
+            (1..=limits::GRANTS + 1).map(|port| port.to_string().parse().expect("a port")).collect();
+        let grantee = Grantee::Peer(PeerId::random());
+        assert!(paired.grant_all(&grantee, &ports).is_err() && !paired.names(&grantee));
+        assert_eq!(paired.grant_all(&grantee, &ports[1..]), Ok(()));
+    }
+}

@@ -1,0 +1,246 @@
+//! Meeting without a server: nodes that share a secret find each other in the mainline DHT, and punch without a relay.
+//!
+//! For each [`Relation`](crate::base::model::relation::Relation) a node keeps a [`card`] in a slot of the DHT. The card names
+//! the node's *bell*, a random slot into which callers put their own cards. So a node that waits polls one slot, however
+//! many peers it waits for. [`schedule`] decides when, and `node/meeting.rs` says for whom.
+
+mod obstacle;
+pub(crate) mod peer_record;
+mod probe;
+mod schedule;
+
+use std::{
+    net::SocketAddr,
+    time::{Instant, SystemTime},
+};
+
+use libp2p::{PeerId, identity::Keypair};
+use smol::future;
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use self::peer_record::fuzzing;
+use self::{
+    obstacle::Obstacle,
+    probe::Probe,
+    schedule::{Action, Schedule, Time},
+};
+pub(crate) use self::{
+    obstacle::Trouble,
+    peer_record::{Place, open_secret},
+    schedule::{Reach, Want, Wish},
+};
+pub(crate) use crate::net::discovery::mainline::Event;
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        limits,
+        model::{Room, relation::Relation},
+    },
+    engine::rooms::Rooms,
+    net::{
+        discovery::mainline::{Mainline, Slot},
+        nat::hole_punch::udp::Nat,
+    },
+};
+
+pub(crate) struct Meeting {
+    key: Keypair,
+    /// `None`: this node has no QUIC socket.
+    mainline: Option<Mainline>,
+    /// `None`: the DHT is off.
+    schedule: Option<Schedule>,
+    due: Option<Instant>,
+    /// When the relations may be reviewed again.
+    review: Instant,
+    /// Those of the private rooms, which are costly to derive, and the state of the rooms that they are for.
+    of_rooms: (u64, Vec<(Room, Relation)>),
+    /// The peers that invitations to public rooms name, the latest first. That may be this node.
+    hosts: Vec<(Room, PeerId)>,
+    /// An invitation has asked for the DHT, or an earlier run has used it.
+    is_needed: bool,
+    /// While the DHT is silent.
+    probe: Option<Probe>,
+    /// What the user was last told.
+    told: Option<Obstacle>,
+}
+
+/// What the meeting wants of the node.
+#[derive(Default)]
+pub(crate) struct Requests {
+    pub(crate) reach: Vec<Reach>,
+    /// Peers whose connections may be dead.
+    pub(crate) check: Vec<PeerId>,
+}
+
+impl Meeting {
+    pub(crate) fn new(key: &Keypair, mainline: Option<Mainline>, now: Instant) -> Self {
+        let (key, of_rooms) = (key.clone(), (0, Vec::new()));
+        Meeting {
+            key,
+            mainline,
+            schedule: None,
+            due: None,
+            review: now,
+            of_rooms,
+            hosts: Vec::new(),
+            is_needed: false,
+            probe: None,
+            told: None,
+        }
+    }
+
+    /// While it is off, nothing is sent to the DHT.
+    pub(crate) fn set_on(&mut self, is_on: bool) {
+        match &mut self.mainline {
+            Some(_) if is_on => {
+                self.schedule.get_or_insert_with(|| Schedule::new(self.key.clone(), Instant::now()));
+            }
+            Some(mainline) => {
+                mainline.stop();
+                (self.schedule, self.due, self.probe, self.told) = (None, None, None, None);
+            }
+            None if is_on => faults!(Kind::Unavailable)
+                .begin(&"--mainline", "the mainline DHT needs QUIC, so it stays off".into()),
+            None => faults!(Kind::Unavailable).end(&"--mainline"),
+        }
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.schedule.is_some()
+    }
+
+    /// The user joins by an invitation that asks for the DHT, or returns to rooms that had it.
+    pub(crate) fn on_needed(&mut self) {
+        self.is_needed = true;
+    }
+
+    pub(crate) fn is_needed(&self) -> bool {
+        self.is_needed
+    }
+
+    /// `None`: it is off.
+    pub(crate) fn mainline(&self) -> Option<&Mainline> {
+        self.mainline.as_ref().filter(|_| self.is_on())
+    }
+
+    /// Waits for the next event, which is for [`Self::on_event`].
+    pub(crate) async fn next(&mut self) -> Event {
+        match &mut self.mainline {
+            Some(mainline) if self.schedule.is_some() => mainline.next().await,
+            _ => future::pending().await,
+        }
+    }
+
+    pub(crate) fn on_event(&mut self, event: Event, now: Instant) {
+        let Some(schedule) = &mut self.schedule else { return };
+        match event {
+            Event::Value(slot, value) => schedule.on_value(&slot.key, &value, now),
+            // A failure may be the beginning of a silence.
+            Event::Done { nodes: 1.. } => return,
+            Event::Done { .. } | Event::Seen => {}
+        }
+        self.review = now;
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Whether to call [`Self::poll`] now. Any event of the node may have changed the relations, so that is never far off.
+    pub(crate) fn is_due(&mut self, now: Instant) -> bool {
+        self.due = self.is_on().then_some(self.review);
+        self.due.is_some_and(|due| due <= now)
+    }
+
+    /// Brings [`Self::of_rooms`] up to date.
+    pub(crate) fn follow(&mut self, rooms: &Rooms) {
+        let stamp = rooms.private().relations_stamp();
+        if stamp != self.of_rooms.0 {
+            self.of_rooms = (stamp, rooms.private().relations());
+        }
+    }
+
+    /// The relations of all joined private rooms.
+    pub(crate) fn of_rooms(&self) -> &[(Room, Relation)] {
+        &self.of_rooms.1
+    }
+
+    /// This node has made or taken an invitation to a public room, which leads to a peer.
+    pub(crate) fn on_invitation(&mut self, room: &Room, peer: PeerId) {
+        self.hosts.retain(|(other, host)| (other, *host) != (room, peer));
+        self.hosts.insert(0, (room.clone(), peer));
+        self.hosts.truncate(limits::RELATIONS);
+    }
+
+    pub(crate) fn hosts(&self) -> &[(Room, PeerId)] {
+        &self.hosts
+    }
+
+    /// The NAT and the IPv6 socket of this node, as the DHT sees them.
+    pub(crate) fn seen(&self) -> (Option<Nat>, Option<SocketAddr>) {
+        let seen = |is_ipv6| self.mainline()?.seen(is_ipv6);
+        let nat = seen(false).and_then(|seen| match seen.addr {
+            SocketAddr::V4(addr) if seen.is_stable => {
+                Some(Nat::EndpointIndependent { addr, knows_blocks: true })
+            }
+            SocketAddr::V4(addr) => Some(Nat::Random { ip: *addr.ip() }),
+            SocketAddr::V6(_) => None,
+        });
+        (nat, seen(true).filter(|seen| seen.is_stable).map(|seen| seen.addr))
+    }
+
+    /// Does what is due. `place`: `None` while the DHT has not told this node its address.
+    pub(crate) fn poll(
+        &mut self,
+        wishes: &[Wish],
+        place: Option<Place>,
+        is_connected: &dyn Fn(&PeerId) -> bool,
+        now: Instant,
+    ) -> Requests {
+        let (mut requests, mut actions) = (Requests::default(), Vec::new());
+        let (Some(schedule), Some(mainline)) = (&mut self.schedule, &mut self.mainline) else {
+            return requests;
+        };
+        schedule.set_silent(mainline.is_silent(now), now);
+        schedule.review(wishes, is_connected, now);
+        place.into_iter().for_each(|place| schedule.set_place(place, now));
+        let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as u32;
+        self.due = schedule.poll(Time { now, seconds }, &mut actions);
+        self.probe.take_if(|_| !mainline.is_silent(now));
+        if mainline.is_silent(now) {
+            let probe = self.probe.get_or_insert_with(|| Probe::begin(mainline.hosts(), now));
+            self.due = self.due.into_iter().chain(probe.poll(now)).min();
+        }
+        self.review = now + limits::MEETING_REVIEW;
+        for action in actions {
+            match action {
+                Action::Get(key) => mainline.get(&Slot { key, salt: Vec::new() }, now),
+                Action::Put(signer, value) => mainline.put(&signer, &[], value, now),
+                Action::Reach(reach) => requests.reach.push(reach),
+                Action::Check(peer) => requests.check.push(peer),
+            }
+        }
+        requests
+    }
+
+    /// The NAT that the cards of this node name.
+    pub(crate) fn nat(&self) -> Option<Nat> {
+        self.schedule.as_ref()?.place()?.nat
+    }
+
+    /// Why this node does not meet a peer. `has_udp`: other UDP is known to get answers. `is_alone`: no member is there.
+    pub(crate) fn trouble(&self, has_udp: bool, is_alone: bool, now: Instant) -> Option<Trouble> {
+        match &self.probe {
+            Some(probe) if probe.is_udp_blocked()? && !has_udp => Some((Obstacle::UdpBlocked, None)),
+            Some(_) => Some((Obstacle::Silence, None)),
+            None => self.schedule.as_ref()?.obstacle(is_alone, now),
+        }
+    }
+
+    /// The present trouble, unless the user knows it.
+    pub(crate) fn news(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
+        let obstacle = trouble.map(|(obstacle, _)| obstacle);
+        let told = std::mem::replace(&mut self.told, obstacle);
+        trouble.filter(|_| told != obstacle)
+    }
+}

@@ -1,0 +1,299 @@
+//! A card says where a node is, to those that share a secret with it. Pure, but for a random nonce.
+//!
+//! ```text
+//!   value      nonce (12), then ChaCha20-Poly1305 of the plaintext, with the slot's public key as associated data
+//!   plaintext  the signature and the Card, each behind its length as a varint; zeros up to CARD_BYTES
+//!   signature  by the writer's identity, over "warren-card:", the slot's public key and the Card
+//! ```
+//! The key of a slot follows from the secret, the writer and the day, so the DHT cannot link the slots of two days.
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+
+use libp2p::{
+    Multiaddr, PeerId,
+    identity::{Keypair, PublicKey},
+};
+use prost::Message as _;
+use ring::aead::{Aad, NONCE_LEN, Nonce};
+
+use crate::{
+    base::{identity::public_ed25519, limits, random},
+    engine::rooms::private::keys::{self, Derivation},
+    net::{address::Endpoint, nat::hole_punch::udp::Nat},
+};
+
+/// What the key of a bell follows from.
+pub(super) type Bell = [u8; 16];
+
+/// Where a node is.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Place {
+    pub(crate) nat: Option<Nat>,
+    /// Its QUIC socket in IPv6, which may be behind a firewall.
+    pub(crate) ipv6: Option<Multiaddr>,
+    /// Addresses that need no punch, the best first.
+    pub(crate) addrs: Vec<Multiaddr>,
+    /// Peers in the Internet can dial one of these.
+    pub(crate) is_dialable: bool,
+}
+
+/// Why a card was written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// It lies in the slot of a relation until a peer needs it.
+    Listing,
+    /// It is in a bell, and asks for an answer.
+    Call,
+    Answer,
+}
+
+#[derive(Clone)]
+pub(super) struct Card {
+    pub(super) purpose: Purpose,
+    pub(super) peer: PeerId,
+    /// By the writer's clock, in seconds since 1970.
+    pub(super) expires: u32,
+    pub(super) place: Place,
+    /// Changes with the external addresses. Never 0.
+    pub(super) number: u32,
+    /// The number of the reader's card towards which the writer has opened its NAT, or 0.
+    pub(super) opened: u32,
+    pub(super) bell: Bell,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
+struct Wire {
+    #[prost(uint32, tag = "1")]
+    purpose: u32,
+    #[prost(bytes = "vec", tag = "2")]
+    key: Vec<u8>,
+    #[prost(uint32, tag = "3")]
+    expires: u32,
+    #[prost(uint32, tag = "4")]
+    number: u32,
+    #[prost(uint32, tag = "5")]
+    opened: u32,
+    #[prost(bytes = "vec", tag = "6")]
+    bell: Vec<u8>,
+    #[prost(bytes = "vec", tag = "7")]
+    nat: Vec<u8>,
+    #[prost(bytes = "vec", tag = "8")]
+    ipv6: Vec<u8>,
+    #[prost(bytes = "vec", repeated, tag = "9")]
+    addrs: Vec<Vec<u8>>,
+    #[prost(bool, tag = "10")]
+    is_dialable: bool,
+}
+
+/// Bytes of the longest signature, secp256k1 in DER, and of both lengths.
+const FRAME_BYTES: usize = 72 + 3;
+
+impl Card {
+    /// The value for a slot. Addresses that do not fit are left out. `None`: the system has no random numbers.
+    pub(super) fn seal(&self, key: &Keypair, secret: &[u8; 32], slot: &[u8; 32]) -> Option<Vec<u8>> {
+        let mut wire = Wire {
+            purpose: self.purpose as u32,
+            key: key.public().encode_protobuf(),
+            expires: self.expires,
+            number: self.number,
+            opened: self.opened,
+            bell: self.bell.to_vec(),
+            nat: self.place.nat.map(|nat| nat.to_bytes().to_vec()).unwrap_or_default(),
+            ipv6: self.place.ipv6.as_ref().map(Multiaddr::to_vec).unwrap_or_default(),
+            addrs: self.place.addrs.iter().map(Multiaddr::to_vec).collect(),
+            is_dialable: self.place.is_dialable,
+        };
+        while wire.encoded_len() + FRAME_BYTES > limits::CARD_BYTES {
+            wire.addrs.pop()?;
+        }
+        let (body, mut bytes) = (wire.encode_to_vec(), Vec::new());
+        for part in [&key.sign(&signed(slot, &body)).ok()?, &body] {
+            prost::encode_length_delimiter(part.len(), &mut bytes).ok()?;
+            bytes.extend(part);
+        }
+        bytes.resize(limits::CARD_BYTES, 0);
+        let nonce: [u8; NONCE_LEN] = random::bytes().ok()?;
+        let cipher = derivation(secret).cipher(b"card", &[]).ok()?;
+        cipher
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(slot), &mut bytes)
+            .ok()?;
+        Some([&nonce[..], &bytes].concat())
+    }
+
+    /// `None`: the value is of another relation or slot, or is forged.
+    pub(super) fn open(value: &[u8], secret: &[u8; 32], slot: &[u8; 32]) -> Option<Card> {
+        let (nonce, sealed) = value.split_first_chunk()?;
+        let (cipher, mut bytes) = (derivation(secret).cipher(b"card", &[]).ok()?, sealed.to_vec());
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let mut rest = &*cipher.open_in_place(nonce, Aad::from(slot), &mut bytes).ok()?;
+        let mut part = || {
+            let length = prost::decode_length_delimiter(&mut rest).ok()?;
+            rest.split_off(..length)
+        };
+        let (signature, body) = (part()?, part()?);
+        let wire = Wire::decode(body).ok()?;
+        let key = PublicKey::try_decode_protobuf(&wire.key).ok()?;
+        key.verify(&signed(slot, body), signature).then_some(())?;
+        let addrs = wire.addrs.into_iter().take(limits::PRESENCE_ADDRESSES);
+        let place = Place {
+            nat: wire.nat.try_into().ok().and_then(Nat::from_bytes),
+            ipv6: Multiaddr::try_from(wire.ipv6).ok().filter(|addr| Endpoint::from_quic(addr).is_some()),
+            addrs: addrs.filter_map(|addr| addr.try_into().ok()).collect(),
+            is_dialable: wire.is_dialable,
+        };
+        Some(Card {
+            purpose: *[Purpose::Listing, Purpose::Call, Purpose::Answer].get(wire.purpose as usize)?,
+            peer: key.to_peer_id(),
+            expires: wire.expires,
+            place,
+            number: wire.number,
+            opened: wire.opened,
+            bell: wire.bell.try_into().ok()?,
+        })
+    }
+
+    /// Whether the addresses may still hold at a time, in seconds since 1970. Otherwise it is old, or a clock is wrong.
+    pub(super) fn is_fresh(&self, time: u32) -> bool {
+        let left = self.expires.saturating_sub(time);
+        (1..=2 * limits::CARD_AGE.as_secs() as u32).contains(&left)
+    }
+}
+
+/// The key that signs a slot, and its public half.
+pub(super) struct SlotKey {
+    pub(super) signer: Keypair,
+    pub(super) public: [u8; 32],
+}
+
+impl SlotKey {
+    /// Of the card that a relation has on a day. `writer`: `None` if only one end has a card.
+    pub(super) fn of_card(secret: &[u8; 32], writer: Option<PeerId>, day: u32) -> Option<Self> {
+        let writer = writer.map(PeerId::to_bytes).unwrap_or_default();
+        Self::new(secret, &[&day.to_be_bytes()[..], &writer].concat())
+    }
+
+    pub(super) fn of_bell(bell: &Bell) -> Option<Self> {
+        Self::new(bell, &[])
+    }
+
+    fn new(secret: &[u8], of: &[u8]) -> Option<Self> {
+        let signer = keys::signer(*derivation(secret).secret(b"slot", of).ok()?).ok()?;
+        Some(SlotKey { public: public_ed25519(&signer)?, signer })
+    }
+}
+
+/// What identifies the punch between the writers of two cards, by whichever relation they have met.
+pub(super) fn token(numbers: [u32; 2]) -> Option<[u8; 16]> {
+    derivation(&(numbers[0] ^ numbers[1]).to_be_bytes()).secret(b"punch", &[]).ok()?.first_chunk().copied()
+}
+
+/// The secret of all that know a peer's ID.
+pub(crate) fn open_secret(peer: &PeerId) -> [u8; 32] {
+    *derivation(&peer.to_bytes()).secret(b"open", &[]).unwrap_or_default()
+}
+
+fn derivation(secret: &[u8]) -> Derivation {
+    Derivation::new(b"warren-meeting", secret)
+}
+
+fn signed(slot: &[u8; 32], body: &[u8]) -> Vec<u8> {
+    [b"warren-card:", &slot[..], body].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const SECRET: [u8; 32] = [1; 32];
+    const SLOT: [u8; 32] = [2; 32];
+
+    fn card(key: &Keypair, addrs: usize) -> Card {
+        let relay = format!("/ip6/2001:db8::1/udp/4001/quic-v1/p2p/{}/p2p-circuit", PeerId::random());
+        let place = Place {
+            nat: Some(Nat::Random { ip: [203, 0, 113, 7].into() }),
+            ipv6: Some("/ip6/2001:db8::7/udp/4001/quic-v1".parse().expect("valid")),
+            addrs: vec![relay.parse().expect("valid"); addrs],
+            is_dialable: true,
+        };
+        let peer = key.public().to_peer_id();
+        Card {
+            purpose: Purpose::Call,
+            peer,
+            expires: u32::MAX,
+            place,
+            number: u32::MAX,
+            opened: u32::MAX,
+            bell: [3; 16],
+        }
+    }
+
+    #[test]
+    fn a_card_is_read_as_it_was_written_and_shows_nothing_in_the_clear() {
+        for key in [Keypair::generate_ed25519(), Keypair::generate_secp256k1()] {
+            let written = card(&key, 2);
+            let value = written.seal(&key, &SECRET, &SLOT).expect("seals");
+            let read = Card::open(&value, &SECRET, &SLOT).expect("opens");
+            assert!(read.place == written.place && read.purpose == Purpose::Call);
+            assert_eq!(
+                (read.peer, read.expires, read.number, read.bell),
+                (written.peer, u32::MAX, u32::MAX, [3; 16])
+            );
+            for clear in [&written.peer.to_bytes()[8..16], &[203, 0, 113, 7], &[3; 16]] {
+                assert!(!value.windows(clear.len()).any(|part| part == clear));
+            }
+        }
+    }
+
+    #[test]
+    fn all_cards_have_one_size() {
+        let key = Keypair::generate_secp256k1();
+        let values = [0, 1, 50].map(|addrs| card(&key, addrs).seal(&key, &SECRET, &SLOT).expect("seals"));
+        assert_eq!(values.each_ref().map(Vec::len), [12 + limits::CARD_BYTES + 16; 3]);
+        assert!(Card::open(&values[2], &SECRET, &SLOT).expect("opens").place.addrs.len() >= 3);
+    }
+
+    #[test]
+    fn a_card_opens_only_in_its_relation_and_its_slot() {
+        let key = Keypair::generate_ed25519();
+        let value = card(&key, 1).seal(&key, &SECRET, &SLOT).expect("seals");
+        assert!(
+            Card::open(&value, &[9; 32], &SLOT).is_none() && Card::open(&value, &SECRET, &[9; 32]).is_none()
+        );
+    }
+
+    #[test]
+    fn a_holder_of_the_secret_cannot_change_another_peers_card() {
+        let key = Keypair::generate_ed25519();
+        let value = card(&key, 1).seal(&key, &SECRET, &SLOT).expect("seals");
+        let cipher = derivation(&SECRET).cipher(b"card", &[]).expect("a key");
+        let nonce = || Nonce::try_assume_unique_for_key(&value[..12]).expect("12 bytes");
+        let mut plain = cipher
+            .open_in_place(nonce(), Aad::from(SLOT), &mut value[12..].to_vec())
+            .expect("opens")
+            .to_vec();
+        let at = plain.windows(4).position(|ip| ip == [203, 0, 113, 7]).expect("the address");
+        plain[at + 3] = 8;
+        cipher.seal_in_place_append_tag(nonce(), Aad::from(SLOT), &mut plain).expect("seals");
+        assert!(Card::open(&[&value[..12], &plain].concat(), &SECRET, &SLOT).is_none());
+    }
+
+    #[test]
+    fn each_day_and_writer_has_another_slot() {
+        let slot = |writer, day| SlotKey::of_card(&SECRET, writer, day).expect("a key").public;
+        assert_eq!(slot(None, 1), slot(None, 1));
+        assert!(slot(None, 1) != slot(None, 2) && slot(None, 1) != slot(Some(PeerId::random()), 1));
+    }
+
+    proptest! {
+        #[test]
+        fn any_plaintext_is_no_panic(mut plain: Vec<u8>) {
+            let cipher = derivation(&SECRET).cipher(b"card", &[]).expect("a key");
+            cipher.seal_in_place_append_tag(keys::nonce(), Aad::from(SLOT), &mut plain).expect("seals");
+            prop_assert!(Card::open(&[&[0; 12][..], &plain].concat(), &SECRET, &SLOT).is_none());
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! What `tests/fuzz` writes into a slot, as a peer that has its secret.
+
+use std::sync::LazyLock;
+
+use libp2p::identity::Keypair;
+use prost::Message as _;
+use ring::aead::{Aad, NONCE_LEN, Nonce};
+
+use super::{Card, Wire, derivation, signed};
+use crate::{
+    base::{limits, protobuf::write_varint},
+    net::{
+        fuzzing::{key, parsed},
+        nat::hole_punch::udp::Nat,
+    },
+};
+
+const SECRET: &[u8; 32] = &[1; 32];
+const SLOT: &[u8; 32] = &[2; 32];
+
+static WRITER: LazyLock<Keypair> = LazyLock::new(|| key(1));
+
+/// Opens the input as a value, as the plaintext of one, and as a card that is signed.
+///
+/// # Panics
+/// If a forged card opens, or one changes when it is written again.
+pub(crate) fn card(input: &[u8]) -> bool {
+    for value in [input, &encrypted(input.to_vec())] {
+        let forged = Card::open(value, SECRET, SLOT);
+        assert!(forged.is_none_or(|card| card.peer != WRITER.public().to_peer_id()));
+    }
+    let mut plaintext = Vec::new();
+    for part in [&WRITER.sign(&signed(SLOT, input)).unwrap_or_default(), input] {
+        write_varint(&mut plaintext, part.len() as u64);
+        plaintext.extend(part);
+    }
+    let Some(card) = Card::open(&encrypted(plaintext), SECRET, SLOT) else { return false };
+    assert!(card.place.addrs.len() <= limits::PRESENCE_ADDRESSES && !card.is_fresh(card.expires));
+    assert!(card.place.nat.is_none_or(|nat| Nat::from_bytes(nat.to_bytes()) == Some(nat)));
+    // Only addresses are left out of one that is too long.
+    if let Some(value) = card.seal(&WRITER, SECRET, SLOT) {
+        let Some(again) = Card::open(&value, SECRET, SLOT) else { panic!("an own card does not open") };
+        assert!(card.place.addrs.starts_with(&again.place.addrs) && card.place.ipv6 == again.place.ipv6);
+        assert!((card.purpose, card.number, card.bell) == (again.purpose, again.number, again.bell));
+    }
+    true
+}
+
+fn encrypted(mut bytes: Vec<u8>) -> Vec<u8> {
+    let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
+    let cipher = derivation(SECRET).cipher(b"card", &[]);
+    assert!(cipher.is_ok_and(|key| key.seal_in_place_append_tag(nonce, Aad::from(SLOT), &mut bytes).is_ok()));
+    [&[0; NONCE_LEN][..], &bytes].concat()
+}
+
+/// A listing, a call and an answer, each behind another kind of NAT.
+pub(crate) fn samples() -> Vec<Vec<u8>> {
+    let addr = |text| parsed::<libp2p::Multiaddr>(text).to_vec();
+    let sample = |purpose: u8| Wire {
+        purpose: purpose.into(),
+        key: WRITER.public().encode_protobuf(),
+        expires: 1_800_000_000,
+        number: 7,
+        opened: 8,
+        bell: vec![3; 16],
+        nat: vec![1 + purpose, 198, 51, 100, 1, 4, 0, 0, 63],
+        ipv6: addr("/ip6/2001:db8::1/udp/1/quic-v1"),
+        addrs: vec![addr("/ip4/198.51.100.1/tcp/1")],
+        is_dialable: true,
+    };
+    (0..3).map(|purpose| sample(purpose).encode_to_vec()).collect()
+}

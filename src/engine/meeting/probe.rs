@@ -1,0 +1,81 @@
+//! Tells blocked UDP from a DHT that is down: its hosts then still answer by TCP, if only with a refusal.
+
+use std::{io::ErrorKind, net::SocketAddr, time::Instant};
+
+use socket2::{Domain, Socket, Type};
+
+use crate::base::limits;
+
+/// One for each silence of the DHT.
+pub(super) struct Probe {
+    /// A UDP and a TCP socket for each host, until the end.
+    sockets: Vec<[Socket; 2]>,
+    end: Instant,
+    is_udp_blocked: bool,
+}
+
+impl Probe {
+    pub(super) fn begin(hosts: &[SocketAddr], now: Instant) -> Self {
+        let connect = |host: SocketAddr, kind| {
+            let socket = Socket::new(Domain::for_address(host), kind, None).ok()?;
+            socket.set_nonblocking(true).ok()?;
+            // That of TCP is still in progress.
+            let _ = socket.connect(&host.into());
+            Some(socket)
+        };
+        let of_host = |host: &SocketAddr| {
+            let udp = connect(*host, Type::DGRAM)?;
+            // The silence is known; only an error that comes back is news.
+            let _ = udp.send(&[0]);
+            Some([udp, connect(*host, Type::STREAM)?])
+        };
+        let sockets = hosts.iter().take(limits::PROBED_HOSTS).filter_map(of_host).collect();
+        Probe { sockets, end: now + limits::PROBE_PATIENCE, is_udp_blocked: false }
+    }
+
+    /// Returns when to call it again.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Instant> {
+        if now < self.end {
+            return Some(self.end);
+        }
+        let is_refused = |socket: &Socket| matches!(socket.take_error(), Ok(Some(error)) if error.kind() == ErrorKind::ConnectionRefused);
+        for [udp, tcp] in self.sockets.drain(..) {
+            // A host that refuses both is there, but its program is not.
+            self.is_udp_blocked |= tcp.peer_addr().is_ok() || is_refused(&tcp) && !is_refused(&udp);
+        }
+        None
+    }
+
+    /// `None` until the probe has ended.
+    pub(super) fn is_udp_blocked(&self) -> Option<bool> {
+        self.sockets.is_empty().then_some(self.is_udp_blocked)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, UdpSocket};
+
+    use super::*;
+
+    fn verdict(host: SocketAddr) -> Option<bool> {
+        let now = Instant::now();
+        let mut probe = Probe::begin(&[host], now);
+        let end = probe.poll(now).expect("it takes time");
+        assert_eq!((probe.is_udp_blocked(), probe.poll(end)), (None, None));
+        probe.is_udp_blocked()
+    }
+
+    /// On loopback, an answer is there when the call that asked for it returns.
+    #[test]
+    fn udp_is_blocked_if_only_tcp_gets_an_answer() {
+        // No other test uses this address, so the same port is free for both protocols.
+        let silent = UdpSocket::bind("127.0.42.1:0").expect("binds");
+        let host = silent.local_addr().expect("bound");
+        assert_eq!(verdict(host), Some(true));
+        drop(silent);
+        assert_eq!(verdict(host), Some(false));
+        let _listener = TcpListener::bind(host).expect("binds");
+        assert_eq!(verdict(host), Some(true));
+    }
+}

@@ -1,0 +1,403 @@
+//! When cards are put and read, and bells polled and rung. Pure, but for random numbers.
+
+mod call;
+#[cfg(test)]
+mod tests;
+
+use std::time::{Duration, Instant};
+
+use libp2p::{PeerId, identity::Keypair};
+
+use self::call::{Other, Step};
+use super::{
+    Obstacle, Trouble,
+    peer_record::{self, Bell, Card, Place, Purpose, SlotKey},
+};
+use crate::{
+    base::{
+        backoff::Backoff,
+        limits,
+        model::relation::{Relation, With},
+        random,
+        rate_limit::{Bucket, Rate},
+    },
+    net::nat::hole_punch::Stage,
+};
+
+const DAY: u32 = 24 * 60 * 60;
+
+/// Puts of all cards after a change.
+const CHANGES: Rate = Rate { burst: limits::CARD_BURST, interval: limits::CARD_PACE };
+
+/// A relation, and whether this node looks for its other end.
+#[derive(Clone, Copy)]
+pub(crate) struct Wish {
+    pub(crate) relation: Relation,
+    /// The secret follows from a peer ID, so the other end may be anybody. Only that peer has a card.
+    pub(crate) is_open: bool,
+    pub(crate) want: Want,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Want {
+    No,
+    /// A member of a room. It calls by itself when it returns.
+    Missing,
+    /// It does not know that this node waits for it.
+    Awaited,
+}
+
+/// The time by both clocks.
+#[derive(Clone, Copy)]
+pub(super) struct Time {
+    pub(super) now: Instant,
+    /// Since 1970.
+    pub(super) seconds: u32,
+}
+
+pub(super) enum Action {
+    Get([u8; 32]),
+    Put(Keypair, Vec<u8>),
+    Reach(Reach),
+    /// A peer that seems to be connected has called: it may have restarted.
+    Check(PeerId),
+}
+
+/// Packets are to be sent towards a peer.
+pub(crate) struct Reach {
+    pub(crate) peer: PeerId,
+    pub(crate) place: Place,
+    pub(crate) stage: Stage,
+    pub(crate) token: [u8; 16],
+    /// The place is from the card of a member or a contact.
+    pub(crate) is_trusted: bool,
+}
+
+pub(super) struct Schedule {
+    own: Own,
+    entries: Vec<Entry>,
+    /// When all cards are put again. `None`: the external address is not known yet.
+    refresh: Option<Instant>,
+    /// The day for which they were put.
+    day: u32,
+    changes: Option<Bucket>,
+    /// They do not say the truth any more.
+    is_outdated: bool,
+    /// A peer that knew a bell has lost its relation.
+    needs_bells: bool,
+    /// Until when a call is likely.
+    quick: Instant,
+    /// The DHT does not answer.
+    is_silent: bool,
+}
+
+/// What the cards of this node say.
+struct Own {
+    key: Keypair,
+    peer: PeerId,
+    place: Option<Place>,
+    number: u32,
+    /// For relations with trust, and for open ones: a stranger must not be able to jam the first.
+    bells: [OwnBell; 2],
+}
+
+#[derive(Default)]
+struct OwnBell {
+    seed: Bell,
+    slot: [u8; 32],
+    polled: Option<Instant>,
+    /// When this node last called a peer that answers there.
+    called: Option<Instant>,
+}
+
+struct Entry {
+    wish: Wish,
+    /// When the want began.
+    since: Instant,
+    is_listed: bool,
+    /// When the other end's card is read next, the pause before that, and how often it was.
+    read: Instant,
+    pause: Duration,
+    reads: u32,
+    other: Option<Other>,
+    /// Whether the writer of that card is connected.
+    is_connected: bool,
+}
+
+impl Schedule {
+    pub(super) fn new(key: Keypair, now: Instant) -> Self {
+        let (peer, bells) = (key.public().to_peer_id(), Default::default());
+        let mut own = Own { key, peer, place: None, number: 0, bells };
+        own.renew_bells();
+        Schedule {
+            own,
+            entries: Vec::new(),
+            refresh: None,
+            day: 0,
+            changes: None,
+            is_outdated: false,
+            needs_bells: false,
+            quick: now,
+            is_silent: false,
+        }
+    }
+
+    /// Takes over all relations, and who is connected.
+    pub(super) fn review(&mut self, wishes: &[Wish], is_connected: &dyn Fn(&PeerId) -> bool, now: Instant) {
+        let mut former = std::mem::take(&mut self.entries);
+        for wish in wishes {
+            let mut entry = match former.iter().position(|entry| entry.wish.relation == wish.relation) {
+                Some(at) => former.swap_remove(at),
+                None => {
+                    self.quick = now + limits::MEETING_QUICK;
+                    Entry::new(*wish, now)
+                }
+            };
+            entry.is_connected = entry.other.as_ref().is_some_and(|other| is_connected(&other.card.peer));
+            let want = if entry.is_connected { Want::No } else { wish.want };
+            if std::mem::replace(&mut entry.wish.want, want) != want && want != Want::No {
+                entry.begin(now);
+            }
+            self.entries.push(entry);
+        }
+        self.needs_bells |= former.iter().any(|entry| entry.has_card() && !entry.wish.is_open);
+        self.is_outdated |= self.needs_bells;
+    }
+
+    pub(super) fn place(&self) -> Option<&Place> {
+        self.own.place.as_ref()
+    }
+
+    pub(super) fn set_place(&mut self, place: Place, now: Instant) {
+        let former = self.own.place.as_ref();
+        if former.is_none_or(|former| former.nat != place.nat || former.ipv6 != place.ipv6) {
+            self.own.number = fastrand::u32(1..);
+            self.entries.iter_mut().for_each(|entry| entry.begin(now));
+        }
+        self.is_outdated |= former != Some(&place);
+        self.own.place = Some(place);
+    }
+
+    /// After a silence, whatever was asked meanwhile has to be asked again.
+    pub(super) fn set_silent(&mut self, is_silent: bool, now: Instant) {
+        if std::mem::replace(&mut self.is_silent, is_silent) && !is_silent {
+            self.is_outdated = true;
+            self.entries.iter_mut().for_each(|entry| entry.begin(now));
+        }
+    }
+
+    /// A slot has a new value. Call [`Self::review`] before the next poll.
+    pub(super) fn on_value(&mut self, slot: &[u8; 32], value: &[u8], now: Instant) {
+        let bell = self.own.bells.iter().position(|bell| bell.slot == *slot);
+        for entry in &mut self.entries {
+            let Relation { secret, with } = entry.wish.relation;
+            let Some(card) = Card::open(value, &secret, slot) else { continue };
+            let is_in_place = match card.purpose {
+                Purpose::Listing => bell.is_none(),
+                Purpose::Call | Purpose::Answer => bell == Some(entry.wish.is_open.into()),
+            };
+            let is_another = with.peer().is_some_and(|peer| peer != card.peer);
+            if is_in_place && !is_another && card.peer != self.own.peer {
+                entry.other = Some(Other::after(entry.other.take(), card, now));
+            }
+        }
+    }
+
+    /// Does what is due, and returns when there is more.
+    pub(super) fn poll(&mut self, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
+        let mut due = self.list(time, actions);
+        let mut wake = |at: Option<Instant>| due = due.into_iter().chain(at).min();
+        let missing = self.entries.iter().filter(|entry| entry.wish.want == Want::Missing).count() as u32;
+        let writer = |entry: &Entry| entry.other.as_ref().map(|other| other.card.peer);
+        let is_sought = |entry: &&Entry| !entry.wish.is_open && entry.wish.want != Want::No;
+        let trusted: Vec<_> = self.entries.iter().filter(is_sought).map(writer).collect();
+        for entry in &mut self.entries {
+            // A call with trust does more, and shows strangers nothing.
+            let is_second = entry.wish.is_open && trusted.contains(&writer(entry));
+            if self.own.place.is_some() && !self.is_silent && !is_second {
+                wake(entry.call(&mut self.own, time, actions));
+            }
+            wake(entry.read(missing, time, actions));
+        }
+        for (is_open, bell) in [false, true].into_iter().zip(&mut self.own.bells) {
+            let is_listed =
+                self.entries.iter().any(|entry| entry.wish.is_open == is_open && entry.has_card());
+            let pause = match bell.called {
+                Some(called) if time.now < called + limits::CALL_PATIENCE => limits::BELL_CALLING,
+                _ if !is_listed => continue,
+                _ if time.now < self.quick => limits::BELL_QUICK,
+                _ => limits::BELL_SLOW,
+            };
+            if bell.polled.is_none_or(|polled| polled + pause <= time.now) {
+                bell.polled = Some(time.now);
+                actions.push(Action::Get(bell.slot));
+            }
+            wake(bell.polled.map(|polled| polled + pause));
+        }
+        due
+    }
+
+    /// Puts the cards that are due.
+    fn list(&mut self, Time { now, seconds }: Time, actions: &mut Vec<Action>) -> Option<Instant> {
+        self.own.place.as_ref().filter(|_| !self.is_silent)?;
+        let changed = CHANGES.take(self.changes, now).filter(|_| self.is_outdated);
+        let is_new_day = std::mem::replace(&mut self.day, seconds / DAY) != seconds / DAY;
+        if changed.is_some() || is_new_day || self.refresh.is_none_or(|refresh| refresh <= now) {
+            // The DHT could follow one bell for as long as this node runs.
+            if std::mem::take(&mut self.needs_bells) || is_new_day && self.refresh.is_some() {
+                self.own.renew_bells();
+            }
+            (self.changes, self.is_outdated) = (changed.or(self.changes), false);
+            self.refresh = Some(now + limits::CARD_REFRESH);
+            self.entries.iter_mut().for_each(|entry| entry.is_listed = false);
+        }
+        for entry in self.entries.iter_mut().filter(|entry| entry.has_card() && !entry.is_listed) {
+            entry.is_listed = true;
+            let Relation { secret, with } = entry.wish.relation;
+            let slot = SlotKey::of_card(&secret, (with != With::Guests).then_some(self.own.peer), self.day);
+            actions.extend(self.own.put(&entry.wish, Purpose::Listing, 0, slot, seconds));
+        }
+        // The polls of a bell wake the node often enough to notice a new day.
+        let change = self.is_outdated.then(|| CHANGES.next_token(self.changes, now));
+        change.into_iter().chain(self.refresh).min()
+    }
+
+    /// What keeps this node from a peer, the most certain first, and that peer if it is known. `is_alone`: no member is
+    /// there. Otherwise a peer that is just off, or that this node does not want, is not worth a word.
+    pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
+        let of = |entry: &Entry| {
+            let Wish { relation, is_open, want } = entry.wish;
+            let is_awaited = is_alone && want == Want::Awaited;
+            match &entry.other {
+                _ if entry.is_connected || want == Want::No && (is_open || !is_alone) => None,
+                Some(other) => {
+                    Some((other.obstacle(self.own.place.as_ref()?, is_awaited, now)?, Some(other.card.peer)))
+                }
+                None => (is_awaited && now >= entry.since + limits::CARD_PATIENCE)
+                    .then_some((Obstacle::NoCard, relation.with.peer())),
+            }
+        };
+        self.entries.iter().filter_map(of).min_by_key(|(obstacle, _)| *obstacle)
+    }
+}
+
+impl Own {
+    fn renew_bells(&mut self) {
+        for bell in &mut self.bells {
+            // Without random numbers no card is sealed, so nobody learns of this bell.
+            bell.seed = random::bytes().unwrap_or_default();
+            bell.slot = SlotKey::of_bell(&bell.seed).map(|key| key.public).unwrap_or_default();
+            bell.polled = None;
+        }
+    }
+
+    fn put(
+        &self,
+        wish: &Wish,
+        purpose: Purpose,
+        opened: u32,
+        slot: Option<SlotKey>,
+        seconds: u32,
+    ) -> Option<Action> {
+        let (slot, place, bell) = (slot?, self.place.clone()?, self.bells[usize::from(wish.is_open)].seed);
+        let expires = seconds.saturating_add(limits::CARD_AGE.as_secs() as u32);
+        let card = Card { purpose, peer: self.peer, expires, place, number: self.number, opened, bell };
+        Some(Action::Put(slot.signer, card.seal(&self.key, &wish.relation.secret, &slot.public)?))
+    }
+}
+
+impl Entry {
+    fn new(wish: Wish, now: Instant) -> Self {
+        let pause = Duration::ZERO;
+        Entry {
+            wish,
+            since: now,
+            is_listed: false,
+            read: now,
+            pause,
+            reads: 0,
+            other: None,
+            is_connected: false,
+        }
+    }
+
+    /// Whether this end has a card in the relation's slot.
+    fn has_card(&self) -> bool {
+        match self.wish.relation.with {
+            With::Guests => true,
+            With::Host => false,
+            With::Peer(_) => !self.wish.is_open,
+        }
+    }
+
+    /// Earlier failures do not count any more.
+    fn begin(&mut self, now: Instant) {
+        (self.since, self.read, self.pause, self.reads) = (now, now, Duration::ZERO, 0);
+        self.other.iter_mut().for_each(Other::begin);
+    }
+
+    /// Reads the other end's card, if that is due.
+    fn read(
+        &mut self,
+        missing: u32,
+        Time { now, seconds }: Time,
+        actions: &mut Vec<Action>,
+    ) -> Option<Instant> {
+        let most = match self.wish.want {
+            Want::No => return None,
+            Want::Missing => limits::READ_MISSING * missing,
+            Want::Awaited if now < self.since + limits::MEETING_QUICK => limits::READ_QUICK,
+            Want::Awaited => limits::READ_SLOW,
+        };
+        if self.read <= now {
+            self.pause = Backoff { first: limits::READ_FIRST, most }.after(self.pause);
+            (self.read, self.reads) = (now + self.pause, self.reads.wrapping_add(1));
+            let Relation { secret, with } = self.wish.relation;
+            let writer = with.peer();
+            // The other end's clock may show another day.
+            let today = seconds / DAY;
+            let turns = if most == limits::READ_SLOW { limits::OTHER_DAYS_SLOW } else { limits::OTHER_DAYS };
+            let other_day = match self.reads % turns {
+                _ if self.other.as_ref().is_some_and(|other| other.card.is_fresh(seconds)) => None,
+                3 => Some(today.wrapping_sub(1)),
+                4 => Some(today + 1),
+                _ => None,
+            };
+            for day in [today].into_iter().chain(other_day) {
+                let slot = SlotKey::of_card(&secret, writer.filter(|_| !self.wish.is_open), day);
+                actions.extend(slot.map(|slot| Action::Get(slot.public)));
+            }
+        }
+        Some(self.read)
+    }
+
+    /// Calls the other end, or answers it, if that is due.
+    fn call(&mut self, own: &mut Own, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
+        self.other.take_if(|other| other.is_forgotten(time.now));
+        let (other, wish) = (self.other.as_mut()?, &self.wish);
+        if self.is_connected {
+            actions.extend(other.on_connected().then_some(Action::Check(other.card.peer)));
+            return None;
+        }
+        let Step { stage, ring } = other.step(wish, own.number, time);
+        let Card { peer, place, number, bell, .. } = &other.card;
+        if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
+            let is_trusted = !wish.is_open;
+            actions.push(Action::Reach(Reach {
+                peer: *peer,
+                place: place.clone(),
+                stage,
+                token,
+                is_trusted,
+            }));
+        }
+        if let Some((purpose, opened)) = ring {
+            actions.extend(own.put(wish, purpose, opened, SlotKey::of_bell(bell), time.seconds));
+            // A stranger's calls do not keep this node polling quickly.
+            if purpose == Purpose::Call && (!wish.is_open || wish.want != Want::No) {
+                own.bells[usize::from(wish.is_open)].called = Some(time.now);
+            }
+        }
+        other.due(wish.want)
+    }
+}

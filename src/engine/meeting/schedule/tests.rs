@@ -1,0 +1,368 @@
+//! Whole meetings in virtual time, over a DHT that is a table.
+
+use std::collections::HashMap;
+
+use super::*;
+use crate::{base::identity::public_ed25519, net::nat::hole_punch::udp::Nat};
+
+const TICK: Duration = Duration::from_millis(250);
+const NOON: u32 = 20_000 * DAY + DAY / 2;
+
+struct World {
+    start: Instant,
+    now: Instant,
+    /// Each value with its `seq`.
+    slots: HashMap<[u8; 32], (u32, Vec<u8>)>,
+    nodes: Vec<Node>,
+    /// Who has opened its NAT towards which.
+    open: Vec<(usize, Option<Nat>)>,
+    met: Vec<(PeerId, PeerId)>,
+    /// Nothing gets through.
+    is_walled: bool,
+}
+
+struct Node {
+    key: Keypair,
+    peer: PeerId,
+    schedule: Schedule,
+    wishes: Vec<Wish>,
+    place: Place,
+    is_on: bool,
+    /// Seconds by which its clock is ahead.
+    skew: i32,
+    seen: HashMap<[u8; 32], u32>,
+    gets: u32,
+    puts: u32,
+    reaches: Vec<Reach>,
+}
+
+fn place(host: u8) -> Place {
+    let addr = std::net::SocketAddrV4::new([203, 0, 113, host].into(), 4001);
+    Place { nat: Some(Nat::EndpointIndependent { addr, knows_blocks: true }), ..Place::default() }
+}
+
+fn wish(secret: u8, with: With, want: Want) -> Wish {
+    Wish { relation: Relation { secret: [secret; 32], with }, is_open: false, want }
+}
+
+impl World {
+    /// With nodes that are off.
+    fn new(nodes: u8) -> Self {
+        let now = Instant::now();
+        let node = |host| {
+            let key = Keypair::generate_ed25519();
+            let (peer, schedule) = (key.public().to_peer_id(), Schedule::new(key.clone(), now));
+            let (wishes, seen, reaches) = Default::default();
+            Node {
+                key,
+                peer,
+                schedule,
+                wishes,
+                place: place(host),
+                is_on: false,
+                skew: 0,
+                seen,
+                gets: 0,
+                puts: 0,
+                reaches,
+            }
+        };
+        let (slots, open, met) = Default::default();
+        World { start: now, now, slots, nodes: (1..=nodes).map(node).collect(), open, met, is_walled: false }
+    }
+
+    /// Node 0 has invited all others.
+    fn invited(nodes: u8) -> Self {
+        let mut world = World::new(nodes);
+        world.nodes.iter_mut().for_each(|node| node.wishes = vec![wish(1, With::Host, Want::Awaited)]);
+        world.nodes[0].wishes = vec![wish(1, With::Guests, Want::No)];
+        world
+    }
+
+    /// All are members of one room.
+    fn members(nodes: u8) -> Self {
+        let mut world = World::new(nodes);
+        let peers: Vec<PeerId> = world.nodes.iter().map(|node| node.peer).collect();
+        for (own, node) in world.nodes.iter_mut().enumerate() {
+            let secret = |other: usize| (own.min(other) * 16 + own.max(other)) as u8;
+            let others = peers.iter().enumerate().filter(|(other, _)| *other != own);
+            node.wishes =
+                others.map(|(other, peer)| wish(secret(other), With::Peer(*peer), Want::Missing)).collect();
+        }
+        world
+    }
+
+    fn start(&mut self, at: usize) {
+        self.stop(at);
+        let node = &mut self.nodes[at];
+        (node.is_on, node.schedule) = (true, Schedule::new(node.key.clone(), self.now));
+        node.seen.clear();
+    }
+
+    fn stop(&mut self, at: usize) {
+        let peer = self.nodes[at].peer;
+        self.nodes[at].is_on = false;
+        self.met.retain(|(one, other)| *one != peer && *other != peer);
+        self.open.retain(|(other, _)| *other != at);
+    }
+
+    fn run(&mut self, seconds: u64) {
+        self.run_by(seconds, TICK);
+    }
+
+    fn run_by(&mut self, seconds: u64, tick: Duration) {
+        let end = self.now + Duration::from_secs(seconds);
+        while self.now < end {
+            self.now += tick;
+            (0..self.nodes.len()).for_each(|at| self.step(at));
+        }
+    }
+
+    fn step(&mut self, at: usize) {
+        let (now, node, mut actions) = (self.now, &mut self.nodes[at], Vec::new());
+        if !node.is_on {
+            return;
+        }
+        let seconds = (NOON + (now - self.start).as_secs() as u32).wrapping_add_signed(node.skew);
+        node.schedule.review(&node.wishes, &|peer| self.met.contains(&(node.peer, *peer)), now);
+        node.schedule.set_place(node.place.clone(), now);
+        let due = node.schedule.poll(Time { now, seconds }, &mut actions);
+        assert!(due.is_none_or(|due| due > now), "the node would spin");
+        actions.into_iter().for_each(|action| self.act(at, action));
+    }
+
+    fn act(&mut self, at: usize, action: Action) {
+        let node = &mut self.nodes[at];
+        match action {
+            Action::Get(slot) => {
+                node.gets += 1;
+                if let Some((seq, value)) = self.slots.get(&slot)
+                    && node.seen.insert(slot, *seq) != Some(*seq)
+                {
+                    node.schedule.on_value(&slot, value, self.now);
+                }
+            }
+            Action::Put(signer, value) => {
+                node.puts += 1;
+                let slot = self.slots.entry(public_ed25519(&signer).expect("Ed25519")).or_default();
+                // Nothing follows the greatest `seq`.
+                if slot.0 != u32::MAX {
+                    *slot = (slot.0 + 1, value);
+                }
+            }
+            Action::Reach(reach) => {
+                let (own, peer, nat) = (node.peer, reach.peer, node.place.nat);
+                self.open.push((at, reach.place.nat));
+                let there =
+                    self.nodes.iter().position(|node| node.is_on && node.place.nat == reach.place.nat);
+                if let Some(there) = there.filter(|_| reach.stage == Stage::Go) {
+                    assert!(
+                        self.open.contains(&(there, nat)),
+                        "a packet has arrived at a NAT that is not open"
+                    );
+                    self.met.extend([(own, peer), (peer, own)].into_iter().filter(|_| !self.is_walled));
+                }
+                self.nodes[at].reaches.push(reach);
+            }
+            Action::Check(_) => {}
+        }
+    }
+
+    fn have_met(&self, one: usize, other: usize) -> bool {
+        self.met.contains(&(self.nodes[one].peer, self.nodes[other].peer))
+    }
+
+    fn obstacle(&self, at: usize) -> Option<Obstacle> {
+        self.nodes[at].schedule.obstacle(true, self.now).map(|(obstacle, _)| obstacle)
+    }
+}
+
+#[test]
+fn a_guest_meets_its_host_in_a_few_seconds_whoever_starts_first() {
+    for (first, seconds) in [(0, 3), (1, 7)] {
+        let mut world = World::invited(2);
+        world.start(first);
+        world.run(60);
+        world.start(1 - first);
+        world.run(seconds);
+        assert!(world.have_met(0, 1), "{first}");
+        assert_eq!(world.nodes[0].reaches[0].token, world.nodes[1].reaches[0].token);
+    }
+}
+
+#[test]
+fn guests_that_overwrite_each_others_calls_all_get_in() {
+    let mut world = World::invited(4);
+    world.start(0);
+    world.run(5);
+    (1..4).for_each(|guest| world.start(guest));
+    world.run(45);
+    assert!((1..4).all(|guest| world.have_met(0, guest)));
+}
+
+#[test]
+fn a_node_that_waits_for_many_asks_little_and_is_found_within_half_a_minute() {
+    let mut world = World::members(13);
+    world.start(0);
+    world.run_by(2 * 60 * 60, Duration::from_secs(2));
+    (world.nodes[0].gets, world.nodes[0].puts) = (0, 0);
+    world.run_by(u64::from(DAY), Duration::from_secs(5));
+    let Node { gets, puts, .. } = world.nodes[0];
+    assert!(gets < 4_450 && puts < 12 * 28, "{gets} gets, {puts} puts");
+    world.start(12);
+    world.run(25);
+    assert!(world.have_met(0, 12));
+}
+
+#[test]
+fn the_cards_of_members_that_have_left_cause_no_traffic_after_ten_minutes() {
+    let mut world = World::members(5);
+    (0..5).for_each(|at| world.start(at));
+    world.run(5);
+    (0..5).for_each(|at| world.stop(at));
+    world.start(0);
+    world.run(limits::MEETING_QUICK.as_secs());
+    (world.nodes[0].gets, world.nodes[0].puts) = (0, 0);
+    world.run(30 * 60);
+    let Node { gets, puts, .. } = world.nodes[0];
+    assert!(gets <= 100 && puts == 0, "{gets} gets, {puts} puts");
+}
+
+#[test]
+fn members_that_restart_at_new_addresses_meet_again() {
+    for pause in [0, 1, 30, 3 * 60 * 60] {
+        let mut world = World::members(2);
+        (0..2).for_each(|at| world.start(at));
+        world.run(5);
+        assert!(world.have_met(0, 1));
+        (0..2).for_each(|at| world.stop(at));
+        (world.nodes[0].place, world.nodes[1].place) = (place(10), place(11));
+        world.start(0);
+        world.run_by(pause, Duration::from_secs(1));
+        world.start(1);
+        world.run(25);
+        assert!(world.have_met(0, 1), "after {pause} s");
+    }
+}
+
+#[test]
+fn a_node_whose_address_changes_meets_again() {
+    let mut world = World::members(2);
+    (0..2).for_each(|at| world.start(at));
+    world.run_by(20 * 60, Duration::from_secs(1));
+    world.met.clear();
+    world.nodes[1].place = place(9);
+    world.run(30);
+    assert!(world.have_met(0, 1));
+}
+
+#[test]
+fn clocks_may_differ_by_a_day() {
+    for skew in [-(DAY as i32), -3 * 60 * 60, 3 * 60 * 60, DAY as i32] {
+        let mut world = World::invited(2);
+        world.nodes[1].skew = skew;
+        world.start(0);
+        world.run(1);
+        world.start(1);
+        world.run(15);
+        assert!(world.have_met(0, 1), "{skew}");
+    }
+}
+
+#[test]
+fn an_old_card_gets_no_packet_and_a_deserted_one_gets_one_try() {
+    for (age, tries) in [(3 * 60 * 60, 0), (60, 1)] {
+        let mut world = World::invited(2);
+        world.start(0);
+        world.run(1);
+        world.stop(0);
+        world.run_by(age, Duration::from_secs(60));
+        world.start(1);
+        world.run_by(60 * 60, Duration::from_secs(1));
+        assert_eq!(world.nodes[1].reaches.len(), tries);
+        assert!(world.nodes[1].reaches.iter().all(|reach| reach.stage == Stage::Open));
+        assert_eq!(world.obstacle(1), Some(Obstacle::NoAnswer));
+    }
+}
+
+#[test]
+fn a_removed_member_cannot_keep_the_others_from_meeting() {
+    let mut world = World::members(3);
+    (0..3).for_each(|at| world.start(at));
+    world.run(30);
+    // Member 1 sleeps through the removal of member 2, which jams every bell that it ever learns.
+    world.stop(1);
+    let removed = world.nodes[2].peer;
+    world.nodes[0].wishes.retain(|wish| wish.relation.with != With::Peer(removed));
+    world.met.clear();
+    for is_awake in [false, true] {
+        if is_awake {
+            world.start(1);
+        }
+        for _ in 0..40 {
+            world.run(1);
+            let known = world.nodes[2].schedule.entries.iter().filter_map(|entry| entry.other.as_ref());
+            for bell in known.filter_map(|other| SlotKey::of_bell(&other.card.bell)) {
+                world.slots.insert(bell.public, (u32::MAX, vec![0; 500]));
+            }
+        }
+    }
+    assert!(world.have_met(0, 1));
+}
+
+#[test]
+fn a_card_of_another_peer_than_the_relations_is_ignored() {
+    let mut world = World::new(3);
+    let expected = world.nodes[0].peer;
+    let open = |with, want| Wish { is_open: true, ..wish(1, with, want) };
+    world.nodes[1].wishes = vec![open(With::Peer(expected), Want::Awaited)];
+    for host in [2, 0] {
+        world.nodes[host].wishes = vec![open(With::Guests, Want::No)];
+    }
+    (1..3).for_each(|at| world.start(at));
+    world.run(30);
+    assert!(world.nodes[1].reaches.is_empty());
+    world.start(0);
+    world.run(10);
+    assert!(world.have_met(0, 1) && !world.nodes[1].reaches[0].is_trusted);
+}
+
+#[test]
+fn both_ends_learn_why_they_do_not_meet() {
+    let random =
+        |host| Place { nat: Some(Nat::Random { ip: [203, 0, 113, host].into() }), ..Place::default() };
+    for (places, seconds, obstacle) in
+        [([random(1), random(2)], 10, Obstacle::RandomPorts), ([random(1), place(2)], 45, Obstacle::NoPath)]
+    {
+        let mut world = World::invited(2);
+        world.is_walled = true;
+        world.nodes.iter_mut().zip(places).for_each(|(node, place)| node.place = place);
+        world.start(1);
+        world.run(limits::CARD_PATIENCE.as_secs() + 1);
+        assert_eq!(world.obstacle(1), Some(Obstacle::NoCard));
+        world.start(0);
+        world.run(seconds + limits::READ_QUICK.as_secs());
+        assert_eq!([world.obstacle(0), world.obstacle(1)], [Some(obstacle); 2]);
+        assert!(obstacle.advice("bob").contains("relay"));
+        let (host, guest) = (&world.nodes[0], &world.nodes[1]);
+        assert_eq!(guest.schedule.obstacle(false, world.now), Some((obstacle, Some(host.peer))));
+        assert_eq!(
+            host.schedule.obstacle(false, world.now),
+            None,
+            "the guest may have got in by another member"
+        );
+    }
+}
+
+#[test]
+fn cards_are_put_again_after_a_silence() {
+    let mut world = World::invited(1);
+    world.start(0);
+    world.run(1);
+    world.nodes[0].schedule.set_silent(true, world.now);
+    world.run_by(2 * 60 * 60, Duration::from_secs(10));
+    assert_eq!(world.nodes[0].puts, 1);
+    world.nodes[0].schedule.set_silent(false, world.now);
+    world.run(1);
+    assert_eq!(world.nodes[0].puts, 2);
+}

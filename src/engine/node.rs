@@ -1,0 +1,485 @@
+//! The node: one loop that composes the subsystems. It waits, handles exactly one event, and waits again.
+//!
+//! Each subsystem, such as [`Connections`], [`Rooms`] or [`Traversal`], owns its state. The node passes
+//! commands and events to them, carries out what they want of the swarm, and decides nothing about their subjects.
+
+mod behaviour;
+mod bodies;
+mod browsers;
+mod choice;
+mod commands;
+mod contacts;
+#[cfg_attr(not(feature = "kad"), path = "node/inert/dht.rs")]
+mod dht;
+mod diagnosis;
+mod events;
+mod listening;
+#[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
+mod meeting;
+mod membership;
+mod pairing;
+mod relaying;
+mod reload;
+mod remembered;
+mod remote;
+mod review;
+pub(crate) mod settings;
+mod shutdown;
+#[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]
+mod snapshot;
+mod waiting;
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::{Instant, SystemTime},
+};
+
+use futures::{FutureExt, StreamExt};
+use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
+use smol::{Executor, future};
+
+use self::{
+    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, listening::Listening,
+    reload::Reloads, remembered::Remembered, waiting::Task,
+};
+use crate::{
+    base::{
+        accounts::Account,
+        delay::Delay,
+        faults::{FaultList, Kind, faults},
+        features::{self, Optional},
+        limits,
+        metrics::Metrics,
+        model::{Nick, Room},
+        task,
+    },
+    engine::{
+        api::current::{Command, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
+        direct::Mail,
+        directory::{Directory, Paired, Seen},
+        meeting::Meeting,
+        pairing::Pairing,
+        peering::Connections,
+        rooms::{Context, Rooms},
+        settings::current::Config,
+        transfers::Transfers,
+        tunnels::Tunnels,
+    },
+    net::{
+        connections::dial_error::{detail, is_missing_family, is_permanent},
+        nat::Traversal,
+        peer_of,
+        protocols::{Streams, streams},
+        relay::Attestor,
+        transport::{self, Built},
+    },
+};
+
+/// A node. Made by [`Node::new`], consumed by [`Node::run`].
+pub struct Node {
+    swarm: Swarm<Behaviour>,
+    listening: Listening,
+    browsers: Browsers,
+    connections: Connections,
+    rooms: Rooms,
+    large: LargeValues,
+    traffic: transport::traffic::Traffic,
+    seen: Seen,
+    paired: Paired,
+    pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
+    meeting: Meeting,
+    mail: Optional<Mail, { features::MAIL.is_built as usize }>,
+    traversal: Traversal,
+    transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
+    dht: Dht,
+    attestor: Optional<Attestor, { features::RELAY_SERVER.is_built as usize }>,
+    tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
+    reloads: Reloads,
+    remembered: Remembered,
+    exposure: Exposure,
+    api: Api,
+    timer: Timer,
+}
+
+/// Whether the operator means this node to be dialled from the Internet.
+struct Exposure {
+    /// It is a relay, at addresses that peers know.
+    is_relay: bool,
+    /// It has external addresses.
+    is_external: bool,
+    /// A peer at a public IPv4 address has dialled it.
+    was_dialled: bool,
+}
+
+impl Exposure {
+    fn new(config: &Config) -> Self {
+        Exposure { is_relay: config.is_relay, is_external: !config.external.is_empty(), was_dialled: false }
+    }
+}
+
+/// Commands in; events and counters out.
+struct Api {
+    inbox: Inbox,
+    event_bus: EventBus,
+    stats: Stats,
+    metrics: Metrics,
+    started: Instant,
+    faults: FaultList,
+    /// When the faults were last brought up to date.
+    reviewed: Instant,
+    /// Set when the node, at its end, has written its files or has failed to.
+    saved: Arc<OnceLock<()>>,
+}
+
+impl Api {
+    fn new(inbox: Inbox, event_bus: EventBus, started: Instant) -> Self {
+        let (stats, metrics) = (Stats::default(), Metrics::default());
+        let (faults, saved) = (FaultList::current(), Arc::default());
+        Api { inbox, event_bus, stats, metrics, started, faults, reviewed: started, saved }
+    }
+}
+
+/// Fires when a subsystem has something to do.
+struct Timer {
+    delay: Delay,
+    /// When the node waits no longer.
+    expected: Option<Instant>,
+    /// The wall clock at a time of the monotonic one, which stands still while the machine sleeps.
+    clocks: (Instant, SystemTime),
+}
+
+impl Timer {
+    fn new(now: Instant) -> Self {
+        Timer { delay: Delay::never(), expected: None, clocks: (now, SystemTime::now()) }
+    }
+
+    /// Whether this machine slept, or the program was stopped, since the last call.
+    fn has_slept(&mut self, now: Instant) -> bool {
+        let (before, wall) = std::mem::replace(&mut self.clocks, (now, SystemTime::now()));
+        let elapsed = self.clocks.1.duration_since(wall).unwrap_or_default();
+        let is_late = self.expected.is_some_and(|due| now > due + limits::SLEPT);
+        is_late || elapsed > now.duration_since(before) + limits::SLEPT
+    }
+}
+
+/// Why a node could not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartFault {
+    #[error("cannot listen on {addr}: {why}")]
+    Listen { addr: Multiaddr, why: String },
+    #[error("cannot set up the transport: {0}")]
+    Transport(String),
+    #[error("cannot join room '{room}': {why}{}", membership::remedy(why))]
+    Room { room: Room, why: Refusal },
+}
+
+impl Node {
+    /// A node that listens, and is in its rooms. Connections run as tasks on `executor`.
+    ///
+    /// # Errors
+    /// See [`StartFault`].
+    pub(crate) fn from_config(
+        config: &Config,
+        key: Keypair,
+        executor: Arc<Executor<'static>>,
+    ) -> Result<(Self, Handle), StartFault> {
+        let local = key.public().to_peer_id();
+        let built =
+            transport::build(&key, config.transports).map_err(|e| StartFault::Transport(e.to_string()))?;
+        let Built { transport, driver, circuits: mut relay_client, side, handshakes, traffic, budget } =
+            built;
+        task::spawn_boxed(&executor, Account::Transport, Box::pin(driver)).detach();
+        relay_client.set_named(config.relays.iter().cloned());
+        let stream_behaviour = streams::Behaviour::default();
+        let streams = Streams::new(stream_behaviour.control(), executor.clone());
+        let browsers = Browsers::new(&handshakes, side.as_ref());
+        let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
+        behaviour.set_unread(budget);
+        let remembered = Remembered::open(config);
+        let nick = config.nick.clone().or(remembered.nick()).unwrap_or_else(|| nick_of(&local));
+        let event_bus = EventBus::default();
+        let (handle, inbox) = Handle::new(event_bus.clone());
+        let (kept, now) = (config.kept.as_ref(), Instant::now());
+        let mut seen = Seen::default();
+        let mail = Optional::new(|| {
+            let file = kept.map(|kept| &*kept.mail);
+            Mail::new(&config.mail, file, config.stdin, &mut seen, &key, &streams, &event_bus)
+        });
+        let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref()));
+        let mut node = Self {
+            swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
+            listening: Listening::new(&config.listen, now),
+            browsers,
+            connections: Connections::from_settings(
+                settings::connections(config),
+                local,
+                others(&config.bootstrap, local),
+                &streams,
+                now,
+            ),
+            rooms: Rooms::from_settings(
+                &settings::rooms(config),
+                &key,
+                nick,
+                &streams,
+                event_bus.clone(),
+                now,
+            ),
+            large: LargeValues::new(config, &streams, now),
+            traffic,
+            seen,
+            paired: Paired::open(kept),
+            pairing: Optional::new(|| Pairing::new(local, &streams)),
+            meeting: meeting::new(config, &key, side.as_ref()),
+            mail,
+            traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
+            transfers: Optional::new(|| {
+                Transfers::new(kept.map(|kept| [&*kept.transfers, &*kept.files]), &streams, &event_bus)
+            }),
+            dht: Dht::new(config, local, &streams),
+            attestor: Optional::new(|| Attestor::new(&streams, config.is_relay)),
+            tunnels,
+            reloads: Reloads::new(config),
+            remembered,
+            exposure: Exposure::new(config),
+            api: Api::new(inbox, event_bus, now),
+            timer: Timer::new(now),
+        };
+        node.begin(config)?;
+        let handle = handle.with_largest_body(node.large.largest());
+        Ok((node, handle))
+    }
+
+    fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
+        self.begin_dht();
+        self.guess_networks();
+        self.listen(config)?;
+        self.rooms.begin();
+        self.restore_mainline();
+        self.join_at_start(config)?;
+        self.begin_contacts();
+        Ok(())
+    }
+
+    /// Learns the addresses of the listeners before the node runs, so that its first invitation has them.
+    ///
+    /// # Errors
+    /// With `needs_all`, an address at which the node would have to try again.
+    pub(crate) fn settle(&mut self, needs_all: bool) -> Result<(), StartFault> {
+        if let Some((addr, why)) = self.listening.failure().filter(|_| needs_all) {
+            return Err(StartFault::Listen { addr: addr.clone(), why: why.into() });
+        }
+        while let Some(event) = self.swarm.select_next_some().now_or_never() {
+            self.on_swarm(event);
+        }
+        Ok(())
+    }
+
+    /// Runs until [`Command::Quit`](crate::compat::v0_2::api::Command::Quit), [`Handle::stop`], or until no handle is left.
+    pub async fn run(mut self) {
+        self.api.faults.make_current();
+        self.api.event_bus.emit(Event::Started(self.who_am_i()));
+        self.mail.with(|mail| mail.begin(&mut self.rooms));
+        // The short-lived node of a command may have taken them, and told nobody.
+        if features::PAIRING.is_built && self.remembered.is_interactive {
+            self.transfers.with(|transfers| transfers.repeat_offers(&self.rooms));
+        }
+        let (mut handled, mut quit, mut was_held) = (0, None, false);
+        loop {
+            self.poll();
+            if let Some(request) = self.large.take_quit() {
+                quit = Some(request);
+                if self.may_end(&mut was_held) {
+                    break;
+                }
+            }
+            let task = self.next().await;
+            // A program may run several nodes on one thread.
+            self.api.faults.make_current();
+            self.rooms.set_clocks(SystemTime::now(), Instant::now());
+            let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
+            match task {
+                Some(Task::Swarm(event)) => self.on_swarm(*event),
+                Some(Task::Request(request)) if matches!(request.command, Command::Quit) => {
+                    self.on_quit(request)
+                }
+                Some(Task::Request(request)) => self.on_request(request),
+                Some(Task::Connection(event)) => {
+                    self.connections.on_event(event, &mut self.swarm, Instant::now());
+                }
+                Some(Task::Reread(read)) => self.on_reread(read),
+                Some(Task::Traversal(event)) => self.on_traversal(event),
+                Some(Task::Transfers(event)) => {
+                    self.transfers.with(|transfers| transfers.on_event(event, &self.rooms))
+                }
+                Some(Task::Rooms(result)) => self.on_rooms(result),
+                Some(Task::Bodies(event)) => self.on_bodies(event),
+                Some(Task::Mail(input)) => self
+                    .mail
+                    .with(|mail| mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.seen))),
+                Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
+                Some(Task::Tunnel(caller, stream)) => {
+                    self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
+                }
+                Some(Task::Pairing(event)) => self.on_pairing(event),
+                Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
+                Some(Task::Dht(event)) => self.on_dht(event),
+                Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
+                None if self.may_end(&mut was_held) => break,
+                Some(Task::Timer) | None => {}
+            }
+            drop(entered);
+            // The connections are tasks beside this one, and must run even while this one is never idle.
+            handled += 1;
+            if handled % limits::EVENTS_BEFORE_YIELD == 0 {
+                future::yield_now().await;
+            }
+        }
+        self.end(quit, was_held).await;
+    }
+
+    /// Has each subsystem do what is due.
+    fn poll(&mut self) {
+        let (now, _entered) = (Instant::now(), Account::Node.enter());
+        self.poll_listening(now);
+        self.poll_contacts(now);
+        self.poll_pairing(now);
+        if self.timer.has_slept(now) {
+            self.connections.on_wake(now);
+            self.rooms.on_wake(now);
+            self.traversal.port_mapping.on_wake();
+        }
+        self.renew_webtransport(self.timer.clocks.1);
+        Account::Mail.switch();
+        self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
+        Account::Connections.switch();
+        self.poll_connections(now);
+        Account::Discovery.switch();
+        self.poll_dht(now);
+        self.poll_meeting(now);
+        Account::Nat.switch();
+        self.poll_traversal(now);
+        Account::Tunnels.switch();
+        if let Some(tunnels) = self.tunnels.get_mut() {
+            tunnels.set_seeking(self.meeting.is_on());
+            tunnels.poll(&self.rooms, now);
+        }
+        let addrs = match self.rooms.is_announcement_due(now) {
+            true => self.advertised(),
+            false => Vec::new(),
+        };
+        // Bodies pass confirmations on to the rooms, which bring references in turn.
+        Account::Bodies.switch();
+        self.poll_bodies();
+        self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
+        self.poll_bodies();
+        Account::Node.switch();
+        self.poll_faults(now);
+    }
+
+    /// Has the rooms do something, and passes on what they report.
+    fn in_rooms<T>(&mut self, run: impl FnOnce(&mut Rooms, &mut Context<'_>) -> T) -> T {
+        let _entered = Account::Rooms.enter();
+        let Api { metrics, stats, .. } = &mut self.api;
+        let mesh = &mut self.swarm.behaviour_mut().mesh;
+        let ip_of = |peer: &PeerId| self.connections.table.ip_of(peer);
+        self.rooms.set_clocks(SystemTime::now(), Instant::now());
+        let result = run(&mut self.rooms, &mut Context { mesh, metrics, stats, ip_of: &ip_of });
+        self.on_room_events();
+        result
+    }
+
+    fn listen(&mut self, config: &Config) -> Result<(), StartFault> {
+        let now = Instant::now();
+        for (place, addr) in self.listening.due(now) {
+            match self.swarm.listen_on(addr.clone()) {
+                Ok(listener) => self.listening.on_listening(place, listener),
+                // A machine without IPv6 is no reason to warn, unless the operator asked for it.
+                Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {
+                    log::info!("not listening on {addr}: {}", detail(&e));
+                    self.listening.omit(place);
+                }
+                Err(e) if is_permanent(&e) => return Err(StartFault::Listen { addr, why: detail(&e) }),
+                Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
+            }
+        }
+        for addr in &config.external {
+            self.swarm.add_external_address(addr.clone());
+        }
+        Ok(())
+    }
+
+    /// Tries the addresses again on which this node does not listen yet, or no longer.
+    fn poll_listening(&mut self, now: Instant) {
+        for (place, addr) in self.listening.due(now) {
+            match self.swarm.listen_on(addr.clone()) {
+                Ok(listener) => {
+                    self.listening.on_listening(place, listener);
+                    faults!(Kind::NotListening).end(&addr);
+                }
+                Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
+            }
+        }
+    }
+
+    fn on_listen_failure(&mut self, place: usize, addr: &Multiaddr, why: String, now: Instant) {
+        let message = format!("not listening on {addr} yet, and trying again until that works: {why}");
+        if self.listening.on_failure(place, why, now) {
+            faults!(Kind::NotListening).begin(addr, message);
+        }
+    }
+
+    fn who_am_i(&self) -> WhoAmI {
+        WhoAmI {
+            peer: *self.swarm.local_peer_id(),
+            nick: self.rooms.nick().clone(),
+            listening: self.swarm.listeners().cloned().collect(),
+            external: self.swarm.external_addresses().cloned().collect(),
+            browsers: self.swarm.behaviour().browser_addresses(*self.swarm.local_peer_id()),
+            no_webtransport: self.browsers.obstacle,
+            rooms: self.rooms.order().to_vec(),
+        }
+    }
+
+    fn stats(&self) -> Stats {
+        let [reservations, circuits] = self.swarm.behaviour().given();
+        Stats {
+            reservations,
+            circuits,
+            connections: self.swarm.network_info().connection_counters().num_established(),
+            known: self.connections.book.len() as u32,
+            routes: self.dht.routes() as u32,
+            history_bytes: self.rooms.history_bytes().try_into().unwrap_or(u32::MAX),
+            uptime: self.api.started.elapsed(),
+            ..self.api.stats.clone()
+        }
+    }
+}
+
+/// Addresses that do not name this node itself.
+fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr> {
+    let is_other = move |addr: &&Multiaddr| {
+        let is_local = peer_of(addr) == Some(local);
+        if is_local {
+            log::warn!("--bootstrap {addr} is this node itself; left out");
+        }
+        !is_local
+    };
+    addrs.iter().filter(is_other).cloned()
+}
+
+/// Connections run as tasks on `executor`.
+fn swarm_config(executor: Arc<Executor<'static>>) -> swarm::Config {
+    let spawn = move |task| task::spawn_boxed(&executor, Account::Transport, task).detach();
+    swarm::Config::with_executor(spawn)
+        .with_idle_connection_timeout(limits::IDLE_CONNECTION)
+        .with_max_negotiating_inbound_streams(limits::NEGOTIATING_STREAMS)
+}
+
+/// The nickname of a node that was given none: the end of the peer ID.
+fn nick_of(peer: &PeerId) -> Nick {
+    let id = peer.to_base58();
+    let end: String = id.chars().skip(id.len().saturating_sub(8)).collect();
+    // Base58 is printable and short, so this cannot fail; if it did, the node would still have a name.
+    end.parse().or_else(|_| "somebody".parse()).unwrap_or_else(|_| unreachable!("'somebody' is a nickname"))
+}

@@ -1,0 +1,206 @@
+//! The protocols that a node speaks, composed.
+
+use std::sync::Arc;
+
+use libp2p::{
+    Multiaddr, PeerId,
+    identity::Keypair,
+    swarm::{ConnectionId, NetworkBehaviour, behaviour::toggle::Toggle},
+};
+
+#[cfg(feature = "mdns")]
+use crate::net::discovery::mdns;
+use crate::{
+    base::{features, limits},
+    engine::settings::current::Config,
+    net::{
+        connections::{admission::Admission, table::AGENT, upkeep},
+        gossip,
+        protocols::streams,
+        relay,
+        scope::Networks,
+        transport::handshakes::Handshakes,
+        unread::Budget,
+    },
+};
+
+/// The protocols of every node.
+#[derive(NetworkBehaviour)]
+pub(super) struct Behaviour {
+    /// First, so that no other protocol sees a connection that is over the limits.
+    pub(super) admission: Admission,
+    pub(super) mesh: gossip::Behaviour,
+    pub(super) upkeep: upkeep::Behaviour,
+    pub(super) relay_client: relay::client::Behaviour,
+    /// For the protocols that exchange one stream: see [`crate::net::protocols`].
+    pub(super) streams: streams::Behaviour,
+    #[cfg(feature = "relay-server")]
+    pub(super) relay_server: Toggle<relay::server::Behaviour>,
+    #[cfg(feature = "mdns")]
+    mdns: Toggle<mdns::Behaviour>,
+}
+
+impl Behaviour {
+    /// Changes the limits of the relay, if this node is one.
+    pub(super) fn set_relay_limits(&mut self, config: &Config) {
+        if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
+            relay.set_limits(config.relay_limits);
+            self.admission.set_most(most_connections(config));
+        }
+    }
+
+    pub(super) fn new(
+        key: &Keypair,
+        config: &Config,
+        relay_client: relay::client::Behaviour,
+        streams: streams::Behaviour,
+        handshakes: Handshakes,
+    ) -> Self {
+        // The number changes with each start, so that peers notice a restart: see `mesh::Router::on_program`.
+        let agent = format!("{AGENT}{} {:08x}", env!("CARGO_PKG_VERSION"), fastrand::u32(..));
+        if features::WEBSOCKET.is_built {
+            handshakes.set_web_origins(&config.web_origins);
+        }
+        let mut admission = Admission::new(handshakes.clone(), most_connections(config));
+        admission.set_access(super::settings::access(config));
+        Self {
+            admission,
+            mesh: gossip::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes),
+            upkeep: upkeep::Behaviour::new(&key.public(), &agent, handshakes),
+            relay_client,
+            streams,
+            #[cfg(feature = "relay-server")]
+            relay_server: relay_server(key, config).into(),
+            #[cfg(feature = "mdns")]
+            mdns: config.mdns.then(|| local_discovery(key)).flatten().into(),
+        }
+    }
+
+    /// The networks of this machine. Peers in them do not count against the limits per network.
+    pub(super) fn set_networks(&mut self, networks: &Networks) {
+        self.admission.set_networks(networks.clone());
+        self.streams.set_networks(networks.clone());
+        self.upkeep.set_networks(networks.clone());
+        if let Some(relay) = self.relay_server_mut() {
+            relay.set_networks(networks.clone());
+        }
+    }
+
+    /// Where browsers reach this node, and the relays that it uses.
+    pub(super) fn browser_addresses(&self, local: PeerId) -> Vec<Multiaddr> {
+        let is_used = |relay: &PeerId| self.relay_client.reservations().is_used(relay);
+        if features::HAS_BROWSERS { self.upkeep.browsers.all(local, &is_used) } else { Vec::new() }
+    }
+
+    /// What a relay carries may wait here until it is read.
+    pub(super) fn set_unread(&mut self, budget: Arc<Budget>) {
+        if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
+            relay.set_unread(budget);
+        }
+    }
+
+    /// Whether a peer has a reservation or a circuit at this relay.
+    pub(super) fn is_served(&self, peer: &PeerId) -> bool {
+        self.relay_server().is_some_and(|relay| relay.has(peer))
+    }
+
+    /// The number of such peers.
+    pub(super) fn served(&self) -> usize {
+        self.relay_server().map_or(0, relay::server::Behaviour::holders)
+    }
+
+    /// The current numbers of reservations and circuits.
+    pub(super) fn given(&self) -> [u32; 2] {
+        self.relay_server().map_or([0; 2], relay::server::Behaviour::given)
+    }
+
+    /// Whether there is a circuit between two peers.
+    pub(super) fn joins(&self, one: PeerId, other: PeerId) -> bool {
+        self.relay_server().is_some_and(|relay| relay.joins(one, other))
+    }
+
+    /// Whether a circuit of this relay leads over a connection.
+    pub(super) fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool {
+        self.relay_server().is_some_and(|relay| relay.has_circuit_over(peer, connection))
+    }
+
+    /// The relay carries more for a connected peer in a room of this node.
+    pub(super) fn on_member(&mut self, peer: &PeerId) {
+        if let Some(relay) = self.relay_server_mut() {
+            relay.set_standing(peer, relay::server::Standing::Member);
+        }
+    }
+
+    /// Whether a private room of this node lists a connected peer.
+    pub(super) fn set_listed(&mut self, peer: PeerId, is_listed: bool) {
+        if let Some(relay) = self.relay_server_mut() {
+            relay.set_member(peer, is_listed);
+        }
+    }
+
+    /// The operator named this connected peer: it is exempt from shares and budgets of networks.
+    pub(super) fn on_named(&mut self, peer: PeerId) {
+        self.streams.on_named(peer);
+        if let Some(relay) = self.relay_server_mut() {
+            relay.set_standing(&peer, relay::server::Standing::Named);
+        }
+    }
+
+    /// Admission has to know which peers have a reservation or a circuit.
+    pub(super) fn on_relay_server(&mut self, event: relay::server::Event) {
+        match event {
+            relay::server::Event::Holds(peer) => self.admission.hold(peer),
+            relay::server::Event::Lost(peer) => self.admission.lose(peer),
+        }
+    }
+}
+
+/// The relay, if this node is one.
+#[cfg(feature = "relay-server")]
+impl Behaviour {
+    fn relay_server(&self) -> Option<&relay::server::Behaviour> {
+        self.relay_server.as_ref()
+    }
+
+    fn relay_server_mut(&mut self) -> Option<&mut relay::server::Behaviour> {
+        self.relay_server.as_mut()
+    }
+}
+
+#[cfg(not(feature = "relay-server"))]
+impl Behaviour {
+    fn relay_server(&self) -> Option<&relay::server::Behaviour> {
+        None
+    }
+
+    fn relay_server_mut(&mut self) -> Option<&mut relay::server::Behaviour> {
+        None
+    }
+}
+
+fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behaviour> {
+    let local = key.public().to_peer_id();
+    if config.is_relay {
+        return Some(relay::server::Behaviour::new(local, config.relay_limits));
+    }
+    (features::PRIVATE.is_built && config.relays_for_members)
+        .then(|| relay::server::Behaviour::for_members(local))
+}
+
+/// `None` if the machine does not allow it: the node works without mDNS.
+#[cfg(feature = "mdns")]
+fn local_discovery(key: &Keypair) -> Option<mdns::Behaviour> {
+    use crate::base::faults::{Kind, faults};
+
+    let found = mdns::Behaviour::new(key.public().to_peer_id());
+    let why = found.as_ref().err().map(|e| format!("peers on the local network cannot be found: {e}"));
+    faults!(Kind::Unavailable).set(&"mDNS", why);
+    found.ok()
+}
+
+/// How many connections there may be in all: see [`Admission`].
+fn most_connections(config: &Config) -> usize {
+    let serves = config.is_relay && features::RELAY_SERVER.is_built;
+    let most = if serves { config.relay_limits.connections() } else { limits::CONNECTIONS };
+    most as usize
+}

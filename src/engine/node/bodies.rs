@@ -1,0 +1,153 @@
+//! What the node does for large values: it passes references, commands and events to the bodies.
+
+use std::time::Instant;
+
+use async_channel::Sender;
+
+use super::Node;
+use crate::{
+    base::{
+        features::{self, Optional},
+        model::{Content, Room},
+    },
+    engine::{
+        api::current::{Answer, Body, BodyCommand, Refusal, Request, reply},
+        blobs::{Bodies, Event, View},
+        rooms::RoomEvent,
+        settings::current::Config,
+    },
+    net::{gossip, protocols::Streams},
+};
+
+/// The bodies, and what waits for them.
+pub(super) struct LargeValues {
+    bodies: Optional<Bodies, { features::HAS_LARGE as usize }>,
+    /// The body of the message that waits for a slow peer: it is not evicted meanwhile.
+    publishing: Option<Body>,
+    /// The command to end, while neighbours are fetching what this node has published.
+    quit: Option<Request>,
+}
+
+impl LargeValues {
+    pub(super) fn new(config: &Config, streams: &Streams, now: Instant) -> Self {
+        let budget = if config.plain { 0 } else { config.keep.bytes };
+        let bodies = Optional::new(|| Bodies::new(budget, config.history.as_deref(), streams, now));
+        LargeValues { bodies, publishing: None, quit: None }
+    }
+
+    pub(super) fn largest(&self) -> usize {
+        self.bodies.get().map_or(0, Bodies::largest)
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.bodies.get()?.next_timeout()
+    }
+
+    pub(super) fn next(&mut self) -> impl Future<Output = Event> {
+        self.bodies.next(Bodies::next)
+    }
+
+    pub(super) async fn end(&mut self) {
+        self.bodies.run(Bodies::end).await;
+    }
+
+    /// The command to end, once it waits for no body.
+    pub(super) fn take_quit(&mut self) -> Option<Request> {
+        self.quit.take_if(|_| !self.bodies.get().is_some_and(Bodies::is_confirming))
+    }
+}
+
+impl Node {
+    pub(super) fn on_body_command(
+        &mut self,
+        command: BodyCommand,
+        client: u32,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        let Some((bodies, view)) = self.bodies() else { return };
+        match command {
+            BodyCommand::Get(room, large) => bodies.get(room, large.id(), answer, &view),
+            BodyCommand::Hold(room, body, subject) => bodies.hold(room, body, subject, answer, view.now),
+            BodyCommand::Refused => bodies.on_refused(view.now),
+            // Another client has made the room a private one in the meantime.
+            BodyCommand::Send(room, body, _) if self.rooms.is_private(&room) && !body.is_encrypted() => {
+                reply(&answer, Err(Refusal::NotInRoom(room)));
+            }
+            BodyCommand::Send(room, body, data) => {
+                self.large.publishing = Some(body);
+                self.in_rooms(|rooms, cx| {
+                    rooms.send_message(Some(room), Content::Data(data), (client, answer), cx)
+                });
+            }
+        }
+    }
+
+    /// Answers when the neighbours have the latest `lines` of this node, and one of them has each body.
+    pub(super) fn confirm(
+        &mut self,
+        room: Option<Room>,
+        lines: u32,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        let Some((bodies, view)) = self.bodies() else { return self.rooms.confirm(room, lines, answer) };
+        match room.or_else(|| view.rooms.order().first().cloned()) {
+            Some(room) => bodies.confirm(room, lines, Some(answer), &view),
+            None => reply(&answer, Err(Refusal::NoRoom)),
+        }
+    }
+
+    /// The node ends when [`LargeValues::take_quit`] returns the request.
+    pub(super) fn on_quit(&mut self, request: Request) {
+        if let Some((bodies, view)) = self.bodies() {
+            view.rooms.order().iter().for_each(|room| bodies.confirm(room.clone(), u32::MAX, None, &view));
+        }
+        if let Some(earlier) = self.large.quit.replace(request) {
+            reply(&earlier.answer, Ok(Answer::Done));
+        }
+    }
+
+    pub(super) fn on_bodies(&mut self, event: Event) {
+        let Some((bodies, view)) = self.bodies() else { return };
+        bodies.on_event(event, &view);
+    }
+
+    pub(super) fn bodies_on_mesh(&mut self, event: &gossip::Event) {
+        if let gossip::Event::Subscribed { peer, topic } = event {
+            let Some((bodies, view)) = self.bodies() else { return };
+            bodies.on_subscribed(peer, *topic, &view);
+        }
+    }
+
+    pub(super) fn bodies_on_room(&mut self, event: &RoomEvent, now: Instant) {
+        let Some(bodies) = self.large.bodies.get_mut() else { return };
+        match event {
+            RoomEvent::Joined(room) if bodies.has_disk() => self.rooms.note_retained(room),
+            RoomEvent::Left(room) => bodies.on_left(room, now),
+            _ => {}
+        }
+    }
+
+    pub(super) fn poll_bodies(&mut self) {
+        if !features::HAS_LARGE {
+            return;
+        }
+        let references = self.rooms.take_references();
+        let Some((bodies, view)) = self.bodies() else { return };
+        references.into_iter().for_each(|reference| bodies.on_reference(reference, &view));
+        bodies.poll(&view);
+        while let Some((bodies, view)) = self.bodies()
+            && let Some((room, lines, answer)) = bodies.next_confirmed(&view)
+        {
+            self.rooms.confirm(Some(room), lines, answer);
+        }
+        if !self.rooms.is_blocked() {
+            self.large.publishing = None;
+        }
+    }
+
+    fn bodies(&mut self) -> Option<(&mut Bodies, View<'_>)> {
+        let bodies = self.large.bodies.get_mut()?;
+        let view = View { rooms: &self.rooms, mesh: &self.swarm.behaviour().mesh, now: Instant::now() };
+        Some((bodies, view))
+    }
+}

@@ -1,0 +1,124 @@
+//! The user's choice of the mainline DHT, and what invitations say of it.
+
+use async_channel::Sender;
+use libp2p::{Multiaddr, PeerId};
+
+use super::Node;
+use crate::{
+    base::{features, model::Room},
+    engine::api::current::{Answer, Refusal, reply},
+    net::{nat::report::Reachability, scope},
+};
+
+impl Node {
+    /// Whether the DHT is on. `None`: it is off, and the user may be asked.
+    pub(super) fn mainline_choice(&self) -> Option<bool> {
+        let is_on = self.meeting.is_on();
+        (is_on || self.remembered.mainline.is_some() || !self.may_use_mainline()).then_some(is_on)
+    }
+
+    fn may_use_mainline(&self) -> bool {
+        let config = &self.reloads.now;
+        features::MAINLINE.is_built && config.transports.has_quic() && !config.no_discovery
+    }
+
+    /// A yes of an earlier run holds, unless the options rule the DHT out. An option of an earlier run is no yes.
+    pub(super) fn restore_mainline(&mut self) {
+        self.remembered.inviters().iter().for_each(|(room, peer)| self.meeting.on_invitation(room, *peer));
+        if !self.may_use_mainline() {
+            return;
+        }
+        if self.remembered.on_mainline_option(self.meeting.is_on()) {
+            self.meeting.on_needed();
+        }
+        if self.remembered.mainline == Some(true) {
+            log::info!("the mainline DHT is on, as was chosen earlier; 'warren ctl mainline off' ends that");
+            self.meeting.set_on(true);
+        }
+    }
+
+    /// Answers when the choice is stored.
+    pub(super) fn choose_mainline(&mut self, is_on: bool, answer: Sender<Result<Answer, Refusal>>) {
+        if is_on && !self.may_use_mainline() && !self.meeting.is_on() {
+            let why = "the mainline DHT needs UDP and discovery; start without --tcp-only and --no-discovery";
+            return reply(&answer, Err(Refusal::Mainline(why)));
+        }
+        self.meeting.set_on(is_on);
+        self.remembered.set_mainline(is_on);
+        let state = self.mainline_answer();
+        self.remembered.file.when_written(Box::new(move |failure| {
+            reply(&answer, failure.map_or(Ok(state), |why| Err(Refusal::NotStored(why.into()))));
+        }));
+    }
+
+    pub(super) fn mainline_answer(&mut self) -> Answer {
+        let (choice, is_wanted) = (self.mainline_choice(), self.remembered.is_mainline_wanted);
+        Answer::Mainline { choice, is_wanted, is_local: self.is_local_only() }
+    }
+
+    /// The user joins by an invitation with the mark of this peer. A terminal asks by itself, if it has not yet.
+    pub(super) fn on_mark(&mut self, room: &Room, inviter: PeerId) {
+        if !features::MAINLINE.is_built || inviter == *self.swarm.local_peer_id() {
+            return;
+        }
+        if !self.rooms.is_private(room) {
+            self.meeting.on_invitation(room, inviter);
+            self.remembered.set_inviter(room, inviter);
+        }
+        if self.meeting.is_on() {
+            return;
+        }
+        self.meeting.on_needed();
+        self.remembered.is_mainline_wanted = true;
+        if !self.remembered.is_interactive || self.mainline_choice().is_some() {
+            self.rooms.report(format!(
+                "from another network, the invitation to '{room}' needs BitTorrent's DHT, which is off here; \
+                 --mainline or /mainline on turns it on"
+            ));
+        }
+    }
+
+    /// Whether no way is known by which a peer outside the local network reaches this node.
+    pub(super) fn is_local_only(&mut self) -> bool {
+        if !features::MAINLINE.is_built || self.meeting.is_on() {
+            return false;
+        }
+        let is_proven = self.exposure.is_external
+            || matches!(self.traversal.autonat.verdict(), Reachability::Reachable | Reachability::Partly);
+        let addrs = self.advertised();
+        let is_listener = |addr: &Multiaddr| self.swarm.listeners().any(|listener| listener == addr);
+        !addrs.iter().any(|addr| is_open(addr, is_proven, is_listener(addr)))
+    }
+}
+
+/// Whether an address of this node lets strangers in. What STUN has seen is behind a NAT, and a home router lets nobody
+/// in over IPv6 either, so these count only if that `is_proven`.
+fn is_open(addr: &Multiaddr, is_proven: bool, is_listener: bool) -> bool {
+    scope::next_hop(addr).is_none_or(|ip| {
+        let is_likely = ip.is_ipv4() && (is_listener || !scope::is_quic(addr));
+        scope::is_public(ip) && (is_proven || is_likely || scope::is_circuit(addr))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_some_addresses_lead_in_from_outside() {
+        let circuit = format!("/udp/1/quic-v1/p2p/{}/p2p-circuit", PeerId::random());
+        for (addr, is_proven, is_listener, wanted) in [
+            ("/ip4/192.168.1.2/tcp/1", true, true, false),
+            (&format!("/ip4/192.168.1.2{circuit}"), false, false, false),
+            (&format!("/ip4/11.0.0.1{circuit}"), false, false, true),
+            ("/ip4/11.0.0.1/udp/1/quic-v1", false, false, false),
+            ("/ip4/11.0.0.1/udp/1/quic-v1", false, true, true),
+            ("/ip4/11.0.0.1/tcp/1", false, false, true),
+            ("/ip6/2a00::1/tcp/1", false, true, false),
+            ("/ip6/2a00::1/tcp/1", true, true, true),
+            ("/dns4/home.example.net/tcp/1", false, false, true),
+        ] {
+            assert_eq!(is_open(&addr.parse().expect("valid"), is_proven, is_listener), wanted, "{addr}");
+        }
+    }
+}

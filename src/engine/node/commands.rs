@@ -1,0 +1,213 @@
+//! What the node does for each command.
+
+use std::{
+    sync::Arc,
+    time::{Instant, SystemTime},
+};
+
+use libp2p::Multiaddr;
+
+use super::Node;
+use crate::{
+    base::{accounts::Account, features, limits},
+    engine::{
+        api::current::{Answer, Command, Refusal, Request, reply},
+        directory::Directory,
+        settings,
+    },
+};
+
+impl Node {
+    pub(super) fn on_request(&mut self, Request { command, answer, client, is_remote }: Request) {
+        self.renew_webtransport(SystemTime::now());
+        if is_remote && let Some(refusal) = self.refuse_remote(&command) {
+            return reply(&answer, Err(refusal));
+        }
+        let result = match command {
+            // The caller has given up, and would never learn of the effect.
+            Command::Found(_) | Command::TakeUnread | Command::OpenStream(..) if answer.is_closed() => return,
+            Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
+                Err(Refusal::NotBuilt(features::MODERATION.noun))
+            }
+            Command::Mainline(_) | Command::MainlineChoice if !features::MAINLINE.is_built => {
+                Err(Refusal::NotBuilt(features::MAINLINE.noun))
+            }
+            Command::Pair(_) | Command::Contact(_) if !features::PAIRING.is_built => {
+                Err(Refusal::NotBuilt(features::PAIRING.noun))
+            }
+            Command::Mail(_) | Command::Typing(_) if !features::MAIL.is_built => {
+                Err(Refusal::NotBuilt(features::MAIL.noun))
+            }
+            Command::File(..) if !features::TRANSFERS.is_built => {
+                Err(Refusal::NotBuilt(features::TRANSFERS.noun))
+            }
+            Command::Tunnel(_) | Command::OpenStream(..) | Command::IsNewcomer if !features::HAS_TUNNELS => {
+                Err(Refusal::NotBuilt(features::REQUESTS.noun))
+            }
+            Command::Retained(..) if !features::MQTT.is_built => Err(Refusal::NotBuilt(features::MQTT.noun)),
+            Command::Mainline(is_on) => return self.choose_mainline(is_on, answer),
+            Command::MainlineChoice => Ok(self.mainline_answer()),
+            Command::Send { room, content } => {
+                let mut lines = vec![(content, Some(answer))];
+                while lines.len() < limits::BATCH_LINES
+                    && let Some(line) = self.api.inbox.requests.next_line(&room)
+                {
+                    lines.push(line);
+                }
+                return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, (client, None), cx));
+            }
+            Command::SendLines { room, lines } => {
+                let lines = lines.into_iter().map(|line| (line, None)).collect();
+                return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, (client, Some(answer)), cx));
+            }
+            Command::Body(command) if features::HAS_LARGE => {
+                Account::Bodies.switch();
+                return self.on_body_command(command, client, answer);
+            }
+            Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
+            Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => {
+                Ok(Arc::unwrap_or_clone(answer))
+            }
+            Command::Part(_) | Command::Chore(_) | Command::Echo(_) => Err(Refusal::LocalOnly),
+            Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
+            Command::Join(room) => self.join_named(room),
+            Command::Accept(_)
+            | Command::Invite { .. }
+            | Command::Revoke { .. }
+            | Command::Remove { .. }
+            | Command::Mute(_)
+            | Command::Unmute(_) => return self.change_stored(command, client, answer),
+            Command::Found(room) => return self.found(room, answer),
+            Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.is_founded(&room))),
+            Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
+            Command::Visit(room, inviter, sends_only) => {
+                inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
+                self.api.event_bus.visit(client, &room);
+                self.in_rooms(|rooms, cx| rooms.visit_room(room, client, sends_only, cx))
+                    .map(|()| Answer::Done)
+            }
+            Command::Listen { own, live, keep } => Ok(self.add_listener(client, own, live, keep)),
+            Command::Pair(wish) => return self.pair(wish, client, answer),
+            Command::Disconnected => {
+                self.withdraw_pairing(client);
+                self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
+                Ok(Answer::Done)
+            }
+            Command::Connect(addr) => self.connect(addr).map(|()| Answer::Done),
+            Command::Disconnect(peer) => match self.swarm.disconnect_peer_id(peer) {
+                Ok(()) => Ok(Answer::Done),
+                Err(()) => Err(Refusal::NotConnected(peer)),
+            },
+            Command::Mail(command) => {
+                Account::Mail.switch();
+                return self
+                    .mail
+                    .with(|mail| mail.on_command(command, answer, &mut self.rooms, &mut self.seen));
+            }
+            Command::Contact(command) => return self.on_contact_command(command, answer),
+            Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
+            Command::Tunnel(command) => {
+                Account::Tunnels.switch();
+                let directory = &mut Directory::new(&self.rooms, &mut self.seen);
+                return self.tunnels.with(|tunnels| tunnels.on_command(command, &answer, directory));
+            }
+            Command::OpenStream(open, failure) => {
+                return self.tunnels.with(|tunnels| tunnels.open(open, Some(failure), &answer));
+            }
+            Command::ServeStreams { service, from, calls } => match self.tunnels.get_mut() {
+                Some(tunnels) => tunnels.serve(service, from, calls, &self.rooms),
+                None => Err(Refusal::NotBuilt(features::REQUESTS.noun)),
+            },
+            Command::IsNewcomer => Ok(Answer::IsNewcomer(self.rooms.is_newcomer())),
+            Command::TakeUnread => {
+                let directory = Directory::new(&self.rooms, &mut self.seen);
+                let unread = self.mail.get_mut().and_then(|mail| mail.take_unread(&directory));
+                Ok(Answer::Inbox(unread.into_iter().collect()))
+            }
+            Command::WhoIs(name) => {
+                let directory = Directory::new(&self.rooms, &mut self.seen);
+                let nick = |peer| self.rooms.name_of(&peer).or_else(|| directory.nick_of(&peer));
+                directory.recipient(&name).map(|peer| Answer::Peer(peer, nick(peer)))
+            }
+            Command::Nick(nick) => {
+                self.remembered.set_nick(Some(&nick));
+                self.rooms.set_nick(nick);
+                Ok(Answer::Done)
+            }
+            Command::Peers => Ok(self.peers()),
+            Command::History { room, before, limit, wanted, page } => {
+                self.rooms.list_history(room, before, limit, (&wanted, page))
+            }
+            Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
+            Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
+            Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
+            Command::Rooms => {
+                Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh), self.rooms.roles()))
+            }
+            Command::File(command, details) => {
+                Account::Transfers.switch();
+                let directory = &mut Directory::new(&self.rooms, &mut self.seen);
+                return self
+                    .transfers
+                    .with(|transfers| transfers.on_command(command, details, answer, directory));
+            }
+            Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
+            Command::Stats => Ok(Answer::Stats(
+                Box::new(self.stats()),
+                self.bytes(),
+                self.api.metrics.losses(),
+                self.mainline_status(),
+            )),
+            Command::Status => Ok(self.status()),
+            Command::Nat => Ok(Answer::Nat(self.nat_info())),
+            Command::Reload => return self.reload(answer),
+            Command::Quit => Ok(Answer::Done),
+        };
+        reply(&answer, result);
+    }
+
+    pub(super) fn connect(&mut self, addr: Multiaddr) -> Result<(), Refusal> {
+        settings::dialable(&addr)
+            .map_err(String::from)
+            .and_then(|()| self.connections.dial(addr.clone(), &mut self.swarm))
+            .map_err(|why| Refusal::Dial { addr, why })
+    }
+
+    fn add_listener(&mut self, client: u32, own: bool, live: Option<bool>, keep: bool) -> Answer {
+        self.api.event_bus.listen(client, own);
+        self.api.event_bus.set_keeps(client, keep);
+        if let Some(is_live) = live {
+            self.api.event_bus.set_live(client, is_live);
+        }
+        Answer::Done
+    }
+
+    fn peers(&self) -> Answer {
+        let peers = self.connections.table.infos(|peer| self.rooms.name_of(peer));
+        let counted = peers.iter().filter(|_| features::WEB.is_built);
+        let bytes = counted.map(|info| self.traffic.of(Some(&info.peer))).collect();
+        Answer::Peers(peers, bytes)
+    }
+
+    fn bytes(&self) -> [u64; 2] {
+        if features::WEB.is_built { self.traffic.of(None) } else { [0; 2] }
+    }
+
+    fn status(&mut self) -> Answer {
+        let now = Instant::now();
+        self.connections.check_named(&self.swarm, now);
+        self.review_faults(now);
+        let faults = self.api.faults.standing(now);
+        let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
+        Answer::Status(
+            self.who_am_i(),
+            stats,
+            self.diagnosis(faults.first()),
+            self.bytes(),
+            budget,
+            self.rooms.reaches(),
+            self.mainline_status(),
+            faults,
+        )
+    }
+}

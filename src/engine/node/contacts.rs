@@ -1,0 +1,210 @@
+//! Contacts and stored rights: their commands, and what they mean for the other subsystems.
+
+use std::time::Instant;
+
+use async_channel::Sender;
+use libp2p::PeerId;
+
+use super::Node;
+use crate::{
+    base::{features, limits},
+    engine::{
+        api::current::{Answer, ContactCommand, Holder, Refusal, reply},
+        settings::{
+            FileRule, Grantee, Service,
+            contacts::{self, Right},
+        },
+    },
+};
+
+impl Node {
+    /// The contacts of earlier runs may be where they were.
+    pub(super) fn begin_contacts(&mut self) {
+        if features::PAIRING.is_built {
+            self.paired.fill(&mut self.connections.book, Instant::now());
+        }
+        self.change_rights();
+    }
+
+    pub(super) fn poll_contacts(&mut self, now: Instant) {
+        if !features::PAIRING.is_built {
+            return;
+        }
+        if std::mem::take(&mut self.paired.is_changed) {
+            self.change_rights();
+            // A new contact is the last one, and has introduced itself before it became one.
+            if let Some(peer) = self.paired.list().contacts.last().map(|contact| contact.peer) {
+                self.paired.note_addresses(peer, &self.connections.book, now);
+            }
+        }
+        if let Some(peer) = self.paired.poll(now) {
+            // It may not be connected.
+            let _ = self.swarm.disconnect_peer_id(peer);
+        }
+    }
+
+    /// Applies the names, and the rights of the configuration together with the stored ones.
+    pub(super) fn change_rights(&mut self) {
+        if !(features::HAS_TUNNELS || features::TRANSFERS.is_built) {
+            return;
+        }
+        let (list, config) = (self.paired.list(), &mut self.reloads.now);
+        let has_names = features::PAIRING.is_built && config.set_contacts(list);
+        if features::PAIRING.is_built {
+            self.rooms.set_contacts(&list.contacts);
+        }
+        let (mut ports, mut rules) = (config.tunnels.clone(), config.file_rules.clone());
+        // The first rule that fits applies, and those of `--accept-files` have the user's directories.
+        let at = rules.iter().filter(|rule| rule.is_automatic).count();
+        for (grantee, right) in list.rights.iter().filter(|_| features::PAIRING.is_built) {
+            let mut grant = |service| ports.grants.push((service, grantee.clone()));
+            match right {
+                Right::Port(port) => grant(Service::Port(*port)),
+                Right::Operator => {
+                    grant(Service::Control);
+                    grant(Service::Metrics);
+                }
+                Right::Files => {
+                    let (from, most_bytes) = (grantee.clone(), limits::FILE_BYTES);
+                    rules.insert(at, FileRule { from, most_bytes, dir: None, is_automatic: true });
+                }
+            }
+        }
+        if let Some(tunnels) = self.tunnels.get_mut() {
+            tunnels.set_config(&ports, config.source.ipv4_grants(), &self.rooms);
+            tunnels.set_forwards(&config.forwards);
+        }
+        self.transfers.with(|transfers| transfers.configure(&rules, &self.rooms));
+        if has_names {
+            self.change_access();
+        }
+    }
+
+    /// A change is answered when it is stored.
+    pub(super) fn on_contact_command(
+        &mut self,
+        command: ContactCommand,
+        asker: Sender<Result<Answer, Refusal>>,
+    ) {
+        let is_change = !matches!(command, ContactCommand::List | ContactCommand::Rights(_));
+        match self.run_contact_command(command).map(Answer::Holders) {
+            Ok(answer) if is_change => self.paired.answer_when_stored(answer, asker),
+            result => reply(&asker, result),
+        }
+    }
+
+    fn run_contact_command(&mut self, command: ContactCommand) -> Result<Vec<Holder>, Refusal> {
+        let grantee = match command {
+            ContactCommand::List => return Ok(self.holders(false)),
+            ContactCommand::Rights(None) => return Ok(self.holders(true)),
+            ContactCommand::Rights(Some(word)) => self.grantee(&word)?,
+            ContactCommand::Rename(word, name) => {
+                let (peer, secret) = self.contact(&word)?;
+                self.paired.add(name, peer, secret)?;
+                Grantee::Peer(peer)
+            }
+            ContactCommand::Remove(word) => return Ok(self.remove_contact(self.contact(&word)?.0)),
+            ContactCommand::Allow(word, rights) => {
+                let grantee = self.grantee(&word)?;
+                match &grantee {
+                    Grantee::Peer(peer) if *peer == self.rooms.local() => return Err(Refusal::Itself(*peer)),
+                    Grantee::Room(room) if !self.rooms.is_private(room) => {
+                        return Err(Refusal::NotPrivate(room.clone()));
+                    }
+                    _ => self.paired.grant_all(&grantee, &rights)?,
+                }
+                grantee
+            }
+            ContactCommand::Disallow(word, rights) => {
+                let grantee = self.grantee(&word)?;
+                let has = |right: &Right| self.paired.list().rights.contains(&(grantee.clone(), *right));
+                if let Some(right) = rights.iter().find(|right| !has(right)) {
+                    return Err(Refusal::Contact(format!(
+                        "'{word}' was not allowed '{right}'; a right in the configuration ends when you take it out and reload"
+                    )));
+                }
+                let had_files = has(&Right::Files);
+                self.paired.withdraw(&grantee, &rights);
+                if had_files {
+                    self.change_rights();
+                    self.transfers.with(|transfers| transfers.cancel(&grantee, false, &self.rooms));
+                }
+                grantee
+            }
+        };
+        Ok(vec![self.holder(grantee)])
+    }
+
+    /// Ends all that is open with a contact. Returns it if the configuration has its peer ID, and so still gives it a right.
+    fn remove_contact(&mut self, peer: PeerId) -> Vec<Holder> {
+        self.paired.remove(peer, Instant::now());
+        self.change_rights();
+        self.tunnels.with(|tunnels| tunnels.forget(peer));
+        self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), true, &self.rooms));
+        self.seen.unaddress(&peer);
+        let holder = self.holder(Grantee::Peer(peer));
+        if holder.configured.is_empty() { Vec::new() } else { vec![holder] }
+    }
+
+    /// A nickname proves nothing, so it cannot have a right.
+    fn grantee(&self, word: &str) -> Result<Grantee, Refusal> {
+        let contact = || Some(Grantee::Peer(self.paired.list().called(&contacts::name(word).ok()?)?.peer));
+        word.parse().ok().or_else(contact).ok_or_else(|| no_contact(word))
+    }
+
+    /// With its secret.
+    fn contact(&self, word: &str) -> Result<(PeerId, [u8; 32]), Refusal> {
+        let Grantee::Peer(peer) = self.grantee(word)? else { return Err(no_contact(word)) };
+        self.paired.list().get(&peer).map(|contact| (peer, contact.secret)).ok_or_else(|| no_contact(word))
+    }
+
+    /// All that have rights, or else all contacts.
+    fn holders(&self, by_rights: bool) -> Vec<Holder> {
+        let (list, config, mut holders) = (self.paired.list(), &self.reloads.now, Vec::<Holder>::new());
+        let mut add = |grantee: &Grantee| {
+            if holders.iter().all(|holder| holder.grantee != *grantee) {
+                holders.push(self.holder(grantee.clone()));
+            }
+        };
+        if by_rights {
+            list.rights.iter().for_each(|(grantee, _)| add(grantee));
+            config.tunnels.grants.iter().for_each(|(_, grantee)| add(grantee));
+            config.file_rules.iter().for_each(|rule| add(&rule.from));
+        } else {
+            list.contacts.iter().for_each(|contact| add(&Grantee::Peer(contact.peer)));
+        }
+        holders
+    }
+
+    fn holder(&self, grantee: Grantee) -> Holder {
+        let (list, config) = (self.paired.list(), &self.reloads.now);
+        let (mut rights, mut configured) = (Vec::new(), Vec::new());
+        for (_, right) in list.rights.iter().filter(|(other, _)| *other == grantee) {
+            rights.push(right.to_string());
+        }
+        for (service, _) in config.tunnels.grants.iter().filter(|(_, other)| *other == grantee) {
+            match service {
+                Service::Port(port) => configured.push(Right::Port(*port).to_string()),
+                Service::Control => configured.push(Right::Operator.to_string()),
+                _ => {}
+            }
+        }
+        if let Some(rule) = config.file_rules.iter().find(|rule| rule.from == grantee) {
+            configured.push(if rule.is_automatic { "files" } else { "offers" }.into());
+        }
+        let (name, is_connected) = match &grantee {
+            Grantee::Peer(peer) => {
+                (list.get(peer).map(|contact| contact.name.clone()), self.connections.table.has(peer))
+            }
+            Grantee::Room(_) => (None, false),
+        };
+        Holder { grantee, name, is_connected, rights, configured }
+    }
+}
+
+fn no_contact(word: &str) -> Refusal {
+    Refusal::Contact(format!(
+        "no contact is called '{word}'; 'warren contacts' lists them, 'warren pair' makes one, and 'warren ctl whois' \
+         has the peer ID of a nickname"
+    ))
+}

@@ -1,0 +1,291 @@
+//! The DHT in the node: when to look for members of its rooms, its streams and dials, and what the lookups find.
+
+use std::{io, task::Poll, time::Instant};
+
+use futures::{AsyncWriteExt as _, FutureExt as _};
+use libp2p::{
+    Multiaddr, PeerId, Stream, Swarm,
+    swarm::{DialError, dial_opts::DialOpts},
+};
+use smol::future;
+
+use super::{Node, behaviour::Behaviour};
+use crate::{
+    base::{limits, model::Room, timeout::io_timeout},
+    engine::{
+        rendezvous::{DhtQuery, Rendezvous, RoomKey},
+        settings::{DhtNetwork, current::Config},
+    },
+    net::{
+        Introduction,
+        connections::address_book::Book,
+        discovery::kademlia::{
+            self, Contact, Kademlia, Network, Refusal, Ticket,
+            wire::{self, Message, Wanted},
+        },
+        protocols::{Caller, Protocol, StreamEvent, Streams},
+        scope::{self, Networks},
+    },
+};
+
+pub(super) struct Dht {
+    /// With `--dht off`, it learns of no peer, and so does nothing.
+    kademlia: Kademlia,
+    is_on: bool,
+    is_server: bool,
+    rendezvous: Rendezvous,
+    /// The peers in the routing table, as the rendezvous knows them.
+    routes: usize,
+    protocol: Protocol<Exchanged>,
+    /// Requests of this node that are under way.
+    requests: usize,
+}
+
+/// Something that the DHT has to handle.
+pub(super) enum Event {
+    Kademlia(kademlia::Event),
+    Stream(Box<StreamEvent<Exchanged>>),
+}
+
+/// The result of a task.
+pub(super) enum Exchanged {
+    /// A request of this node has ended. `None`: it has failed.
+    Answer(Ticket, Option<Message>),
+    Request(Caller, Box<Stream>, Message),
+    /// A peer has no more requests on its stream.
+    Served,
+}
+
+impl Dht {
+    pub(super) fn new(config: &Config, local: PeerId, streams: &Streams) -> Self {
+        let dht = config.dht.unwrap_or(DhtNetwork::Private);
+        if dht == DhtNetwork::Public {
+            log::warn!(
+                "--dht public: strangers see this node's address and a hash of its rooms' names, and lookups cost far \
+                 more traffic than in the private DHT"
+            );
+        }
+        let protocol = Protocol::new(streams, kademlia::protocol(dht), limits::DHT_SERVED, false);
+        Dht {
+            kademlia: Kademlia::new(local, dht),
+            is_on: config.dht.is_some(),
+            is_server: false,
+            rendezvous: Rendezvous::new(fastrand::f64()),
+            routes: 0,
+            protocol: protocol.with_share(limits::DHT_SERVED_PER_PEER),
+            requests: 0,
+        }
+    }
+
+    /// Peers in the routing table.
+    pub(super) fn routes(&self) -> usize {
+        self.kademlia.routes()
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.rendezvous.next_due().into_iter().chain(self.kademlia.next_timeout()).min()
+    }
+
+    /// Waits for the next event. Those of Kademlia arise in the node's own turn, and so need no waker.
+    pub(super) fn next(&mut self) -> impl Future<Output = Event> {
+        future::poll_fn(|cx| match self.kademlia.events.is_empty() {
+            true => self.protocol.next().poll_unpin(cx).map(|event| Event::Stream(Box::new(event))),
+            false => Poll::Ready(Event::Kademlia(self.kademlia.events.remove(0))),
+        })
+    }
+
+    /// `meeting_point`: the name under which its members find each other.
+    pub(super) fn on_joined(&mut self, room: &Room, meeting_point: &Room, now: Instant) {
+        self.rendezvous.joined(room, RoomKey::new(meeting_point), now);
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room) {
+        if let Some(key) = self.rendezvous.left(room) {
+            self.kademlia.on_left(&key);
+        }
+    }
+
+    /// The addresses of this node have changed.
+    pub(super) fn on_moved(&mut self, now: Instant) {
+        self.rendezvous.moved(now);
+    }
+
+    pub(super) fn on_connected(&mut self, peer: &PeerId, now: Instant) {
+        self.kademlia.on_connected(peer, now);
+    }
+
+    /// A dial of a peer has failed, and the peer is not connected.
+    pub(super) fn on_dial_failure(&mut self, peer: PeerId, now: Instant) {
+        self.kademlia.on_dial_failure(peer, now);
+    }
+
+    pub(super) fn set_networks(&mut self, networks: Networks) {
+        self.kademlia.networks = networks;
+    }
+
+    /// Whether this node answers requests. In the public DHT it never does: a small machine was seen at 650 % CPU and 1
+    /// GB as a member of it.
+    pub(super) fn set_server(&mut self, is_server: bool, swarm: &Swarm<Behaviour>) {
+        if self.is_on && self.kademlia.dht == DhtNetwork::Private && self.is_server != is_server {
+            log::info!("this node is a {} of the DHT now", if is_server { "server" } else { "client" });
+            self.is_server = is_server;
+            self.protocol.offer(is_server);
+            swarm.connected_peers().for_each(|peer| self.protocol.tell_offer(*peer));
+        }
+    }
+
+    /// Writes an answer, if there is one, and reads the next request.
+    fn serve(&mut self, caller: Caller, mut stream: Box<Stream>, answer: Vec<u8>) {
+        let task = async move {
+            let exchange = wire::exchange(&mut *stream, answer, Wanted::Sender(caller.peer));
+            match io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).await {
+                Ok(Some(request)) => return Exchanged::Request(caller, stream, request),
+                // It tells the peer that its record has arrived. A failure would change nothing here.
+                Ok(None) => drop(stream.close().await),
+                Err(e) => log::debug!("a request of {} in the DHT is not answered: {e}", caller.peer),
+            }
+            Exchanged::Served
+        };
+        self.protocol.serve(caller, task, Exchanged::Served);
+    }
+}
+
+impl Node {
+    pub(super) fn begin_dht(&mut self) {
+        self.dht.kademlia.hearsay = self.connections.hearsay.clone();
+        self.dht.set_server(self.exposure.is_relay, &self.swarm);
+    }
+
+    /// Begins the queries that are due, and goes on with the others.
+    pub(super) fn poll_dht(&mut self, now: Instant) {
+        let Dht { kademlia, rendezvous, routes, .. } = &mut self.dht;
+        if *routes != kademlia.routes() {
+            *routes = kademlia.routes();
+            log::debug!("{routes} nodes of the DHT are known");
+            if *routes == 1 && self.swarm.behaviour().relay_client.reservations().is_awaited() {
+                rendezvous.hold(now + limits::DHT_PROVIDE_DELAY);
+            }
+            rendezvous.routes(*routes, now);
+        }
+        for room in self.rooms.order() {
+            rendezvous.satisfied(room, self.rooms.receiving_neighbours(room) >= limits::ROOM_NEIGHBOURS, now);
+        }
+        while let Some(query) = rendezvous.next(now) {
+            kademlia.start(query, now);
+        }
+        let (kademlia, mut wires) = Wires::of(&mut self.dht, &mut self.swarm, &mut self.connections.book);
+        kademlia.poll(&mut wires, now);
+    }
+
+    /// A peer introduces itself: it may serve the DHT.
+    pub(super) fn dht_on_identified(&mut self, peer: PeerId, info: &Introduction, now: Instant) {
+        let serves = self.dht.is_on && info.protocols.contains(&kademlia::protocol(self.dht.kademlia.dht));
+        let dialled = self.connections.table.dialled(&peer);
+        let (kademlia, mut wires) = Wires::of(&mut self.dht, &mut self.swarm, &mut self.connections.book);
+        kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut wires, now);
+    }
+
+    pub(super) fn on_dht(&mut self, event: Event) {
+        let now = Instant::now();
+        match event {
+            Event::Kademlia(kademlia::Event::Found(key, peers)) => {
+                let Some(room) = self.dht.rendezvous.room(&key).cloned() else { return };
+                log::debug!("the DHT has {} peers in room '{room}'", peers.len());
+                self.on_providers(&room, &peers, now);
+                self.connections.on_found(&room, peers, &self.rooms, &mut self.swarm, now);
+            }
+            Event::Kademlia(kademlia::Event::Done(query, succeeded)) => {
+                log::debug!("{query} has {}", if succeeded { "ended" } else { "failed" });
+                self.api.metrics.queried(matches!(query, DhtQuery::Lookup(_)), succeeded);
+                self.dht.rendezvous.done(query, succeeded, now, fastrand::f64());
+            }
+            Event::Stream(event) => match *event {
+                StreamEvent::Inbound(caller, stream) => self.dht.serve(caller, stream, Vec::new()),
+                StreamEvent::Done(Exchanged::Request(caller, stream, request)) => {
+                    self.on_dht_request(caller, stream, request, now);
+                }
+                StreamEvent::Done(Exchanged::Answer(ticket, answer)) => {
+                    self.dht.requests -= 1;
+                    self.dht.kademlia.on_answer(ticket, answer, now);
+                }
+                StreamEvent::Done(Exchanged::Served) => {}
+            },
+        }
+    }
+
+    fn on_dht_request(&mut self, caller: Caller, stream: Box<Stream>, request: Message, now: Instant) {
+        let (kademlia, wires) = Wires::of(&mut self.dht, &mut self.swarm, &mut self.connections.book);
+        let peer = caller.peer;
+        match kademlia.on_request(caller, request, &wires, now) {
+            Ok(answer) => self.dht.serve(caller, stream, answer),
+            Err(Refusal::Unfit) => {
+                log::debug!("{peer} asks the DHT for a value, or for a key that is too long")
+            }
+            Err(Refusal::TooFast) => {
+                log::info!("{peer} sends requests of the DHT without end: closing its connections");
+                // It may have disconnected in the meantime.
+                let _ = self.swarm.disconnect_peer_id(peer);
+            }
+        }
+    }
+}
+
+/// The node, as Kademlia sees it.
+struct Wires<'a> {
+    swarm: &'a mut Swarm<Behaviour>,
+    book: &'a mut Book,
+    protocol: &'a mut Protocol<Exchanged>,
+    requests: &'a mut usize,
+}
+
+impl<'a> Wires<'a> {
+    fn of(dht: &'a mut Dht, swarm: &'a mut Swarm<Behaviour>, book: &'a mut Book) -> (&'a mut Kademlia, Self) {
+        (&mut dht.kademlia, Wires { swarm, book, protocol: &mut dht.protocol, requests: &mut dht.requests })
+    }
+}
+
+impl Network for Wires<'_> {
+    fn is_connected(&self, peer: &PeerId) -> bool {
+        self.swarm.is_connected(peer)
+    }
+
+    fn dial(&mut self, (peer, addrs): Contact) -> bool {
+        match self.swarm.dial(DialOpts::peer_id(peer).addresses(addrs).build()) {
+            Ok(()) => self.book.dialing(peer),
+            // Another subsystem dials it already.
+            Err(DialError::DialPeerConditionFalse(_)) => {}
+            Err(e) => {
+                log::debug!("{peer} is not asked in the DHT: {e}");
+                return false;
+            }
+        }
+        true
+    }
+
+    fn send(&mut self, ticket: Ticket, frame: Vec<u8>, networks: &Networks) -> bool {
+        if *self.requests >= limits::DHT_REQUESTS {
+            return false;
+        }
+        *self.requests += 1;
+        let (open, wanted) = (self.protocol.open(ticket.peer), Wanted::Dialable(networks.clone()));
+        let exchange = async move { wire::exchange(&mut open.await?, frame, wanted).await };
+        self.protocol.spawn(io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).map(move |result| {
+            let answer = result.and_then(|answer| {
+                answer.or(ticket.is_record.then(Message::default)).ok_or(io::ErrorKind::UnexpectedEof.into())
+            });
+            if let Err(e) = &answer {
+                // Peers come and go, but a refused answer may be why nobody is found.
+                let level =
+                    if e.kind() == io::ErrorKind::InvalidData { log::Level::Info } else { log::Level::Debug };
+                log::log!(level, "a request to {} in the DHT failed: {e}", ticket.peer);
+            }
+            Exchanged::Answer(ticket, answer.ok())
+        }));
+        true
+    }
+
+    fn addresses(&self, is_local: bool) -> Vec<Multiaddr> {
+        let listeners = self.swarm.listeners().filter(|addr| is_local || scope::is_circuit(addr));
+        self.swarm.external_addresses().chain(listeners).cloned().collect()
+    }
+}

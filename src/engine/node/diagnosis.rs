@@ -1,0 +1,102 @@
+//! Collects the state of the hosts that the operator named, and the advice. Only on request: an idle node does
+//! nothing.
+
+use std::time::Instant;
+
+use libp2p::{Multiaddr, multiaddr::Protocol};
+
+use super::Node;
+use crate::{
+    base::faults::{Kind, StandingFault, faults},
+    engine::{
+        api::{Diagnosis, Forwarding, Picture, advice::NOTHING_TO_DO},
+        rooms::members::Members,
+    },
+    net::{
+        named_hosts::{HostState, NamedHost},
+        nat::report::Reachability,
+        scope,
+    },
+};
+
+impl Node {
+    /// The bootstrap peers, relays and STUN servers that the operator named.
+    pub(super) fn named(&self, now: Instant) -> Vec<NamedHost> {
+        let relays = self.swarm.behaviour().relay_client.reservations();
+        let stun = self.traversal.stun.named_servers(now);
+        self.connections.bootstraps.named(now).chain(relays.named(now)).chain(stun).collect()
+    }
+
+    /// `gravest`: the first of the standing faults.
+    pub(super) fn diagnosis(&mut self, gravest: Option<&StandingFault>) -> Diagnosis {
+        let addrs = self.advertised();
+        let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
+        let own = addrs.iter().find(is_public).or(addrs.first()).cloned();
+        let named = self.named(Instant::now());
+        let verdict = self.traversal.autonat.verdict();
+        let members = self.rooms.iter().map(|(_, members)| Members::iter(members).count()).sum();
+        let picture = Picture {
+            named: &named,
+            room: self.rooms.order().first(),
+            members,
+            peers: self.connections.table.len(),
+            verdict,
+            reservations: self.swarm.behaviour().relay_client.reservations().held().count(),
+            is_relay: self.exposure.is_relay,
+            forwarding: self.forwarding(),
+            own: own.map(|addr| self.with_peer_id(addr)),
+        };
+        let advice = match self.meeting_advice() {
+            Some(advice) => advice,
+            None if self.has_only_contacts() && named.iter().all(|host| host.state != HostState::Down) => {
+                format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
+            }
+            None => picture.advice(),
+        };
+        let gravest = gravest.filter(|fault| fault.kind.is_urgent() || advice.starts_with(NOTHING_TO_DO));
+        let advice = gravest.map_or(advice, |fault| fault.message.clone());
+        let uplinks = self.traversal.uplinks().map(|uplinks| uplinks.infos()).unwrap_or_default();
+        Diagnosis { named, uplinks, verdict, members, advice }
+    }
+
+    /// Whether this node is there for its contacts alone, as after `warren pair`.
+    pub(super) fn has_only_contacts(&self) -> bool {
+        !self.exposure.is_relay && self.paired.relations().next().is_some() && self.rooms.order().is_empty()
+    }
+
+    /// A relay that no peer can dial says so, once for each reason.
+    pub(super) fn warn_of_hidden_relay(&self) {
+        let why = self.forwarding().map(|advice| format!("nobody outside can dial this relay: {advice}"));
+        faults!(Kind::Unavailable).set(&"relay", why);
+    }
+
+    /// The port that has to be opened for this relay, if peers outside cannot dial it, or the router maps no port.
+    fn forwarding(&self) -> Option<Forwarding> {
+        let router = self.traversal.port_mapping.router();
+        let found = match self.traversal.autonat.verdict() {
+            _ if !self.exposure.is_relay => None,
+            Reachability::Reachable => None,
+            Reachability::Unknown if self.exposure.is_external || self.exposure.was_dialled => None,
+            Reachability::Unknown => Forwarding::needed(router?),
+            Reachability::Partly | Reachability::Unreachable => {
+                Some(router.map(Forwarding::at).unwrap_or_default())
+            }
+        }?;
+        let listeners = || self.swarm.listeners().filter(|addr| !scope::is_circuit(addr));
+        let port =
+            |port: fn(Protocol<'_>) -> Option<u16>| listeners().find_map(|addr| addr.iter().find_map(port));
+        let nats = self.traversal.stun.summaries();
+        let seen = nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip()).find(|ip| ip.is_ipv4());
+        Some(Forwarding {
+            external: found
+                .external
+                .or(seen)
+                .or(self.seen_by_mainline())
+                .or(found.own.filter(|ip| scope::is_public(*ip))),
+            tcp: port(|part| if let Protocol::Tcp(port) = part { Some(port) } else { None }),
+            udp: port(|part| if let Protocol::Udp(port) = part { Some(port) } else { None }),
+            peer: Some(*self.swarm.local_peer_id()),
+            ..found
+        })
+    }
+}

@@ -1,0 +1,572 @@
+//! Events of the swarm and of the subsystems: each is passed to the subsystems that need it.
+
+use std::{io, net::IpAddr, time::Instant};
+
+use libp2p::{
+    Multiaddr, PeerId, Stream, Swarm,
+    core::ConnectedPoint,
+    ping,
+    swarm::{ConnectionId, DialError, SwarmEvent, dial_opts::DialOpts},
+};
+
+use super::{
+    Api, Node,
+    behaviour::{Behaviour, BehaviourEvent},
+};
+use crate::{
+    base::{
+        features, limits,
+        metrics::{DialOutcome, Metrics},
+    },
+    engine::{
+        api::current::Event,
+        directory::Directory,
+        peering::{Change, Established, Network},
+        rooms,
+        settings::Grantee,
+    },
+    net::{
+        Introduction,
+        connections::{
+            dial_error,
+            table::AGENT,
+            upkeep::{self, News},
+        },
+        nat::{
+            self, Traversal, View,
+            report::{NatInfo, Reachability},
+            uplinks::Uplinks,
+        },
+        protocols::Caller,
+        relay,
+        scope::{self, Prefix},
+        transport::{self, netlink::routes::gateways},
+    },
+};
+
+/// Something that NAT traversal does with a view of the rest of the node. It adds what it wants of the node.
+type TraversalCall<'a> = dyn FnMut(&mut Traversal, &View<'_>, &mut Metrics, &mut Vec<nat::Action>) + 'a;
+
+impl Node {
+    pub(super) fn on_swarm(&mut self, event: SwarmEvent<BehaviourEvent>) {
+        let now = Instant::now();
+        match event {
+            SwarmEvent::Behaviour(event) => self.on_behaviour(event, now),
+            SwarmEvent::NewListenAddr { address, .. } => {
+                self.publish_as_relay(&address);
+                let addr = self.with_peer_id(address);
+                log::info!("listening on {addr}");
+                self.api.event_bus.emit(Event::Listening(addr));
+                self.on_listeners_changed(now);
+            }
+            SwarmEvent::ExpiredListenAddr { address, listener_id } => {
+                if self.exposure.is_relay {
+                    self.swarm.remove_external_address(&address);
+                }
+                let addr = self.with_peer_id(address);
+                log::info!("no longer listening on {addr}");
+                self.api.event_bus.emit(Event::ListeningStopped(addr));
+                if self.listening.on_expired(listener_id, now) {
+                    self.swarm.remove_listener(listener_id);
+                }
+                self.on_listeners_changed(now);
+            }
+            SwarmEvent::ListenerError { error, .. } => log::warn!("a listener reports an error: {error}"),
+            SwarmEvent::ListenerClosed { addresses, reason, .. } => {
+                self.on_listener_closed(addresses, reason)
+            }
+            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
+                self.traversal.stun.on_connection(connection_id, &endpoint, true);
+                self.connections.set_circuit_limits(&self.swarm.behaviour().relay_client.announced);
+                self.on_established(peer_id, connection_id, &endpoint, now);
+            }
+            SwarmEvent::ConnectionClosed { peer_id, connection_id, endpoint, cause, num_established } => {
+                self.traversal.stun.on_connection(connection_id, &endpoint, false);
+                let cause = cause.map_or_else(|| "closed".into(), |e| e.to_string());
+                match num_established {
+                    0 => self.on_disconnected(peer_id, cause, now),
+                    left => {
+                        log::debug!("one connection to {peer_id} closed, {left} left: {cause}");
+                        self.on_closed(peer_id, connection_id, now);
+                    }
+                }
+            }
+            SwarmEvent::NewExternalAddrCandidate { address } => self.traversal.on_observed(address),
+            SwarmEvent::ExternalAddrConfirmed { address } => {
+                log::info!("this node publishes its external address {address}");
+                self.on_moved(now);
+            }
+            SwarmEvent::Dialing { peer_id: Some(peer), .. } => self.connections.book.dialing(peer),
+            SwarmEvent::OutgoingConnectionError { peer_id, connection_id, error, .. } => {
+                self.on_dial_failure(peer_id, connection_id, &error, now);
+            }
+            SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
+                let stats = &mut self.api.stats;
+                stats.inbound_failures = stats.inbound_failures.wrapping_add(1);
+                log::debug!("connection from {send_back_addr} failed: {error}");
+            }
+            _ => {}
+        }
+    }
+
+    fn on_listener_closed(&mut self, addrs: Vec<Multiaddr>, reason: io::Result<()>) {
+        // A lost reservation is made again: that is not a problem.
+        let is_own = addrs.iter().any(|addr| !scope::is_circuit(addr));
+        for addr in addrs {
+            let addr = self.with_peer_id(addr);
+            self.api.event_bus.emit(Event::ListeningStopped(addr));
+        }
+        if is_own && let Err(e) = reason {
+            self.api.event_bus.emit(Event::Problem(format!("a listener closed: {e}")));
+        }
+    }
+
+    fn on_behaviour(&mut self, event: BehaviourEvent, now: Instant) {
+        match event {
+            BehaviourEvent::Mesh(event) => {
+                self.bodies_on_mesh(&event);
+                self.in_rooms(|rooms, cx| rooms.on_mesh(event, cx));
+            }
+            BehaviourEvent::Upkeep(upkeep::Event { peer, connection, news }) => match news {
+                News::Identified(info) => self.on_identified(peer, connection, &info, now),
+                News::Pinged(result) => {
+                    let event = ping::Event { peer, connection, result };
+                    if let Some(rtt) = self.connections.on_ping(event, &mut self.swarm) {
+                        self.api.metrics.pinged(rtt);
+                    }
+                }
+                News::Observed(_) => {}
+            },
+            // The relay answers STUN, too.
+            BehaviourEvent::RelayClient(relay::client::Event::Reserved { .. }) => self.ask_peers_for_stun(),
+            #[cfg(feature = "mdns")]
+            BehaviourEvent::Mdns(event) => match event {
+                crate::net::discovery::mdns::Event::Found { peer, addrs } => {
+                    self.connections.on_lan_peer(peer, addrs, &mut self.swarm, now);
+                }
+                crate::net::discovery::mdns::Event::Gone { peer } => self.connections.on_lan_peer_gone(peer),
+            },
+            #[cfg(feature = "relay-server")]
+            BehaviourEvent::RelayServer(event) => self.swarm.behaviour_mut().on_relay_server(event),
+            _ => {}
+        }
+    }
+
+    fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
+        self.relay_if_listed(peer);
+        self.dht.on_connected(&peer, now);
+        let (addr, is_inbound) = match endpoint {
+            ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
+            // Through a relay, the peer's address says nothing, and ours is the relay's.
+            ConnectedPoint::Listener { local_addr, .. } if endpoint.is_relayed() => {
+                (local_addr.clone().with_p2p(peer).unwrap_or_else(|addr| addr), true)
+            }
+            ConnectedPoint::Listener { send_back_addr, .. } => (self.browsers.remote(send_back_addr), true),
+        };
+        if !is_inbound {
+            self.api.stats.dials = self.api.stats.dials.wrapping_add(1);
+            self.api.metrics.dialled(DialOutcome::Connected);
+        }
+        let was_relayed = self.connections.table.is_relayed(&peer);
+        let is_requested = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
+        let established = Established { peer, id, addr: addr.clone(), is_inbound };
+        let change = self.connections.on_established(established, &self.rooms, &mut self.swarm, now);
+        let is_relayed = scope::is_circuit(&addr);
+        let is_punched = if features::MAINLINE.is_built {
+            self.forget_punched(peer, &addr, was_relayed)
+        } else {
+            was_relayed
+        };
+        // A peer that comes through a relay or a punched path could not dial this node.
+        let is_unaided = is_inbound && !is_relayed && !is_punched && !is_requested;
+        self.exposure.was_dialled |= is_inbound
+            && !is_punched
+            && scope::ip_of(&addr).is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
+        let is_private =
+            self.traversal.autonat.is_private() && !self.exposure.is_relay && !self.exposure.is_external;
+        if is_unaided && !is_private {
+            // Which others can is for them to judge, by the published addresses.
+            self.dht.set_server(true, &self.swarm);
+        }
+        let is_direct = !self.connections.table.is_relayed(&peer);
+        self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
+        let behaviour = self.swarm.behaviour_mut();
+        let is_bootstrap = self.connections.bootstraps.has(&peer);
+        let has_rights = self.tunnels.get().is_some_and(|tunnels| tunnels.names(&Grantee::Peer(peer)))
+            || self.rooms.contact_name(&peer).is_some();
+        if is_bootstrap || has_rights || behaviour.relay_client.reservations().is_named(&peer) {
+            behaviour.on_named(peer);
+        }
+        if is_bootstrap {
+            self.ask_peers_for_stun();
+        }
+        match change {
+            Change::Direct => {
+                log::info!("the connection to {peer} is direct now: {addr}");
+                self.api.event_bus.emit(Event::PathChanged { peer, addr, is_relayed });
+            }
+            Change::Connected => {
+                log::info!("connected to {peer} at {addr}");
+                let inbound = is_inbound;
+                self.api.event_bus.emit(Event::PeerConnected { peer, addr, inbound, is_relayed });
+            }
+            Change::None => {}
+        }
+    }
+
+    /// Ends an approach, and returns whether the connection took a punched path. The address book forgets such a path if
+    /// the mainline DHT can find the peer again: a dial that it does not expect can make its gateway give the port away.
+    fn forget_punched(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
+        use crate::net::connections::address_book::Source;
+        let is_punched =
+            self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics) || was_relayed;
+        let is_mapped = scope::is_quic(addr)
+            && !scope::is_circuit(addr)
+            && scope::ip_of(addr).is_some_and(scope::is_public);
+        let forgets = is_punched && is_mapped && self.meeting.is_on();
+        for source in [Source::Dialled, Source::Saved].into_iter().filter(|_| forgets) {
+            self.connections.book.forget_source(peer, Some(addr), source);
+        }
+        is_punched
+    }
+
+    /// One of several connections to a peer is closed.
+    fn on_closed(&mut self, peer: PeerId, id: ConnectionId, now: Instant) {
+        if self.connections.table.is_identified(&peer, id) {
+            self.rooms.on_connection_closed(peer, now);
+        }
+        if let Some(addr) = self.connections.on_closed(peer, id) {
+            log::info!("the connection to {peer} goes through a relay now: {addr}");
+            self.api.event_bus.emit(Event::PathChanged { peer, addr, is_relayed: true });
+            self.traversal.hole_punch.on_direct_closed(peer, now);
+        }
+    }
+
+    fn on_disconnected(&mut self, peer: PeerId, cause: String, now: Instant) {
+        log::info!("disconnected from {peer}: {cause}");
+        self.connections.on_disconnected(peer, now);
+        self.rooms.on_lost(&peer, self.swarm.behaviour().mesh.was_in_mesh(&peer));
+        self.traversal.on_disconnected(&peer);
+        self.api.event_bus.emit(Event::PeerDisconnected { peer, cause });
+    }
+
+    fn on_dial_failure(&mut self, peer: Option<PeerId>, id: ConnectionId, error: &DialError, now: Instant) {
+        let Api { stats, metrics, event_bus, .. } = &mut self.api;
+        stats.dial_failures = stats.dial_failures.wrapping_add(1);
+        metrics.dialled(dial_error::outcome(error));
+        self.traversal.hole_punch.on_dial_failure(peer, id, metrics);
+        self.traversal.uplinks().into_iter().for_each(Uplinks::suspect);
+        if let Some(peer) = &peer {
+            let cause = || dial_error::host_error(error);
+            self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &cause, now);
+            // The peer may have moved, and a dial at its old address has ended after one at its new address.
+            if !self.swarm.is_connected(peer) {
+                self.dht.on_dial_failure(*peer, now);
+            }
+        }
+        if let Some((addr, why)) = self.connections.on_dial_failure(peer, id, error, &self.rooms, now) {
+            event_bus.emit(Event::Problem(format!("no connection to {addr}: {why}")));
+        }
+    }
+
+    /// A peer introduces itself, and says which protocols it speaks.
+    fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction, now: Instant) {
+        if !self.connections.table.is_identified(&peer, id) {
+            self.mail.with(|mail| mail.on_connected(peer, now));
+        }
+        self.connections.on_introduced(peer, id, info, now);
+        self.paired.note_addresses(peer, &self.connections.book, now);
+        let behaviour = self.swarm.behaviour_mut();
+        behaviour.streams.on_identified(&peer, id);
+        if info.protocols.contains(&rooms::private::PROTOCOL) {
+            self.rooms.on_private_peer(peer);
+        }
+        // It changes with each start of a warren.
+        if info.agent_version.starts_with(AGENT) {
+            behaviour.mesh.on_program(&peer, id, &info.agent_version);
+        }
+        self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
+        self.dht_on_identified(peer, info, now);
+        if info.protocols.contains(&relay::HOP) {
+            self.on_relay_found(peer, id, info);
+        }
+    }
+
+    pub(super) fn on_rooms(&mut self, result: rooms::StreamResult) {
+        let Api { metrics, stats, .. } = &mut self.api;
+        let mesh = &mut self.swarm.behaviour_mut().mesh;
+        let table = &self.connections.table;
+        let ip_of = |peer: &PeerId| table.ip_of(peer);
+        let cx = &mut rooms::Context { mesh, metrics, stats, ip_of: &ip_of };
+        self.rooms.on_stream(result, |peer| table.has(peer), cx);
+    }
+
+    /// Passes on what the rooms report.
+    pub(super) fn on_room_events(&mut self) {
+        let now = Instant::now();
+        while let Some(event) = self.rooms.next_event() {
+            self.bodies_on_room(&event, now);
+            match &event {
+                // Its meeting point would be that of the public room of its name.
+                rooms::RoomEvent::Joined(room) if self.rooms.is_keyless(room) => {}
+                rooms::RoomEvent::Joined(room) => {
+                    self.review_relaying();
+                    self.dht.on_joined(room, &self.rooms.meeting_point(room), now);
+                }
+                rooms::RoomEvent::Left(room) => {
+                    self.review_relaying();
+                    self.dht.on_left(room);
+                }
+                rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
+                rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
+                    let mut directory = Directory::new(&self.rooms, &mut self.seen);
+                    let seen = directory.see(*peer);
+                    self.mail.with(|mail| mail.on_card(seen, card, now));
+                }
+                _ => {}
+            }
+            self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
+        }
+        if self.rooms.take_list_change() {
+            self.review_relaying();
+        }
+    }
+
+    pub(super) fn poll_connections(&mut self, now: Instant) {
+        let messages = (self.api.stats.sent, self.api.stats.delivered);
+        self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
+    }
+
+    /// The listen addresses have changed, and with them the networks in which received addresses mean something.
+    pub(super) fn on_listeners_changed(&mut self, now: Instant) {
+        let listeners: Vec<Multiaddr> = self.swarm.listeners().cloned().collect();
+        match listeners.iter().any(|addr| !scope::is_circuit(addr)) {
+            true => {
+                // A container host has hundreds, and each comes with an event of its own.
+                let mut used: Vec<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
+                used.sort_unstable();
+                self.set_networks(|ip| used.binary_search(&ip.to_canonical()).is_ok(), now);
+            }
+            false => self.guess_networks(),
+        }
+        self.traversal.on_listeners_changed(&listeners, now);
+    }
+
+    /// The same while nothing listens.
+    pub(super) fn guess_networks(&mut self) {
+        let is_local = self.listening.is_loopback();
+        self.set_networks(|ip| ip.is_loopback() == is_local, Instant::now());
+    }
+
+    /// `is_used`: whether this node listens at an address of this machine.
+    fn set_networks(&mut self, is_used: impl Fn(IpAddr) -> bool, now: Instant) {
+        let local_networks = transport::local_networks().unwrap_or_else(|e| {
+            log::warn!(
+                "the networks of this machine cannot be listed, so peers in them are not dialled: {e}"
+            );
+            Vec::new()
+        });
+        let mut used: Vec<_> = local_networks.into_iter().filter(|(ip, _)| is_used(*ip)).collect();
+        // The home's network before those of containers. Without gateways, all are equal.
+        let gateways = gateways().unwrap_or_default();
+        let has_gateway =
+            |network: Prefix| gateways.iter().flatten().any(|gateway| network.contains(gateway.ip));
+        used.sort_by_key(|(ip, len)| !has_gateway(Prefix::of(*ip, *len)));
+        let networks = self.connections.set_networks(used, self.swarm.listeners(), now);
+        self.swarm.behaviour_mut().set_networks(&networks);
+        self.dht.set_networks(networks);
+    }
+
+    /// The published addresses have changed.
+    fn on_moved(&mut self, now: Instant) {
+        self.dht.on_moved(now);
+        self.rooms.announce_soon(now);
+    }
+
+    /// Has NAT traversal do something with a view of the rest of the node, and does what it wants.
+    fn traverse(&mut self, run: &mut TraversalCall<'_>) {
+        let Self { swarm, connections, traversal, api, .. } = self;
+        let reservations = swarm.behaviour().relay_client.reservations();
+        let view = View {
+            now: Instant::now(),
+            local: *swarm.local_peer_id(),
+            connections: &connections.table,
+            networks: connections.book.networks(),
+            listeners: swarm.listeners().cloned().collect(),
+            external: swarm.external_addresses().cloned().collect(),
+            is_named: &|peer| connections.bootstraps.has(peer) || reservations.is_named(peer),
+        };
+        let mut actions = Vec::new();
+        run(traversal, &view, &mut api.metrics, &mut actions);
+        for action in actions {
+            self.act(action);
+        }
+    }
+
+    fn act(&mut self, action: nat::Action) {
+        match action {
+            nat::Action::Dial(opts) => {
+                let (peer, dial) = (opts.get_peer_id(), opts.connection_id());
+                if let Err(e) = self.swarm.dial(opts) {
+                    log::debug!("a dial for a direct connection failed at once: {e}");
+                    self.traversal.hole_punch.on_dial_failure(peer, dial, &mut self.api.metrics);
+                }
+            }
+            nat::Action::AddExternalAddress(addr) => self.swarm.add_external_address(addr),
+            nat::Action::RemoveExternalAddress(addr) => self.swarm.remove_external_address(&addr),
+            nat::Action::Announce => self.on_moved(Instant::now()),
+            nat::Action::Uplink(change) if transport::egress::IS_BUILT => {
+                self.ask_peers_for_stun();
+                if change.has_moved {
+                    let now = Instant::now();
+                    self.connections.on_other_uplink(&mut self.swarm, now);
+                    self.traversal.on_other_uplink(now);
+                }
+            }
+            nat::Action::Uplink(_) => {}
+            nat::Action::Router => self.warn_of_hidden_relay(),
+            nat::Action::Nat(summary) => self.api.event_bus.emit(Event::Nat(summary)),
+            nat::Action::Reachability { verdict, addrs } => {
+                if !self.exposure.is_relay && verdict != Reachability::Unknown {
+                    self.dht.set_server(
+                        self.exposure.is_external || verdict == Reachability::Reachable,
+                        &self.swarm,
+                    );
+                }
+                self.api.event_bus.emit(Event::Reachability { verdict, addrs });
+                self.warn_of_hidden_relay();
+            }
+        }
+    }
+
+    pub(super) fn on_traversal(&mut self, event: nat::Event) {
+        let mut event = Some(event);
+        self.traverse(&mut |traversal, view, metrics, actions| {
+            if let Some(event) = event.take() {
+                traversal.on_event(event, view, metrics, actions);
+            }
+        });
+    }
+
+    /// Does what is due, and keeps reservations unless every peer can dial this node. A port that the router maps is a
+    /// good sign, but until a peer has dialled it a reservation costs little.
+    pub(super) fn poll_traversal(&mut self, now: Instant) {
+        if self.traversal.is_due(now) {
+            self.traverse(&mut |traversal, view, _, actions| traversal.poll(view, actions));
+            if features::MAINLINE.is_built {
+                self.traverse(&mut |traversal, view, metrics, actions| {
+                    traversal.poll_approaches(view.now, metrics, actions)
+                });
+            }
+        }
+        let reservations = if self.is_dialable() { 0 } else { limits::RESERVATIONS };
+        self.swarm.behaviour_mut().relay_client.want(reservations);
+    }
+
+    /// Whether every peer can dial this node, as its operator says or as AutoNAT has found.
+    pub(super) fn is_dialable(&self) -> bool {
+        self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable()
+    }
+
+    /// How this node is reached.
+    pub(super) fn nat_info(&self) -> NatInfo {
+        NatInfo {
+            nats: self.traversal.stun.summaries(),
+            verdict: self.traversal.autonat.verdict(),
+            relays: self.swarm.behaviour().relay_client.reservations().held().collect(),
+        }
+    }
+
+    /// The addresses to announce, the best first.
+    pub(super) fn advertised(&mut self) -> Vec<Multiaddr> {
+        let mut addrs = Vec::new();
+        self.traverse(&mut |traversal, view, _, _| addrs = traversal.advertised(view));
+        addrs.truncate(limits::PRESENCE_ADDRESSES);
+        addrs
+    }
+
+    /// Asks the peers that this node depends on how they see it.
+    pub(super) fn ask_peers_for_stun(&mut self) {
+        let Self { swarm, connections, traversal, .. } = self;
+        let reservations = swarm.behaviour().relay_client.reservations();
+        let is_helpful = |peer: &PeerId| {
+            connections.bootstraps.has(peer)
+                || reservations.is_used(peer) && !reservations.is_for_members(peer)
+        };
+        let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
+        let connected = connections.table.addresses(is_helpful).map(|(_, addr)| addr);
+        // A peer that was reached by TCP has said where it has QUIC. It is believed for its own IP address only.
+        let told = connections.table.ips(is_helpful).flat_map(|(peer, ip)| {
+            let addrs = connections.book.addresses(peer).map(|(addr, _)| addr);
+            addrs.filter(move |addr| scope::ip_of(addr) == Some(ip))
+        });
+        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(told));
+    }
+
+    /// A relay publishes its listen addresses: by running it, its operator says that peers can dial it there.
+    fn publish_as_relay(&mut self, addr: &Multiaddr) {
+        let is_loopback = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
+        if self.exposure.is_relay && (!is_loopback || self.connections.book.networks().may_dial(addr)) {
+            self.swarm.add_external_address(addr.clone());
+        }
+    }
+
+    /// A peer asks where the other ends of its circuits through this relay are.
+    pub(super) fn on_attestation(&mut self, caller: Caller, stream: Stream) {
+        let Some(attestor) = self.attestor.get_mut() else { return };
+        let behaviour = self.swarm.behaviour();
+        let seen = self.connections.table.ips(|peer| behaviour.joins(caller.peer, *peer)).collect();
+        attestor.answer(caller, stream, seen);
+    }
+
+    pub(super) fn with_peer_id(&self, addr: Multiaddr) -> Multiaddr {
+        addr.with_p2p(*self.swarm.local_peer_id()).unwrap_or_else(|addr| addr)
+    }
+}
+
+impl Network for Swarm<Behaviour> {
+    fn dial(&mut self, opts: DialOpts) -> Result<(), DialError> {
+        Swarm::dial(self, opts)
+    }
+
+    fn disconnect(&mut self, peer: PeerId) {
+        // It may have disconnected in the meantime.
+        let _ = self.disconnect_peer_id(peer);
+    }
+
+    fn close(&mut self, connection: ConnectionId) {
+        self.close_connection(connection);
+    }
+
+    fn mesh(&self) -> Vec<PeerId> {
+        self.behaviour().mesh.all_mesh().copied().collect()
+    }
+
+    fn is_heard(&self, peer: &PeerId) -> bool {
+        self.behaviour().mesh.is_heard(peer)
+    }
+
+    fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool {
+        self.behaviour().mesh.is_taking(peer, connection, Instant::now())
+    }
+
+    fn is_relay_in_use(&self, peer: &PeerId) -> bool {
+        self.behaviour().relay_client.reservations().is_used(peer)
+    }
+
+    fn is_served(&self, peer: &PeerId) -> bool {
+        self.behaviour().is_served(peer)
+    }
+
+    fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool {
+        self.behaviour().has_circuit_over(peer, connection)
+    }
+
+    fn served(&self) -> usize {
+        self.behaviour().served()
+    }
+
+    fn excess(&self) -> usize {
+        self.behaviour().admission.excess()
+    }
+}

@@ -1,0 +1,145 @@
+//! The addresses to listen on. One that does not work yet is tried again until it does: the machine gets it later, by
+//! DHCP or PPPoE, or another program still uses the port. The same goes for an address that the machine loses. Pure.
+
+use std::time::{Duration, Instant};
+
+use libp2p::{Multiaddr, core::transport::ListenerId};
+
+use crate::{
+    base::{backoff::Backoff, limits},
+    net::scope,
+};
+
+/// Between attempts to listen on an address.
+const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
+
+/// The addresses that this node is to listen on, in the operator's order.
+pub(super) struct Listening(Vec<Wanted>);
+
+struct Wanted {
+    addr: Multiaddr,
+    state: ListenState,
+    /// The delay before the next attempt, if this one fails.
+    delay: Duration,
+    /// The latest error, which is reported once.
+    error: Option<String>,
+}
+
+enum ListenState {
+    Listening(ListenerId),
+    /// The next attempt is due then.
+    Waiting(Instant),
+    /// It is not needed.
+    Omitted,
+}
+
+impl Listening {
+    pub(super) fn new(addrs: &[Multiaddr], now: Instant) -> Self {
+        let wanted = |addr: &Multiaddr| Wanted {
+            addr: addr.clone(),
+            state: ListenState::Waiting(now),
+            delay: RETRY.first,
+            error: None,
+        };
+        Listening(addrs.iter().map(wanted).collect())
+    }
+
+    /// Whether only this machine can reach the node.
+    pub(super) fn is_loopback(&self) -> bool {
+        let is_loopback = |wanted: &Wanted| scope::ip_of(&wanted.addr).is_some_and(|ip| ip.is_loopback());
+        !self.0.is_empty() && self.0.iter().all(is_loopback)
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        let waiting = self.0.iter().filter_map(|wanted| match wanted.state {
+            ListenState::Waiting(due) => Some(due),
+            ListenState::Listening(_) | ListenState::Omitted => None,
+        });
+        waiting.min()
+    }
+
+    /// The addresses to try now, with their places. One of the next three methods has to follow for each.
+    pub(super) fn due(&self, now: Instant) -> Vec<(usize, Multiaddr)> {
+        let is_due = |wanted: &Wanted| matches!(wanted.state, ListenState::Waiting(due) if due <= now);
+        let all = self.0.iter().enumerate().filter(|(_, wanted)| is_due(wanted));
+        all.map(|(place, wanted)| (place, wanted.addr.clone())).collect()
+    }
+
+    pub(super) fn on_listening(&mut self, place: usize, listener: ListenerId) {
+        let wanted = &mut self.0[place];
+        (wanted.state, wanted.error) = (ListenState::Listening(listener), None);
+        wanted.delay = RETRY.first;
+    }
+
+    /// Schedules the next attempt. Returns whether the error is another one than that of the attempt before.
+    pub(super) fn on_failure(&mut self, place: usize, error: String, now: Instant) -> bool {
+        let wanted = &mut self.0[place];
+        wanted.state = ListenState::Waiting(now + RETRY.advance(&mut wanted.delay));
+        let is_new = wanted.error.as_ref() != Some(&error);
+        wanted.error = Some(error);
+        is_new
+    }
+
+    /// An address that does not work, and why.
+    pub(super) fn failure(&self) -> Option<(&Multiaddr, &str)> {
+        self.0.iter().find_map(|wanted| Some((&wanted.addr, wanted.error.as_deref()?)))
+    }
+
+    pub(super) fn omit(&mut self, place: usize) {
+        self.0[place].state = ListenState::Omitted;
+    }
+
+    /// The machine has lost an address of a listener. Returns whether that was its only one: then the listener has to be
+    /// removed, and the next attempt is due.
+    pub(super) fn on_expired(&mut self, listener: ListenerId, now: Instant) -> bool {
+        let is_lost = |wanted: &&mut Wanted| {
+            let has_one = scope::ip_of(&wanted.addr).is_some_and(|ip| !ip.is_unspecified());
+            has_one && matches!(wanted.state, ListenState::Listening(id) if id == listener)
+        };
+        let lost = self.0.iter_mut().find(is_lost);
+        lost.map(|wanted| wanted.state = ListenState::Waiting(now)).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listening(addrs: &[&str], now: Instant) -> Listening {
+        Listening::new(&addrs.iter().map(|addr| addr.parse().expect("valid")).collect::<Vec<_>>(), now)
+    }
+
+    fn places(listening: &Listening, now: Instant) -> Vec<usize> {
+        listening.due(now).into_iter().map(|(place, _)| place).collect()
+    }
+
+    #[test]
+    fn an_address_is_tried_until_it_works() {
+        let mut now = Instant::now();
+        let mut listening = listening(&["/ip4/192.0.2.1/tcp/1", "/ip6/::/tcp/1"], now);
+        listening.omit(1);
+        let mut waited = Vec::new();
+        for error in ["no address", "no address", "no address", "in use", "in use"] {
+            assert_eq!(places(&listening, now), [0]);
+            let is_new = listening.on_failure(0, error.into(), now);
+            let due = listening.next_timeout().expect("another attempt");
+            waited.push((due - now, is_new));
+            now = due;
+        }
+        let [first, most] = [limits::NAMED_RETRY_FIRST, limits::NAMED_RETRY_MOST];
+        let expected = [(first, true), (2 * first, false), (4 * first, false), (most, true), (most, false)];
+        assert_eq!(waited, expected);
+        listening.on_listening(0, ListenerId::next());
+        assert_eq!((listening.next_timeout(), places(&listening, now).len()), (None, 0));
+    }
+
+    #[test]
+    fn a_lost_address_is_tried_again_but_not_all_of_a_wildcard() {
+        let now = Instant::now();
+        let mut listening = listening(&["/ip4/192.0.2.1/tcp/1", "/ip4/0.0.0.0/tcp/2"], now);
+        let ids = [ListenerId::next(), ListenerId::next()];
+        (0..2).for_each(|place| listening.on_listening(place, ids[place]));
+        assert!(!listening.on_expired(ids[1], now) && listening.on_expired(ids[0], now));
+        assert_eq!(places(&listening, now), [0]);
+    }
+}

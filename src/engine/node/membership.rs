@@ -1,0 +1,240 @@
+//! Joining, leaving and inviting: what concerns the rooms, and the connections that they need.
+
+use async_channel::Sender;
+use libp2p::{Multiaddr, multiaddr::Protocol};
+
+use super::{Node, StartFault};
+use crate::{
+    base::{
+        features, limits,
+        model::{Invitation, Role, Room},
+    },
+    engine::{
+        api::current::{Answer, Command, Event, Refusal, reply},
+        directory::Directory,
+        rooms::Stored,
+        settings::current::Config,
+    },
+    net::{peer_of, scope::is_circuit},
+};
+
+/// What to add if a room of the configuration cannot be joined. Only the broker's has to be private.
+pub(super) fn remedy(why: &Refusal) -> &'static str {
+    match why {
+        Refusal::NotPrivate(_) if features::MQTT.is_built => {
+            "; for MQTT, give its invitation, create it with 'warren invite --private' in place of --room, or give --mqtt-public"
+        }
+        _ => "",
+    }
+}
+
+impl Node {
+    /// Joins the rooms that the options name, or else the remembered ones in place of the default one.
+    pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
+        let is_default = !config.rooms.is_empty() && !config.source.names_rooms();
+        let remembered = if is_default { self.remembered.rooms() } else { Vec::new() };
+        let is_forgotten = is_default && self.remembered.is_unattended() && self.rooms.has_private();
+        let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
+        let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
+        if let Some(lack) = lack.filter(|_| rooms.is_empty()) {
+            self.rooms.report(format!("{lack}, so this node is in no room; join one, or give --room"));
+        }
+        for room in rooms {
+            self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
+        }
+        // The first room stays the first: at a terminal, each one goes before the others.
+        if remembered.is_empty() {
+            for room in rooms.iter().chain(rooms.first()) {
+                self.remembered.on_joined(room, rooms);
+            }
+        }
+        if config.nick.is_some() {
+            self.remembered.set_nick(config.nick.as_ref());
+        }
+        config.inviters.iter().for_each(|(room, inviter)| self.on_mark(room, *inviter));
+        Ok(())
+    }
+
+    /// Names the empty file because of which the default room, a public one, would take the place of the user's.
+    pub(super) fn lack_of_rooms(&self, config: &Config) -> Option<String> {
+        let file = config.source.empty_file.as_ref()?;
+        (config.source.names_rooms() || self.rooms.has_private()).then(|| format!("'{file}' names no room"))
+    }
+
+    /// Joins a room that a reload has added.
+    pub(super) fn join_or_report(&mut self, room: &Room, config: &Config) {
+        match self.join_configured(room, config) {
+            Ok(()) => self.remembered.on_joined(room, self.rooms.order()),
+            Err(why) => {
+                self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")))
+            }
+        }
+    }
+
+    /// Joins a room of the configuration. One that stays closed is no reason not to run.
+    fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
+        let result = match config.secrets.iter().find(|(other, _)| other == room) {
+            Some((_, secret)) => self.in_rooms(|rooms, cx| {
+                let is_new = !rooms.is_private(room);
+                let room = rooms.accept_secret(room, secret, cx)?;
+                if is_new {
+                    rooms.warn_unless_stored(room);
+                }
+                Ok(())
+            }),
+            None => self.join(room.clone()),
+        };
+        match result {
+            Err(why @ (Refusal::Expired(_) | Refusal::NameTaken(_) | Refusal::NotAdmitted(_))) => {
+                self.in_rooms(|rooms, cx| rooms.hold(room, why, cx))
+            }
+            result => result,
+        }
+    }
+
+    pub(super) fn join(&mut self, room: Room) -> Result<(), Refusal> {
+        self.in_rooms(|rooms, cx| rooms.join_room(room.clone(), cx))?;
+        self.rooms.note_public(&room);
+        Ok(())
+    }
+
+    /// See [`Command::Found`].
+    pub(super) fn found(&mut self, room: Room, answer: Sender<Result<Answer, Refusal>>) {
+        match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
+            Ok(()) => {
+                let joined = self.joined(room);
+                self.rooms.answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
+            }
+            Err(refusal) => reply(&answer, Err(refusal)),
+        }
+    }
+
+    /// Carries out a command that may change a file of the store, and answers when that is written.
+    pub(super) fn change_stored(
+        &mut self,
+        command: Command,
+        client: u32,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
+        let result = match command {
+            Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
+            Command::Invite { room, role } => {
+                let name = room.as_ref().or(self.rooms.order().first());
+                let is_old = role.is_some() && name.is_some_and(|name| self.rooms.is_founded(name));
+                self.invite(room, role, client)
+                    .map(|line| Answer::Invitation(line, self.is_local_only(), is_old))
+            }
+            Command::Revoke { room, keepers } => {
+                let room = self.rooms.named(room);
+                room.and_then(|room| self.rooms.revoke_invitations(&room, keepers)).map(|()| Answer::Done)
+            }
+            Command::Remove { room, peer } => self.rooms.named(room).and_then(|room| {
+                let peer = self.directory().to_remove(&room, &peer)?;
+                self.rooms.expel(&room, &peer)
+            }),
+            Command::Mute(peer) => {
+                self.directory().to_mute(&peer).and_then(|peer| self.rooms.mute_peer(peer))
+            }
+            Command::Unmute(peer) => {
+                self.directory().to_unmute(&peer).and_then(|peer| self.rooms.unmute_peer(peer))
+            }
+            _ => Ok(Answer::Done),
+        };
+        let stored = match &result {
+            Ok(Answer::Joined { .. }) if !is_accepted => return reply(&answer, result),
+            Err(_) | Ok(Answer::Invitation(Invitation { secret: None, .. }, ..)) => {
+                return reply(&answer, result);
+            }
+            Ok(Answer::Peer(..)) => Stored::Muted,
+            Ok(_) => Stored::PrivateRooms,
+        };
+        self.rooms.answer_when_stored(stored, result, answer);
+        if is_accepted {
+            self.rooms.open_when_stored();
+        }
+    }
+
+    /// Joins a room by its name, as the user has asked.
+    pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
+        self.join(room.clone())?;
+        self.remembered.on_joined(&room, self.rooms.order());
+        Ok(self.joined(room))
+    }
+
+    pub(super) fn joined(&self, room: Room) -> Answer {
+        Answer::Joined { is_private: self.rooms.is_private(&room), room }
+    }
+
+    /// Joins the room of an invitation, and returns the name that it has here.
+    pub(super) fn accept(
+        &mut self,
+        Invitation { room, mut addrs, secret }: Invitation,
+    ) -> Result<Room, Refusal> {
+        let room = match secret {
+            Some(secret) => self.in_rooms(|rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
+            None => {
+                self.join(room.clone())?;
+                room
+            }
+        };
+        self.remembered.on_joined(&room, self.rooms.order());
+        let inviter = Invitation::take_mark(&mut addrs);
+        inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
+        let local = *self.swarm.local_peer_id();
+        for addr in addrs.iter().filter(|addr| peer_of(addr) != Some(local)) {
+            if let Err(refusal) = self.connect(addr.clone()) {
+                log::info!("an address of the invitation is left out: {refusal}");
+            }
+        }
+        // These dials fail from any other network, and the meeting or the dial through the relay says what matters.
+        if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
+            let matters = |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
+            self.connections.table.asked.retain(|_, addr| matters(addr));
+        }
+        Ok(room)
+    }
+
+    pub(super) fn invite(
+        &mut self,
+        room: Option<Room>,
+        role: Option<Role>,
+        client: u32,
+    ) -> Result<Invitation, Refusal> {
+        let room = match room {
+            // It need not exist.
+            Some(room) if role.is_some() => room,
+            room => self.rooms.named(room)?,
+        };
+        let was_founded = self.rooms.is_founded(&room);
+        let secret = self.in_rooms(|rooms, cx| rooms.invite_to(&room, role, cx))?;
+        if secret.is_some() && !was_founded {
+            self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
+        }
+        if role.is_some() {
+            self.remembered.on_joined(&room, self.rooms.order());
+        }
+        // A keeper does not even learn its name.
+        let room = if role == Some(Role::Keeper) { self.rooms.kept_name(&room) } else { room };
+        let local = *self.swarm.local_peer_id();
+        let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
+        let mut addrs = self.advertised();
+        if features::MAINLINE.is_built && self.meeting.is_on() {
+            if secret.is_none() {
+                self.meeting.on_invitation(&room, local);
+            }
+            addrs.insert(0, Protocol::P2p(local).into());
+        }
+        let addrs = addrs.into_iter().filter_map(with_peer);
+        Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
+    }
+
+    fn directory(&mut self) -> Directory<'_> {
+        Directory::new(&self.rooms, &mut self.seen)
+    }
+
+    pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
+        self.remembered.on_left(room);
+        self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
+    }
+}

@@ -1,0 +1,220 @@
+//! Pairing in the node: its command, where the other end is looked for, and what becomes of an end that was met.
+
+use std::time::Instant;
+
+use async_channel::Sender;
+use libp2p::{Multiaddr, PeerId};
+
+use super::{Node, nick_of};
+use crate::{
+    base::{
+        features, files, limits,
+        model::{Invitation, Nick, Role, Room},
+    },
+    engine::{
+        api::current::{Answer, Command, Event, PairOutcome, PairWish, Refusal, reply},
+        pairing::{self, Open, Partner},
+        rooms::Stored,
+        settings::{Grantee, contacts::Right},
+    },
+};
+
+impl Node {
+    /// Opens a pairing in place of the one that the client has, or only ends that.
+    pub(super) fn pair(
+        &mut self,
+        wish: Option<Box<PairWish>>,
+        client: u32,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        let has_room = wish.as_ref().is_some_and(|wish| wish.room.is_some());
+        let result = match wish {
+            Some(wish) => self.open_pairing(*wish, client),
+            None if self.withdraw_pairing(client) => Ok(Answer::Done),
+            None => Err(Refusal::Contact("no pairing is open".into())),
+        };
+        match has_room && result.is_ok() {
+            true => self.rooms.answer_when_stored(Stored::PrivateRooms, result, answer),
+            false => reply(&answer, result),
+        }
+    }
+
+    /// Returns whether the client had one.
+    pub(super) fn withdraw_pairing(&mut self, client: u32) -> bool {
+        self.close_pairing(&|open| open.client == client)
+            .inspect(|_| log::info!("a pairing is withdrawn"))
+            .is_some()
+    }
+
+    fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
+        let open = self.pairing.get_mut()?.close(is_meant)?;
+        self.dht.on_left(&open.meeting_point);
+        Some(open)
+    }
+
+    pub(super) fn poll_pairing(&mut self, now: Instant) {
+        if !features::PAIRING.is_built {
+            return;
+        }
+        while let Some(open) = self.close_pairing(&|open| open.has_expired(now)) {
+            let seconds = open.wish.wait.as_secs();
+            let message = match open.is_host() {
+                true => format!("nobody came within {seconds} s, and the code has expired"),
+                false => format!(
+                    "nobody answered the code within {seconds} s: it may be used or expired, or the other end is out \
+                    of reach. Two homes need the DHT (--mainline) at both ends, or a common relay (--bootstrap)"
+                ),
+            };
+            self.tell(PairOutcome {
+                number: open.number,
+                contact: None,
+                room: None,
+                is_incomplete: false,
+                message,
+            });
+        }
+        if let Some(pairing) = self.pairing.get_mut().filter(|pairing| pairing.is_seeking()) {
+            for peer in self.connections.table.peers.keys().chain(self.connections.lan_peers()) {
+                pairing.suspect(*peer, None, now);
+            }
+            pairing.poll(now);
+        }
+    }
+
+    /// Kademlia has these peers under a name, which may be the meeting point of a pairing.
+    pub(super) fn on_providers(&mut self, name: &Room, peers: &[(PeerId, Vec<Multiaddr>)], now: Instant) {
+        let Some(pairing) = self.pairing.get_mut() else { return };
+        peers.iter().for_each(|(peer, _)| pairing.suspect(*peer, Some(name), now));
+    }
+
+    pub(super) fn on_pairing(&mut self, event: pairing::Event) {
+        if !features::PAIRING.is_built {
+            return;
+        }
+        match event {
+            pairing::Event::Met(number, partner) => {
+                let Some(open) = self.close_pairing(&|open| open.number == number) else { return };
+                let mut outcome = PairOutcome {
+                    number,
+                    contact: None,
+                    room: None,
+                    is_incomplete: false,
+                    message: String::new(),
+                };
+                if let Err(refusal) = self.take_partner(&open.wish, &partner, &mut outcome) {
+                    outcome.message += &refusal.to_string();
+                    outcome.is_incomplete = true;
+                }
+                let mut stored = vec![self.paired.file().written()];
+                stored.extend(outcome.room.as_ref().and_then(|_| self.rooms.keys_written()));
+                self.pairing.with(|pairing| pairing.confirm(partner, open.is_host(), stored, outcome));
+            }
+            pairing::Event::Ended(outcome) => self.tell(outcome),
+            pairing::Event::Changed => {}
+        }
+    }
+
+    fn tell(&mut self, outcome: PairOutcome) {
+        log::info!("{}", outcome.message.replace('\n', "; "));
+        self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
+    }
+
+    fn open_pairing(&mut self, wish: PairWish, client: u32) -> Result<Answer, Refusal> {
+        let refusal = |why: &str| Refusal::Contact(why.into());
+        let made = wish.code.is_none().then(pairing::new_code).flatten();
+        let code = wish.code.clone().or(made.clone()).ok_or(refusal("the system has no random numbers"))?;
+        self.pairing
+            .get()
+            .and_then(|pairing| pairing.obstacle(&code, client))
+            .map_or(Ok(()), |why| Err(refusal(why)))?;
+        if let Some(name) = &wish.name {
+            // It may be the name of the same peer, which pairs again.
+            self.paired.check_name(name, self.paired.list().called(name).map(|contact| &contact.peer))?;
+        }
+        let mut greeting = self.own_name() + "\n";
+        wish.rights.iter().for_each(|right| greeting += &format!("{right} "));
+        if let Some(room) = &wish.room {
+            // Two ends that both name a new room would found one each.
+            if made.is_none() && !self.rooms.is_private(room) {
+                return Err(Refusal::Contact(format!(
+                    "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
+                )));
+            }
+            greeting += &format!("\n{}", self.invite(Some(room.clone()), Some(Role::Member), client)?);
+        }
+        let wait = wish.wait;
+        self.withdraw_pairing(client);
+        let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
+        let open = pairing.open(&code, wish, greeting, client);
+        self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
+        Ok(Answer::Pairing { number: open.number, code: made, wait })
+    }
+
+    /// The nickname if the user has chosen one, and otherwise the name of this machine.
+    fn own_name(&self) -> String {
+        let nick = self.rooms.nick();
+        let file = files::read_any("/proc/sys/kernel/hostname".as_ref(), limits::NICK_BYTES as u64);
+        let host = String::from_utf8(file.unwrap_or_default()).unwrap_or_default();
+        match host.trim().split('.').next().filter(|host| !host.is_empty()) {
+            Some(host) if *nick == nick_of(self.swarm.local_peer_id()) => host.into(),
+            _ => nick.to_string(),
+        }
+    }
+
+    /// Stores the contact with its rights, and joins the room to which it invites. `outcome` says how far that has come.
+    fn take_partner(
+        &mut self,
+        wish: &PairWish,
+        Partner { peer, secret, greeting, has_refused, .. }: &Partner,
+        outcome: &mut PairOutcome,
+    ) -> Result<(), Refusal> {
+        if *has_refused {
+            return Err(Refusal::Contact("the other end has refused the contact, and says why".into()));
+        }
+        let mut lines = greeting.split('\n');
+        let [nick, theirs, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
+        let nick: Nick = nick.parse().unwrap_or_else(|_| nick_of(peer));
+        let name = wish.name.clone().unwrap_or_else(|| self.paired.free_name(&nick, peer));
+        self.paired.add(name.clone(), *peer, *secret)?;
+        outcome.contact = Some((*peer, name.clone()));
+        outcome.message = format!("paired with {name} ({peer})\n");
+        let grantee = Grantee::Peer(*peer);
+        self.paired.grant_all(&grantee, &wish.rights)?;
+        // Those of an earlier pairing, too.
+        let mut ours =
+            self.paired.list().rights.iter().filter(|(to, _)| *to == grantee).map(|(_, right)| *right);
+        outcome.message += &format!("what {name} may use here: {}", listed(&mut ours));
+        let theirs =
+            listed(&mut theirs.split(' ').take(limits::PAIRING_RIGHTS).filter_map(|word| word.parse().ok()));
+        outcome.message += &format!("\nwhat {name} has granted you: {theirs}");
+        if theirs.split(", ").any(|right| right == "port 22") {
+            outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
+        }
+        if let Some(room) = &wish.room {
+            outcome.message += &format!("\n{name} is admitted to the private room {room}");
+            outcome.room = Some(room.clone());
+        }
+        if let Ok(invitation @ Invitation { secret: Some(_), .. }) = invitation.parse() {
+            outcome.message += "\n";
+            // The other end has chosen the name of the room, which must not bring its members any rights.
+            if let Some(Refusal::GrantsRights(room)) =
+                self.refuse_remote(&Command::Accept(invitation.clone()))
+                && !self.rooms.is_private(&room)
+            {
+                return Err(Refusal::GrantsRights(room));
+            }
+            let room = self.accept(invitation)?;
+            self.rooms.open_when_stored();
+            outcome.message += &format!("you are admitted to the private room {room}");
+            outcome.room = Some(room);
+        }
+        Ok(())
+    }
+}
+
+/// As `port 22, files`.
+fn listed(rights: &mut dyn Iterator<Item = Right>) -> String {
+    let word = |right| format!("{}{right}", if matches!(right, Right::Port(_)) { "port " } else { "" });
+    let words: Vec<String> = rights.map(word).collect();
+    if words.is_empty() { "nothing".into() } else { words.join(", ") }
+}

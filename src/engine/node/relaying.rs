@@ -1,0 +1,55 @@
+//! Relays among the peers, and this node as one for the members of its private rooms.
+
+use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
+
+use super::Node;
+use crate::{
+    base::features,
+    net::{Introduction, connections::table::AGENT, relay::attestation, scope},
+};
+
+const IS_BUILT: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_built;
+
+impl Node {
+    /// A connected peer offers to relay.
+    pub(super) fn on_relay_found(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction) {
+        let (behaviour, networks) = (self.swarm.behaviour_mut(), self.connections.book.networks());
+        if features::HAS_BROWSERS {
+            behaviour.upkeep.browsers.on_relay(peer, &info.listen_addrs, networks);
+        }
+        // Each `warren relay` attests, and no member does.
+        let is_member = features::PRIVATE.is_built
+            && info.agent_version.starts_with(AGENT)
+            && !info.protocols.contains(&attestation::PROTOCOL);
+        // A member may have dialled this node, from a home network with the same addresses as this one.
+        let is_public = |addr: &&Multiaddr| {
+            is_member && !scope::is_circuit(addr) && scope::ip_of(addr).is_some_and(scope::is_public)
+        };
+        let mut reported = info.listen_addrs.iter();
+        let reported = reported.clone().find(is_public).or(reported.find(|addr| networks.may_dial(addr)));
+        let addr = self.connections.table.dialled(&peer).or(reported);
+        if let Some(addr) = addr.filter(|addr| !scope::is_circuit(addr)).cloned()
+            && let Ok(addr) = addr.with_p2p(peer)
+        {
+            behaviour.relay_client.on_relay(peer, id, addr);
+            if features::PRIVATE.is_built {
+                behaviour.relay_client.set_for_members(&peer, is_member);
+            }
+        }
+    }
+
+    /// Serves a connected peer if a private room lists it, and otherwise ceases to.
+    pub(super) fn relay_if_listed(&mut self, peer: PeerId) {
+        if IS_BUILT {
+            self.swarm.behaviour_mut().set_listed(peer, self.rooms.lists(&peer));
+        }
+    }
+
+    /// The private rooms of this node or their members may have changed.
+    pub(super) fn review_relaying(&mut self) {
+        if IS_BUILT {
+            let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
+            peers.into_iter().for_each(|peer| self.relay_if_listed(peer));
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! What the user has chosen, and a restart does not forget: the answer about the mainline DHT, and with
+//! [`Config::remembers`] the nickname and the rooms.
+//!
+//! ```text
+//! warren remembered 1
+//! mainline on
+//! nick Ada L.
+//! room family
+//! room den
+//! inviter den 16Uiu2HAm...
+//! ```
+//!
+//! `mainline used` is no answer: an option had turned the DHT on, so the rooms may need it.
+
+use libp2p::PeerId;
+
+use crate::{
+    base::{
+        features, files, limits,
+        model::{Nick, Room},
+        store::StateFile,
+    },
+    engine::settings::current::Config,
+};
+
+const HEADER: &str = "warren remembered 1";
+
+#[derive(Default)]
+pub(super) struct Remembered {
+    pub(super) file: StateFile,
+    /// What the file has. Flash is not written for nothing.
+    text: String,
+    /// `None`: the user was never asked.
+    pub(super) mainline: Option<bool>,
+    /// Without an answer: the node has run with `--mainline`.
+    has_used_mainline: bool,
+    nick: Option<Nick>,
+    /// Until the user leaves them, also if a start names other rooms.
+    rooms: Vec<Room>,
+    /// For some public ones of them, the peer whose invitation had a mark. Nothing else leads there through the DHT.
+    inviters: Vec<(Room, PeerId)>,
+    /// Otherwise nickname and rooms are not used, and stay as they are.
+    is_on: bool,
+    /// A person types into this node's terminal.
+    pub(super) is_interactive: bool,
+    /// Since the last answer, a room was joined by an invitation that may need the DHT.
+    pub(super) is_mainline_wanted: bool,
+}
+
+impl Remembered {
+    pub(super) fn open(config: &Config) -> Self {
+        let mut this = Remembered::default();
+        if !features::MAINLINE.is_built && !features::HISTORY.is_built {
+            return this;
+        }
+        let path = config.kept.as_ref().map(|kept| kept.named("remembered"));
+        path.iter().for_each(|path| files::remove_leftovers(path));
+        let (file, bytes) = StateFile::open(path.as_deref(), limits::REMEMBERED_FILE_BYTES);
+        this.text = bytes.as_ref().map_or(HEADER.into(), |bytes| crate::base::text_input::decode(bytes));
+        if !this.read() {
+            file.set_damaged();
+        }
+        Remembered { file, is_on: config.remembers, is_interactive: config.is_interactive, ..this }
+    }
+
+    /// Reads what it can of the text, and returns whether that is all.
+    fn read(&mut self) -> bool {
+        let mut is_whole = self.text.starts_with(HEADER);
+        for line in self.text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
+            let understood = match line.split_once(' ').unwrap_or_default() {
+                ("mainline", word @ ("on" | "off")) => {
+                    self.mainline = Some(word == "on");
+                    Some(())
+                }
+                ("mainline", "used") => {
+                    self.has_used_mainline = true;
+                    Some(())
+                }
+                ("nick", word) => word.parse().ok().map(|nick| self.nick = Some(nick)),
+                ("room", word) if self.rooms.len() < limits::ROOMS => {
+                    word.parse().ok().map(|room| self.rooms.push(room))
+                }
+                ("inviter", words) if words.len() <= limits::ROOM_NAME_BYTES + 1 + limits::PEER_ID_CHARS => {
+                    let (room, peer) = words.split_once(' ').unwrap_or_default();
+                    room.parse().ok().zip(peer.parse().ok()).map(|pair| self.inviters.push(pair))
+                }
+                _ => None,
+            };
+            is_whole &= understood.is_some();
+        }
+        is_whole
+    }
+
+    fn is_on(&self) -> bool {
+        features::HISTORY.is_built && self.is_on
+    }
+
+    pub(super) fn nick(&self) -> Option<Nick> {
+        self.nick.clone().filter(|_| self.is_on())
+    }
+
+    pub(super) fn rooms(&self) -> Vec<Room> {
+        if self.is_on() { self.rooms.clone() } else { Vec::new() }
+    }
+
+    /// Whether the node relies on this file for its rooms, and no prompt shows in which room it is.
+    pub(super) fn is_unattended(&self) -> bool {
+        self.is_on() && !self.is_interactive
+    }
+
+    pub(super) fn inviters(&self) -> Vec<(Room, PeerId)> {
+        if self.is_on() && features::MAINLINE.is_built { self.inviters.clone() } else { Vec::new() }
+    }
+
+    pub(super) fn set_inviter(&mut self, room: &Room, peer: PeerId) {
+        if self.is_on() && self.rooms.contains(room) {
+            self.inviters.retain(|(other, _)| other != room);
+            self.inviters.push((room.clone(), peer));
+            self.save();
+        }
+    }
+
+    pub(super) fn set_mainline(&mut self, is_on: bool) {
+        (self.mainline, self.is_mainline_wanted) = (Some(is_on), false);
+        self.save();
+    }
+
+    /// `is_on`: an option turns the DHT on, which holds for one start. Returns whether this start lacks the option that
+    /// an earlier one had, so that the user should be asked.
+    pub(super) fn on_mainline_option(&mut self, is_on: bool) -> bool {
+        if !self.is_on() || self.mainline.is_some() {
+            return false;
+        }
+        if is_on {
+            self.has_used_mainline = true;
+            self.save();
+        }
+        self.is_mainline_wanted = self.has_used_mainline && !is_on;
+        self.is_mainline_wanted
+    }
+
+    pub(super) fn set_nick(&mut self, nick: Option<&Nick>) {
+        if self.is_on() {
+            self.nick = nick.cloned();
+            self.save();
+        }
+    }
+
+    /// `joined`: all rooms that the node is in. At a terminal, typed lines go to this room now, and so they do after a
+    /// restart. Programs rely on the order in which they have joined.
+    pub(super) fn on_joined(&mut self, room: &Room, joined: &[Room]) {
+        if !self.is_on() || !self.is_interactive && self.rooms.contains(room) {
+            return;
+        }
+        let is_full = self.rooms.len() >= limits::ROOMS && !self.rooms.contains(room);
+        self.rooms.retain(|other| other != room && (!is_full || joined.contains(other)));
+        self.rooms.insert(if self.is_interactive { 0 } else { self.rooms.len() }, room.clone());
+        self.save();
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room) {
+        if self.is_on() {
+            self.rooms.retain(|other| other != room);
+            self.save();
+        }
+    }
+
+    fn save(&mut self) {
+        let mut text = format!("{HEADER}\n");
+        let mut line = |name: &str, value: &str| text.extend([name, value, "\n"]);
+        match self.mainline {
+            Some(is_on) => line("mainline ", if is_on { "on" } else { "off" }),
+            None if self.has_used_mainline => line("mainline ", "used"),
+            None => {}
+        }
+        self.nick.iter().for_each(|nick| line("nick ", nick.as_str()));
+        self.rooms.iter().for_each(|room| line("room ", room.as_str()));
+        self.inviters.retain(|(room, _)| self.rooms.contains(room));
+        self.inviters.iter().for_each(|(room, peer)| line("inviter ", &format!("{room} {peer}")));
+        if text != self.text {
+            self.file.write(text.clone().into_bytes());
+            self.text = text;
+        }
+    }
+}
+
+#[cfg(feature = "history")]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rooms(names: &[&str]) -> Vec<Room> {
+        names.iter().map(|name| name.parse().expect("valid")).collect()
+    }
+
+    fn read(text: &str) -> (Remembered, bool) {
+        let mut read = Remembered { text: text.into(), is_on: true, ..Remembered::default() };
+        let is_whole = read.read();
+        (read, is_whole)
+    }
+
+    #[test]
+    fn a_damaged_line_costs_only_itself_and_is_never_a_yes() {
+        let (read, is_whole) =
+            read("warren remembered 1\nmainline o\nroom a b\nnick Ada L.\n\u{fffd}\nroom den\n");
+        assert!(!is_whole && read.mainline.is_none());
+        assert_eq!((read.rooms(), read.nick()), (rooms(&["den"]), "Ada L.".parse().ok()));
+    }
+
+    #[test]
+    fn a_terminal_returns_to_its_last_room_and_a_service_to_its_first() {
+        let joined = rooms(&["den", "attic", "hall"]);
+        for (is_interactive, wanted) in [(true, ["attic", "hall", "den"]), (false, ["den", "attic", "hall"])]
+        {
+            let mut before = Remembered { is_on: true, is_interactive, ..Remembered::default() };
+            [0, 1, 2, 1].into_iter().for_each(|at| before.on_joined(&joined[at], &joined));
+            let (after, is_whole) = read(&before.text);
+            assert_eq!((after.rooms(), is_whole), (rooms(&wanted), true));
+        }
+    }
+
+    #[test]
+    #[cfg(feature = "mainline")]
+    fn the_latest_inviter_is_kept_for_as_long_as_its_room() {
+        let (joined, peer) = (rooms(&["den", "attic"]), PeerId::random());
+        let mut before = Remembered { is_on: true, ..Remembered::default() };
+        for room in &joined {
+            before.on_joined(room, &joined);
+            before.set_inviter(room, PeerId::random());
+        }
+        before.set_inviter(&joined[0], peer);
+        before.on_left(&joined[1]);
+        assert_eq!(read(&before.text).0.inviters(), [(joined[0].clone(), peer)]);
+    }
+
+    #[test]
+    fn rooms_of_earlier_starts_make_way_when_there_are_too_many() {
+        let all: Vec<Room> = (0..=limits::ROOMS).map(|n| n.to_string().parse().expect("valid")).collect();
+        let mut remembered = Remembered { is_on: true, ..Remembered::default() };
+        let joined = &all[limits::ROOMS - 1..];
+        all.iter().for_each(|room| remembered.on_joined(room, joined));
+        assert_eq!(remembered.rooms(), joined);
+    }
+}

@@ -1,0 +1,34 @@
+//! What the web page and operators may do. They do not have the rights of the node's user on its machine.
+
+use super::Node;
+use crate::{
+    base::features,
+    engine::{
+        api::current::{Command, FileCommand, Refusal},
+        settings::current::Grantee,
+    },
+};
+
+impl Node {
+    /// Why the page or an operator must not give this command. An invitation to a room whose members have rights would grant
+    /// them, and so would another room under that name.
+    pub(super) fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
+        let room = match command {
+            Command::File(FileCommand::Send { .. }, _) if features::HAS_LEASES => {
+                return Some(Refusal::File(
+                    "the page and operators cannot name a path on the node's machine; use send_copy".into(),
+                ));
+            }
+            _ if !command.is_open() => return Some(Refusal::LocalOnly),
+            _ if !features::HAS_LEASES => return None,
+            Command::Invite { room, .. } => room.as_ref().or(self.rooms.order().first())?,
+            Command::Accept(invitation) => &invitation.room,
+            _ => return None,
+        };
+        let members = Grantee::Room(room.clone());
+        let has_rights = self.tunnels.get().is_some_and(|tunnels| tunnels.names(&members))
+            || self.reloads.now.file_rules.iter().any(|rule| rule.from == members)
+            || self.paired.names(&members);
+        has_rights.then(|| Refusal::GrantsRights(room.clone()))
+    }
+}

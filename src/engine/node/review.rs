@@ -1,0 +1,33 @@
+//! Looks for the standing faults that follow from the state of rooms and hosts, and for the ends that no event announces.
+
+use std::time::Instant;
+
+use super::Node;
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        limits,
+    },
+    engine::api::advice::remedy,
+    net::named_hosts::{HostState, NamedHost},
+};
+
+impl Node {
+    pub(super) fn poll_faults(&mut self, now: Instant) {
+        if self.rooms.take_unreviewed() || now >= self.api.reviewed + limits::FAULT_REVIEW {
+            self.review_faults(now);
+        }
+    }
+
+    /// Brings the list up to date.
+    pub(super) fn review_faults(&mut self, now: Instant) {
+        self.api.reviewed = now;
+        self.api.faults.probe(now);
+        self.rooms.review_faults();
+        self.warn_of_hidden_relay();
+        let is_down =
+            |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
+        let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));
+        faults!(Kind::HostDown).set_all(self.named(now).into_iter().filter(is_down).map(fault).collect());
+    }
+}

@@ -1,0 +1,64 @@
+//! What each subsystem gets of the configuration.
+
+use crate::{
+    engine::{
+        rooms,
+        settings::current::{Config, IdentitySource},
+    },
+    net::{
+        connections::{self, access::AccessLists},
+        nat,
+    },
+};
+
+pub(crate) fn access(config: &Config) -> AccessLists {
+    AccessLists::from_lists(&config.allow, &config.deny, &config.bootstrap, &config.relays)
+}
+
+pub(crate) fn connections(config: &Config) -> connections::Settings<'_> {
+    connections::Settings {
+        access: access(config),
+        lan: &config.lan,
+        is_static: config.no_discovery,
+        book_file: config.kept.as_ref().filter(|_| !config.no_discovery).map(|kept| kept.peers.as_path()),
+    }
+}
+
+pub(crate) fn nat(config: &Config) -> nat::Settings<'_> {
+    nat::Settings {
+        listen: &config.listen,
+        external: &config.external,
+        transports: config.transports,
+        is_relay: config.is_relay,
+        portmap: config.portmap,
+        stun_servers: &config.stun_servers,
+        relays: &config.relays,
+        bootstrap: &config.bootstrap,
+    }
+}
+
+pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
+    let kept = config.kept.as_ref();
+    rooms::Settings {
+        plain: config.plain,
+        keep: config.keep,
+        history_dir: config.history.as_deref(),
+        clock_file: kept.map(|kept| kept.clock.as_path()),
+        muted_file: kept.map(|kept| kept.muted.as_path()),
+        private_file: config.private_rooms.as_deref(),
+        name_notes: config.name_notes.clone(),
+        owns_files: kept.is_some(),
+        state_key: match &config.identity {
+            IdentitySource::State(key) => Some(key),
+            _ => None,
+        },
+        deny: &config.deny,
+        author_rate: config.author_rate,
+        has_typing: config.mail.has_typing,
+        logs_problems: config.json || !config.stdin,
+        never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| &mqtt.room),
+        mqtt_room: config.mqtt.as_ref().map(|mqtt| &mqtt.room),
+        publish: &config.publish,
+        batch_texts: &config.batch_texts,
+    }
+}

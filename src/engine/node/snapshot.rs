@@ -1,0 +1,90 @@
+//! Puts together the [`Snapshot`] that a face asks for.
+
+use std::time::Instant;
+
+use libp2p::{Multiaddr, multiaddr::Protocol};
+
+use super::Node;
+use crate::{
+    base::model::Room,
+    engine::api::{By, RoomInfo, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest},
+    net::{connections::table::ConnectionTable, nat::report::Reachability, scope},
+};
+
+/// Answers a face that asks for a snapshot.
+pub(super) fn answer(node: &Node, request: SnapshotRequest) {
+    let stun = node.traversal.stun.counts();
+    // The face may have ended.
+    let _ = request.try_send(SnapshotAnswer { snapshot: Box::new(snapshot(node)), stun });
+}
+
+fn snapshot(node: &Node) -> Snapshot {
+    let mesh = &node.swarm.behaviour().mesh;
+    let received = |room: &Room| node.rooms.subscription(room).map_or((0, 0), |topic| mesh.received(topic));
+    let in_room = |RoomInfo { room, members, mesh, .. }: RoomInfo| RoomSnapshot {
+        counts: node.api.metrics.room(&room, received(&room)),
+        members: members.len() as u64,
+        mesh: mesh as u64,
+        room,
+    };
+    let (connections, peers) = connections(&node.connections.table);
+    Snapshot {
+        rooms: node.rooms.infos(mesh).into_iter().map(in_room).collect(),
+        connections,
+        peers,
+        rtt: node.api.metrics.rtt(),
+        dials: node.api.metrics.dials(),
+        punches: node.api.metrics.punches(),
+        recalls: node.api.metrics.recalls(),
+        queries: node.api.metrics.queries(),
+        reservations_held: node.swarm.behaviour().relay_client.reservations().held().count() as u64,
+        missed_events: node.api.event_bus.missed(),
+        stats: node.stats(),
+        reachability: reachability(node.traversal.autonat.verdict()),
+        nats: node.traversal.stun.summaries(),
+        named: node.named(Instant::now()),
+        stun: None,
+    }
+}
+
+/// Connections, and peers by the best of theirs. Each combination of labels is there, if only with 0.
+fn connections(table: &ConnectionTable) -> (By<2>, By<3>) {
+    let (mut connections, mut peers) = (By::new(), By::new());
+    for path in ["direct", "relayed"] {
+        for transport in ["quic", "tcp"] {
+            connections.push(([transport, path], 0));
+            peers.push(([transport, path, "inbound"], 0));
+            peers.push(([transport, path, "outbound"], 0));
+        }
+    }
+    for (is_inbound, addrs) in table.connections() {
+        let direction = if is_inbound { "inbound" } else { "outbound" };
+        let pairs: Vec<[&'static str; 2]> = addrs.map(transport_and_path).collect();
+        for pair in &pairs {
+            count(&mut connections, *pair);
+        }
+        // In the order of the words the best comes first: "direct" and "quic".
+        if let Some([transport, path]) = pairs.into_iter().min_by_key(|[transport, path]| (*path, *transport))
+        {
+            count(&mut peers, [transport, path, direction]);
+        }
+    }
+    (connections, peers)
+}
+
+/// Transport and path of a connection with this address. Through a relay it is the transport to the relay.
+fn transport_and_path(addr: &Multiaddr) -> [&'static str; 2] {
+    let is_quic = addr.iter().any(|part| part == Protocol::QuicV1);
+    let path = if scope::is_circuit(addr) { "relayed" } else { "direct" };
+    [if is_quic { "quic" } else { "tcp" }, path]
+}
+
+fn count<const N: usize>(by: &mut By<N>, words: [&'static str; N]) {
+    if let Some((_, number)) = by.iter_mut().find(|(other, _)| *other == words) {
+        *number += 1;
+    }
+}
+
+fn reachability(verdict: Reachability) -> By<1> {
+    Reachability::ALL.into_iter().map(|other| ([other.word()], u64::from(other == verdict))).collect()
+}

@@ -1,0 +1,136 @@
+//! What the node waits for: an event of one of its subsystems, a command, or the time.
+
+use std::{
+    pin::{Pin, pin},
+    task::Poll,
+    time::Instant,
+};
+
+use futures::{FutureExt, StreamExt};
+use libp2p::{Stream, swarm::SwarmEvent};
+use smol::future;
+
+use super::{Node, behaviour::BehaviourEvent, reload};
+use crate::{
+    base::accounts::Account,
+    engine::{
+        api::{
+            self,
+            current::{Request, SnapshotRequest},
+        },
+        direct,
+        pairing::Pairing,
+        peering, rooms, transfers,
+        tunnels::Tunnels,
+    },
+    net::{nat, protocols::Caller, relay::Attestor},
+};
+
+/// One thing to handle.
+pub(super) enum Task {
+    Swarm(Box<SwarmEvent<BehaviourEvent>>),
+    Request(Request),
+    Connection(peering::Event),
+    Reread(reload::Reread),
+    Traversal(nat::Event),
+    Transfers(transfers::Event),
+    Rooms(rooms::StreamResult),
+    Bodies(crate::engine::blobs::Event),
+    Mail(direct::Input),
+    Attestation(Caller, Stream),
+    Tunnel(Caller, Box<Stream>),
+    Pairing(crate::engine::pairing::Event),
+    Meeting(crate::engine::meeting::Event),
+    Dht(super::dht::Event),
+    Snapshot(SnapshotRequest),
+    Timer,
+}
+
+impl Task {
+    /// To whom the memory belongs that handling it takes.
+    pub(super) fn account(&self) -> Account {
+        match self {
+            Task::Swarm(_) | Task::Connection(_) => Account::Connections,
+            Task::Traversal(_) | Task::Attestation(..) => Account::Nat,
+            Task::Transfers(_) => Account::Transfers,
+            Task::Rooms(_) => Account::Rooms,
+            Task::Bodies(_) => Account::Bodies,
+            Task::Mail(_) => Account::Mail,
+            Task::Tunnel(..) => Account::Tunnels,
+            Task::Meeting(_) | Task::Dht(_) => Account::Discovery,
+            _ => Account::Node,
+        }
+    }
+}
+
+impl Node {
+    /// Waits for the next thing to handle. `None`: end, because that was asked for or no handle is left.
+    pub(super) async fn next(&mut self) -> Option<Task> {
+        let due = self.next_timeout();
+        let Self { swarm, api, timer, .. } = self;
+        timer.delay.set(due);
+        timer.expected = due.map(|due| due.max(timer.clocks.0));
+        let is_blocked = self.rooms.is_blocked();
+        let inbox = &mut api.inbox;
+        let swarm = async {
+            Some(Task::Swarm(Box::new(Account::Transport.charging(swarm.select_next_some()).await)))
+        };
+        let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
+        let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
+            (Account::Node, pin!((&mut timer.delay).map(|()| Task::Timer))),
+            (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
+            (Account::Node, pin!(self.reloads.read().map(Task::Reread))),
+            (Account::Nat, pin!(self.traversal.next().map(Task::Traversal))),
+            (Account::Transfers, pin!(self.transfers.next(transfers::Transfers::next).map(Task::Transfers))),
+            (Account::Rooms, pin!(self.rooms.next().map(Task::Rooms))),
+            (Account::Bodies, pin!(self.large.next().map(Task::Bodies))),
+            (Account::Mail, pin!(self.mail.next(direct::Mail::next).map(Task::Mail))),
+            (
+                Account::Nat,
+                pin!(
+                    self.attestor
+                        .next(Attestor::next)
+                        .map(|(asker, stream)| Task::Attestation(asker, stream))
+                ),
+            ),
+            (Account::Node, pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot))),
+            (
+                Account::Tunnels,
+                pin!(self.tunnels.next(Tunnels::next).map(|(caller, stream)| Task::Tunnel(caller, stream))),
+            ),
+            (Account::Node, pin!(self.pairing.next(Pairing::next).map(Task::Pairing))),
+            (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
+            (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
+            // Last, since strangers can keep it busy.
+            (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
+        ];
+        let rest = future::poll_fn(|cx| {
+            let _entered = Account::Node.enter();
+            let mut polls = others.iter_mut().map(|(account, other)| {
+                account.switch();
+                other.as_mut().poll(cx)
+            });
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending).map(Some)
+        });
+        let stop = async { inbox.stop.recv().await.ok().and(None) };
+        // The race is decided at random when several are ready: neither faces nor network starve.
+        future::or(stop, future::race(swarm, future::race(request, rest))).await
+    }
+
+    fn next_timeout(&self) -> Option<Instant> {
+        let all = [
+            self.listening.next_timeout(),
+            self.connections.next_timeout(),
+            self.rooms.next_timeout(Instant::now()),
+            self.large.next_timeout(),
+            self.mail.get().and_then(direct::Mail::next_timeout),
+            self.traversal.next_timeout(),
+            self.dht.next_timeout(),
+            self.tunnels.get().and_then(Tunnels::next_timeout),
+            self.meeting.next_timeout(),
+            self.paired.next_timeout(),
+            self.pairing.get().and_then(Pairing::next_timeout),
+        ];
+        all.into_iter().flatten().min()
+    }
+}

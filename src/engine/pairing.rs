@@ -1,0 +1,277 @@
+//! Pairing: two nodes that have the same short code become contacts.
+//!
+//! The *host* makes the code and waits. The *guest* is given it, and asks every peer that may be the host: those that are
+//! connected, those of the local network, and those that Kademlia has under a key that follows from the code.
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+mod wire;
+
+use std::{
+    io,
+    sync::{Arc, Weak},
+    time::{Instant, SystemTime},
+};
+
+use async_channel::Receiver;
+use libp2p::{PeerId, Stream};
+
+use self::wire::{End, Met, PROTOCOL};
+use crate::{
+    base::{
+        flat::FlatMap,
+        limits,
+        model::{
+            Room,
+            code::Code,
+            relation::{Relation, With},
+        },
+        random,
+        timeout::io_timeout,
+    },
+    engine::api::current::{PairOutcome, PairWish, Refusal},
+    net::protocols::{Protocol, StreamEvent, Streams},
+};
+
+/// The open pairings of a node.
+pub(crate) struct Pairing {
+    local: PeerId,
+    streams: Streams,
+    /// Offered only while a code of this node is open.
+    protocol: Protocol<Step>,
+    open: Vec<Open>,
+    /// How many were opened.
+    count: u32,
+}
+
+/// A pairing that waits for its other end.
+pub(crate) struct Open {
+    pub(crate) number: u32,
+    /// It ends when this client disconnects.
+    pub(crate) client: u32,
+    pub(crate) wish: PairWish,
+    /// The name under which the ends find each other in Kademlia, as the members of a room do.
+    pub(crate) meeting_point: Room,
+    relation: Relation,
+    end: Arc<End>,
+    /// By both clocks, since the monotonic one stands still while the machine sleeps.
+    until: (Instant, SystemTime),
+    /// Peers that may be the host, and when to ask each. `None`: it is being asked, or has no such code.
+    peers: FlatMap<PeerId, Option<Instant>>,
+}
+
+/// The other end has proved the code.
+pub(crate) struct Partner {
+    pub(crate) peer: PeerId,
+    /// With which the two meet from now on.
+    pub(crate) secret: [u8; 32],
+    pub(crate) greeting: String,
+    /// It is a host that could not take this node as a contact.
+    pub(crate) has_refused: bool,
+    stream: Stream,
+}
+
+/// What the node has to do.
+pub(crate) enum Event {
+    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`].
+    Met(u32, Box<Partner>),
+    /// Tell the faces.
+    Ended(PairOutcome),
+    /// [`Pairing::poll`] may have something to do.
+    Changed,
+}
+
+/// The result of a task.
+enum Step {
+    Met(Weak<End>, Box<Partner>),
+    /// An exchange of this guest's broke off, so the peer may still be the host.
+    Missed(Weak<End>, PeerId),
+    Confirmed(PairOutcome),
+    Nothing,
+}
+
+/// `None`: the system has no random numbers.
+pub(crate) fn new_code() -> Option<Code> {
+    random::bytes().ok().map(Code::new)
+}
+
+impl Pairing {
+    pub(crate) fn new(local: PeerId, streams: &Streams) -> Self {
+        let protocol = Protocol::new(streams, PROTOCOL, limits::PAIRING_EXCHANGES, false);
+        Pairing { local, streams: streams.clone(), protocol, open: Vec::new(), count: 0 }
+    }
+
+    /// The secrets under which the two ends of each open pairing meet.
+    pub(crate) fn relations(&self) -> impl Iterator<Item = Relation> {
+        self.open.iter().map(|open| open.relation)
+    }
+
+    /// Why a client cannot open a pairing with this code, in place of the one that it has.
+    pub(crate) fn obstacle(&self, code: &Code, client: u32) -> Option<&'static str> {
+        let own = Relation { secret: meeting_secret(&End::new(code, String::new())), with: With::Guests };
+        if self.relations().any(|relation| relation == own) {
+            return Some("this node has made that code; give it to the other machine");
+        }
+        let others = self.open.iter().filter(|open| open.client != client).count();
+        (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
+    }
+
+    /// `greeting`: what the other end is told when it has proved the code.
+    pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &Open {
+        let end = End::new(code, greeting);
+        let with = if wish.code.is_some() { With::Host } else { With::Guests };
+        self.count = self.count.wrapping_add(1);
+        self.open.push(Open {
+            number: self.count,
+            client,
+            meeting_point: Room::of_key(&end.derive("kademlia", &[])),
+            relation: Relation { secret: meeting_secret(&end), with },
+            until: (Instant::now() + wish.wait, SystemTime::now() + wish.wait),
+            peers: FlatMap::default(),
+            wish,
+            end,
+        });
+        self.offer();
+        &self.open[self.open.len() - 1]
+    }
+
+    /// Ends the first pairing that is meant. Its code is worth nothing once the result is dropped.
+    pub(crate) fn close(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
+        let open = self.open.remove(self.open.iter().position(is_meant)?);
+        self.offer();
+        Some(open)
+    }
+
+    fn offer(&mut self) {
+        self.protocol.offer(self.open.iter().any(Open::is_host));
+    }
+
+    /// Whether [`Self::suspect`] has any effect.
+    pub(crate) fn is_seeking(&self) -> bool {
+        !self.open.iter().all(Open::is_host)
+    }
+
+    /// A peer may be the host of any code, or of the one with this meeting point.
+    pub(crate) fn suspect(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
+        for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
+            let most = limits::PAIRING_PEERS + point.map_or(0, |_| limits::CANDIDATES);
+            if open.peers.len() < most && point.is_none_or(|point| *point == open.meeting_point) {
+                open.peers.get_or_insert(peer, Some(now));
+            }
+        }
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        let asks = self.open.iter().filter(|_| self.protocol.has_room()).filter_map(Open::next_ask);
+        self.open.iter().map(|open| open.until.0).chain(asks.map(|(due, _)| due)).min()
+    }
+
+    /// Asks the peers that are due.
+    pub(crate) fn poll(&mut self, now: Instant) {
+        for open in &mut self.open {
+            while let Some((_, peer)) = open.next_ask().filter(|(due, _)| *due <= now)
+                && self.protocol.has_room()
+            {
+                open.peers.insert(peer, None);
+                let (lease, end) = (self.streams.lease(peer), Arc::downgrade(&open.end));
+                let (ends, peers) = (vec![end.clone()], [self.local, peer]);
+                self.protocol.spawn(async move {
+                    let ask = async { meet(lease.open(PROTOCOL).await?, false, peers, ends).await };
+                    io_timeout(limits::PAIRING_EXCHANGE, ask).await.unwrap_or_else(|e| match e.kind() {
+                        io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied => Step::Nothing,
+                        _ => Step::Missed(end, peer),
+                    })
+                });
+            }
+        }
+    }
+
+    /// Waits for the next event.
+    pub(crate) async fn next(&mut self) -> Event {
+        let step = match self.protocol.next().await {
+            StreamEvent::Done(step) => step,
+            StreamEvent::Inbound(caller, stream) => {
+                let hosts = self.open.iter().filter(|open| open.is_host());
+                let ends = hosts.map(|open| Arc::downgrade(&open.end)).collect();
+                let answer = meet(*stream, true, [self.local, caller.peer], ends);
+                let answer =
+                    async { io_timeout(limits::PAIRING_EXCHANGE, answer).await.unwrap_or(Step::Nothing) };
+                self.protocol.serve(caller, answer, Step::Nothing);
+                Step::Nothing
+            }
+        };
+        match step {
+            Step::Met(end, partner) => {
+                self.find(&end).map_or(Event::Changed, |open| Event::Met(open.number, partner))
+            }
+            Step::Missed(end, peer) => {
+                if let Some(open) = self.find(&end) {
+                    open.peers.insert(peer, Some(Instant::now() + limits::PAIRING_RETRY));
+                }
+                Event::Changed
+            }
+            Step::Confirmed(outcome) => Event::Ended(outcome),
+            Step::Nothing => Event::Changed,
+        }
+    }
+
+    /// Waits until the contact is `stored`, and a host until it has told its guest so. Only then does the outcome come back
+    /// as an event, since a node may end with its pairing.
+    pub(crate) fn confirm(
+        &mut self,
+        mut partner: Box<Partner>,
+        is_host: bool,
+        stored: Vec<Receiver<io::Result<()>>>,
+        mut outcome: PairOutcome,
+    ) {
+        self.protocol.spawn(async move {
+            for file in stored {
+                if let Ok(Err(e)) = file.recv().await {
+                    outcome.message += &format!("\n{}", Refusal::NotStored(e.to_string()));
+                    outcome.is_incomplete = true;
+                }
+            }
+            if is_host {
+                let told = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
+                // It ends when the guest closes the stream, which is an error, too.
+                let _ = io_timeout(limits::PAIRING_EXCHANGE, told).await;
+            }
+            Step::Confirmed(outcome)
+        });
+    }
+
+    fn find(&mut self, end: &Weak<End>) -> Option<&mut Open> {
+        self.open.iter_mut().find(|open| Arc::as_ptr(&open.end) == end.as_ptr())
+    }
+}
+
+impl Open {
+    pub(crate) fn is_host(&self) -> bool {
+        self.wish.code.is_none()
+    }
+
+    pub(crate) fn has_expired(&self, now: Instant) -> bool {
+        now >= self.until.0 || SystemTime::now() >= self.until.1
+    }
+
+    /// The peer that has waited longest to be asked.
+    fn next_ask(&self) -> Option<(Instant, PeerId)> {
+        self.peers.iter().filter_map(|(peer, due)| Some(((*due)?, *peer))).min_by_key(|(due, _)| *due)
+    }
+}
+
+fn meeting_secret(end: &End) -> [u8; 32] {
+    end.derive("meeting", &[])
+}
+
+/// A guest has met the host only when that has confirmed it.
+async fn meet(
+    mut stream: Stream,
+    is_host: bool,
+    peers: [PeerId; 2],
+    ends: Vec<Weak<End>>,
+) -> io::Result<Step> {
+    let Met { end, secret, greeting } = wire::exchange(&mut stream, is_host, peers, &ends).await?;
+    let has_refused = !is_host && !wire::confirm(&mut stream, None).await?;
+    Ok(Step::Met(end, Box::new(Partner { peer: peers[1], secret, greeting, has_refused, stream })))
+}

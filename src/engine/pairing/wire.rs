@@ -1,0 +1,139 @@
+//! `/warren/pair/1.0.0`: two ends prove that they have the same code, and introduce themselves.
+//!
+//! ```text
+//!   guest, which was given the code            host, which made it
+//!     nonce                           ◀─▶      nonce
+//!     proof                           ──▶
+//!                                     ◀──      proof, or its nonce again if it has no such code
+//!     greeting                        ◀─▶      greeting
+//!                                     ◀──      one byte: 1 if it has stored the contact
+//! ```
+//! Nonces and proofs have 32 bytes. A proof is an HMAC-SHA-256 under the code, of the sender's part, both peer IDs and both
+//! nonces. So it is worth nothing in another exchange, or between other peers. The lasting secret is made in the same way:
+//! only the two ends have seen the nonces. A stranger that plays the guest gets a nonce, and one that plays the host a
+//! proof, against which it would have to try 2⁷⁵ codes in ten minutes.
+//!
+//! A greeting is a protobuf string behind its length, with a line each for the sender's name, the rights that it grants, and
+//! an invitation. Further lines are ignored.
+
+use std::{
+    io,
+    sync::{Arc, OnceLock, Weak},
+};
+
+use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use libp2p::{PeerId, StreamProtocol};
+use ring::hmac;
+
+use crate::{
+    base::{limits, model::code::Code, random},
+    net::protocols::frame,
+};
+
+pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pair/1.0.0");
+
+type Bytes = [u8; 32];
+
+/// One end of a pairing. Exchanges hold it weakly, so that a code is worth nothing from the moment it is withdrawn.
+pub(super) struct End {
+    key: hmac::Key,
+    greeting: String,
+    /// The first peer that proved the code. It may try again if its connection breaks, and no other one may.
+    partner: OnceLock<PeerId>,
+}
+
+/// What an exchange has brought.
+pub(super) struct Met {
+    pub(super) end: Weak<End>,
+    pub(super) secret: Bytes,
+    /// That of the other end.
+    pub(super) greeting: String,
+}
+
+impl End {
+    pub(super) fn new(code: &Code, greeting: String) -> Arc<Self> {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, code.as_bytes());
+        Arc::new(End { key, greeting, partner: OnceLock::new() })
+    }
+
+    /// A secret that follows from the code. Those for other purposes tell nothing of it.
+    pub(super) fn derive(&self, purpose: &str, transcript: &[u8]) -> Bytes {
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(hmac::sign(&self.key, &message(purpose, transcript)).as_ref());
+        bytes
+    }
+
+    fn admits(&self, peer: PeerId, part: &str, transcript: &[u8], proof: &Bytes) -> bool {
+        hmac::verify(&self.key, &message(part, transcript), proof).is_ok()
+            && *self.partner.get_or_init(|| peer) == peer
+    }
+}
+
+fn message(purpose: &str, transcript: &[u8]) -> Vec<u8> {
+    [b"warren-pair ", purpose.as_bytes(), b":", transcript].concat()
+}
+
+/// Carries out either part with `peer`, up to the greetings. A guest has one end, and a host one for each of its codes.
+///
+/// # Errors
+/// [`io::ErrorKind::PermissionDenied`] if the peer has none of these codes, or another one has used it; otherwise those of
+/// the stream.
+pub(super) async fn exchange(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    is_host: bool,
+    [local, peer]: [PeerId; 2],
+    ends: &[Weak<End>],
+) -> io::Result<Met> {
+    let (ours, mut theirs): (Bytes, Bytes) = (random::bytes()?, [0; 32]);
+    send(stream, &ours).await?;
+    stream.read_exact(&mut theirs).await?;
+    let mut parts = [[local.to_bytes(), ours.into()].concat(), [peer.to_bytes(), theirs.into()].concat()];
+    if !is_host {
+        parts.reverse();
+    }
+    // A peer ID begins with its length.
+    let transcript = parts.concat();
+    let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
+    if !is_host {
+        let proof = ends.first().and_then(Weak::upgrade).ok_or_else(denied)?.derive("guest", &transcript);
+        send(stream, &proof).await?;
+    }
+    let mut proof = [0; 32];
+    stream.read_exact(&mut proof).await?;
+    let part = if is_host { "guest" } else { "host" };
+    let end = ends.iter().filter_map(Weak::upgrade).find(|end| end.admits(peer, part, &transcript, &proof));
+    if is_host {
+        // A refusal tells the guest that it need not ask again.
+        let proof = end.as_ref().map_or(ours, |end| end.derive("host", &transcript));
+        send(stream, &proof).await?;
+    }
+    let end = end.ok_or_else(denied)?;
+    let (secret, greeting) = (end.derive("secret", &transcript), end.greeting.clone());
+    let end = Arc::downgrade(&{ end });
+    frame::write(stream, &greeting).await?;
+    Ok(Met { end, secret, greeting: frame::read(stream, limits::PAIRING_GREETING_BYTES).await? })
+}
+
+/// The last step. The host sends its `verdict`, whether it has the contact, and waits until the guest has read that and
+/// closes the stream. The guest has none, and returns the host's.
+///
+/// # Errors
+/// Those of the stream.
+pub(super) async fn confirm(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    verdict: Option<bool>,
+) -> io::Result<bool> {
+    if let Some(verdict) = verdict {
+        send(stream, &[verdict.into()]).await?;
+    }
+    let mut byte = [0];
+    stream.read_exact(&mut byte).await.map(|()| byte == [1])
+}
+
+async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
+}
+
+#[cfg(test)]
+mod tests;

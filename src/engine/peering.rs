@@ -1,0 +1,585 @@
+//! The connection manager: dials the candidates, closes connections, and records what it learns from each.
+
+pub(crate) mod candidates;
+mod comebacks;
+mod dialer;
+mod leases;
+mod liveness;
+mod peer_records;
+mod pruner;
+
+use std::{
+    io,
+    time::{Duration, Instant},
+};
+
+use heapless::LinearMap;
+use libp2p::{
+    Multiaddr, PeerId, ping,
+    swarm::{ConnectionId, DialError, dial_opts::DialOpts},
+};
+use smol::future;
+
+use self::candidates::{Candidates, ConnectionView};
+use crate::{
+    base::{features, limits, model::Room},
+    engine::rooms::{RoomEvent, Rooms, history},
+    net::{
+        Introduction,
+        connections::{
+            Settings,
+            address_book::{Book, Source, store::Store},
+            bootstrap::BootstrapPeers,
+            checks::{Checked, Checks, NetworkWatch},
+            same_key::{self, SameKey},
+            table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
+        },
+        discovery::hearsay::Hearsay,
+        peer_of,
+        protocols::{Leases, Streams},
+        relay,
+        scope::{self, Networks, Prefix},
+        transport::{egress, tcp},
+    },
+};
+
+/// The manager's access to the swarm.
+pub trait Network {
+    /// # Errors
+    /// The swarm's, if the dial cannot even begin.
+    fn dial(&mut self, opts: DialOpts) -> Result<(), DialError>;
+    /// Closes all connections to a peer.
+    fn disconnect(&mut self, peer: PeerId);
+    fn close(&mut self, connection: ConnectionId);
+    /// Peers in the gossipsub mesh of any room.
+    fn mesh(&self) -> Vec<PeerId>;
+    /// Whether a peer has taken many messages lately, over this connection.
+    fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool;
+    /// Whether a peer has sent gossip since the latest message of this node, which makes a check needless.
+    #[doc(hidden)]
+    fn is_heard(&self, _: &PeerId) -> bool {
+        false
+    }
+    /// Whether this node has a reservation at a relay, or has requested one.
+    fn is_relay_in_use(&self, peer: &PeerId) -> bool;
+    /// Whether a peer has a reservation or a circuit at this relay.
+    fn is_served(&self, peer: &PeerId) -> bool;
+    /// The number of such peers.
+    fn served(&self) -> usize;
+    /// Whether a circuit of this relay leads over a connection.
+    fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool;
+    /// How many connections there are above the limit.
+    fn excess(&self) -> usize;
+}
+
+pub struct Connections {
+    local: PeerId,
+    pub table: ConnectionTable,
+    pub book: Book,
+    pub store: Store,
+    pub bootstraps: BootstrapPeers,
+    candidates: Candidates,
+    /// Limits the dials at addresses that may be those of third parties.
+    pub hearsay: Hearsay,
+    /// Networks that the operator named with `--lan`.
+    lan: Vec<Prefix>,
+    /// Only peers that the operator named are dialled.
+    is_static: bool,
+    /// Dials of candidates that are under way.
+    dialing: Dialing,
+    /// When there may be a candidate to dial.
+    due: Option<Instant>,
+    /// When to look for unused connections.
+    prune_due: Instant,
+    checks: Checks,
+    network: NetworkWatch,
+    /// When to check all connections, if the network of this machine has changed.
+    check_due: Option<Instant>,
+    /// Or if it has not.
+    has_slept: bool,
+    /// When they were last checked.
+    checked: Option<Instant>,
+    /// When bootstrap peers and relays may be checked again.
+    named_due: Option<Instant>,
+    /// At most one for each connected relay.
+    replacements: Vec<liveness::Replacement>,
+    comebacks: comebacks::Comebacks,
+    talk: Talk,
+    same_key: SameKey,
+    leases: Leases,
+    /// When to dial a leased peer.
+    lease_due: Option<Instant>,
+}
+
+/// The smallest builds have no room for [`comebacks`].
+const HAS_COMEBACKS: bool = features::STUN.is_built;
+
+/// The messages of this node, as far as the checks of the connections that carry them depend on them.
+#[derive(Default)]
+struct Talk {
+    /// How many there were at the last check.
+    sent: u32,
+    checked: Option<Instant>,
+    /// When to check again, if there are new ones.
+    due: Option<Instant>,
+}
+
+/// What tasks of the manager bring.
+pub enum Event {
+    /// Addresses or routes of this machine have changed.
+    Network,
+    /// Does not occur: the store writes the address book by itself.
+    Saved(io::Result<()>),
+    Checked(Checked),
+    SameKey(same_key::Event),
+    /// A subsystem needs a peer.
+    Lease,
+}
+
+type Dialing = LinearMap<ConnectionId, Dial, { limits::CANDIDATE_DIALS }>;
+
+/// A dial of a candidate.
+struct Dial {
+    peer: PeerId,
+    since: Instant,
+    addrs: Vec<Multiaddr>,
+}
+
+/// A new connection.
+pub struct Established {
+    pub peer: PeerId,
+    pub id: ConnectionId,
+    /// Its address, with the peer ID at the end if it leads through a relay.
+    pub addr: Multiaddr,
+    pub is_inbound: bool,
+}
+
+/// What a new connection changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The peer is connected, and was not before.
+    Connected,
+    /// The peer was connected through relays only.
+    Direct,
+    /// One more connection.
+    None,
+}
+
+/// What the candidates read.
+struct View<'a> {
+    book: &'a Book,
+    dialing: &'a Dialing,
+    table: &'a ConnectionTable,
+    rooms: &'a Rooms,
+    now: Instant,
+}
+
+impl ConnectionView for View<'_> {
+    fn is_connected(&self, peer: &PeerId) -> bool {
+        self.table.has(peer)
+    }
+
+    fn connected(&self) -> usize {
+        self.table.len()
+    }
+
+    fn due(&self, peer: &PeerId) -> Option<Instant> {
+        self.book.next_due(*peer)
+    }
+
+    fn is_due(&self, peer: &PeerId) -> bool {
+        self.due(peer).is_some_and(|due| due <= self.now)
+    }
+
+    fn neighbours(&self, room: &Room) -> usize {
+        self.rooms.receiving_neighbours(room)
+    }
+
+    fn is_pending_neighbour(&self, room: &Room, peer: &PeerId) -> bool {
+        let mut dials = self.dialing.values().filter(|dial| dial.peer == *peer);
+        let begun = self.table.since(peer).or_else(|| dials.next().map(|dial| dial.since));
+        let is_neighbour = || self.rooms.members(room).is_some_and(|members| members.is_neighbour(peer));
+        begun.is_some_and(|since| self.now < since + limits::PENDING_NEIGHBOUR) && !is_neighbour()
+    }
+
+    fn is_member(&self, room: &Room, peer: &PeerId) -> bool {
+        // A full table may have forgotten the peer: that is no reason to dial it.
+        let members = self.rooms.members(room);
+        members.is_some_and(|members| members.is_full() || members.member(peer).is_some())
+    }
+}
+
+impl Connections {
+    /// Begins with the address book of an earlier run. `bootstrap`: the operator's peers, without this node.
+    pub(crate) fn from_settings(
+        settings: Settings<'_>,
+        local: PeerId,
+        bootstrap: impl Iterator<Item = Multiaddr>,
+        streams: &Streams,
+        now: Instant,
+    ) -> Self {
+        let mut book = Book::new(local);
+        book.set_access(settings.access);
+        let (store, peers) = Store::load(settings.book_file, &mut book, now);
+        Connections {
+            local,
+            table: ConnectionTable::default(),
+            book,
+            store,
+            bootstraps: BootstrapPeers::new(bootstrap, now),
+            candidates: Candidates::new(peers),
+            hearsay: Hearsay::default(),
+            lan: settings.lan.to_vec(),
+            is_static: settings.is_static,
+            dialing: Dialing::new(),
+            due: (!settings.is_static).then_some(now),
+            prune_due: now + limits::UNUSED_PEER,
+            checks: Checks::new(streams),
+            network: NetworkWatch::start(),
+            check_due: None,
+            has_slept: false,
+            checked: None,
+            named_due: None,
+            replacements: Vec::new(),
+            comebacks: comebacks::Comebacks::default(),
+            talk: Talk::default(),
+            same_key: SameKey::new(streams),
+            leases: streams.leases.clone(),
+            lease_due: None,
+        }
+    }
+
+    /// The networks of this machine have changed. `local_networks`: the addresses at which this node listens, with the
+    /// lengths of their networks' prefixes. `listeners`: the same addresses with their ports.
+    pub fn set_networks<'a>(
+        &mut self,
+        local_networks: impl IntoIterator<Item = (std::net::IpAddr, u8)>,
+        listeners: impl IntoIterator<Item = &'a Multiaddr>,
+        now: Instant,
+    ) -> Networks {
+        let networks = Networks::new(local_networks, &self.lan).with_listeners(listeners);
+        self.book.set_networks(networks.clone());
+        self.hearsay.set_networks(networks.clone());
+        self.schedule_dials(now);
+        networks
+    }
+
+    /// Takes effect with the next [`Self::set_networks`].
+    pub fn set_lan(&mut self, lan: Vec<Prefix>) {
+        self.lan = lan;
+    }
+
+    /// The operator names other bootstrap peers.
+    pub fn set_bootstrap(&mut self, addrs: impl Iterator<Item = Multiaddr>, now: Instant) {
+        let table = &self.table;
+        self.bootstraps.replace(addrs, |peer: &_| table.has(peer), now);
+    }
+
+    /// When [`Self::poll`] has something to do.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
+        let comeback = if HAS_COMEBACKS { self.comebacks.next_timeout() } else { None };
+        let others = [self.table.next_due(), self.check_due, self.talk.due, self.lease_due, comeback];
+        always.into_iter().chain(others).flatten().chain(self.due.filter(|_| !self.is_static)).min()
+    }
+
+    /// Does what is due. `messages`: how many this node has sent and shown.
+    pub fn poll(&mut self, rooms: &Rooms, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
+        self.dial_bootstraps(network, now);
+        self.poll_leases(network, now);
+        if egress::IS_BUILT {
+            self.poll_replacements(network, now);
+        }
+        if HAS_COMEBACKS {
+            self.poll_comebacks(network, now);
+        }
+        self.check_all(now);
+        self.check_mesh(messages.0, network, now);
+        self.checks.poll();
+        self.close_surplus(messages, network, now);
+        let is_seeking = self.candidates.is_seeking(&self.view(rooms, now));
+        self.bootstraps.set_steady(!is_seeking, now);
+        if !self.is_static {
+            self.dial_candidates(rooms, network, now);
+        }
+        if now >= self.prune_due {
+            self.prune_due = now + limits::UNUSED_PEER;
+            self.prune_to_low_water(rooms, network, now);
+            self.prune_unused(rooms, network, now);
+            self.prune_surplus(rooms, network, now);
+        }
+        self.store.poll(&self.book, now);
+    }
+
+    /// Handles an event of a room.
+    pub fn on_room(&mut self, event: RoomEvent, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+        match event {
+            RoomEvent::Joined(room) => {
+                self.candidates.joined(&room, now);
+                self.schedule_dials(now);
+            }
+            RoomEvent::Left(room) => self.candidates.left(&room),
+            RoomEvent::Neighbour(room, peer) => {
+                self.book.on_room_member(peer);
+                self.add_candidate(&room, peer, rooms, network, now);
+                if has_surplus(rooms) {
+                    self.prune_by(Some(now + limits::CONNECTION_YOUNG));
+                }
+            }
+            RoomEvent::Addresses(room, peer, addrs) => {
+                self.book.learn(peer, addrs, Source::Member, now);
+                self.hurry_lease(&peer);
+                self.add_candidate(&room, peer, rooms, network, now);
+            }
+            RoomEvent::Gone(room, peer) => self.candidates.gone(&room, &peer),
+            RoomEvent::Card(..) => {}
+        }
+    }
+
+    /// A lookup found members of a room.
+    pub fn on_found(
+        &mut self,
+        room: &Room,
+        peers: Vec<(PeerId, Vec<Multiaddr>)>,
+        rooms: &Rooms,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
+        let local = self.local;
+        for (peer, addrs) in peers.into_iter().filter(|(peer, _)| *peer != local) {
+            self.book.learn(peer, addrs, Source::Dht, now);
+            self.add_candidate(room, peer, rooms, network, now);
+        }
+    }
+
+    /// mDNS found a peer on the local network.
+    pub fn on_lan_peer(
+        &mut self,
+        peer: PeerId,
+        addrs: Vec<Multiaddr>,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
+        log::debug!("{peer} is on the local network at {addrs:?}");
+        self.book.learn(peer, addrs, Source::Mdns, now);
+        self.hurry_lease(&peer);
+        self.candidates.lan(peer, now);
+        // Since an earlier run it may have other ports, at which it is being dialled in vain.
+        self.dial_new_addresses(peer, network, now);
+        self.schedule_dials(now);
+    }
+
+    /// The peers that mDNS has found, connected or not.
+    pub(crate) fn lan_peers(&self) -> impl Iterator<Item = &PeerId> {
+        self.candidates.lan.keys()
+    }
+
+    /// A peer has left the local network.
+    pub fn on_lan_peer_gone(&mut self, peer: PeerId) {
+        log::debug!("{peer} has left the local network");
+        self.book.forget_source(peer, None, Source::Mdns);
+        self.candidates.remove_lan_peer(&peer);
+    }
+
+    pub fn on_established(
+        &mut self,
+        Established { peer, id, addr, is_inbound }: Established,
+        rooms: &Rooms,
+        network: &mut dyn Network,
+        now: Instant,
+    ) -> Change {
+        let is_wanted = self.table.asked.remove(&id).is_some();
+        self.bootstraps.connected(id, peer, now);
+        let is_known = self.table.has(&peer);
+        let was_relayed = self.table.is_relayed(&peer);
+        let entry = self.table.peers.entry(peer).or_insert_with(|| ConnectedPeer::new(is_inbound, now));
+        // The swarm refuses connections beyond those that the table has room for.
+        let connection = Connection {
+            addr: addr.clone(),
+            boot_id: None,
+            is_identified: false,
+            is_alive: true,
+            is_closing: false,
+        };
+        let _ = entry.connections.insert(id, connection);
+        entry.latest = now;
+        entry.is_wanted |= is_wanted;
+        if !is_inbound {
+            entry.dialled = Some(addr.clone());
+        }
+        // One of the two ends decides, or each might close the connection that the other one keeps.
+        if entry.connections.len() > 1 && self.local > peer {
+            let due = now + limits::SURPLUS_GRACE;
+            let surplus = self.table.surplus.get_or_insert(Surplus { due, messages: None });
+            surplus.due = surplus.due.min(due);
+        }
+        self.dialing.remove(&id);
+        self.hearsay.on_connected(&addr, now);
+        self.book.connected(peer, (!is_inbound).then_some(&addr), now);
+        self.schedule_dials(now);
+        self.make_room((peer, id), rooms, network);
+        if self.table.len().saturating_sub(network.served()) > limits::CONNECTIONS_HIGH {
+            self.prune_to_low_water(rooms, network, now);
+        }
+        match (is_known, was_relayed && !scope::is_circuit(&addr)) {
+            (_, true) => Change::Direct,
+            (true, false) => Change::None,
+            (false, false) => Change::Connected,
+        }
+    }
+
+    /// One of several connections is closed. Returns a relayed address if no direct connection is left of those that there
+    /// were.
+    pub fn on_closed(&mut self, peer: PeerId, id: ConnectionId) -> Option<Multiaddr> {
+        let was_relayed = self.table.is_relayed(&peer);
+        let entry = self.table.peers.get_mut(&peer)?;
+        // If the peer is gone, the others are dead, too, and some transports notice that late.
+        if entry.connections.remove(&id).is_some_and(|closed| closed.is_identified) {
+            self.checks.request_all(peer, entry);
+        }
+        self.table.relayed_at(&peer).filter(|_| !was_relayed).cloned()
+    }
+
+    /// The last connection to a peer is closed.
+    pub fn on_disconnected(&mut self, peer: PeerId, now: Instant) {
+        if HAS_COMEBACKS && self.book.addresses(peer).any(|(addr, _)| scope::is_circuit(addr)) {
+            self.comebacks.on_lost(peer, now);
+        }
+        self.table.peers.remove(&peer);
+        self.bootstraps.disconnected(peer, now, fastrand::f64());
+        self.book.disconnected(peer, now, fastrand::f64());
+        self.schedule_dials(now);
+    }
+
+    /// Waits for the next event, which is for [`Self::on_event`].
+    pub async fn next(&mut self) -> Event {
+        let Self { checks, network, same_key, leases, .. } = self;
+        let leased = future::poll_fn(|cx| leases.poll_changed(cx).map(|()| Event::Lease));
+        let checked = async { Event::Checked(checks.next().await) };
+        let same_key = async { Event::SameKey(same_key.next().await) };
+        let changed = async {
+            network.next().await;
+            Event::Network
+        };
+        future::or(changed, future::or(checked, future::or(same_key, leased))).await
+    }
+
+    pub fn on_event(&mut self, event: Event, network: &mut dyn Network, now: Instant) {
+        match event {
+            Event::Saved(_) => {}
+            Event::Network => self.schedule_check(now),
+            Event::Checked(checked) => self.on_checked(checked, network),
+            Event::SameKey(event) => self.same_key.on_event(event),
+            // The next `poll` dials it.
+            Event::Lease => {}
+        }
+    }
+
+    fn on_checked(&mut self, checked: Checked, network: &mut dyn Network) {
+        let Checked { peer, connection: id, is_alive, is_echoed } = checked;
+        let Some(entry) = self.table.peers.get_mut(&peer) else { return };
+        let is_alive = is_alive || entry.may_sleep();
+        let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
+        // A ping waits behind what fills a slow link. While that moves, the link is not dead.
+        if !is_alive && network.is_taking(&peer, id) {
+            return self.checks.request(peer, id, entry.rtt);
+        }
+        connection.is_alive = is_alive;
+        if is_echoed {
+            self.find_same_key(peer);
+        } else if !is_alive {
+            log::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
+            connection.is_closing = true;
+            tcp::give_up(&connection.addr);
+            network.close(id);
+        }
+    }
+
+    fn find_same_key(&mut self, peer: PeerId) {
+        if let Some(ends) = self.table.peers.get(&peer).and_then(ConnectedPeer::two_programs) {
+            self.same_key.on_found(peer, ends);
+        }
+    }
+
+    /// Identify has received information from a peer, over this connection.
+    pub(crate) fn on_introduced(
+        &mut self,
+        peer: PeerId,
+        id: ConnectionId,
+        info: &Introduction,
+        now: Instant,
+    ) {
+        let Some(entry) = self.table.peers.get_mut(&peer) else { return };
+        let mut is_new = false;
+        if let Some(connection) = entry.connections.get_mut(&id) {
+            connection.boot_id = boot_id(&info.agent_version);
+            is_new = !std::mem::replace(&mut connection.is_identified, true);
+        }
+        // The peer may have made it because an older one is dead.
+        for (older, connection) in entry.connections.iter_mut().filter(|(other, _)| is_new && **other < id) {
+            connection.is_alive = false;
+            self.checks.request(peer, *older, entry.rtt);
+        }
+        // The peer chose this text, so it is truncated to a line here, and escaped where it is shown.
+        entry.agent = Some(info.agent_version.chars().take(64).collect());
+        entry.is_relay = info.protocols.contains(&relay::HOP);
+        entry.recalls = info.protocols.contains(&history::service::PROTOCOL);
+        self.book.learn(peer, info.listen_addrs.iter().cloned(), Source::Identify, now);
+        self.find_same_key(peer);
+    }
+
+    /// Returns the round-trip time.
+    pub fn on_ping(&mut self, event: ping::Event, network: &mut dyn Network) -> Option<Duration> {
+        let ping::Event { peer, connection, result } = event;
+        match result {
+            Ok(rtt) => {
+                if let Some(entry) = self.table.peers.get_mut(&peer) {
+                    entry.rtt = Some(rtt);
+                }
+                return Some(rtt);
+            }
+            // Then only QUIC detects a peer that hangs. The transport detects a dead link.
+            Err(ping::Failure::Unsupported) => log::debug!("{peer} does not answer pings"),
+            // It waited behind what fills a slow link.
+            Err(_) if network.is_taking(&peer, connection) => {}
+            Err(e) => {
+                log::info!("{peer} does not answer, closing the connection: {e}");
+                network.close(connection);
+            }
+        }
+        None
+    }
+
+    fn add_candidate(
+        &mut self,
+        room: &Room,
+        peer: PeerId,
+        rooms: &Rooms,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
+        let Self { book, dialing, table, candidates, .. } = self;
+        candidates.candidate(room, peer, &View { book, dialing, table, rooms, now }, now);
+        self.dial_new_addresses(peer, network, now);
+        self.schedule_dials(now);
+    }
+
+    fn view<'a>(&'a self, rooms: &'a Rooms, now: Instant) -> View<'a> {
+        View { book: &self.book, dialing: &self.dialing, table: &self.table, rooms, now }
+    }
+
+    /// A candidate may be due after this change.
+    fn schedule_dials(&mut self, now: Instant) {
+        self.due = (!self.is_static).then_some(now);
+    }
+}
+
+/// Whether a room has more neighbours than it needs.
+fn has_surplus(rooms: &Rooms) -> bool {
+    rooms.iter().any(|(_, members)| members.neighbours() > limits::ROOM_LINKS)
+}
+
+/// The peer that all of these addresses lead to, if they name one.
+fn target(addrs: &[Multiaddr]) -> Option<PeerId> {
+    addrs.first().and_then(peer_of)
+}

@@ -1,0 +1,401 @@
+//! The candidates for dials: peers to which a connection is useful. Whether and where they can be dialled is known to
+//! the address book. Pure.
+//!
+//! In order:
+//! 1. members of rooms that have fewer than [`limits::ROOM_NEIGHBOURS`] neighbours, chosen at random, so that the
+//!    connections of a room form a random graph, which stays connected;
+//! 2. peers that were reported as members of a room for [`limits::SILENT_CANDIDATE`] without any message from them in
+//!    that room: the room may be partitioned;
+//! 3. peers of the local network, to find out their rooms;
+//! 4. while a room is empty, peers to which this node was connected in an earlier run.
+
+use std::time::Instant;
+
+use heapless::LinearMap;
+use libp2p::PeerId;
+
+use crate::base::{flat::FlatMap, limits, model::Room};
+
+/// What the candidates need to know of connections and rooms.
+pub trait ConnectionView {
+    /// Whether a peer is connected.
+    fn is_connected(&self, peer: &PeerId) -> bool;
+    /// The number of connected peers.
+    fn connected(&self) -> usize;
+    /// Whether a peer can be dialled now.
+    fn is_due(&self, peer: &PeerId) -> bool;
+    /// When a peer can be dialled, if it has an address.
+    fn due(&self, peer: &PeerId) -> Option<Instant>;
+    /// The number of neighbours in a room of this node.
+    fn neighbours(&self, room: &Room) -> usize;
+    /// Whether a peer may soon be a neighbour in a room of this node: it is being dialled, or was connected less than
+    /// [`limits::PENDING_NEIGHBOUR`] ago, and has not sent its subscriptions yet.
+    fn is_pending_neighbour(&self, room: &Room, peer: &PeerId) -> bool;
+    /// Whether a peer has sent a message in a room of this node, or may have.
+    fn is_member(&self, room: &Room, peer: &PeerId) -> bool;
+}
+
+/// Peers to which a connection may be useful.
+#[derive(Default)]
+pub struct Candidates {
+    /// Reported members of this node's rooms, and since when. Boxed, since a full table has 2.5 kB.
+    rooms: Box<LinearMap<Room, FlatMap<PeerId, Instant>, { limits::ROOMS }>>,
+    /// Peers of the local network, and until when their rooms need not be checked again.
+    pub(super) lan: FlatMap<PeerId, Instant>,
+    /// Peers of an earlier run, the best first.
+    saved: Vec<PeerId>,
+}
+
+impl Candidates {
+    /// `saved`: peers of an earlier run, the best first.
+    pub fn new(saved: Vec<PeerId>) -> Self {
+        Candidates { saved, ..Candidates::default() }
+    }
+
+    /// This node joined a room: all peers of the local network may be members.
+    pub fn joined(&mut self, room: &Room, now: Instant) {
+        // The table has room for all rooms of a node, which joins each one once.
+        let _ = self.rooms.insert(room.clone(), FlatMap::default());
+        self.lan.values_mut().for_each(|next_check| *next_check = now);
+    }
+
+    pub fn left(&mut self, room: &Room) {
+        self.rooms.remove(room);
+    }
+
+    /// A peer is reported to be in a room. In a full table, it replaces a peer that cannot be dialled now, and no other
+    /// one.
+    pub fn candidate(&mut self, room: &Room, peer: PeerId, view: &impl ConnectionView, now: Instant) {
+        let Some(candidates) = self.rooms.get_mut(room) else { return };
+        if candidates.contains_key(&peer) {
+            return;
+        }
+        if candidates.len() >= limits::CANDIDATES {
+            let undialable = |peer: &&PeerId| !view.is_connected(peer) && !view.is_due(peer);
+            let Some(undialable) = candidates.keys().find(undialable).copied() else { return };
+            candidates.remove(&undialable);
+        }
+        candidates.insert(peer, now);
+    }
+
+    /// A member left a room.
+    pub fn gone(&mut self, room: &Room, peer: &PeerId) {
+        if let Some(candidates) = self.rooms.get_mut(room) {
+            candidates.remove(peer);
+        }
+    }
+
+    /// A dial of a peer failed. A room with enough neighbours forgets the peer: if it is there after all, the next
+    /// lookup or its own announcement reports it again.
+    pub fn missed(&mut self, peer: &PeerId, view: &impl ConnectionView) {
+        for (room, candidates) in self.rooms.iter_mut() {
+            if view.neighbours(room) >= limits::ROOM_NEIGHBOURS {
+                candidates.remove(peer);
+            }
+        }
+    }
+
+    /// A peer of the local network.
+    pub fn lan(&mut self, peer: PeerId, now: Instant) {
+        if self.lan.len() < limits::LAN_KNOWN {
+            self.lan.get_or_insert(peer, now);
+        }
+    }
+
+    pub fn remove_lan_peer(&mut self, peer: &PeerId) {
+        self.lan.remove(peer);
+    }
+
+    /// A peer is in no room of this node: it need not be checked again soon.
+    pub fn unused(&mut self, peer: &PeerId, now: Instant) {
+        if let Some(next_check) = self.lan.get_mut(peer) {
+            *next_check = now + limits::UNUSED_BACKOFF;
+        }
+    }
+
+    /// The peer to dial now. `pick`: a random number, which decides between equal candidates.
+    pub fn next(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
+        let free = |peer: &&PeerId| !view.is_connected(peer) && view.is_due(peer);
+        self.room_candidate(view, now, pick)
+            .or_else(|| {
+                let here = self.lan.keys().filter(|peer| view.is_connected(peer)).count();
+                let unknown =
+                    self.lan.iter().filter(|(_, next_check)| **next_check <= now).map(|(peer, _)| peer);
+                let mut unknown = unknown.filter(free);
+                if here < limits::LAN_PEERS { unknown.next().copied() } else { None }
+            })
+            .or_else(|| match self.is_under_connected(view) {
+                true => self.saved.iter().find(free).copied(),
+                false => None,
+            })
+    }
+
+    /// When [`Self::next`] may have a new result without another event.
+    pub fn next_due(&self, view: &impl ConnectionView, now: Instant) -> Option<Instant> {
+        let due_at = |(peer, next_check): (&PeerId, &Instant)| {
+            let due = view.due(peer).filter(|_| !view.is_connected(peer))?;
+            Some(due.max(*next_check))
+        };
+        let saved =
+            self.saved.iter().filter(|peer| self.is_under_connected(view) && !view.is_connected(peer));
+        let saved = saved.filter_map(|peer| view.due(peer));
+        let candidates = self.rooms.keys().flat_map(|room| self.candidates_due(room, view, now));
+        let next =
+            candidates.chain(saved).chain(self.lan.iter().filter_map(due_at)).filter(|due| *due > now).min();
+        // A candidate that is due already was refused because too many dials are under way, and waits for another
+        // event.
+        next
+    }
+
+    /// A room of this node is empty; or it is in none, and serves only other peers.
+    pub fn is_seeking(&self, view: &impl ConnectionView) -> bool {
+        self.rooms.is_empty() || self.rooms.keys().any(|room| view.neighbours(room) == 0)
+    }
+
+    /// Whether this node is seeking members and has few connections.
+    fn is_under_connected(&self, view: &impl ConnectionView) -> bool {
+        view.connected() < limits::UNDER_CONNECTED && self.is_seeking(view)
+    }
+
+    fn room_candidate(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
+        let mut rooms: Vec<_> =
+            self.rooms.iter().map(|(room, c)| (neighbours(room, c, view), room, c)).collect();
+        rooms.sort_by_key(|&(neighbours, room, _)| (neighbours, room));
+        for (neighbours, room, candidates) in rooms {
+            let is_useful = |(peer, since): &(&PeerId, &Instant)| {
+                let is_silent = || now >= **since + limits::SILENT_CANDIDATE && !view.is_member(room, peer);
+                !view.is_connected(peer)
+                    && view.is_due(peer)
+                    && (neighbours < limits::ROOM_NEIGHBOURS || is_silent())
+            };
+            let count = candidates.iter().filter(is_useful).count();
+            if count > 0 {
+                return candidates.iter().filter(is_useful).nth(pick % count).map(|(peer, _)| *peer);
+            }
+        }
+        None
+    }
+
+    /// When candidates of a room may be due.
+    fn candidates_due(&self, room: &Room, view: &impl ConnectionView, now: Instant) -> Vec<Instant> {
+        let Some(candidates) = self.rooms.get(room) else { return Vec::new() };
+        let (certain, expected) = (view.neighbours(room), neighbours(room, candidates, view));
+        let mut due: Vec<Instant> = candidates
+            .iter()
+            .filter(|(peer, _)| !view.is_connected(peer))
+            .filter(|(peer, _)| certain < limits::ROOM_NEIGHBOURS || !view.is_member(room, peer))
+            .filter_map(|(peer, since)| {
+                let due = view.due(peer)?;
+                Some(if certain < limits::ROOM_NEIGHBOURS {
+                    due
+                } else {
+                    due.max(*since + limits::SILENT_CANDIDATE)
+                })
+            })
+            .collect();
+        // A pending dial may fail, or its peer may not become a neighbour: evaluate again after PENDING_NEIGHBOUR.
+        if certain < limits::ROOM_NEIGHBOURS && expected > certain {
+            due.push(now + limits::PENDING_NEIGHBOUR);
+        }
+        due
+    }
+}
+
+/// The neighbours of a room, including those that it may have soon.
+fn neighbours(room: &Room, candidates: &FlatMap<PeerId, Instant>, view: &impl ConnectionView) -> usize {
+    view.neighbours(room) + candidates.keys().filter(|peer| view.is_pending_neighbour(room, peer)).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        cell::RefCell,
+        collections::{BTreeMap, BTreeSet},
+        time::Duration,
+    };
+
+    use super::*;
+    use crate::tests::{peers, room};
+
+    /// A simulated view.
+    #[derive(Default)]
+    struct FakeView {
+        connected: RefCell<BTreeSet<PeerId>>,
+        /// Peers that are backed off, and until when.
+        backed_off: BTreeMap<PeerId, Instant>,
+        neighbours: BTreeMap<Room, usize>,
+        members: BTreeSet<(Room, PeerId)>,
+        /// Whether peers that are being dialled are promising.
+        is_promising_enabled: bool,
+    }
+
+    impl ConnectionView for FakeView {
+        fn is_connected(&self, peer: &PeerId) -> bool {
+            self.connected.borrow().contains(peer)
+        }
+
+        fn connected(&self) -> usize {
+            self.connected.borrow().len()
+        }
+
+        fn is_due(&self, peer: &PeerId) -> bool {
+            !self.backed_off.contains_key(peer)
+        }
+
+        fn due(&self, peer: &PeerId) -> Option<Instant> {
+            self.backed_off.get(peer).copied()
+        }
+
+        fn neighbours(&self, room: &Room) -> usize {
+            self.neighbours.get(room).copied().unwrap_or(0)
+        }
+
+        fn is_pending_neighbour(&self, _: &Room, peer: &PeerId) -> bool {
+            self.is_promising_enabled && self.is_connected(peer)
+        }
+
+        fn is_member(&self, room: &Room, peer: &PeerId) -> bool {
+            self.members.contains(&(room.clone(), *peer))
+        }
+    }
+
+    /// Dials all peers that are due now, one after the other.
+    fn all(candidates: &Candidates, view: &FakeView, now: Instant) -> Vec<PeerId> {
+        let next = |pick| {
+            let peer = candidates.next(view, now, pick)?;
+            view.connected.borrow_mut().insert(peer);
+            Some(peer)
+        };
+        (0..).map_while(next).collect()
+    }
+
+    fn in_room(peers: &[PeerId], view: &FakeView) -> Candidates {
+        let mut candidates = Candidates::default();
+        candidates.joined(&room("one"), Instant::now());
+        peers.iter().for_each(|peer| candidates.candidate(&room("one"), *peer, view, Instant::now()));
+        candidates
+    }
+
+    #[test]
+    fn members_are_dialled_for_an_empty_room_but_not_for_a_full_one() {
+        let (mut view, peers) = (FakeView::default(), peers::<3>());
+        let candidates = in_room(&peers, &view);
+        view.members = peers.iter().map(|peer| (room("one"), *peer)).collect();
+        view.neighbours.insert(room("one"), limits::ROOM_NEIGHBOURS);
+        assert_eq!(all(&candidates, &view, Instant::now()), []);
+        view.neighbours.insert(room("one"), limits::ROOM_NEIGHBOURS - 1);
+        assert_eq!(all(&candidates, &view, Instant::now()).len(), 3);
+    }
+
+    #[test]
+    fn a_reported_member_without_messages_is_dialled() {
+        let (mut view, peers) = (FakeView::default(), peers::<2>());
+        let candidates = in_room(&peers, &view);
+        view.neighbours.insert(room("one"), limits::ROOM_NEIGHBOURS);
+        view.members.insert((room("one"), peers[0]));
+        let now = Instant::now();
+        assert_eq!(all(&candidates, &view, now), [], "its first message may still arrive");
+        view.backed_off.insert(peers[1], now);
+        let due = candidates.next_due(&view, now).expect("later");
+        assert!(due > now && due <= now + limits::SILENT_CANDIDATE);
+        view.backed_off.clear();
+        assert_eq!(all(&candidates, &view, now + limits::SILENT_CANDIDATE), [peers[1]]);
+    }
+
+    #[test]
+    fn an_unreachable_peer_is_forgotten_if_the_room_has_enough_neighbours() {
+        let ([gone], mut view) = (peers(), FakeView::default());
+        let mut candidates = in_room(&[gone], &view);
+        let later = Instant::now() + limits::SILENT_CANDIDATE;
+        candidates.missed(&gone, &view);
+        assert_eq!(all(&candidates, &view, later), [gone], "the only candidate");
+        view.connected.borrow_mut().clear();
+        view.neighbours.insert(room("one"), limits::ROOM_NEIGHBOURS);
+        candidates.missed(&gone, &view);
+        assert_eq!(all(&candidates, &view, later), []);
+    }
+
+    #[test]
+    fn pending_dials_count_for_a_while() {
+        let (mut view, now) =
+            (FakeView { is_promising_enabled: true, ..FakeView::default() }, Instant::now());
+        let peers = peers::<20>();
+        let candidates = in_room(&peers, &view);
+        view.members = peers.iter().map(|peer| (room("one"), *peer)).collect();
+        assert_eq!(all(&candidates, &view, now).len(), limits::ROOM_NEIGHBOURS);
+        view.backed_off.extend(peers.map(|peer| (peer, now)));
+        assert_eq!(
+            candidates.next_due(&view, now),
+            Some(now + limits::PENDING_NEIGHBOUR),
+            "the pending dials are evaluated again"
+        );
+    }
+
+    #[test]
+    fn the_emptier_room_goes_first() {
+        let ([one, two], mut view) = (peers(), FakeView::default());
+        let mut candidates = in_room(&[one], &view);
+        candidates.joined(&room("two"), Instant::now());
+        candidates.candidate(&room("two"), two, &view, Instant::now());
+        view.neighbours.insert(room("one"), 2);
+        assert_eq!(all(&candidates, &view, Instant::now()), [two, one]);
+    }
+
+    #[test]
+    fn a_peer_of_the_local_network_is_checked_once_in_a_while() {
+        let ([lan], view, now) = (peers(), FakeView::default(), Instant::now());
+        let mut candidates = Candidates::default();
+        candidates.lan(lan, now);
+        assert_eq!(candidates.next(&view, now, 0), Some(lan));
+        candidates.unused(&lan, now);
+        assert_eq!(candidates.next(&view, now, 0), None);
+        assert_eq!(candidates.next(&view, now + limits::UNUSED_BACKOFF, 0), Some(lan));
+        candidates.joined(&room("another"), now);
+        assert_eq!(candidates.next(&view, now, 0), Some(lan), "it may be in this room");
+    }
+
+    #[test]
+    fn only_some_peers_of_a_large_local_network_are_dialled() {
+        let (view, mut candidates) = (FakeView::default(), Candidates::default());
+        (0..10_000).for_each(|_| candidates.lan(PeerId::random(), Instant::now()));
+        assert_eq!(candidates.lan.len(), limits::LAN_KNOWN);
+        assert_eq!(all(&candidates, &view, Instant::now()).len(), limits::LAN_PEERS);
+    }
+
+    #[test]
+    fn peers_of_an_earlier_run_are_dialled_while_a_room_is_empty() {
+        let (saved, mut view) = (peers::<2>(), FakeView::default());
+        let mut candidates = Candidates::new(saved.to_vec());
+        candidates.joined(&room("one"), Instant::now());
+        assert_eq!(candidates.next(&view, Instant::now(), 7), Some(saved[0]), "the best first");
+        view.neighbours.insert(room("one"), 1);
+        assert_eq!(candidates.next(&view, Instant::now(), 7), None);
+    }
+
+    #[test]
+    fn an_undialable_peer_is_replaced_in_a_full_table() {
+        let (mut view, now) = (FakeView::default(), Instant::now());
+        let known: Vec<PeerId> = (0..limits::CANDIDATES).map(|_| PeerId::random()).collect();
+        let mut candidates = in_room(&known, &view);
+        let [newcomer] = peers();
+        candidates.candidate(&room("one"), newcomer, &view, now);
+        assert!(!candidates.rooms[&room("one")].contains_key(&newcomer), "no other candidate is worse");
+        view.backed_off.insert(known[5], now + Duration::from_secs(9));
+        candidates.candidate(&room("one"), newcomer, &view, now);
+        let peers = &candidates.rooms[&room("one")];
+        assert!(peers.contains_key(&newcomer) && !peers.contains_key(&known[5]));
+        assert_eq!(peers.len(), limits::CANDIDATES);
+    }
+
+    #[test]
+    fn a_backed_off_peer_sets_the_timeout() {
+        let ([peer], mut view, now) = (peers(), FakeView::default(), Instant::now());
+        let candidates = in_room(&[peer], &view);
+        assert_eq!(candidates.next_due(&view, now), None, "it is due already");
+        view.backed_off.insert(peer, now + Duration::from_secs(9));
+        assert_eq!(candidates.next_due(&view, now), Some(now + Duration::from_secs(9)));
+        view.neighbours.insert(room("one"), limits::ROOM_NEIGHBOURS);
+        view.members.insert((room("one"), peer));
+        assert_eq!(candidates.next_due(&view, now), None);
+    }
+}

@@ -1,0 +1,75 @@
+//! Peers that were lost a moment ago, and may be back at their relays before a dial of them has ended.
+//!
+//! A dial ends when all of its addresses have failed. A circuit is refused at once while the peer has no reservation,
+//! but a silent address takes ten seconds, and the next dial waits for that. So the circuits are tried again meanwhile.
+
+use std::time::Instant;
+
+use libp2p::{PeerId, swarm::ConnectionId};
+
+use super::{
+    Connections, Network,
+    dialer::{dial_opts, one_circuit_each},
+};
+use crate::{base::limits, net::scope};
+
+/// The oldest first.
+#[derive(Default)]
+pub(super) struct Comebacks(Vec<Comeback>);
+
+struct Comeback {
+    peer: PeerId,
+    due: Instant,
+    /// How often it is still looked at.
+    left: u8,
+    dials: Vec<ConnectionId>,
+}
+
+impl Comebacks {
+    pub(super) fn on_lost(&mut self, peer: PeerId, now: Instant) {
+        self.0.retain(|comeback| comeback.peer != peer);
+        if self.0.len() >= limits::COMEBACKS {
+            self.0.remove(0);
+        }
+        let due = now + limits::COMEBACK_PAUSE;
+        self.0.push(Comeback { peer, due, left: limits::COMEBACK_TRIES, dials: Vec::new() });
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.0.iter().map(|comeback| comeback.due).min()
+    }
+
+    /// Whether this is one of the extra dials, whose failure is no reason to wait longer for the next regular one.
+    pub(super) fn has_dial(&self, id: ConnectionId) -> bool {
+        self.0.iter().any(|comeback| comeback.dials.contains(&id))
+    }
+}
+
+impl Connections {
+    pub(super) fn poll_comebacks(&mut self, network: &mut dyn Network, now: Instant) {
+        let Self { comebacks, book, table, dialing, .. } = self;
+        comebacks.0.retain_mut(|comeback| {
+            let peer = comeback.peer;
+            if now < comeback.due {
+                return true;
+            }
+            if comeback.left == 0 || table.has(&peer) {
+                return false;
+            }
+            (comeback.due, comeback.left) = (now + limits::COMEBACK_PAUSE, comeback.left - 1);
+            let hangs =
+                dialing.values().any(|dial| dial.peer == peer && now >= dial.since + limits::DIAL_HANGS);
+            let mut addrs = book.dialable(peer);
+            addrs.retain(|addr| scope::relay_of(addr).is_some_and(|relay| table.has(&relay)));
+            one_circuit_each(&mut addrs, table);
+            if hangs && !addrs.is_empty() {
+                log::debug!("a dial of {peer} hangs: trying its relays again");
+                let opts = dial_opts(&addrs);
+                comeback.dials.push(opts.connection_id());
+                // The dial that hangs reports why the peer cannot be reached.
+                let _ = network.dial(opts);
+            }
+            true
+        });
+    }
+}

@@ -1,0 +1,231 @@
+//! Dials: of bootstrap peers, of what a face names, and of candidates at the addresses of the book.
+
+use std::time::Instant;
+
+use libp2p::{
+    Multiaddr, PeerId,
+    swarm::{
+        ConnectionId, DialError,
+        dial_opts::{DialOpts, PeerCondition},
+    },
+};
+
+use super::{Connections, Dial, Network, View, target};
+use crate::{
+    base::{features, flat::FlatSet, limits},
+    engine::rooms::Rooms,
+    net::{
+        connections::{
+            dial_error::{describe, host_error},
+            table::ConnectionTable,
+        },
+        scope,
+    },
+};
+
+impl Connections {
+    /// Dials an address that a face named.
+    ///
+    /// # Errors
+    /// Why it cannot be dialled, in a sentence.
+    pub fn dial(&mut self, addr: Multiaddr, network: &mut dyn Network) -> Result<(), String> {
+        let opts = dial_opts(std::slice::from_ref(&addr));
+        let id = opts.connection_id();
+        match network.dial(opts) {
+            Ok(()) => {
+                // The swarm has no more dials under way than the table has room for.
+                let _ = self.table.asked.insert(id, addr);
+                Ok(())
+            }
+            // The peer is connected already.
+            Err(DialError::DialPeerConditionFalse(_)) => {
+                let peer = target(std::slice::from_ref(&addr));
+                if let Some(connected) = peer.and_then(|peer| self.table.peers.get_mut(&peer)) {
+                    connected.is_wanted = true;
+                }
+                Ok(())
+            }
+            Err(e) => Err(describe(&e)),
+        }
+    }
+
+    pub(super) fn dial_bootstraps(&mut self, network: &mut dyn Network, now: Instant) {
+        while let Some((i, addrs)) = self.bootstraps.due(now) {
+            let (peer, list, opts) = (target(addrs), list(addrs), dial_opts(addrs));
+            let id = opts.connection_id();
+            self.bootstraps.dialing(i, id);
+            match network.dial(opts) {
+                Ok(()) => log::debug!("dialling {list}"),
+                // The peer is connected already.
+                Err(DialError::DialPeerConditionFalse(_)) => match peer {
+                    Some(peer) => self.bootstraps.connected(id, peer, now),
+                    None => self.bootstraps.failed_at_once(i, now, fastrand::f64()),
+                },
+                Err(e) => {
+                    log::warn!("cannot dial {list}: {}", describe(&e));
+                    self.bootstraps.on_error(id, &|| host_error(&e), now);
+                    self.bootstraps.failed_at_once(i, now, fastrand::f64());
+                }
+            }
+        }
+    }
+
+    pub(super) fn dial_candidates(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+        if self.due.is_none_or(|due| due > now) {
+            return;
+        }
+        while !self.dialing.is_full() {
+            let next = self.candidates.next(&self.view(rooms, now), now, fastrand::usize(..));
+            let Some(peer) = next else { break };
+            let Some(mut addrs) = self.book.due(peer, now) else { break };
+            one_circuit_each(&mut addrs, &self.table);
+            self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
+            if addrs.is_empty() {
+                log::debug!("the candidate {peer} is not dialled: nobody in its network has answered yet");
+                self.book.failed(peer, [], now, fastrand::f64());
+                continue;
+            }
+            let opts = DialOpts::peer_id(peer).addresses(addrs.clone());
+            // The dials of a hole punch outlive the relayed connection, and a new circuit must not wait for them.
+            let opts = match features::STUN.is_built && addrs.iter().any(scope::is_circuit) {
+                true => opts.condition(PeerCondition::Disconnected),
+                false => opts,
+            };
+            let opts = opts.build();
+            let id = opts.connection_id();
+            match network.dial(opts) {
+                Ok(()) => {
+                    log::debug!("dialling the candidate {peer} at {addrs:?}");
+                    // The swarm reports it, too, but later.
+                    self.book.dialing(peer);
+                    // There is room, as was checked above.
+                    let _ = self.dialing.insert(id, Dial { peer, since: now, addrs });
+                }
+                // Another dial is under way, or the swarm refuses this one: try again later.
+                Err(e) => {
+                    log::debug!("the candidate {peer} is not dialled: {e}");
+                    self.book.postpone(peer, now);
+                }
+            }
+        }
+        self.due = self.candidates.next_due(&self.view(rooms, now), now);
+    }
+
+    /// Dials addresses of a peer that were learnt while it is being dialled at others: those may take long to fail, and
+    /// in the meantime the peer may have found a relay.
+    pub(super) fn dial_new_addresses(&mut self, peer: PeerId, network: &mut dyn Network, now: Instant) {
+        let under_way: Vec<&Dial> = self.dialing.values().filter(|dial| dial.peer == peer).collect();
+        if under_way.is_empty() || self.table.has(&peer) || self.dialing.is_full() {
+            return;
+        }
+        let mut addrs = self.book.dialable(peer);
+        let relays: Vec<PeerId> =
+            under_way.iter().flat_map(|dial| dial.addrs.iter().filter_map(scope::relay_of)).collect();
+        let is_tried = |addr: &Multiaddr| match scope::relay_of(addr) {
+            Some(relay) if self.table.has(&relay) => relays.contains(&relay),
+            _ => under_way.iter().any(|dial| dial.addrs.contains(addr)),
+        };
+        addrs.retain(|addr| !is_tried(addr));
+        one_circuit_each(&mut addrs, &self.table);
+        addrs.truncate(limits::DIAL_ADDRESSES);
+        self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
+        if addrs.is_empty() {
+            return;
+        }
+        let opts = DialOpts::peer_id(peer).addresses(addrs.clone()).condition(PeerCondition::Disconnected);
+        let opts = opts.build();
+        let id = opts.connection_id();
+        match network.dial(opts) {
+            Ok(()) => {
+                log::debug!("dialling {peer} at {addrs:?}, too");
+                // There is room, as was checked above.
+                let _ = self.dialing.insert(id, Dial { peer, since: now, addrs });
+            }
+            Err(e) => log::debug!("{peer} is not dialled at {addrs:?}: {e}"),
+        }
+    }
+
+    /// A dial failed. Returns the address that a face had named, if it was that, and why it failed.
+    pub fn on_dial_failure(
+        &mut self,
+        peer: Option<PeerId>,
+        id: ConnectionId,
+        error: &DialError,
+        rooms: &Rooms,
+        now: Instant,
+    ) -> Option<(Multiaddr, String)> {
+        self.dialing.remove(&id);
+        let peer = peer.filter(|_| !(super::HAS_COMEBACKS && self.comebacks.has_dial(id)));
+        if let Some(peer) = peer {
+            self.note_failure(peer, error, rooms, now);
+        }
+        let why = describe(error);
+        let level = if matches!(error, DialError::LocalPeerId { .. }) {
+            self.bootstraps.on_itself(id, host_error(error), now);
+            log::Level::Debug
+        } else {
+            self.bootstraps.on_error(id, &|| host_error(error), now);
+            log::Level::Warn
+        };
+        if let Some((addrs, delay)) = self.bootstraps.failed(id, now, fastrand::f64()) {
+            let (list, delay) = (list(addrs), delay.as_secs_f64());
+            log::log!(level, "no connection to {list}, next try in {delay:.0} s: {why}");
+        } else if let Some(addr) = self.table.asked.remove(&id) {
+            return Some((addr, why));
+        } else {
+            log::debug!("a dial failed: {why}");
+        }
+        None
+    }
+
+    fn note_failure(&mut self, peer: PeerId, error: &DialError, rooms: &Rooms, now: Instant) {
+        let Self { book, dialing, table, candidates, .. } = self;
+        match error {
+            DialError::DialPeerConditionFalse(_) => return,
+            // This node has too many connections, which says nothing of the peer.
+            DialError::Denied { .. } => book.postpone(peer, now),
+            DialError::WrongPeerId { address, .. } => {
+                book.on_wrong_peer(peer, address);
+                book.failed(peer, [], now, fastrand::f64());
+            }
+            DialError::Transport(tried) => {
+                book.failed(peer, tried.iter().map(|(addr, _)| addr), now, fastrand::f64());
+            }
+            _ => {
+                book.failed(peer, [], now, fastrand::f64());
+            }
+        }
+        if dialing.values().any(|dial| dial.peer == peer) {
+            book.dialing(peer);
+        }
+        candidates.missed(&peer, &View { book, dialing, table, rooms, now });
+        self.schedule_dials(now);
+    }
+}
+
+/// Of the addresses through one connected relay, one is enough: each makes the same circuit.
+pub(super) fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTable) {
+    let mut relays = FlatSet::default();
+    addrs.retain(|addr| match scope::relay_of(addr) {
+        Some(relay) if table.has(&relay) => relays.insert(relay),
+        _ => true,
+    });
+}
+
+/// Dials a peer at these addresses, unless it is connected. It may be being dialled elsewhere, at what the address book
+/// remembers: that may take long to fail, and what the operator named does not wait for it. An unknown peer has one
+/// address.
+pub(super) fn dial_opts(addrs: &[Multiaddr]) -> DialOpts {
+    match (target(addrs), addrs) {
+        (None, [addr]) => DialOpts::unknown_peer_id().address(addr.clone()).build(),
+        (Some(peer), _) => {
+            DialOpts::peer_id(peer).addresses(addrs.to_vec()).condition(PeerCondition::Disconnected).build()
+        }
+        // There is no such target. Dialling an empty address results in an error.
+        (None, _) => DialOpts::unknown_peer_id().address(Multiaddr::empty()).build(),
+    }
+}
+
+fn list(addrs: &[Multiaddr]) -> String {
+    addrs.iter().map(Multiaddr::to_string).collect::<Vec<_>>().join(" or ")
+}

@@ -1,0 +1,169 @@
+//! Closes connections: unused ones, those that a room does not need, and second ones to the same peer.
+
+use std::time::Instant;
+
+use libp2p::{PeerId, swarm::ConnectionId};
+
+use super::{Connections, Network, has_surplus};
+use crate::{
+    base::{flat::FlatSet, limits},
+    engine::rooms::Rooms,
+    net::connections::{
+        pruning::{self, Link, PeerValue},
+        table::Surplus,
+    },
+};
+
+impl Connections {
+    /// Closes connections that this node dialled and whose peers are in none of its rooms. Only the end that dialled
+    /// closes an unused connection: the other end may need it.
+    pub(super) fn prune_unused(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+        // While a room is empty, any peer may lead to its members.
+        let kept = match self.candidates.is_seeking(&self.view(rooms, now)) {
+            true => limits::UNDER_CONNECTED,
+            false => 0,
+        };
+        let links = self.links(rooms, network);
+        let is_unused = |link: &&Link| !link.is_inbound && link.worth == PeerValue::Nothing;
+        let mut unused: Vec<&Link> = links.iter().filter(is_unused).collect();
+        unused.sort_by_key(|link| link.since);
+        for link in unused.into_iter().skip(kept) {
+            if now.duration_since(link.since) >= limits::UNUSED_PEER {
+                log::debug!("{} is in no room of this node: closing the connection", link.peer);
+                self.candidates.unused(&link.peer, now);
+                network.disconnect(link.peer);
+            }
+        }
+    }
+
+    /// Closes connections to members of rooms that have more than they need.
+    pub(super) fn prune_surplus(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+        if !has_surplus(rooms) {
+            return;
+        }
+        let neighbours: Vec<FlatSet<PeerId>> =
+            rooms.iter().map(|(_, members)| members.iter_neighbours().copied().collect()).collect();
+        let verdict = pruning::surplus(&self.links(rooms, network), &neighbours, now);
+        for peer in verdict.go {
+            log::debug!("the room of {peer} has enough neighbours: closing the connection");
+            // Being on the local network is no reason to dial it again.
+            self.candidates.unused(&peer, now);
+            network.disconnect(peer);
+        }
+        self.prune_by(verdict.again);
+    }
+
+    /// Closes connections when there are too many.
+    pub(super) fn prune_to_low_water(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+        let mut links = self.links(rooms, network);
+        links.retain(|link| !network.is_served(&link.peer));
+        let verdict = pruning::verdict(&links, self.book.networks(), now);
+        for peer in verdict.go {
+            log::info!("more than {} connections: closing those to {peer}", limits::CONNECTIONS_HIGH);
+            network.disconnect(peer);
+        }
+        self.prune_by(verdict.again);
+    }
+
+    /// Closes a connection for this new one if there are more than the limit, or the new one itself: see
+    /// [`pruning::displaced`].
+    pub(super) fn make_room(
+        &mut self,
+        (peer, id): (PeerId, ConnectionId),
+        rooms: &Rooms,
+        network: &mut dyn Network,
+    ) {
+        if network.excess() <= self.table.closing() {
+            return;
+        }
+        let mut links = self.links(rooms, network);
+        let mut newcomer = None;
+        for link in &mut links {
+            let is_newcomer = link.peer == peer;
+            if is_newcomer {
+                newcomer = Some(link.clone());
+            }
+            // The relay has its own limits for one connection of such a peer.
+            let others = usize::from(is_newcomer) + usize::from(network.is_served(&link.peer));
+            link.count = link.count.saturating_sub(others);
+        }
+        let Some(newcomer) = newcomer else { return };
+        let displaced = pruning::displaced(&newcomer, &links, self.book.networks());
+        if displaced.is_none() && !newcomer.is_inbound {
+            return;
+        }
+        let victim = displaced.unwrap_or(peer);
+        let Some(entry) = self.table.peers.get_mut(&victim) else { return };
+        let open = entry.connections.iter_mut().filter(|(other, connection)| {
+            !connection.is_closing && (victim != peer || displaced.is_none() == (**other == id))
+        });
+        if let Some((id, connection)) = open.max_by_key(|(id, _)| **id) {
+            log::debug!("all connections are taken: closing that to {victim} at {}", connection.addr);
+            connection.is_closing = true;
+            network.close(*id);
+        }
+    }
+
+    /// Checks for connections to close at that time at the latest.
+    pub(super) fn prune_by(&mut self, time: Option<Instant>) {
+        self.prune_due = time.map_or(self.prune_due, |time| self.prune_due.min(time));
+    }
+
+    /// Closes the connections to a peer that has a better one. Messages in transit on a closed connection are lost, and
+    /// gossip does not always repeat them: the peers compare what they remember ([`crate::engine::rooms::history`]). A peer
+    /// without that protocol, which is another program or version 0.1, keeps both connections until no message was sent or received for a
+    /// while. A connection that may carry a circuit stays: the relayed connection would end with it.
+    pub(super) fn close_surplus(&mut self, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
+        let Some(surplus) = self.table.surplus.as_mut().filter(|surplus| surplus.due <= now) else { return };
+        let messages = Some(messages);
+        let is_quiet = surplus.messages == messages;
+        *surplus = Surplus { due: now + limits::SURPLUS_QUIET, messages };
+        let (mut is_left, mut has_circuits) = (false, false);
+        let relays = self.table.relays_in_use();
+        for (peer, entry) in self.table.peers.iter().filter(|(peer, _)| self.local > **peer) {
+            let mut surplus = entry.surplus();
+            surplus.retain(|id| {
+                // Only the relay chooses the connection of an inbound circuit.
+                let is_to_relay = relays.contains(peer) && entry.is_direct(*id);
+                let is_used = is_to_relay || network.has_circuit_over(*peer, *id);
+                has_circuits |= is_used;
+                !is_used
+            });
+            // A better connection that died unnoticed must not replace one that works.
+            let is_settled = now >= entry.latest + limits::SURPLUS_GRACE && entry.is_checked();
+            if !is_settled || !(is_quiet || entry.recalls) {
+                is_left |= !surplus.is_empty();
+                continue;
+            }
+            for id in surplus {
+                log::debug!("closing the second connection to {peer}");
+                network.close(id);
+            }
+        }
+        if !is_left {
+            self.table.surplus =
+                has_circuits.then_some(Surplus { due: now + limits::SURPLUS_CIRCUIT, messages });
+        }
+    }
+
+    /// All connected peers, and their value.
+    fn links(&self, rooms: &Rooms, network: &dyn Network) -> Vec<Link> {
+        let mesh: FlatSet<PeerId> = network.mesh().into_iter().collect();
+        let in_rooms: FlatSet<PeerId> =
+            rooms.iter().flat_map(|(_, members)| members.iter_neighbours()).copied().collect();
+        let relays = self.table.relays_in_use();
+        self.table.links(|peer, is_wanted| {
+            let is_relay = relays.contains(peer) || network.is_relay_in_use(peer);
+            let is_needed = is_wanted || is_relay || self.bootstraps.has(peer) || self.is_leased(peer);
+            if is_needed {
+                PeerValue::Protected
+            } else if mesh.contains(peer) {
+                PeerValue::Mesh
+            } else if in_rooms.contains(peer) {
+                PeerValue::Room
+            } else {
+                PeerValue::Nothing
+            }
+        })
+    }
+}

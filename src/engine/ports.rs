@@ -1,0 +1,211 @@
+//! A forwarded port at the end that listens. Each TCP connection gets a channel, and so does each sender of datagrams.
+
+mod udp;
+
+use std::{
+    io::{self, Read},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    os::fd::AsRawFd,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use async_channel::Receiver;
+use futures::StreamExt;
+use libp2p::PeerId;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use socket2::{Domain, Socket, Type};
+
+use self::udp::{Origin, UdpPort};
+use crate::{
+    base::{delay::Delay, limits},
+    engine::{
+        api::current::{Answer, OpenChannel, Refusal},
+        settings::{Port, Service},
+    },
+    net::transport::readiness::PolledSocket,
+};
+
+type Answers = Receiver<Result<Answer, Refusal>>;
+
+/// One bound socket of a port.
+pub(crate) struct Listener {
+    peer: PeerId,
+    service: Service,
+    socket: PolledSocket,
+    udp: Option<UdpPort>,
+    /// Among senders of datagrams, the one that was silent longest is the first.
+    clients: Vec<Client>,
+    /// The sender for which [`Self::poll`] has just asked for a channel.
+    newcomer: Option<Flow>,
+    /// Nothing is accepted before it fires.
+    pause: Option<Delay>,
+}
+
+struct Client {
+    answers: Pin<Box<Answers>>,
+    /// The peer has accepted its channel. How that ends is no news.
+    is_open: bool,
+    flow: Option<Flow>,
+}
+
+/// A sender of datagrams, and this end of the pair of sockets whose other end its channel has.
+struct Flow {
+    origin: Origin,
+    socket: PolledSocket,
+}
+
+/// Binds a port, and enters the number that the system chose for 0. `is_localhost`: also on ::1, if that is possible.
+pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, Refusal> {
+    let bind = |addr: SocketAddr| -> io::Result<Socket> {
+        let kind = if port.is_udp { Type::DGRAM } else { Type::STREAM };
+        let socket = Socket::new(Domain::for_address(addr), kind, None)?;
+        socket.set_reuse_address(!port.is_udp)?;
+        socket.bind(&addr.into())?;
+        match port.is_udp {
+            true => socket.set_recv_buffer_size(limits::PORT_QUEUE_BYTES)?,
+            // Its connections inherit this: one that no channel has served is reset.
+            false => socket.set_linger(Some(Duration::ZERO)).and(socket.listen(limits::PORT_BACKLOG))?,
+        }
+        Ok(socket)
+    };
+    let mut sockets = vec![bind(port.addr).map_err(|e| cannot_listen(port, &e))?];
+    let addr = sockets[0].local_addr().ok().and_then(|addr| addr.as_socket()).unwrap_or(port.addr);
+    if is_localhost && addr.ip() == Ipv4Addr::LOCALHOST {
+        sockets.extend(bind((Ipv6Addr::LOCALHOST, addr.port()).into()).ok());
+    }
+    port.addr = addr;
+    Ok(sockets)
+}
+
+/// Lets this process open as many files as its channels need, as far as its hard limit allows.
+pub(crate) fn raise_file_limit() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = maximum.unwrap_or(u64::MAX).min(limits::FILES_WANTED);
+    // If this fails, clients wait sooner.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: current.map(|now| now.max(wanted)), maximum });
+}
+
+/// About how many more files channels may open. A new file gets the lowest free number, so 0 is exact.
+pub(crate) fn spare_files() -> usize {
+    let Ok(probe) = Socket::new(Domain::UNIX, Type::DGRAM, None) else { return 0 };
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(u32::MAX.into());
+    limit.saturating_sub(probe.as_raw_fd() as u64 + limits::FILES_RESERVED) as usize
+}
+
+fn cannot_listen(port: &Port, why: &io::Error) -> Refusal {
+    Refusal::Tunnel(format!("cannot listen at '{port}': {why}; choose another port"))
+}
+
+impl Listener {
+    /// One for each socket of [`bind`].
+    pub(crate) fn all(sockets: Vec<Socket>, peer: PeerId, service: &Service) -> Result<Vec<Self>, Refusal> {
+        let mut all = Vec::new();
+        for socket in sockets {
+            let udp = service.is_udp().then(|| UdpPort::new(&socket));
+            let socket = PolledSocket::new(Arc::new(socket)).map_err(|e| Refusal::Tunnel(e.to_string()))?;
+            let (service, clients) = (service.clone(), Vec::new());
+            all.push(Listener { peer, service, socket, udp, clients, newcomer: None, pause: None });
+        }
+        Ok(all)
+    }
+
+    /// Passes datagrams on. Ready with the channel that a new client needs, or with the reason why one was not served.
+    pub(crate) fn poll_all(all: &mut [Self], cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
+        for at in 0..all.len() {
+            if let ready @ Poll::Ready(_) = all[at].poll(cx) {
+                // They take turns.
+                all.swap(at, all.len() - 1);
+                return ready;
+            }
+        }
+        Poll::Pending
+    }
+
+    /// The channel that [`Self::poll_all`] returned is being opened.
+    pub(crate) fn add(all: &mut [Self], answers: Answers) {
+        if let [.., last] = all {
+            last.clients.push(Client {
+                answers: Box::pin(answers),
+                is_open: false,
+                flow: last.newcomer.take(),
+            });
+        }
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
+        // In a burst, the kernel's queue is emptied before the clients are looked at.
+        for turn in 1..=limits::TUNNEL_CALLS {
+            match self.poll_accept(cx) {
+                Poll::Ready(Ok(Some(socket))) => {
+                    let (peer, service, socket) = (self.peer, self.service.clone(), Arc::new(socket));
+                    return Poll::Ready(Ok(OpenChannel { peer, service, socket, greeting: String::new() }));
+                }
+                Poll::Ready(Ok(None)) if turn < limits::TUNNEL_CALLS => {}
+                Poll::Ready(Ok(None)) => cx.waker().wake_by_ref(),
+                Poll::Ready(Err(e)) => {
+                    self.pause = Some(Delay::new(limits::TCP_ACCEPT_PAUSE));
+                    let why = format!("a client of '{}' is not served: {e}", self.service);
+                    return Poll::Ready(Err(Refusal::Tunnel(why)));
+                }
+                Poll::Pending => break,
+            }
+        }
+        let mut at = 0;
+        while let Some(Client { answers, is_open, flow }) = self.clients.get_mut(at) {
+            if let (Some(flow), Some(udp)) = (flow, &mut self.udp) {
+                // The channel runs on the same thread, so no more comes than its queue has now.
+                while let Poll::Ready(Ok(length)) =
+                    flow.socket.poll_read(cx, |socket| socket.as_ref().read(&mut udp.buffer))
+                {
+                    flow.origin.answer(self.socket.get_ref(), &udp.buffer[..length]);
+                }
+            }
+            match answers.poll_next_unpin(cx) {
+                Poll::Ready(Some(Err(refusal))) if !*is_open => return Poll::Ready(Err(refusal)),
+                Poll::Ready(Some(_)) => *is_open = true,
+                Poll::Ready(None) => drop(self.clients.remove(at)),
+                Poll::Pending => at += 1,
+            }
+        }
+        Poll::Pending
+    }
+
+    /// The socket for a new channel, unless a sender has one already.
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Socket>>> {
+        if let Some(pause) = &mut self.pause {
+            ready!(Pin::new(pause).poll(cx));
+            self.pause = None;
+        }
+        let count = self.clients.len();
+        let is_full = |most| count >= most || count >= limits::SERVICE_CHANNELS && spare_files() == 0;
+        let Some(udp) = &mut self.udp else {
+            let mut accepted = None;
+            ready!(self.socket.poll_read(cx, |socket| {
+                // Further clients wait in the kernel's queue.
+                accepted = if is_full(limits::TUNNEL_PLACES) { None } else { Some(socket.accept()?.0) };
+                Ok(0)
+            }))?;
+            self.pause = accepted.is_none().then(|| Delay::new(limits::TCP_ACCEPT_PAUSE));
+            return Poll::Ready(Ok(accepted));
+        };
+        let length = ready!(self.socket.poll_read(cx, |socket| udp.receive(socket)))?;
+        let is_known = |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
+        if let Some(at) = self.clients.iter().rposition(is_known) {
+            let client = self.clients.remove(at);
+            client.flow.iter().for_each(|flow| udp.pass(length, flow.socket.get_ref()));
+            self.clients.push(client);
+            return Poll::Ready(Ok(None));
+        }
+        if is_full(limits::PORT_SENDERS) {
+            self.clients.remove(0);
+        }
+        let (ours, theirs) = Socket::pair(Domain::UNIX, Type::DGRAM, None)?;
+        let socket = PolledSocket::new(Arc::new(ours))?;
+        udp.pass(length, socket.get_ref());
+        self.newcomer = Some(Flow { origin: udp.origin, socket });
+        Poll::Ready(Ok(Some(theirs)))
+    }
+}

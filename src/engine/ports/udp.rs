@@ -1,0 +1,96 @@
+//! The datagrams of a forwarded UDP port. A client drops an answer unless it comes from the address that it has asked.
+
+#[cfg_attr(not(feature = "quic"), path = "udp/inert.rs")]
+mod wildcard;
+
+use std::{
+    io::{self, IoSlice},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
+
+use rustix::net::RecvFlags;
+use socket2::{MsgHdr, Socket};
+
+use self::wildcard::Wildcard;
+use crate::{base::limits, net::transport::egress::add_control};
+
+/// Receives them.
+pub(super) struct UdpPort {
+    pub(super) buffer: Vec<u8>,
+    /// Of what was last received.
+    pub(super) origin: Origin,
+    /// The kernel may merge datagrams of one sender, of this size each.
+    stride: usize,
+    /// Only at a wildcard address.
+    wildcard: Option<Wildcard>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Origin {
+    sender: SocketAddr,
+    /// The address of this machine, if the socket has several.
+    asked: Option<IpAddr>,
+}
+
+impl UdpPort {
+    pub(super) fn new(socket: &Socket) -> Self {
+        UdpPort {
+            buffer: vec![0; limits::TUNNEL_READ_BYTES],
+            origin: Origin { sender: (Ipv4Addr::UNSPECIFIED, 0).into(), asked: None },
+            stride: usize::MAX,
+            wildcard: Wildcard::new(socket),
+        }
+    }
+
+    /// Returns the number of bytes.
+    pub(super) fn receive(&mut self, socket: &Socket) -> io::Result<usize> {
+        if let Some(wildcard) = &self.wildcard {
+            let (length, stride, sender, asked) = wildcard.receive(socket, &mut self.buffer)?;
+            (self.origin, self.stride) = (Origin { sender, asked }, stride);
+            return Ok(length);
+        }
+        let (length, _, from) = rustix::net::recvfrom(socket, &mut *self.buffer, RecvFlags::empty())?;
+        self.origin.sender = from.and_then(|from| from.try_into().ok()).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(length)
+    }
+
+    /// Sends what was received to the socket of its flow.
+    pub(super) fn pass(&self, length: usize, flow: &Socket) {
+        let mut rest = &self.buffer[..length];
+        loop {
+            let datagram;
+            (datagram, rest) = rest.split_at(self.stride.max(1).min(rest.len()));
+            // A flow whose queue is full loses the datagram, as at any router.
+            if flow.send(datagram).is_err() || rest.is_empty() {
+                return;
+            }
+        }
+    }
+}
+
+impl Origin {
+    /// An error loses one datagram, as UDP may.
+    pub(super) fn answer(&self, socket: &Socket, bytes: &[u8]) {
+        let mut control = Vec::new();
+        match self.asked {
+            // `IPPROTO_IP`, `IP_PKTINFO` (ip(7)).
+            Some(IpAddr::V4(ip)) => {
+                add_control(&mut control, [0, 8], [[0; 4], ip.octets(), [0; 4]].as_flattened())
+            }
+            // `IPPROTO_IPV6` with `IPV6_PKTINFO` and `IPV6_DONTFRAG` (RFC 3542).
+            Some(IpAddr::V6(ip)) => {
+                add_control(&mut control, [41, 50], &[&ip.octets()[..], &[0; 4]].concat());
+                add_control(&mut control, [41, 62], &[0; 4]);
+            }
+            None => {}
+        }
+        let (to, buffers) = (self.sender.into(), [IoSlice::new(bytes)]);
+        let send = |control| {
+            socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(control), 0)
+        };
+        // Nothing can come from a broadcast address.
+        if send(&control).is_err() && self.asked.is_some() {
+            let _ = send(&[]);
+        }
+    }
+}

@@ -1,0 +1,453 @@
+//! When to look up the members of a room in the DHT, and when to announce this node there. Pure.
+
+use std::{
+    fmt,
+    time::{Duration, Instant},
+};
+
+use heapless::LinearMap;
+use sha2::{Digest, Sha256};
+
+use crate::base::{
+    backoff::{self, Backoff},
+    limits,
+    model::Room,
+    rate_limit::{Bucket, Rate},
+};
+
+/// Of the queries for all rooms.
+const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: limits::DHT_QUERY_PACE };
+
+/// The key of a room in the DHT: a hash, so that the nodes that store it do not learn the room's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RoomKey([u8; 32]);
+
+impl RoomKey {
+    /// SHA-256 of `warren-room:` and the room's name.
+    pub fn new(room: &Room) -> Self {
+        RoomKey(Sha256::new_with_prefix(b"warren-room:").chain_update(room.as_str()).finalize().into())
+    }
+
+    /// As a multihash (code 0x12 for SHA-256, 32 bytes), the form of provider keys in the IPFS DHT.
+    pub fn multihash(&self) -> Vec<u8> {
+        [&[0x12, 0x20], &self.0[..]].concat()
+    }
+}
+
+/// A query in the DHT.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DhtQuery {
+    /// Announce this node as a member of the room.
+    Provide(RoomKey),
+    /// Look up the other members.
+    Lookup(RoomKey),
+}
+
+impl fmt::Display for DhtQuery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (what, RoomKey([a, b, ..])) = match self {
+            DhtQuery::Provide(key) => ("providing", key),
+            DhtQuery::Lookup(key) => ("looking up", key),
+        };
+        write!(f, "{what} room {a:02x}{b:02x}..")
+    }
+}
+
+/// The rooms of this node, with the times of their next queries.
+pub struct Rendezvous {
+    /// The two ends of a pairing count as a room. Boxed, since a full table has 12 kB.
+    rooms: Box<LinearMap<Room, RoomTasks, { limits::ROOMS + limits::PAIRINGS }>>,
+    /// Known nodes of the DHT: without any, no query is possible.
+    routes: usize,
+    /// No announcement before this time: an address at a relay is expected.
+    held_until: Option<Instant>,
+    /// [`limits::DHT_STEADY`] with a random part, so that nodes that started together do not stay synchronised.
+    steady_interval: Duration,
+    pace: Option<Bucket>,
+}
+
+/// The queries for one room.
+struct RoomTasks {
+    key: RoomKey,
+    provide: Task,
+    lookup: Task,
+    /// Whether enough members of the room are neighbours.
+    satisfied: bool,
+}
+
+/// One kind of query for one room.
+struct Task {
+    due: Instant,
+    /// The delay after the next one.
+    delay: Duration,
+    /// Whether it is in progress.
+    busy: bool,
+    /// Known nodes of the DHT when it last began.
+    routes: usize,
+    /// When it last began.
+    started: Option<Instant>,
+    /// Whether its content has changed since then.
+    is_outdated: bool,
+}
+
+impl Task {
+    fn new(now: Instant, delay: Duration) -> Self {
+        Task { due: now, delay, busy: false, routes: 0, started: None, is_outdated: false }
+    }
+
+    /// Waits for the current delay, less up to a fifth, and doubles the next one up to `most`. `min_interval` is for
+    /// [`Self::repeat`].
+    fn wait(&mut self, most: Duration, min_interval: Duration, now: Instant, jitter: f64) {
+        self.busy = false;
+        let delay = Backoff { first: self.delay, most }.advance(&mut self.delay);
+        self.due = now + backoff::shorten(delay, 0.2, jitter);
+        if std::mem::take(&mut self.is_outdated) {
+            self.repeat(min_interval, now);
+        }
+    }
+
+    /// The content has changed: repeats the query at once, or after `min_interval` if it has only just run.
+    fn repeat(&mut self, min_interval: Duration, now: Instant) {
+        self.is_outdated = self.busy;
+        let earliest = self.started.map_or(now, |started| now.max(started + min_interval));
+        self.due = self.due.min(earliest);
+    }
+
+    /// Whether the number of known nodes has doubled, so that other nodes are responsible for the key.
+    fn is_outgrown(&self, routes: usize) -> bool {
+        self.routes * 2 <= routes
+    }
+
+    /// Repeats the query soon, but not at once: more changes may follow.
+    fn run_soon(&mut self, now: Instant, pause: Duration) {
+        self.due = self.due.min(now + pause);
+    }
+}
+
+impl RoomTasks {
+    /// Delay before queries are repeated because the DHT has grown.
+    fn pause(&self, steady_interval: Duration) -> Duration {
+        if self.satisfied { steady_interval } else { limits::DHT_LOOKUP_FIRST }
+    }
+
+    /// The least time between two announcements.
+    fn min_interval(&self, steady_interval: Duration) -> Duration {
+        if self.satisfied { steady_interval } else { limits::DHT_PROVIDE_LEAST }
+    }
+}
+
+impl Rendezvous {
+    /// `jitter` is random in 0..1.
+    pub fn new(jitter: f64) -> Self {
+        let steady_interval = limits::DHT_STEADY.mul_f64(0.5 + jitter.clamp(0.0, 1.0));
+        Rendezvous { rooms: Box::default(), routes: 0, held_until: None, steady_interval, pace: None }
+    }
+
+    /// `key`: under which its members find each other.
+    pub fn joined(&mut self, room: &Room, key: RoomKey, now: Instant) {
+        let state = RoomTasks {
+            key,
+            provide: Task::new(now, limits::DHT_PROVIDE_FIRST),
+            lookup: Task::new(now, limits::DHT_LOOKUP_FIRST),
+            satisfied: false,
+        };
+        // The table has a slot for each room that the node may be in, and a room is joined once.
+        let _ = self.rooms.insert(room.clone(), state);
+    }
+
+    /// Returns its key.
+    pub fn left(&mut self, room: &Room) -> Option<RoomKey> {
+        self.rooms.remove(room).map(|state| state.key)
+    }
+
+    /// The room of a key in the DHT, if this node is in it.
+    pub fn room(&self, key: &RoomKey) -> Option<&Room> {
+        self.rooms.iter().find(|(_, state)| state.key == *key).map(|(room, _)| room)
+    }
+
+    /// Whether enough members of the room are neighbours. When they become too few, the room is looked up again soon.
+    pub fn satisfied(&mut self, room: &Room, satisfied: bool, now: Instant) {
+        if let Some(state) = self.rooms.get_mut(room) {
+            if state.satisfied && !satisfied {
+                state.lookup.delay = limits::DHT_LOOKUP_FIRST;
+                state.lookup.run_soon(now, limits::DHT_LOOKUP_FIRST);
+            }
+            state.satisfied = satisfied;
+        }
+    }
+
+    /// Sets the number of known nodes of the DHT. Queries from a time with half as many are repeated: other nodes are
+    /// responsible for the keys now, and the first ones may have been malicious.
+    pub fn routes(&mut self, routes: usize, now: Instant) {
+        if std::mem::replace(&mut self.routes, routes) >= routes {
+            return;
+        }
+        for state in self.rooms.values_mut() {
+            let pause = state.pause(self.steady_interval);
+            for task in [&mut state.provide, &mut state.lookup] {
+                if !task.busy && task.is_outgrown(routes) {
+                    task.run_soon(now, pause);
+                }
+            }
+        }
+    }
+
+    /// The addresses of this node have changed: it is announced again.
+    pub fn moved(&mut self, now: Instant) {
+        self.held_until = None;
+        for state in self.rooms.values_mut() {
+            state.provide.repeat(state.min_interval(self.steady_interval), now);
+        }
+    }
+
+    /// An address that other peers can dial may come before this time.
+    pub fn hold(&mut self, until: Instant) {
+        self.held_until = Some(until);
+    }
+
+    /// The next query to start, if one is due. It counts as in progress until [`Self::done`].
+    pub fn next(&mut self, now: Instant) -> Option<DhtQuery> {
+        let routes = self.routes;
+        if routes == 0 || self.busy() >= limits::DHT_QUERIES {
+            return None;
+        }
+        let pace = PACE.take(self.pace, now)?;
+        let is_held = self.held_until.is_some_and(|until| now < until);
+        let is_due = |task: &Task| !task.busy && task.due <= now;
+        let is_provide_due = |state: &RoomTasks| is_due(&state.provide) && !is_held;
+        // Rooms without enough neighbours go before those that only need renewal.
+        let state = self
+            .rooms
+            .values_mut()
+            .filter(|state| is_provide_due(state) || is_due(&state.lookup))
+            .min_by_key(|state| (state.satisfied, state.provide.due.min(state.lookup.due)))?;
+        let (task, query) = match is_due(&state.lookup) {
+            true => (&mut state.lookup, DhtQuery::Lookup(state.key)),
+            false => (&mut state.provide, DhtQuery::Provide(state.key)),
+        };
+        (task.busy, task.routes, task.started) = (true, routes, Some(now));
+        self.pace = Some(pace);
+        Some(query)
+    }
+
+    /// A query has ended. A failed one is repeated as soon as a first one. `jitter` is random in 0..1.
+    pub fn done(&mut self, query: DhtQuery, succeeded: bool, now: Instant, jitter: f64) {
+        let (DhtQuery::Provide(key) | DhtQuery::Lookup(key)) = query;
+        let Some(state) = self.rooms.values_mut().find(|state| state.key == key) else { return };
+        let (pause, min_interval) =
+            (state.pause(self.steady_interval), state.min_interval(self.steady_interval));
+        let (task, most) = match query {
+            DhtQuery::Provide(_) => (&mut state.provide, limits::DHT_PROVIDE_MOST),
+            // A room with enough neighbours is looked up from time to time: it may be split in two parts.
+            DhtQuery::Lookup(_) if state.satisfied => {
+                state.lookup.delay = limits::DHT_LOOKUP_SATISFIED;
+                (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED)
+            }
+            DhtQuery::Lookup(_) => (&mut state.lookup, limits::DHT_LOOKUP_MOST),
+        };
+        // The DHT may have grown in the meantime.
+        let is_outgrown = succeeded && task.is_outgrown(self.routes);
+        if !succeeded {
+            task.delay = task.delay.min(limits::DHT_LOOKUP_FIRST * 4);
+        }
+        let is_first = succeeded && task.delay == limits::DHT_PROVIDE_FIRST;
+        task.wait(most, min_interval, now, jitter);
+        if is_outgrown {
+            task.run_soon(now, pause);
+        }
+        // Two members that look up the room before either is announced would both have to wait: the later one to
+        // announce itself finds the other one now.
+        if let DhtQuery::Provide(_) = query
+            && is_first
+            && !state.satisfied
+            && !state.lookup.busy
+            && state.lookup.started < state.provide.started
+        {
+            state.lookup.delay = (state.lookup.delay / 2).max(limits::DHT_LOOKUP_FIRST);
+            state.lookup.repeat(min_interval, now);
+        }
+    }
+
+    /// When [`Self::next`] returns a query.
+    pub fn next_due(&self) -> Option<Instant> {
+        if self.routes == 0 || self.busy() >= limits::DHT_QUERIES {
+            return None;
+        }
+        let provide = |state: &RoomTasks| {
+            let due = state.provide.due;
+            (!state.provide.busy).then(|| self.held_until.map_or(due, |until| due.max(until)))
+        };
+        let lookup = |state: &RoomTasks| (!state.lookup.busy).then_some(state.lookup.due);
+        let due = self.rooms.values().flat_map(|state| [provide(state), lookup(state)]).flatten().min()?;
+        Some(PACE.next_token(self.pace, due))
+    }
+
+    fn busy(&self) -> usize {
+        self.tasks().filter(|task| task.busy).count()
+    }
+
+    fn tasks(&self) -> impl Iterator<Item = &Task> {
+        self.rooms.values().flat_map(|state| [&state.provide, &state.lookup])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{hex, room};
+
+    fn joined(names: &[&str], now: Instant) -> Rendezvous {
+        let mut rendezvous = Rendezvous::new(0.5);
+        names.iter().for_each(|name| rendezvous.joined(&room(name), RoomKey::new(&room(name)), now));
+        rendezvous
+    }
+
+    /// Runs every query until `end` as soon as it is due, and returns their times, in seconds from `start`.
+    fn run(rendezvous: &mut Rendezvous, start: Instant, end: Duration) -> Vec<(u64, DhtQuery)> {
+        let (mut now, mut done) = (start, Vec::new());
+        while let Some(due) = rendezvous.next_due().filter(|due| *due <= start + end) {
+            now = now.max(due);
+            while let Some(query) = rendezvous.next(now) {
+                done.push(((now - start).as_secs(), query));
+                rendezvous.done(query, true, now, 0.0);
+            }
+        }
+        done
+    }
+
+    #[test]
+    fn the_key_is_written_down() {
+        let key = hex(&RoomKey::new(&room("lobby")).multihash());
+        // printf 'warren-room:lobby' | sha256sum
+        assert_eq!(key, "1220d0b58882f4cc4c89a03ea530af9b7f9bb0ccaddb12c24289e111dd98c016a831");
+    }
+
+    #[test]
+    fn there_is_no_query_without_known_nodes() {
+        let now = Instant::now();
+        let mut rendezvous = joined(&["one"], now);
+        assert_eq!((rendezvous.next(now), rendezvous.next_due()), (None, None));
+        rendezvous.routes(1, now);
+        assert!(rendezvous.next(now).is_some());
+    }
+
+    #[test]
+    fn lookups_back_off_and_never_end() {
+        let now = Instant::now();
+        let mut rendezvous = joined(&["one"], now);
+        rendezvous.routes(1, now);
+        let done = run(&mut rendezvous, now, Duration::from_secs(3600));
+        let lookups: Vec<u64> =
+            done.iter().filter(|(_, q)| matches!(q, DhtQuery::Lookup(_))).map(|(at, _)| *at).collect();
+        assert_eq!(lookups[..5], [0, 2, 6, 14, 30]);
+        let gaps: Vec<u64> = lookups.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        assert_eq!(gaps.last(), Some(&limits::DHT_LOOKUP_MOST.as_secs()));
+        let provided = done.len() - lookups.len();
+        assert!((3..12).contains(&provided), "renewed before it expires, and not much more: {provided}");
+    }
+
+    #[test]
+    fn a_room_with_enough_neighbours_is_rarely_looked_up() {
+        let now = Instant::now();
+        let mut rendezvous = joined(&["one"], now);
+        rendezvous.routes(1, now);
+        rendezvous.satisfied(&room("one"), true, now);
+        let hour = Duration::from_secs(3600);
+        let lookups = |rendezvous: &mut Rendezvous, from| {
+            let done = run(rendezvous, from, hour);
+            done.iter().filter(|(_, q)| matches!(q, DhtQuery::Lookup(_))).count()
+        };
+        assert!(lookups(&mut rendezvous, now) <= 5);
+        rendezvous.satisfied(&room("one"), false, now + hour);
+        assert!(rendezvous.next_due().expect("soon") <= now + hour + limits::DHT_LOOKUP_FIRST);
+    }
+
+    #[test]
+    fn announcements_are_repeated_when_the_dht_has_grown() {
+        let now = Instant::now();
+        let mut rendezvous = joined(&["one"], now);
+        rendezvous.routes(1, now);
+        run(&mut rendezvous, now, Duration::from_secs(1800));
+        let later = now + Duration::from_secs(1800);
+        rendezvous.routes(2, later);
+        let due = rendezvous.next_due().expect("there is always a next time");
+        rendezvous.routes(3, later);
+        assert!(rendezvous.next_due().expect("now") <= due.min(later + limits::DHT_LOOKUP_FIRST));
+    }
+
+    #[test]
+    fn a_dht_that_grows_during_an_announcement_gets_another_one() {
+        let now = Instant::now();
+        let mut rendezvous = joined(&["one"], now);
+        rendezvous.routes(1, now);
+        let first: Vec<DhtQuery> = std::iter::from_fn(|| rendezvous.next(now)).collect();
+        assert_eq!(first.len(), 2);
+        rendezvous.routes(2, now);
+        first.iter().for_each(|query| rendezvous.done(*query, true, now, 0.0));
+        let soon = now + limits::DHT_LOOKUP_FIRST;
+        let repeated: Vec<DhtQuery> = std::iter::from_fn(|| rendezvous.next(soon)).collect();
+        assert_eq!(repeated, first, "the second node has no record of the room yet");
+    }
+
+    #[test]
+    fn a_new_address_is_announced_at_once_and_also_during_an_announcement() {
+        let now = Instant::now();
+        let mut rendezvous = joined(&["one"], now);
+        rendezvous.hold(now + limits::DHT_PROVIDE_DELAY);
+        rendezvous.routes(1, now);
+        let lookup = rendezvous.next(now).expect("a node is known");
+        assert!(matches!(lookup, DhtQuery::Lookup(_)));
+        assert_eq!(rendezvous.next(now), None, "there is no address yet");
+        assert_eq!(rendezvous.next_due(), Some(now + limits::DHT_PROVIDE_DELAY));
+        rendezvous.moved(now);
+        let provide = rendezvous.next(now).expect("there is an address");
+        assert!(matches!(provide, DhtQuery::Provide(_)));
+        rendezvous.moved(now);
+        rendezvous.done(provide, true, now, 0.0);
+        assert_eq!(rendezvous.next(now), None, "not that often");
+        let later = now + limits::DHT_PROVIDE_LEAST;
+        assert_eq!((rendezvous.next_due(), rendezvous.next(later)), (Some(later), Some(provide)));
+        rendezvous.done(provide, true, later, 0.0);
+        assert!(rendezvous.next_due().is_some_and(|due| due > later + limits::DHT_LOOKUP_FIRST));
+    }
+
+    #[test]
+    fn the_first_announcement_is_followed_by_a_lookup() {
+        let (now, moment) = (Instant::now(), Duration::from_millis(100));
+        let mut rendezvous = joined(&["one"], now);
+        rendezvous.routes(1, now);
+        let lookup = rendezvous.next(now).expect("first");
+        let provide = rendezvous.next(now + moment).expect("second");
+        rendezvous.done(lookup, true, now + moment, 0.0);
+        rendezvous.done(provide, true, now + 2 * moment, 0.0);
+        assert_eq!(rendezvous.next_due(), Some(now + limits::DHT_PROVIDE_LEAST));
+        assert_eq!(rendezvous.next(now + limits::DHT_PROVIDE_LEAST), Some(lookup));
+    }
+
+    #[test]
+    fn queries_that_end_at_once_are_paced() {
+        let start = Instant::now();
+        let names: Vec<String> = (0..limits::ROOMS).map(|n| format!("room{n}")).collect();
+        let mut rendezvous = joined(&names.iter().map(String::as_str).collect::<Vec<_>>(), start);
+        rendezvous.routes(1, start);
+        let mut now = start;
+        for _ in 0..PACE.burst + 10 {
+            now = rendezvous.next_due().expect("more queries").max(now);
+            let query = rendezvous.next(now).expect("it is due");
+            rendezvous.done(query, true, now, 0.5);
+        }
+        assert_eq!((now - start, rendezvous.next(now)), (PACE.interval * 10, None));
+    }
+
+    #[test]
+    fn many_rooms_alternate() {
+        let now = Instant::now();
+        let names: Vec<String> = (0..limits::ROOMS).map(|n| format!("room{n}")).collect();
+        let mut rendezvous = joined(&names.iter().map(String::as_str).collect::<Vec<_>>(), now);
+        rendezvous.routes(5, now);
+        let first: Vec<DhtQuery> = std::iter::from_fn(|| rendezvous.next(now)).collect();
+        assert_eq!(first.len(), limits::DHT_QUERIES);
+        rendezvous.done(first[0], false, now, 0.5);
+        assert!(rendezvous.next(now).is_some_and(|query| !first.contains(&query)));
+    }
+}

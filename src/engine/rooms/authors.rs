@@ -1,0 +1,155 @@
+//! Whose messages this node accepts, and how many. Pure.
+//!
+//! What it does not accept is ignored: not shown, not remembered, not forwarded. It is not rejected, since other members forward it
+//! in good faith.
+
+use std::time::{Duration, Instant};
+
+use libp2p::PeerId;
+
+use crate::base::{
+    features,
+    flat::{FlatMap, FlatSet},
+    limits,
+    model::Timestamp,
+    rate_limit::{self, Bucket, Rate, Tally},
+};
+
+/// What the operator says of authors, and how much they have sent lately.
+#[derive(Debug, Default)]
+pub(super) struct Authors {
+    denied: FlatSet<PeerId>,
+    /// `None`: each author may send as many messages as it likes.
+    rate: Option<Rate>,
+    paces: AuthorRates,
+    /// Messages above the rate since the last report.
+    excess: Tally,
+}
+
+/// How much each author has sent lately. A full table forgets the author that has sent least.
+#[derive(Debug, Default)]
+pub(super) struct AuthorRates(FlatMap<PeerId, Bucket>);
+
+impl Authors {
+    pub(super) fn new(deny: &[PeerId], author_rate: Option<u32>) -> Self {
+        let rate = |per_second| Rate {
+            burst: per_second * limits::AUTHOR_BURST_SECONDS,
+            interval: Duration::from_secs(1) / per_second,
+        };
+        let denied = deny.iter().copied().collect();
+        Authors { denied, rate: author_rate.map(rate), ..Authors::default() }
+    }
+
+    /// Whether all messages of an author are ignored.
+    pub(super) fn denies(&self, author: &PeerId) -> bool {
+        features::MODERATION.is_built && self.denied.contains(author)
+    }
+
+    /// Whether the author of a new envelope may send its lines now: all of them, or none.
+    pub(super) fn take(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
+        !features::MODERATION.is_built
+            || self.rate.as_ref().is_none_or(|rate| self.paces.take(rate, author, lines, now))
+    }
+
+    /// The same for one from before. `paces`: of the messages that came with it, the oldest first. What counts is when the authors say
+    /// that they sent them.
+    pub(super) fn take_old(
+        &self,
+        author: &PeerId,
+        (time, lines): (Timestamp, u32),
+        paces: &mut AuthorRates,
+        begin: Instant,
+    ) -> bool {
+        let sent = begin + Duration::from_millis(time.ms());
+        !features::MODERATION.is_built
+            || self.rate.as_ref().is_none_or(|rate| paces.take(rate, author, lines, sent))
+    }
+
+    /// Lines were above the rate. Returns how many were since the last report, if another one is due.
+    pub(super) fn report(&mut self, lines: u32, now: Instant) -> Option<usize> {
+        self.excess.add(lines as usize);
+        self.excess.take(now, now + limits::AUTHOR_REPORT)
+    }
+}
+
+impl AuthorRates {
+    fn take(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
+        // A batch cannot be split, and may have more lines than the burst: its author owes all but one.
+        let owed = lines.min(limits::BATCH_LINES as u32).saturating_sub(1);
+        let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - owed, now) else {
+            return false;
+        };
+        let bucket = bucket + rate.interval * owed;
+        rate_limit::store(&mut self.0, limits::PACED_AUTHORS, *author, bucket);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn each_author_has_a_burst_and_then_its_rate() {
+        let (mut authors, now) = (Authors::new(&[], Some(2)), Instant::now());
+        let (ada, eve) = (PeerId::random(), PeerId::random());
+        let mut taken = |author, now| (0..1000).filter(|_| authors.take(author, 1, now)).count();
+        let burst = 2 * limits::AUTHOR_BURST_SECONDS as usize;
+        assert_eq!((taken(&eve, now), taken(&ada, now)), (burst, burst));
+        assert_eq!((taken(&eve, now + SECOND), taken(&eve, now + 2 * SECOND)), (2, 2));
+        assert_eq!(taken(&ada, now + 100 * SECOND), burst);
+    }
+
+    #[test]
+    fn each_line_of_an_envelope_counts() {
+        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        let burst = limits::AUTHOR_BURST_SECONDS;
+        assert_eq!([burst - 1, 1, 1].map(|lines| authors.take(&eve, lines, now)), [true, true, false]);
+    }
+
+    #[test]
+    fn batches_above_the_burst_get_the_rate_of_single_lines() {
+        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        assert!(!authors.take(&eve, 2 * limits::BATCH_LINES as u32, now), "no node makes such a batch");
+        let taken = (0..990).filter(|second| authors.take(&eve, 100, now + SECOND * *second));
+        assert_eq!(taken.collect::<Vec<_>>(), [0, 91, 191, 291, 391, 491, 591, 691, 791, 891]);
+    }
+
+    #[test]
+    fn without_a_rate_all_is_taken() {
+        let (mut authors, eve, now) = (Authors::new(&[], None), PeerId::random(), Instant::now());
+        assert!((0..10_000).all(|_| authors.take(&eve, 1, now)) && authors.paces.0.is_empty());
+    }
+
+    #[test]
+    fn made_up_authors_do_not_make_a_node_forget_who_sends_most() {
+        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        while authors.take(&eve, 1, now) {}
+        (0..2 * limits::PACED_AUTHORS).for_each(|_| assert!(authors.take(&PeerId::random(), 1, now)));
+        assert!(!authors.take(&eve, 1, now));
+        assert!(authors.paces.0.len() <= limits::PACED_AUTHORS);
+    }
+
+    #[test]
+    fn messages_from_before_count_by_the_time_that_they_name() {
+        let (authors, ada, begin) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        let noon = 1_790_000_000_000;
+        let taken = |interval_ms: u64| {
+            let mut paces = AuthorRates::default();
+            let at = |n| Timestamp::from_ms(noon + n * interval_ms);
+            (0..1000).filter(|n| authors.take_old(&ada, (at(*n), 1), &mut paces, begin)).count()
+        };
+        assert_eq!(taken(1000), 1000, "however fast they come now");
+        assert_eq!(taken(1), limits::AUTHOR_BURST_SECONDS as usize);
+    }
+
+    #[test]
+    fn the_log_has_one_line_a_minute() {
+        let (mut authors, now) = (Authors::new(&[], Some(1)), Instant::now());
+        assert_eq!(authors.report(1, now), Some(1));
+        assert!((0..9).all(|_| authors.report(1, now + SECOND).is_none()));
+        assert_eq!(authors.report(1, now + limits::AUTHOR_REPORT), Some(10));
+    }
+}

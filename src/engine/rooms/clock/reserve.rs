@@ -1,0 +1,233 @@
+//! The upper bound of a node's timestamps, persisted in a small file. With it the clock never runs backwards, neither
+//! over a reboot of a router without a clock chip nor over a power cut.
+//!
+//! Peers recognise a message that they have seen by its author's timestamps, which rise. If an author starts again in
+//! 1970, its neighbours accept the messages that it sends them itself, but all other peers drop the forwarded ones as
+//! replays. So a node persists an upper bound for the next [`limits::CLOCK_RESERVE`] before it issues those timestamps,
+//! and the next run continues from there:
+//!
+//! ```text
+//! # warren clock 1
+//! # ...
+//! 1800000000000            milliseconds since 1970: all timestamps of this node are earlier
+//! 1799978400000 1000 ID    optional: a `Lead`, and the boot ID of the kernel
+//! ```
+//! After a crash or a power cut that bound is hours ahead. The last line lets the next run continue from the real time
+//! instead, if it learns that time before its first message.
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use crate::base::{
+    limits,
+    model::{Timestamp, timestamp::LAST_PLAUSIBLE_MS},
+    store::{self, StateFile},
+};
+
+/// The first line. Another number means another format.
+const HEADER: &str = "# warren clock 1";
+
+const EXPLANATION: &str = "\
+# Upper bound of the timestamps of this node's messages, in milliseconds since 1970. The next start continues from it,
+# unless it knows the time. Without this file the node uses only the system clock.
+";
+
+/// What a run promises about its timestamps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Bound {
+    /// All are earlier than this.
+    pub(super) until: Timestamp,
+    /// `None`: they do not go by a plausible system clock.
+    pub(super) lead: Option<Lead>,
+}
+
+/// A bound to persist.
+pub struct Renewal {
+    pub(super) bound: Bound,
+    /// The last one does not hold for the latest timestamp, which must not be sent before this one is written.
+    pub(super) is_urgent: bool,
+}
+
+/// From the time `since` on, no timestamp is further ahead of the system clock than `most`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Lead {
+    pub(super) since: Timestamp,
+    pub(super) most: Duration,
+}
+
+impl Lead {
+    /// Of the latest timestamp. It is rounded up, so that it seldom has to be written again.
+    pub(super) fn of(latest: Timestamp, wall: Timestamp) -> Option<Self> {
+        let most = limits::CLOCK_LEADS.into_iter().find(|most| latest.ms() <= wall.ahead(*most).ms())?;
+        wall.is_plausible().then_some(Lead { since: wall, most })
+    }
+}
+
+/// The persisted upper bound, and when to persist another one. Pure.
+#[derive(Debug)]
+pub(super) struct UpperBound {
+    persisted: Bound,
+    /// The first timestamp of this run, if the system clock was behind it. While the clock only counts up from there, it
+    /// needs little of the bound.
+    counting_from: Option<Timestamp>,
+    /// The number of writes that are allowed now, and when it was last updated.
+    allowed: (u32, Instant),
+}
+
+impl UpperBound {
+    /// `persisted`: the bound of an earlier run. `wall`: the system clock.
+    pub(super) fn new(persisted: Option<Timestamp>, wall: Timestamp, now: Instant) -> Self {
+        UpperBound {
+            persisted: Bound::default(),
+            counting_from: persisted.filter(|until| *until > wall),
+            allowed: (limits::CLOCK_SAVES, now),
+        }
+    }
+
+    /// The bound to persist before the first timestamp of this run. `latest`: the latest timestamp of the clock. `time`: what
+    /// time it is.
+    pub(super) fn begin(&mut self, latest: Timestamp, time: Timestamp, lead: Option<Lead>) -> Bound {
+        self.persisted = Bound { until: self.next_bound(latest, time), lead };
+        self.persisted
+    }
+
+    /// The bound to persist now, if it has to change. To be called whenever the clock has advanced.
+    pub(super) fn wanted(
+        &mut self,
+        latest: Timestamp,
+        time: Timestamp,
+        lead: Option<Lead>,
+        now: Instant,
+    ) -> Option<Renewal> {
+        let (old, until) = (self.persisted, self.next_bound(latest, time));
+        let left = if self.is_counting(latest) { Duration::ZERO } else { limits::CLOCK_LEFT };
+        // The clock may have been set back by days.
+        let is_far = old.until > until.ahead(limits::CLOCK_AHEAD);
+        let is_due = latest.ahead(left) >= old.until || is_far || old.lead.is_none() && lead.is_some();
+        // Such a write cannot wait. There is at most one for each of the leads until the next allowed one.
+        let is_broken = old.lead.is_some_and(|old| lead.is_none_or(|new| new.most > old.most));
+        let is_urgent = is_broken || latest >= old.until;
+        (is_broken || is_due && self.is_allowed(now))
+            .then(|| Renewal { bound: self.begin(latest, time, lead), is_urgent })
+    }
+
+    /// The bound to persist at a clean shutdown, after which only goodbyes are sent. `None`: the persisted one stays.
+    pub(super) fn end(&mut self, latest: Timestamp) -> Option<Bound> {
+        let until = latest.ahead(limits::CLOCK_COUNT);
+        (until.ahead(limits::CLOCK_STEP) < self.persisted.until).then(|| {
+            self.persisted = Bound { until, lead: None };
+            self.persisted
+        })
+    }
+
+    fn next_bound(&self, latest: Timestamp, time: Timestamp) -> Timestamp {
+        match self.is_counting(latest) {
+            // So the clock of a machine that reboots again and again hardly advances.
+            true => latest.ahead(limits::CLOCK_COUNT).max(time.ahead(limits::CLOCK_RESERVE)),
+            false => latest.ahead(limits::CLOCK_RESERVE),
+        }
+    }
+
+    fn is_counting(&self, latest: Timestamp) -> bool {
+        self.counting_from.is_some_and(|from| latest < from.ahead(limits::CLOCK_COUNT) && latest >= from)
+    }
+
+    /// Limits the writes: peers can advance the clock, but must not wear out the flash.
+    fn is_allowed(&mut self, now: Instant) -> bool {
+        let (left, then) = self.allowed;
+        let passed = now.saturating_duration_since(then).as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
+        let earned = u32::try_from(passed).unwrap_or(u32::MAX);
+        let left = left.saturating_add(earned).min(limits::CLOCK_SAVES);
+        let counted = then + limits::CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
+        let counted = if left == limits::CLOCK_SAVES { now } else { counted };
+        self.allowed = (left.saturating_sub(1), counted);
+        left > 0
+    }
+}
+
+/// Opens the file. Returns its bound, if it has a plausible one, and whether the machine has been up since that was written.
+pub(super) fn load(path: Option<&Path>) -> (StateFile, Option<(Bound, bool)>) {
+    let (file, bytes) = StateFile::open_cache(path, limits::CLOCK_FILE_BYTES);
+    let bytes = bytes.unwrap_or_default();
+    let persisted = from_text(&String::from_utf8_lossy(&bytes), &boot_id());
+    if persisted.is_none() && !bytes.is_empty() {
+        file.set_damaged();
+    }
+    (file, persisted)
+}
+
+/// What the file has for a bound.
+pub(super) fn encode(bound: Bound) -> Vec<u8> {
+    to_text(bound, &boot_id()).into_bytes()
+}
+
+/// Empty where there is no `/proc`.
+fn boot_id() -> String {
+    let id = store::read(Path::new("/proc/sys/kernel/random/boot_id"), limits::CLOCK_FILE_BYTES);
+    String::from_utf8_lossy(id.unwrap_or_default().trim_ascii()).into()
+}
+
+fn to_text(Bound { until, lead }: Bound, boot_id: &str) -> String {
+    let lead = lead.map(|lead| format!("{} {} {boot_id}\n", lead.since.ms(), lead.most.as_millis() as u64));
+    // Rounded up.
+    format!("{HEADER}\n{EXPLANATION}{}\n{}", until.ms().saturating_add(1), lead.unwrap_or_default())
+}
+
+fn from_text(text: &str, boot_id: &str) -> Option<(Bound, bool)> {
+    let mut lines = text.lines();
+    if lines.next()?.trim_end() != HEADER {
+        return None;
+    }
+    let latest = LAST_PLAUSIBLE_MS + 2 * limits::CLOCK_AHEAD.as_millis() as u64;
+    let ms = |word: Option<&str>| word?.trim().parse().ok().filter(|ms| *ms <= latest);
+    let until = Timestamp::from_ms(ms(lines.find(|line| !line.starts_with('#')))?);
+    let mut words = lines.next().unwrap_or_default().split_ascii_whitespace();
+    let lead = ms(words.next()).zip(ms(words.next()));
+    let lead = lead
+        .map(|(since, most)| Lead { since: Timestamp::from_ms(since), most: Duration::from_millis(most) });
+    Some((Bound { until, lead }, words.next() == Some(boot_id)))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const NOON: u64 = 1_800_000_000_000;
+
+    #[test]
+    fn a_file_is_read_as_it_was_written_and_an_invalid_one_is_ignored() {
+        let time = Timestamp::from_bits((NOON << 16) + 77);
+        let read = from_text(&to_text(Bound { until: time, lead: None }, "a"), "a");
+        assert_eq!(read, Some((Bound { until: Timestamp::from_ms(NOON + 1), lead: None }, false)));
+        for text in ["", "1800000000000", "# warren clock 2\n1800000000000\n", "# warren clock 1\nsoon\n"] {
+            assert_eq!(from_text(text, "a"), None, "{text}");
+        }
+        assert_eq!(
+            from_text(&format!("{HEADER}\n{}\n", u64::MAX >> 16), "a"),
+            None,
+            "no clock could return from there"
+        );
+    }
+
+    #[test]
+    fn a_boot_is_the_same_only_if_its_id_is_known() {
+        let time = Timestamp::from_ms(NOON);
+        let bound = Bound { until: time, lead: Lead::of(time, time) };
+        for (then, now, is_same) in [("a", "a", true), ("a", "b", false), ("", "", false)] {
+            let (read, is_same_boot) = from_text(&to_text(bound, then), now).expect("a bound");
+            assert_eq!((read.lead, is_same_boot), (bound.lead, is_same));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_is_read(text: String) {
+            let _ = (from_text(&text, ""), from_text(&format!("{HEADER}\n{text}"), ""));
+            prop_assert!(from_text(&format!("{HEADER}\n1\n{text}"), "").is_some(), "the bound counts");
+        }
+    }
+}

@@ -1,0 +1,571 @@
+//! The signed envelope, version 1: the format of warren's messages.
+//!
+//! The data of a gossipsub message is a `Sealed` protobuf:
+//!
+//! ```proto
+//! message Sealed {
+//!   bytes content   = 1;  // an encoded Content
+//!   bytes signature = 2;  // by the author's key, over "warren-envelope:" followed by `content`
+//! }
+//! message Content {
+//!   uint32  version = 1;  // 1
+//!   bytes   author  = 2;  // the author's public key as a libp2p PublicKey protobuf
+//!   string  room    = 3;  // the topic, so that a message cannot be replayed into another room
+//!   string  nick    = 4;
+//!   fixed64 time    = 5;  // hybrid logical clock: 48 bits of ms since 1970, 16 bits of count
+//!   uint32  kind    = 6;  // 1 text, 2 action, 3 here, 4 gone, 5 data, 6 letter; 7 typing, 8 missing: see `marks.rs`
+//!   string  text    = 7;  // for kinds 1, 2 and 6
+//!   repeated bytes addrs = 8;  // for kind 3: multiaddrs at which the author may be reached
+//!   string  subject = 9;  // for kind 5, as the next two
+//!   bytes   bytes   = 10;
+//!   bool    retain  = 11; // members keep the last one of its subject; for kind 3: the author is an MQTT broker of the room
+//!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
+//!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`; 0.1 and 0.2 have none
+//!   bytes   large   = 14; // for kind 5, in place of the bytes: see `large.rs`
+//!   bytes   series  = 15; // for kind 5: see `series.rs`
+//! }
+//! ```
+//!
+//! The signature covers the received bytes of `content`, so it does not depend on how a protobuf library encodes them,
+//! and any peer can forward a message later with its proof. `Sealed` itself has exactly one valid encoding: the fields
+//! in order, and nothing else. So a message has one gossip ID, the SHA-256 of the data. A forged copy has other bytes
+//! and so another ID: it cannot suppress the original.
+//!
+//! A message of an unknown kind is forwarded but not shown; one of another version is neither.
+//! Signatures are those of libp2p keys: ed25519 as in RFC 8032; secp256k1 as ECDSA over SHA-256 in DER, with the lower
+//! of the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is valid for any content.
+
+mod large;
+pub(crate) mod marks;
+
+use libp2p::{
+    Multiaddr, PeerId,
+    identity::{Keypair, PublicKey, SigningError},
+};
+use prost::Message as _;
+
+use super::{
+    history::{Class, Key},
+    signature, weak_key,
+};
+use crate::base::{
+    identity, limits,
+    model::{
+        Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
+        cursor::Place,
+        post::{Origin, Post},
+    },
+};
+
+/// A decoded message. [`open`] returns only those with a valid signature.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Envelope {
+    /// The author's peer ID.
+    pub author: PeerId,
+    /// The room that it was sent to.
+    pub room: Room,
+    /// The author's nickname.
+    pub nick: Nick,
+    /// The time by the author's hybrid logical clock.
+    pub time: Timestamp,
+    /// The contents.
+    pub body: Body,
+}
+
+/// The contents of a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Body {
+    /// What a user says.
+    Said(Said),
+    /// The author is in the room, and may be dialled at these addresses: so a new member that knows one member finds
+    /// the others. With the encoded card of its mailbox, which is empty if it has none.
+    Here(Vec<Multiaddr>, Vec<u8>),
+    /// A text to one peer. In a room it counts as unknown.
+    Letter(String),
+    /// The author leaves the room.
+    Gone,
+    /// A kind that this version does not know.
+    Unknown(u32),
+}
+
+impl Envelope {
+    /// What is remembered of it. `id`: the SHA-256 of its data.
+    pub fn key(&self, id: MessageId) -> Key<'_> {
+        Key {
+            author: &self.author,
+            time: self.time,
+            id,
+            subject: self.body.retained(),
+            class: self.body.class(),
+        }
+    }
+}
+
+impl Body {
+    /// A chat message.
+    pub fn text(text: impl Into<String>) -> Self {
+        Body::Said(Said::Text(text.into()))
+    }
+
+    /// Whether a user says it, and not the node itself.
+    pub fn is_said(&self) -> bool {
+        matches!(self, Body::Said(_))
+    }
+
+    /// As how many messages it counts, in statistics and against a rate. An envelope of MQTT is one, as in 0.2.
+    pub(crate) fn lines(&self) -> u32 {
+        match self {
+            Body::Said(said) if !said.is_of_series() => said.lines(),
+            _ => 1,
+        }
+    }
+
+    /// In which of its author's shares of the history it counts.
+    pub fn class(&self) -> Class {
+        match self {
+            Body::Said(Said::Data(data)) if data.is_retained && data.bytes.is_empty() => Class::Deletion,
+            Body::Said(said) if !said.is_conversation() => Class::Data,
+            _ => Class::Chat,
+        }
+    }
+
+    /// [`Subject::hash`](crate::base::model::Subject::hash) of the subject whose last value this may be. 0: it is not retained.
+    pub fn retained(&self) -> u64 {
+        match self {
+            Body::Said(Said::Data(data)) if data.is_retained => data.subject.hash(),
+            _ => 0,
+        }
+    }
+}
+
+impl Post {
+    pub(crate) fn new(envelope: Envelope, place: Place, id: MessageId, origin: Origin) -> Self {
+        let Envelope { author, room, nick, time, body } = envelope;
+        let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
+        let mut post = Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye };
+        if let Body::Said(content) = body {
+            post.lines = content.lines();
+            let (author, nick) = (Some(author), post.nick.clone());
+            post.message = Some(Box::new(Message { room, author, nick, content, time_ms: time.ms(), id }));
+        }
+        post
+    }
+}
+
+/// Why data is not a valid envelope.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OpenError {
+    /// Longer than [`limits::ENVELOPE_BYTES`].
+    #[error("{0} bytes are more than the {most} of an envelope", most = limits::ENVELOPE_BYTES)]
+    Oversized(usize),
+    /// Not in the form above.
+    #[error("not an envelope: {0}")]
+    Malformed(&'static str),
+    /// A version that this program does not know.
+    #[error("unknown envelope version {0}")]
+    Version(u32),
+    /// The signature does not belong to the content and the author.
+    #[error("the signature is invalid")]
+    Forged,
+    /// The author's key is one of those for which anybody can sign.
+    #[error("the author's key proves nothing")]
+    WeakKey,
+    /// It belongs to an epoch of a private room that this node does not know.
+    #[error("it has a key that this node does not know")]
+    Unreadable,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Sealed {
+    #[prost(bytes = "vec", tag = "1")]
+    content: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    signature: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Content {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+    #[prost(bytes = "vec", tag = "2")]
+    author: Vec<u8>,
+    #[prost(string, tag = "3")]
+    room: String,
+    #[prost(string, tag = "4")]
+    nick: String,
+    #[prost(fixed64, tag = "5")]
+    time: u64,
+    #[prost(uint32, tag = "6")]
+    kind: u32,
+    #[prost(string, tag = "7")]
+    text: String,
+    #[prost(bytes = "vec", repeated, tag = "8")]
+    addrs: Vec<Vec<u8>>,
+    #[prost(string, tag = "9")]
+    subject: String,
+    #[prost(bytes = "vec", tag = "10")]
+    bytes: Vec<u8>,
+    #[prost(bool, tag = "11")]
+    retain: bool,
+    #[prost(bytes = "vec", tag = "12")]
+    card: Vec<u8>,
+    #[prost(bytes = "vec", tag = "13")]
+    place: Vec<u8>,
+    #[prost(bytes = "vec", tag = "14")]
+    large: Vec<u8>,
+    #[prost(bytes = "vec", tag = "15")]
+    series: Vec<u8>,
+}
+
+const VERSION: u32 = 1;
+const DOMAIN: &[u8] = b"warren-envelope:";
+
+/// Encodes and signs a message. The caller must refuse contents larger than [`limits::TEXT_BYTES`], because peers reject
+/// such an envelope.
+pub fn seal(
+    key: &Keypair,
+    room: &Room,
+    nick: &Nick,
+    time: Timestamp,
+    body: &Body,
+) -> Result<Vec<u8>, SigningError> {
+    seal_at(key, room, nick, (time, Place::default()), body, false)
+}
+
+/// The same with the place of its first line, or of the author's next line if it has none. `is_broker`: an announcement says that
+/// the author is an MQTT broker of the room.
+pub(crate) fn seal_at(
+    key: &Keypair,
+    room: &Room,
+    nick: &Nick,
+    (time, place): (Timestamp, Place),
+    body: &Body,
+    is_broker: bool,
+) -> Result<Vec<u8>, SigningError> {
+    let (kind, addrs) = match body {
+        Body::Said(Said::Text(_)) => (1, &[][..]),
+        Body::Said(Said::Action(_)) => (2, &[][..]),
+        Body::Here(addrs, _) => (3, &addrs[..]),
+        Body::Gone => (4, &[][..]),
+        Body::Said(Said::Data(_)) => (5, &[][..]),
+        Body::Letter(_) => (6, &[][..]),
+        Body::Unknown(kind) => (*kind, &[][..]),
+    };
+    let said = if let Body::Said(said) = body { Some(said) } else { None };
+    let text = if let Body::Letter(text) = body { text } else { said.map_or("", |said| said.text().0) };
+    let data = said.and_then(Said::data);
+    Content {
+        version: VERSION,
+        author: key.public().encode_protobuf(),
+        room: room.as_str().into(),
+        nick: nick.as_str().into(),
+        time: time.bits(),
+        kind,
+        text: text.into(),
+        addrs: addrs.iter().take(limits::PRESENCE_ADDRESSES).map(Multiaddr::to_vec).collect(),
+        subject: data.map_or("", |data| data.subject.as_str()).into(),
+        bytes: data.map_or_else(Vec::new, |data| data.bytes.clone()),
+        retain: data.is_some_and(|data| data.is_retained) || is_broker && kind == 3,
+        card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
+        place: if place.run == 0 { Vec::new() } else { place.encode() },
+        series: data.map_or_else(Vec::new, |data| data.series.clone()),
+        large: Vec::new(),
+    }
+    .pack_large()
+    .sign(key)
+}
+
+impl Content {
+    fn sign(self, key: &Keypair) -> Result<Vec<u8>, SigningError> {
+        let content = self.encode_to_vec();
+        let signature = signature::sign(key, &signed_bytes(&content))?;
+        Ok(Sealed { content, signature }.encode_to_vec())
+    }
+}
+
+/// A message whose signature has not been checked: any peer may have written it.
+#[derive(Debug)]
+pub struct Unverified {
+    key: PublicKey,
+    room: Room,
+    nick: Nick,
+    content: Content,
+    signed: Vec<u8>,
+    signature: Vec<u8>,
+}
+
+/// Decodes a message and checks its signature. Any input gives a message or an error.
+pub fn open(data: &[u8]) -> Result<Envelope, OpenError> {
+    read(data)?.verify_signature()
+}
+
+/// Decodes a message without checking its signature, which takes a router milliseconds.
+pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
+    if data.len() > limits::ENVELOPE_BYTES {
+        return Err(OpenError::Oversized(data.len()));
+    }
+    let sealed = Sealed::decode(data).map_err(|_| OpenError::Malformed("not a protobuf"))?;
+    if sealed.encode_to_vec() != data {
+        return Err(OpenError::Malformed("not the one valid encoding"));
+    }
+    let content =
+        Content::decode(&*sealed.content).map_err(|_| OpenError::Malformed("content is not a protobuf"))?;
+    if content.version != VERSION {
+        return Err(OpenError::Version(content.version));
+    }
+    if content.author.len() > limits::KEY_BYTES || sealed.signature.len() > limits::SIGNATURE_BYTES {
+        return Err(OpenError::Malformed("key or signature too long"));
+    }
+    let room = content.room.parse().map_err(|_| OpenError::Malformed("no valid room name"))?;
+    let nick = content.nick.parse().map_err(|_| OpenError::Malformed("no valid nickname"))?;
+    if content.text.len() > limits::TEXT_BYTES {
+        return Err(OpenError::Malformed("text too long"));
+    }
+    let key = identity::decode_public(&content.author).ok_or(OpenError::Malformed("no valid public key"))?;
+    if weak_key::is_weak(&key) {
+        return Err(OpenError::WeakKey);
+    }
+    let (signed, signature) = (signed_bytes(&sealed.content), sealed.signature);
+    Ok(Unverified { key, room, nick, content, signed, signature })
+}
+
+/// The time that a message names, or 0. It is cheap, and proves nothing.
+pub(crate) fn time_of(data: &[u8]) -> Timestamp {
+    let content = Sealed::decode(data).and_then(|sealed| Content::decode(&*sealed.content));
+    Timestamp::from_bits(content.map_or(0, |content| content.time))
+}
+
+impl Unverified {
+    /// The author that the message names.
+    pub fn author(&self) -> PeerId {
+        self.key.to_peer_id()
+    }
+
+    /// The time that the message names.
+    pub fn time(&self) -> Timestamp {
+        Timestamp::from_bits(self.content.time)
+    }
+
+    /// The place that the message names.
+    pub(crate) fn place(&self) -> Place {
+        Place::decode(&self.content.place)
+    }
+
+    /// Checks for which topic the message is. `room`: the name that this node has for it.
+    ///
+    /// # Errors
+    /// [`OpenError::Malformed`].
+    pub fn of_room(self, topic: &Room, room: &Room) -> Result<Self, OpenError> {
+        match self.room == *topic {
+            true => Ok(Unverified { room: room.clone(), ..self }),
+            false => Err(OpenError::Malformed("it belongs to another room")),
+        }
+    }
+
+    /// Whether members keep it for as long as it is the last one of its subject.
+    pub fn is_retained(&self) -> bool {
+        self.content.kind == 5 && self.content.retain
+    }
+
+    /// Whether it announces an MQTT broker of its room.
+    pub(crate) fn is_broker(&self) -> bool {
+        self.content.kind == 3 && self.content.retain
+    }
+
+    /// Checks the signature.
+    ///
+    /// # Errors
+    /// [`OpenError::Forged`].
+    pub fn verify_signature(self) -> Result<Envelope, OpenError> {
+        if !signature::verify(&self.key, &self.signed, &self.signature) {
+            return Err(OpenError::Forged);
+        }
+        Ok(self.trust())
+    }
+
+    /// The same for a message whose signature was checked before.
+    pub fn trust(self) -> Envelope {
+        let (author, time) = (self.author(), self.time());
+        let Unverified { room, nick, content, .. } = self;
+        let content = content.unpack_large();
+        let body = match content.kind {
+            1 => Body::Said(Said::Text(content.text)),
+            2 => Body::Said(Said::Action(content.text)),
+            3 => Body::Here(addresses(content.addrs), content.card),
+            4 => Body::Gone,
+            5 => match content.subject.parse() {
+                Ok(subject) => {
+                    let data = Data {
+                        subject,
+                        bytes: content.bytes,
+                        is_retained: content.retain,
+                        series: content.series,
+                    };
+                    Body::Said(Said::Data(data))
+                }
+                // Version 0.1 forwards it.
+                Err(_) => Body::Unknown(5),
+            },
+            6 => Body::Letter(content.text),
+            kind => Body::Unknown(kind),
+        };
+        Envelope { author, room, nick, time, body }
+    }
+}
+
+/// The first valid addresses.
+fn addresses(encoded: Vec<Vec<u8>>) -> Vec<Multiaddr> {
+    let short = encoded.into_iter().filter(|addr| addr.len() <= limits::ADDRESS_BYTES);
+    short.filter_map(|addr| Multiaddr::try_from(addr).ok()).take(limits::PRESENCE_ADDRESSES).collect()
+}
+
+fn signed_bytes(content: &[u8]) -> Vec<u8> {
+    [DOMAIN, content].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::tests::hex;
+
+    fn key(seed: u8) -> Keypair {
+        Keypair::ed25519_from_bytes([seed; 32]).expect("32 bytes are a key")
+    }
+
+    fn sealed(body: &Body) -> Vec<u8> {
+        let (room, nick) = ("lobby".parse().expect("valid"), "ada".parse().expect("valid"));
+        seal(&key(1), &room, &nick, Timestamp::from_bits(0x0001_0203_0405_0607), body).expect("signs")
+    }
+
+    /// The test vector for other implementations: ed25519 key from 32 bytes of 0x01, room "lobby", nick
+    /// "ada", time 0x0001020304050607, text "hi".
+    #[test]
+    fn test_vector() {
+        let data = sealed(&Body::text("hi"));
+        assert_eq!(
+            hex(&data),
+            concat!(
+                "0a430801122408011220",
+                "8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c",
+                "1a056c6f6262792203616461290706050403020100",
+                "30013a026869",
+                "1240",
+                "fd0f7b54f84e39bce1da268575a008f7d8bb442290e5cd99652b64005095c79e",
+                "a2c7920e12680bff1d9be7158536cb804d824d1acba7ae47da6717b12b267800",
+            )
+        );
+        let opened = open(&data).expect("opens");
+        assert_eq!(opened.author, key(1).public().to_peer_id());
+        assert_eq!(opened.body, Body::text("hi"));
+        assert_eq!(opened.time.bits(), 0x0001_0203_0405_0607);
+    }
+
+    #[test]
+    fn both_kinds_of_key_sign() {
+        let (room, nick) = ("r".parse().expect("valid"), "n".parse().expect("valid"));
+        for key in [Keypair::generate_ed25519(), Keypair::generate_secp256k1()] {
+            let data = seal(&key, &room, &nick, Timestamp::from_ms(7), &Body::Gone).expect("signs");
+            assert_eq!(open(&data).map(|e| (e.author, e.body)), Ok((key.public().to_peer_id(), Body::Gone)));
+        }
+    }
+
+    #[test]
+    fn another_authors_signature_is_forged() {
+        let (mine, theirs) = (sealed(&Body::Gone), {
+            let (room, nick) = ("lobby".parse().expect("valid"), "ada".parse().expect("valid"));
+            seal(&key(2), &room, &nick, Timestamp::from_ms(1), &Body::Gone).expect("signs")
+        });
+        let mut mixed = Sealed::decode(&*mine).expect("decodes");
+        mixed.signature = Sealed::decode(&*theirs).expect("decodes").signature;
+        assert_eq!(open(&mixed.encode_to_vec()), Err(OpenError::Forged));
+    }
+
+    #[test]
+    fn a_later_kind_opens_and_a_later_version_does_not() {
+        assert_eq!(open(&sealed(&Body::Unknown(99))).map(|e| e.body), Ok(Body::Unknown(99)));
+        let mut later = Sealed::decode(&*sealed(&Body::Gone)).expect("decodes");
+        let mut content = Content::decode(&*later.content).expect("decodes");
+        content.version = 2;
+        later.content = content.encode_to_vec();
+        assert_eq!(open(&later.encode_to_vec()), Err(OpenError::Version(2)));
+    }
+
+    #[test]
+    fn the_longest_text_fits_and_nothing_larger_is_decoded() {
+        let text = "x".repeat(limits::TEXT_BYTES);
+        assert_eq!(open(&sealed(&Body::text(text.clone()))).map(|e| e.body), Ok(Body::text(text)));
+        let huge = vec![0; limits::ENVELOPE_BYTES + 1];
+        assert_eq!(open(&huge), Err(OpenError::Oversized(huge.len())));
+    }
+
+    #[test]
+    fn data_has_a_subject() {
+        let data = |subject: &str, bytes: &[u8]| {
+            let subject = subject.parse().expect("valid");
+            Body::Said(Said::Data(Data::new(subject, bytes.to_vec(), true)))
+        };
+        for body in [data("kitchen/temp", b"21.5"), data("x", &[0xff; 1000]), data("x", b"")] {
+            assert_eq!(open(&sealed(&body)).map(|envelope| envelope.body), Ok(body));
+        }
+        let longest =
+            data(&"s".repeat(limits::SUBJECT_BYTES), &vec![7; limits::TEXT_BYTES - limits::SUBJECT_BYTES]);
+        assert!(sealed(&longest).len() <= limits::ENVELOPE_BYTES);
+        // Without a valid subject it is a message of the future.
+        assert_eq!(open(&sealed(&Body::Unknown(5))).map(|envelope| envelope.body), Ok(Body::Unknown(5)));
+    }
+
+    #[test]
+    fn only_valid_addresses_are_kept() {
+        let addrs: Vec<Multiaddr> = (1..=limits::PRESENCE_ADDRESSES + 1)
+            .map(|port| format!("/ip4/192.0.2.1/udp/{port}/quic-v1").parse().expect("valid"))
+            .collect();
+        let few = &addrs[..limits::PRESENCE_ADDRESSES];
+        assert_eq!(
+            open(&sealed(&Body::Here(addrs.clone(), vec![7]))).map(|e| e.body),
+            Ok(Body::Here(few.to_vec(), vec![7]))
+        );
+        let odd = vec![vec![0xff; 9], addrs[0].to_vec(), vec![4; limits::ADDRESS_BYTES + 1]];
+        assert_eq!(addresses(odd), addrs[..1]);
+    }
+
+    #[test]
+    fn a_second_encoding_of_the_same_message_is_malformed() {
+        let mut data = sealed(&Body::Gone);
+        data.extend([0x18, 0x00]); // an unknown field 3
+        assert_eq!(open(&data), Err(OpenError::Malformed("not the one valid encoding")));
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_give_a_message_or_an_error(data in proptest::collection::vec(any::<u8>(), 0..400)) {
+            let _ = open(&data);
+        }
+
+        #[test]
+        fn what_is_sealed_opens(
+            room in "[a-z#é]{1,30}", nick in "[A-Za-z]{1,30}", text in ".{0,200}", time: u64, action: bool,
+        ) {
+            let body = if action { Body::Said(Said::Action(text)) } else { Body::text(text) };
+            let (room, nick): (Room, Nick) = (room.parse().expect("valid"), nick.parse().expect("valid"));
+            let data = seal(&key(3), &room, &nick, Timestamp::from_bits(time), &body).expect("signs");
+            let author = key(3).public().to_peer_id();
+            prop_assert_eq!(open(&data), Ok(Envelope { author, room, nick, time: Timestamp::from_bits(time), body }));
+        }
+
+        #[test]
+        fn a_flipped_bit_never_opens(text in ".{0,40}", bit: proptest::sample::Index) {
+            let mut data = sealed(&Body::text(text));
+            let bit = bit.index(data.len() * 8);
+            data[bit / 8] ^= 1 << (bit % 8);
+            prop_assert!(open(&data).is_err());
+        }
+
+        #[test]
+        fn a_cut_message_never_opens(text in ".{0,40}", at: proptest::sample::Index) {
+            let data = sealed(&Body::text(text));
+            prop_assert!(open(&data[..at.index(data.len())]).is_err());
+        }
+    }
+}

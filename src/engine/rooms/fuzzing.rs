@@ -1,0 +1,116 @@
+//! What `tests/fuzz` says in a room, as a member whose signatures are valid.
+
+use std::{
+    sync::LazyLock,
+    time::{Duration, Instant},
+};
+
+use libp2p::identity::Keypair;
+
+use super::{
+    envelope::{self, Body, Envelope, marks},
+    order::{Neighbours, Order},
+};
+use crate::{
+    base::{
+        limits,
+        model::{
+            Content, Data, Timestamp,
+            cursor::Place,
+            large::{ATTACHMENT, Large},
+            post::{Origin, Post},
+        },
+        protobuf::{Fields, Value, write_bytes},
+    },
+    net::{
+        fuzzing::{key, parsed, peer},
+        gossip::message_id,
+    },
+};
+
+const START_MS: u64 = 1_790_000_000_000;
+
+static AUTHOR: LazyLock<Keypair> = LazyLock::new(|| key(1));
+
+/// Runs a script of protobuf fields. Bytes are the content of an envelope, which then waits for its turn, and a number is a time.
+///
+/// # Panics
+/// If an envelope changes when it is sealed again, has more than its bytes, or is held for ever.
+pub(crate) fn envelopes(script: &[u8]) -> bool {
+    let (mut now, mut is_taken) = (Instant::now(), false);
+    let mut order = Order::new(Timestamp::from_ms(START_MS), now);
+    for (tag, value) in Fields(script) {
+        match value {
+            Value::Number(time) => now += Duration::from_millis(time % 100_000),
+            Value::Bytes(content) => {
+                let mut data = Vec::new();
+                write_bytes(&mut data, 1, content);
+                write_bytes(&mut data, 2, &[0; 64]);
+                let Ok(unverified) = envelope::read(&data) else { continue };
+                assert!(unverified.missing().len() <= limits::PRESENCE_ADDRESSES);
+                let (place, envelope) = (unverified.place(), unverified.trust());
+                check(&envelope, place, content.len());
+                let origin = [Origin::Gossip, Origin::Recovered, Origin::Earlier][tag as usize % 3];
+                order.push(Post::new(envelope, place, message_id(&data), origin), true, now);
+                is_taken = true;
+            }
+        }
+        let peers = if tag & 4 == 0 { vec![peer(2)] } else { Vec::new() };
+        order.poll(&Neighbours { peers, is_exchanging: false }, now);
+        if tag & 8 != 0 {
+            order.on_compared(Timestamp::END, now);
+        }
+        while order.next_turn().is_some() {}
+    }
+    order.end(now);
+    while order.next_turn().is_some() {}
+    assert_eq!(order.bytes(), 0);
+    is_taken
+}
+
+fn check(Envelope { room, nick, time, body, .. }: &Envelope, place: Place, size: usize) {
+    if let Body::Said(content) = body {
+        assert!((1..size).contains(&(content.lines() as usize)));
+        if let Some(batch) = content.batch() {
+            assert!(batch.values().map(|value| value.size()).sum::<usize>() <= size);
+        }
+        if let Some(large) = content.attachment() {
+            let name = crate::base::files::name::safe(&large.name);
+            assert!(!name.contains(['/', '\0']) && !matches!(&*name, "" | "." | ".."), "{name:?}");
+        }
+    }
+    let data = envelope::seal_at(&AUTHOR, room, nick, (*time, place), body, false).unwrap_or_default();
+    match envelope::read(&data) {
+        Ok(again) => assert_eq!((again.place(), &again.trust().body), (place, body)),
+        Err(e) => assert!(data.len() > limits::TEXT_BYTES, "{e}"),
+    }
+}
+
+/// An envelope of each kind, and all of them with a gap.
+pub(crate) fn samples() -> Vec<Vec<u8>> {
+    let (room, nick, text) = (&parsed("den"), &parsed("ada"), Content::Text("hello".into()));
+    let value = Content::Data(Data::new(parsed("a/b"), b"21".to_vec(), false));
+    let large =
+        Large { size: 1 << 20, hash: [1; 32], media_type: "a/b".into(), name: "c.d".into(), key: None };
+    let mut said = vec![Content::Data(Data::new(parsed(ATTACHMENT), large.to_bytes(), false))];
+    for line in [text, value] {
+        said.extend(Content::batch_of(&mut [&line, &line].into_iter(), 2).map(|(batch, _)| batch));
+        said.push(line);
+    }
+    let here = Body::Here(vec![parsed("/ip4/192.0.2.1/tcp/1")], vec![1]);
+    let time = |number: u32| Timestamp::from_ms(START_MS + 10 + u64::from(number));
+    let bodies = said.into_iter().map(Body::Said).chain([here, Body::Gone]);
+    let sealed = (0..).step_by(2).zip(bodies).map(|(number, body)| {
+        let place = Place { run: (START_MS + 5) << 16, number };
+        envelope::seal_at(&AUTHOR, room, nick, (time(number), place), &body, true)
+    });
+    let mark = marks::seal(&AUTHOR, (room, nick, time(0)), marks::MISSING, &[peer(2)]);
+    let step = |data: Vec<u8>| {
+        let mut step = vec![0, 100];
+        write_bytes(&mut step, 3, Fields(&data).bytes(1));
+        step
+    };
+    let mut samples: Vec<_> = sealed.chain([mark]).flatten().map(step).collect();
+    samples.push(samples.concat());
+    samples
+}

@@ -1,0 +1,19 @@
+//! What was said before: members remember the messages of their rooms, and those that were away get them.
+
+pub(crate) mod disk;
+pub(crate) mod exchange;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+pub(crate) mod log;
+mod pass;
+pub(crate) mod schedule;
+pub(crate) mod service;
+pub(crate) mod sync;
+pub(crate) mod window;
+
+pub use self::{
+    disk::Disk,
+    log::{Class, Entry, History, Key},
+    pass::Pass,
+    service::Exchanges,
+};

@@ -1,0 +1,172 @@
+//! One exchange on a stream: both sides of [`sync`](super::sync), and how it has ended.
+
+use std::{io, time::Instant};
+
+use futures::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use libp2p::PeerId;
+
+use super::{
+    log::Remembered,
+    pass::Pass,
+    schedule::Sweep,
+    sync::{Hello, Initiator, Responder, Violation},
+    window::Window,
+};
+use crate::{
+    base::{
+        limits,
+        model::{Room, Timestamp},
+        timeout::io_timeout,
+    },
+    net::protocols::frame,
+};
+
+/// What this node brings to an exchange.
+pub struct Offer {
+    /// The name of the room on the wire.
+    pub topic: Room,
+    /// The earliest time that it remembers.
+    pub since: Timestamp,
+    pub own: Remembered,
+    pub pass: Pass,
+}
+
+/// An exchange that has ended.
+pub struct Ended {
+    pub peer: PeerId,
+    pub room: Room,
+    /// What it is a part of, if this node began it.
+    pub(crate) sweep: Option<Sweep>,
+    pub(crate) began: Instant,
+    /// What the peer sent, not yet validated.
+    pub envelopes: Vec<Vec<u8>>,
+    /// Whether that is all.
+    pub(crate) result: io::Result<()>,
+    /// As the peer has named it.
+    pub(crate) window: Window,
+    /// The time before which both sides have compared their messages.
+    pub(crate) until: Timestamp,
+    /// The peer has begun it, and its window was all that both remember.
+    pub(super) is_whole: bool,
+    /// This node has begun it, and has sent as much as the peer takes unasked.
+    pub(crate) has_pushed: bool,
+    /// This node has begun it, and the peer wants retained values, which a node that only visits the room does not.
+    pub(crate) wants_last: bool,
+}
+
+impl Ended {
+    pub(super) fn new(peer: PeerId, room: Room, sweep: Option<Sweep>, began: Instant) -> Self {
+        Ended {
+            peer,
+            room,
+            sweep,
+            began,
+            envelopes: Vec::new(),
+            result: Err(io::ErrorKind::ConnectionAborted.into()),
+            window: Window::default(),
+            until: Timestamp::default(),
+            is_whole: false,
+            has_pushed: false,
+            wants_last: false,
+        }
+    }
+
+    /// Whether both sides have seen that they may share the room's messages.
+    pub fn is_proven(&self) -> bool {
+        self.result.is_ok() || !self.envelopes.is_empty()
+    }
+
+    /// Whether the peer may have more: it sent as much as one exchange carries.
+    pub fn is_cut(&self) -> bool {
+        let most = if self.sweep.is_some() { limits::HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
+        // Each stands behind its length.
+        self.envelopes.iter().map(|envelope| 2 + envelope.len()).sum::<usize>() >= most
+    }
+}
+
+/// The initiator's part. What the peer sends goes to `ended`, also if the exchange fails later.
+pub(crate) async fn ask(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    Offer { topic, since, mut own, pass }: Offer,
+    ended: &mut Ended,
+) -> io::Result<()> {
+    let hello = &Hello::new(&topic, since, own.has_last, &pass).with(&own);
+    write(&mut stream, hello).await?;
+    let answer: Hello = io_timeout(limits::HISTORY_PATIENCE, read(&mut stream)).await?;
+    if !pass.accepts(&answer.proof) {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    let sweep = ended.sweep.unwrap_or(Sweep::ALL);
+    (ended.window, ended.wants_last) = (answer.window(), answer.last);
+    let would_differ = ended.window.terms.map_or(!own.is_whole, |terms| terms.budget < own.cost);
+    if sweep.terms.is_none() && would_differ {
+        // The next exchange has the same window on the peer's terms.
+        ended.until = sweep.from;
+        return stream.close().await;
+    }
+    own.end_at(ended.window.until);
+    own.leave_out(&answer.evicted);
+    let (common, has_last) = (hello.common(&answer), hello.wants_last(&answer));
+    ended.until = if has_last { own.window.until } else { own.window.until.max(common) };
+    let entries = own.since(common, has_last);
+    if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
+        if sweep.has_pushed {
+            side.push_nothing();
+        }
+        while let Some(step) = side.next_step() {
+            write(&mut stream, &step).await?;
+            let response = io_timeout(limits::HISTORY_PATIENCE, read(&mut stream)).await?;
+            ended.envelopes.extend(side.receive(response)?);
+        }
+        ended.has_pushed = side.has_pushed();
+    }
+    stream.close().await
+}
+
+/// The responder's part.
+pub(crate) async fn respond(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    hello: &Hello,
+    Offer { topic, since, mut own, pass }: Offer,
+    ended: &mut Ended,
+) -> io::Result<()> {
+    let mut answer = Hello::new(&topic, since, own.has_last, &pass).with(&own);
+    let common = hello.common(&answer);
+    ended.window = hello.window();
+    let is_complete = ended.window.from == Timestamp::default()
+        && own.window.until == Timestamp::END
+        && !ended.window.only_fetches;
+    // A peer that has more than this node keeps begins again.
+    ended.is_whole =
+        is_complete && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
+    ended.until = if ended.is_whole { Timestamp::END } else { Timestamp::default() };
+    own.leave_out(&hello.evicted);
+    let entries = own.since(common, hello.wants_last(&answer));
+    let mut side = Responder::new(&mut answer, hello, entries)?;
+    write(&mut stream, &answer).await?;
+    // The end of the stream is the end of the exchange.
+    while let Ok(step) = io_timeout(limits::HISTORY_PATIENCE, read(&mut stream)).await {
+        let (response, envelopes) = side.respond(step)?;
+        ended.envelopes.extend(envelopes);
+        write(&mut stream, &response).await?;
+    }
+    stream.close().await
+}
+
+async fn write(stream: &mut (impl AsyncWrite + Unpin), message: &impl prost::Message) -> io::Result<()> {
+    // `warren-bench` adds these up.
+    log::trace!("sends {} bytes to compare", message.encoded_len());
+    frame::write(stream, message).await
+}
+
+pub(crate) async fn read<M: prost::Message + Default>(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<M> {
+    frame::read(stream, limits::HISTORY_MESSAGE_BYTES).await
+}
+
+impl From<Violation> for io::Error {
+    fn from(violation: Violation) -> Self {
+        io::Error::new(io::ErrorKind::InvalidData, violation)
+    }
+}

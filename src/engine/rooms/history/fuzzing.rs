@@ -1,0 +1,156 @@
+//! The interface of `tests/fuzz` to private code.
+
+use std::time::{Duration, Instant};
+
+use prost::Message as _;
+use smol::future::block_on;
+
+use super::{
+    disk,
+    exchange::{self, Ended, Offer},
+    log::{Entry, History, Key},
+    pass::Pass,
+    sync::{Hello, Initiator, Responder, Step},
+    window::{Terms, Window},
+};
+use crate::{
+    base::{
+        limits,
+        model::{Keep, Room, Timestamp},
+    },
+    net::{
+        fuzzing::{parsed, peer, script},
+        gossip::message_id,
+    },
+};
+
+/// The sides remember up to 15 times as many messages.
+const MESSAGES: u64 = 10;
+
+/// Gives both sides of an exchange what a peer may send: the first byte selects how much is valid, and then each message stands
+/// behind a byte for its length, in units of 4.
+///
+/// # Panics
+/// If a side panics, which is the purpose, or sends more than its peer would take.
+pub fn exchange(script: &[u8]) {
+    let Some((&mode, mut rest)) = script.split_first() else { return };
+    let Ok(room) = "den".parse::<Room>() else { return };
+    let entries = entries(&room, u64::from(mode >> 4) * MESSAGES);
+    let own = Hello::new(&room, Timestamp::default(), true, &Pass::default());
+    let first = take(&mut rest);
+    let other = match Hello::decode(first) {
+        Ok(hello) if mode & 1 == 0 => hello,
+        _ => Hello::new(&room, Timestamp::default(), true, &Pass::default()),
+    };
+    let _ = other.room();
+    let common = entries.partition_point(|entry| entry.time < own.common(&other));
+    let entries = &entries[common..];
+    let mut answer = own.clone();
+    let Ok(mut responder) = Responder::new(&mut answer, &other, entries.to_vec()) else { return };
+    let initiator = Initiator::new(&own, &other, entries.to_vec());
+    let mut initiator = initiator.ok().flatten();
+    while !rest.is_empty() {
+        let bytes = take(&mut rest);
+        let step = match Step::decode(bytes) {
+            Ok(step) if mode & 2 == 0 => step,
+            // Otherwise few would have ranges.
+            _ => Step::with_ranges(bytes),
+        };
+        if let Some(side) = &mut initiator {
+            let next = side.next_step();
+            assert!(next.is_none_or(|step| step.encoded_len() <= limits::HISTORY_MESSAGE_BYTES));
+            if side.receive(step.clone()).is_err() {
+                initiator = None;
+            }
+        }
+        let Ok((response, received)) = responder.respond(step) else { return };
+        assert!(response.encoded_len() <= limits::HISTORY_MESSAGE_BYTES);
+        assert!(received.iter().all(|envelope| !envelope.is_empty()));
+    }
+}
+
+/// The next message of a script.
+fn take<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
+    let Some((&length, behind)) = rest.split_first() else { return &[] };
+    let (message, behind) = behind.split_at(behind.len().min(4 * usize::from(length)));
+    *rest = behind;
+    message
+}
+
+/// Reads the input as all that an initiator sends, with its window, and as all that a responder does.
+///
+/// # Panics
+/// If a side takes more than it was sent.
+pub(crate) fn stream(input: &[u8]) -> bool {
+    let (room, now): (Room, _) = (parsed("den"), Instant::now());
+    let history = history(&room, 4 * MESSAGES);
+    let [mut asked, mut answered] = [(); 2].map(|()| Ended::new(peer(2), room.clone(), None, now));
+    // An exchange may end with an error.
+    let _ = block_on(exchange::ask(script(input), offer(&history, whole(), usize::MAX), &mut asked));
+    let mut stream = script(input);
+    let Ok(hello) = block_on(exchange::read::<Hello>(&mut stream)) else { return false };
+    let window = hello.window();
+    let offer = offer(&history, window, window.bytes + window.step());
+    let result = block_on(exchange::respond(&mut stream, &hello, offer, &mut answered));
+    assert!([asked, answered].iter().all(|ended| ended.envelopes.concat().len() < input.len()));
+    result.is_ok() && hello.room().is_some() && window.terms.is_some()
+}
+
+/// The first messages of an initiator that has fewer, and of one that has more.
+pub(crate) fn samples() -> Vec<Vec<u8>> {
+    let sample = |count| {
+        let room: Room = parsed("den");
+        let mut own = offer(&history(&room, count), whole(), usize::MAX).own;
+        own.evicted = vec![1; 16];
+        let hello = Hello::new(&room, Timestamp::default(), true, &Pass::default()).with(&own);
+        let side = Initiator::new(&hello, &hello, own.since(Timestamp::default(), true));
+        let step = side.ok().flatten().and_then(|mut side| side.next_step()).unwrap_or_default();
+        [hello.encode_length_delimited_to_vec(), step.encode_length_delimited_to_vec()].concat()
+    };
+    vec![sample(MESSAGES), sample(5 * MESSAGES)]
+}
+
+fn whole() -> Window {
+    let terms = Terms { budget: limits::HISTORY_BYTES, is_keeper: false, since: Timestamp::default() };
+    Window { terms: Some(terms), ..Window::decode(&[], terms.since) }
+}
+
+fn offer(history: &History, window: Window, most: usize) -> Offer {
+    let topic = parsed("den");
+    let own = history.window(&topic, window, most, true);
+    Offer { topic, since: Timestamp::default(), own, pass: Pass::default() }
+}
+
+fn entries(room: &Room, count: u64) -> Vec<Entry> {
+    history(room, count).entries(room, Timestamp::default()).cloned().collect()
+}
+
+fn history(room: &Room, count: u64) -> History {
+    let keep = Keep { age: Duration::from_secs(3600), bytes: limits::HISTORY_BYTES };
+    let (mut history, now) = (History::new(keep), Timestamp::from_ms(1_790_000_000_000));
+    let author = peer(1);
+    for number in 0..count {
+        let data = number.to_be_bytes();
+        // Some have the same time.
+        let time = Timestamp::from_ms(now.ms() + number / 3);
+        history.insert(
+            room,
+            Key { subject: number % 7, ..Key::new(&author, time, message_id(&data)) },
+            &data,
+            now,
+        );
+    }
+    history
+}
+
+/// Reads a file of the history. The first byte selects whether the beginning of one precedes the rest.
+///
+/// # Panics
+/// If reading does, which is the purpose, or if more is found than the file has.
+pub fn file(bytes: &[u8]) {
+    let Some((mode, rest)) = bytes.split_first() else { return };
+    let file = if mode & 1 == 0 { rest.to_vec() } else { disk::framed(rest) };
+    let (mut found, mut damaged) = (0, 0);
+    damaged += disk::decode(&file, &mut |room, data| found += room.as_str().len() + data.len());
+    assert!(found + damaged <= file.len(), "{found} bytes and {damaged} damaged ones of {}", file.len());
+}

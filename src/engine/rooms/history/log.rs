@@ -1,0 +1,370 @@
+//! What this node remembers of its rooms: their messages of the last days, within limits. Pure.
+//!
+//! The only limits are an age and a number of bytes. When the bytes are used up, the largest room drops the oldest messages of the
+//! authors that have most there, so that one flooder evicts nobody else.
+//!
+//! The last value of a retained subject stays beside them for as long as it is the last one.
+
+mod comparing;
+mod last;
+mod shares;
+
+use std::{
+    collections::{BTreeMap, VecDeque, vec_deque::Iter},
+    sync::Arc,
+};
+
+use libp2p::PeerId;
+
+pub use self::comparing::Remembered;
+use self::shares::Measure;
+use crate::{
+    base::{
+        accounts::Account,
+        flat::FlatMap,
+        limits,
+        model::{
+            Keep, MessageId, Reach, Room, Timestamp,
+            cursor::{Author, author_of},
+            post::Origin,
+        },
+    },
+    engine::api::feed::Bookmark,
+};
+
+/// A message of a room.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// By the author's clock.
+    pub time: Timestamp,
+    /// The SHA-256 of the data.
+    pub id: MessageId,
+    /// The lowest two bits are a [`Class`].
+    author: Author,
+    /// As in [`Key`].
+    subject: u64,
+    /// The envelope. `None`: it is unwanted.
+    pub data: Option<Arc<[u8]>>,
+    /// Which turn of this node it had, and how it came. `None`: it waits for earlier messages.
+    pub(crate) turn: Option<(u32, Origin)>,
+    /// Of a last value: [`History::serial`] when it came, and when the first one of its subject did.
+    pub(crate) serial: u32,
+    pub(crate) first_serial: u32,
+}
+
+/// What a message names.
+#[derive(Clone, Copy, Debug)]
+pub struct Key<'a> {
+    pub author: &'a PeerId,
+    pub time: Timestamp,
+    pub id: MessageId,
+    /// A number for the subject of which it may be the last value. 0: it is not retained.
+    pub subject: u64,
+    pub class: Class,
+}
+
+/// Each counts as an author of its own, so that a node's sensors do not push out its chat, nor its deletions its retained values.
+#[derive(Clone, Copy, Debug)]
+pub enum Class {
+    /// Also what this node cannot read.
+    Chat,
+    Data,
+    Deletion,
+}
+
+/// The messages of all rooms.
+#[derive(Debug)]
+pub struct History {
+    keep: Keep,
+    logs: FlatMap<Room, Log>,
+    /// The last values of subjects.
+    retained: FlatMap<Room, Log>,
+    /// Counts the last values that it has taken, so that a reader can tell which ones are new. It wraps around.
+    pub(crate) serial: u32,
+    /// Last values that were dropped for want of room, and of which no warning has told yet.
+    pub(crate) evicted: usize,
+}
+
+/// The messages of one room, by time and ID.
+#[derive(Debug, Default)]
+pub struct Log {
+    entries: VecDeque<Entry>,
+    /// Of all data.
+    bytes: usize,
+    authors: BTreeMap<Author, Share>,
+    /// If it has last values: the time of each subject's.
+    subjects: BTreeMap<u64, Timestamp>,
+    /// The time of the latest message that was dropped for want of room, until that would have expired.
+    evicted: Timestamp,
+}
+
+/// What an author has in a log.
+#[derive(Debug, Default)]
+struct Share {
+    entries: usize,
+    bytes: usize,
+    /// Its messages up to this time were removed to make room, and do not come back.
+    removed: Timestamp,
+}
+
+impl Entry {
+    /// Logs are ordered by this.
+    fn place(&self) -> (Timestamp, &MessageId) {
+        (self.time, &self.id)
+    }
+
+    pub(crate) fn author(&self) -> Author {
+        self.author & !0b11
+    }
+
+    fn new(Key { author, time, id, subject, class }: Key<'_>, data: Option<Arc<[u8]>>) -> Self {
+        let author = author_of(author) | class as Author;
+        Entry { time, id, author, subject, data, turn: None, serial: 0, first_serial: 0 }
+    }
+}
+
+impl<'a> Key<'a> {
+    /// Of chat, or of a message that this node cannot read.
+    pub fn new(author: &'a PeerId, time: Timestamp, id: MessageId) -> Self {
+        Key { author, time, id, subject: 0, class: Class::Chat }
+    }
+}
+
+impl History {
+    pub fn new(keep: Keep) -> Self {
+        History { keep, logs: FlatMap::default(), retained: FlatMap::default(), serial: 0, evicted: 0 }
+    }
+
+    /// Bytes of memory that the messages and retained values of all rooms take, with their entries.
+    pub fn bytes(&self) -> usize {
+        let logs = self.logs.values().chain(self.retained.values());
+        logs.map(Log::allocated).sum()
+    }
+
+    /// Whether anything is remembered.
+    pub fn is_on(&self) -> bool {
+        self.keep.bytes > 0 && !self.keep.age.is_zero()
+    }
+
+    /// The earliest time of messages that are remembered, if it is `now`.
+    pub fn since(&self, now: Timestamp) -> Timestamp {
+        now.back(self.keep.age)
+    }
+
+    /// Remembers a message. Returns `false` if it is known, or too old. Its signature must have been checked.
+    pub fn insert(&mut self, room: &Room, key: Key<'_>, data: &[u8], now: Timestamp) -> bool {
+        let (since, _entered) = (self.since(now), Account::History.enter());
+        if !self.is_on() {
+            return false;
+        }
+        let (Key { time, subject, .. }, entry) = (key, Entry::new(key, Some(data.into())));
+        // One from the future would keep later ones out.
+        let is_last =
+            subject != 0 && time <= now.ahead(limits::CLOCK_RESERVE) && self.retain(room, entry.clone());
+        self.add(room, entry, since) || is_last
+    }
+
+    /// Remembers only that there is such a message, so that neighbours do not send it again.
+    pub fn insert_id(&mut self, room: &Room, key: Key<'_>, now: Timestamp) {
+        let _entered = Account::History.enter();
+        if self.is_on() {
+            self.add(room, Entry::new(Key { subject: 0, ..key }, None), self.since(now));
+        }
+    }
+
+    fn add(&mut self, room: &Room, entry: Entry, since: Timestamp) -> bool {
+        if entry.time < since {
+            return false;
+        }
+        let log = self.logs.get_or_insert(room.clone(), Log::default());
+        log.expire(since);
+        let is_new = log.insert(entry);
+        while self.logs.values().map(Log::cost).sum::<usize>() > self.message_bytes()
+            && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
+        {
+            // A part at once, because that looks at each entry.
+            largest.evict(Measure::Bytes, largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED));
+        }
+        is_new
+    }
+
+    /// Bytes that the messages of all rooms may take. With the last values they take a quarter more than the budget at most.
+    fn message_bytes(&self) -> usize {
+        self.keep.bytes.saturating_sub(self.retained_cost().saturating_sub(self.keep.bytes / 4))
+    }
+
+    /// A message has had its turn.
+    pub(crate) fn set_turn(&mut self, room: &Room, time: Timestamp, id: &MessageId, turn: (u32, Origin)) {
+        for logs in [&mut self.logs, &mut self.retained] {
+            if let Some(log) = logs.get_mut(room)
+                && let Ok(at) = log.find(time, id)
+            {
+                log.entries[at].turn = Some(turn);
+            }
+        }
+    }
+
+    /// Leaves only the IDs of messages whose data is unwanted.
+    pub fn drop_data(&mut self, is_unwanted: impl Fn(&Room, &[u8]) -> bool) {
+        for (room, log) in self.logs.iter_mut().chain(self.retained.iter_mut()) {
+            for at in 0..log.entries.len() {
+                if log.entries[at].data.as_deref().is_some_and(|data| is_unwanted(room, data)) {
+                    log.drop_data(at);
+                }
+            }
+        }
+    }
+
+    /// Whether a message is remembered.
+    pub fn has(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
+        self.is_message(room, time, id) || self.is_last(room, time, id)
+    }
+
+    /// Whether it is remembered among the messages of its time, and not only as a last value.
+    pub(crate) fn is_message(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
+        self.logs.get(room).is_some_and(|log| log.find(time, id).is_ok())
+    }
+
+    /// Whether a message of an author from a time is remembered.
+    pub fn has_of(&self, room: &Room, time: Timestamp, author: &PeerId) -> bool {
+        let mut entries = self.entries(room, time).take_while(|entry| entry.time == time);
+        entries.any(|entry| entry.author() == author_of(author))
+    }
+
+    /// The messages of a room since a time, the oldest first.
+    pub fn entries(&self, room: &Room, since: Timestamp) -> Iter<'_, Entry> {
+        self.logs.get(room).map(|log| log.since(since)).unwrap_or_default()
+    }
+
+    /// The messages of a room behind the one with a time and an ID.
+    pub(crate) fn behind(&self, room: &Room, bookmark: &Bookmark) -> Iter<'_, Entry> {
+        self.logs.get(room).map(|log| log.behind(bookmark)).unwrap_or_default()
+    }
+
+    /// Whether a message is the last value of its subject.
+    pub(crate) fn is_last(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
+        self.retained.get(room).is_some_and(|log| log.find(time, id).is_ok())
+    }
+
+    pub(crate) fn keep(&self) -> Keep {
+        self.keep
+    }
+
+    pub(crate) fn reach(&self, room: &Room) -> Reach {
+        self.logs.get(room).map_or_else(Reach::default, |log| Reach {
+            oldest_ms: log.entries.front().map(|entry| entry.time.ms()),
+            whole_since_ms: Some(log.evicted.ms()).filter(|ms| *ms > 0),
+            messages: log.entries.len(),
+            bytes: log.cost(),
+        })
+    }
+
+    /// All messages that are remembered with their data.
+    pub fn stored(&self) -> impl Iterator<Item = (Room, Arc<[u8]>)> {
+        let is_missing = |room: &Room, entry: &Entry| {
+            let at = self.logs.get(room).and_then(|log| Some((log, log.find(entry.time, &entry.id).ok()?)));
+            at.is_none_or(|(log, at)| log.entries[at].data.is_none())
+        };
+        let retained = entries(&self.retained).filter(move |(room, entry)| is_missing(room, entry));
+        let messages = entries(&self.logs).chain(retained);
+        messages.filter_map(|(room, entry)| Some((room.clone(), entry.data.clone()?)))
+    }
+
+    /// Forgets what is too old. The last values of subjects have no age in the rooms that this node is in.
+    pub fn expire(&mut self, now: Timestamp, is_joined: impl Fn(&Room) -> bool) {
+        let since = self.since(now);
+        self.logs.values_mut().for_each(|log| log.expire(since));
+        self.expire_retained(since, &is_joined);
+    }
+
+    /// This node has left a room.
+    pub fn forget(&mut self, room: &Room) {
+        self.logs.remove(room);
+        self.retained.remove(room);
+    }
+}
+
+fn entries(logs: &FlatMap<Room, Log>) -> impl Iterator<Item = (&Room, &Entry)> {
+    logs.iter().flat_map(|(room, log)| log.entries.iter().map(move |entry| (room, entry)))
+}
+
+impl Log {
+    fn find(&self, time: Timestamp, id: &MessageId) -> Result<usize, usize> {
+        self.entries.binary_search_by_key(&(time, id), Entry::place)
+    }
+
+    fn count_before(&self, time: Timestamp) -> usize {
+        self.entries.partition_point(|entry| entry.time < time)
+    }
+
+    fn since(&self, time: Timestamp) -> Iter<'_, Entry> {
+        self.entries.range(self.count_before(time)..)
+    }
+
+    fn behind(&self, (time, id): &Bookmark) -> Iter<'_, Entry> {
+        self.entries.range(self.find(*time, id).map_or_else(|at| at, |at| at + 1)..)
+    }
+
+    /// Bytes that it has asked the allocator for. An `Arc` has two counters.
+    fn allocated(&self) -> usize {
+        let arcs = self.entries.iter().filter(|entry| entry.data.is_some()).count();
+        self.bytes + arcs * size_of::<[usize; 2]>() + self.entries.capacity() * size_of::<Entry>()
+    }
+
+    fn insert(&mut self, entry: Entry) -> bool {
+        let Err(at) = self.find(entry.time, &entry.id) else { return false };
+        let share = self.authors.entry(entry.author).or_default();
+        if entry.time <= share.removed {
+            return false;
+        }
+        let size = size(&entry);
+        share.entries += 1;
+        share.bytes += size;
+        self.bytes += size;
+        // A full log goes round through all of its capacity, so that is not doubled.
+        if self.entries.len() == self.entries.capacity() {
+            self.entries.reserve_exact(self.entries.len() / 8 + 1);
+        }
+        self.entries.insert(at, entry);
+        true
+    }
+
+    /// Removes messages from before a time.
+    fn expire(&mut self, since: Timestamp) {
+        let count = self.count_before(since);
+        for entry in self.entries.drain(..count) {
+            let size = size(&entry);
+            self.bytes -= size;
+            if let Some(share) = self.authors.get_mut(&entry.author) {
+                share.entries -= 1;
+                share.bytes -= size;
+            }
+        }
+        if self.evicted < since {
+            self.evicted = Timestamp::default();
+        }
+        // Rarely, because it looks at each author.
+        if count > 0 && (self.entries.is_empty() || self.authors.len() > self.entries.len()) {
+            self.authors.retain(|_, share| share.entries > 0 || share.removed >= since);
+            self.entries.shrink_to(2 * self.entries.len());
+        }
+    }
+
+    /// Leaves only the ID of a message.
+    fn drop_data(&mut self, at: usize) {
+        let entry = &mut self.entries[at];
+        let size = size(entry);
+        entry.data = None;
+        self.bytes -= size;
+        if let Some(share) = self.authors.get_mut(&entry.author) {
+            share.bytes -= size;
+        }
+    }
+}
+
+fn size(entry: &Entry) -> usize {
+    entry.data.as_ref().map_or(0, |data| data.len())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,107 @@
+//! Which messages of a room do not fit into a budget: the oldest ones of the authors that have most. Pure.
+//!
+//! A log drops them. Members with different budgets both leave them out for the smaller one, and so compare the same messages.
+
+use std::collections::BTreeMap;
+
+use super::{Class, Log, size};
+use crate::base::{
+    limits,
+    model::{Timestamp, cursor::Author},
+};
+
+/// What counts against a budget.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Measure {
+    /// Memory, in a share for each author.
+    Bytes,
+    /// The same without shares: a keeper does not know the authors.
+    AllBytes,
+    /// Memory again, but only deletions make way.
+    Deletions,
+    /// Messages, as 0.2 limits them.
+    Count,
+}
+
+/// For each author, what it has and up to which time its messages do not fit.
+pub(super) struct Cutoffs {
+    authors: BTreeMap<Author, (usize, Timestamp)>,
+    measure: Measure,
+}
+
+impl Measure {
+    fn of(self, entries: usize, bytes: usize) -> usize {
+        if self == Measure::Count { entries } else { entries * limits::HISTORY_ENTRY_BYTES + bytes }
+    }
+
+    fn share_of(self, author: Author) -> Author {
+        if self == Measure::AllBytes { 0 } else { author }
+    }
+}
+
+impl Cutoffs {
+    pub(super) fn of(&self, author: Author) -> Timestamp {
+        self.authors.get(&self.measure.share_of(author)).map_or(Timestamp::default(), |(_, cutoff)| *cutoff)
+    }
+}
+
+impl Log {
+    /// Bytes that it takes of the budget.
+    pub(super) fn cost(&self) -> usize {
+        Measure::Bytes.of(self.entries.len(), self.bytes)
+    }
+
+    pub(super) fn cutoffs(&self, measure: Measure, most: usize) -> Cutoffs {
+        let mut authors = BTreeMap::new();
+        let mut total = measure.of(self.entries.len(), self.bytes);
+        for (author, share) in self.authors.iter().filter(|_| total > most) {
+            let (has, _) = authors.entry(measure.share_of(*author)).or_insert((0, Timestamp::default()));
+            *has += measure.of(share.entries, share.bytes);
+        }
+        // The largest share with which all would fit.
+        let mut level = 0;
+        for bit in (0..=most.max(1).ilog2()).rev().filter(|_| measure != Measure::Deletions) {
+            let tried = level | 1 << bit;
+            if authors.values().map(|(has, _)| tried.min(*has)).sum::<usize>() <= most {
+                level = tried;
+            }
+        }
+        for entry in &self.entries {
+            if total <= most {
+                break;
+            }
+            if let Some((has, cutoff)) = authors.get_mut(&measure.share_of(entry.author))
+                && *has > level
+                && (measure != Measure::Deletions || entry.author & 0b11 == Class::Deletion as Author)
+            {
+                let cost = measure.of(1, size(entry));
+                (*has, *cutoff, total) = (*has - cost, entry.time, total - cost);
+            }
+        }
+        Cutoffs { authors, measure }
+    }
+
+    /// Drops messages until the rest takes `most` bytes. They do not come back.
+    pub(super) fn evict(&mut self, measure: Measure, most: usize) {
+        let cutoffs = self.cutoffs(measure, most);
+        let Log { entries, authors, bytes, evicted, .. } = self;
+        entries.retain(|entry| {
+            let stays = entry.time > cutoffs.of(entry.author);
+            if let Some(share) = authors.get_mut(&entry.author).filter(|_| !stays) {
+                (share.entries, share.bytes) = (share.entries - 1, share.bytes - size(entry));
+                share.removed = share.removed.max(entry.time);
+                (*bytes, *evicted) = (*bytes - size(entry), entry.time.max(*evicted));
+            }
+            stays
+        });
+        entries.shrink_to(entries.len() + entries.len() / 8);
+        self.forget_authors();
+    }
+
+    /// Forgets the authors without a message, if they are many. What was removed of theirs may come back once.
+    pub(super) fn forget_authors(&mut self) {
+        if self.authors.len() > self.entries.len() + limits::HISTORY_FORMER_AUTHORS {
+            self.authors.retain(|_, share| share.entries > 0);
+        }
+    }
+}

@@ -1,0 +1,332 @@
+use std::time::Duration;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::engine::rooms::history::window::{Terms, Window};
+
+const NOON: u64 = 1_790_000_000_000;
+const KEEP: Keep = Keep { age: Duration::from_secs(3600), bytes: 40_000 };
+
+fn at(ms: u64) -> Timestamp {
+    Timestamp::from_ms(NOON + ms)
+}
+
+fn room() -> Room {
+    "den".parse().expect("a room")
+}
+
+fn id(n: usize) -> MessageId {
+    let mut id = [0; 32];
+    id[..8].copy_from_slice(&n.to_be_bytes());
+    id
+}
+
+fn key(author: &PeerId, n: usize) -> Key<'_> {
+    Key::new(author, at(n as u64), id(n))
+}
+
+fn add(history: &mut History, author: &PeerId, n: usize, bytes: usize) -> bool {
+    history.insert(&room(), key(author, n), &vec![0; bytes], at(100_000))
+}
+
+fn bytes(history: &History) -> usize {
+    history.logs.values().map(|log| log.bytes).sum()
+}
+
+fn ids(history: &History) -> Vec<MessageId> {
+    history.entries(&room(), Timestamp::default()).map(|entry| entry.id).collect()
+}
+
+#[test]
+fn messages_are_kept_in_order_and_once() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    assert!([5, 3, 9].into_iter().all(|n| add(&mut history, &ada, n, 10)));
+    assert!(!add(&mut history, &ada, 3, 10));
+    assert_eq!(ids(&history), [3, 5, 9].map(id));
+    assert_eq!(history.entries(&room(), at(5)).len(), 2);
+    assert!(history.has(&room(), at(5), &id(5)) && !history.has(&room(), at(5), &id(6)));
+    history.forget(&room());
+    assert!(ids(&history).is_empty() && bytes(&history) == 0);
+}
+
+#[test]
+fn old_messages_are_forgotten_and_do_not_come_back() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    add(&mut history, &ada, 1, 10);
+    let later = at(0).ahead(KEEP.age * 2);
+    assert!(!history.insert(&room(), key(&ada, 2), b"late", later));
+    assert!(history.insert(&room(), Key { time: later, ..key(&ada, 3) }, b"new", later));
+    assert_eq!(ids(&history), [id(3)]);
+}
+
+#[test]
+fn what_does_not_fit_is_dropped_for_good_and_a_quiet_author_keeps_all() {
+    let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
+    add(&mut history, &bob, 0, 100);
+    assert_eq!(history.reach(&room()).whole_since_ms, None);
+    (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
+    let (ids, reach) = (ids(&history), history.reach(&room()));
+    assert!(
+        reach.bytes <= KEEP.bytes && reach.bytes > KEEP.bytes * 9 / 10,
+        "one room may have all: {reach:?}"
+    );
+    let first = 101 - ids.len();
+    assert_eq!(ids, [0].into_iter().chain(first..100).map(id).collect::<Vec<_>>());
+    assert_eq!((reach.oldest_ms, reach.whole_since_ms), (Some(NOON), Some(NOON + first as u64 - 1)));
+    assert!(!add(&mut history, &ada, 1, 1000));
+}
+
+#[test]
+fn only_bytes_limit_how_many_messages_there_are() {
+    let (mut history, ada) = (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random());
+    (0..20_000).for_each(|n| _ = add(&mut history, &ada, n, 50));
+    assert_eq!(ids(&history).len(), 20_000);
+    (20_000..60_000).for_each(|n| _ = add(&mut history, &ada, n, 50));
+    assert!(history.bytes() <= 4 << 20, "{}", history.bytes());
+}
+
+#[test]
+fn authors_of_one_message_each_make_way_by_age() {
+    let mut history = History::new(KEEP);
+    (0..100).for_each(|n| _ = add(&mut history, &PeerId::random(), n, 1000));
+    let ids = ids(&history);
+    assert!(ids.len() > 30 && ids.into_iter().rev().zip((0..100).rev()).all(|(kept, n)| kept == id(n)));
+}
+
+/// The IDs that a sweep compares, and the number of its windows.
+fn swept(history: &History, terms: Option<Terms>) -> (Vec<MessageId>, usize) {
+    swept_with(history, terms, None)
+}
+
+/// `evicted`: what a peer that wants the last values has dropped of them.
+fn swept_with(history: &History, terms: Option<Terms>, evicted: Option<&[u8]>) -> (Vec<MessageId>, usize) {
+    let (mut ids, mut windows, mut from) = (Vec::new(), 0, Timestamp::default());
+    while from != Timestamp::END {
+        let window =
+            Window { from, until: Timestamp::END, needed: Timestamp::END, terms, ..Window::default() };
+        let mut remembered = history.window(&room(), window, usize::MAX, evicted.is_some());
+        remembered.leave_out(evicted.unwrap_or_default());
+        (from, windows) = (remembered.window.until, windows + 1);
+        ids.extend(remembered.since(Timestamp::default(), true).iter().map(|entry| entry.id));
+    }
+    (ids, windows)
+}
+
+#[test]
+fn a_sweep_has_each_message_once_and_0_2_gets_those_that_it_would_keep() {
+    let (mut history, ada, bob) =
+        (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random(), PeerId::random());
+    (0..10_000).for_each(|n| _ = add(&mut history, if n < 10 { &bob } else { &ada }, n, 8));
+    let terms = Terms { budget: history.budget(&room()), is_keeper: false, since: at(0) };
+    assert_eq!(swept(&history, Some(terms)), (ids(&history), 3));
+    assert_eq!(swept(&history, None), ((0..10).chain(5010..10_000).map(id).collect(), 1));
+}
+
+#[test]
+fn a_sweep_gets_past_more_messages_of_one_time_than_a_window_has() {
+    let (mut history, ada) = (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random());
+    for n in 0..5000 {
+        history.insert(&room(), Key { time: at(n as u64 / 4999), ..key(&ada, n) }, b"x", at(100));
+    }
+    let (ids, _) = swept(&history, Some(Terms { budget: 4 << 20, is_keeper: false, since: at(0) }));
+    assert_eq!(ids.last(), Some(&id(4999)));
+}
+
+#[test]
+fn an_unwanted_message_leaves_its_id() {
+    let (mut history, ada, eve) = (History::new(KEEP), PeerId::random(), PeerId::random());
+    history.insert_id(&room(), key(&eve, 1), at(100));
+    assert!(!add(&mut history, &eve, 1, 10), "it is known");
+    history.insert(&room(), Key { subject: 7, ..key(&eve, 2) }, b"eve", at(100));
+    history.insert(&room(), key(&ada, 3), b"ada", at(100));
+    history.drop_data(|_, data| data == b"eve");
+    assert_eq!(ids(&history), [1, 2, 3].map(id));
+    let stored: Vec<_> = history.stored().map(|(_, data)| data).collect();
+    assert_eq!(stored, [b"ada".as_slice().into()]);
+    assert_eq!(bytes(&history), 3);
+    history.insert_id(&room(), key(&eve, 4), at(0).ahead(KEEP.age * 2));
+    assert_eq!(ids(&history).len(), 3, "too old");
+}
+
+#[test]
+fn the_data_of_an_author_does_not_push_out_its_chat() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    add(&mut history, &ada, 0, 100);
+    for n in 1..limits::HISTORY_ENTRIES + 10 {
+        history.insert(&room(), Key { class: Class::Data, ..key(&ada, n) }, &[0; 100], at(100_000));
+    }
+    let first = history.entries(&room(), at(0)).next().expect("an entry");
+    assert!(first.id == id(0) && first.data.is_some());
+    assert!(history.has_of(&room(), at(0), &ada));
+}
+
+#[test]
+fn deletions_do_not_push_out_a_retained_value() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    history.insert(&room(), Key { subject: 1, class: Class::Data, ..key(&ada, 0) }, &[0; 2000], at(100_000));
+    for n in 2..1000 {
+        let key = Key { subject: n as u64, class: Class::Deletion, ..key(&ada, n) };
+        history.insert(&room(), key, &[0; 100], at(100_000));
+    }
+    assert_eq!(size(history.retained(&room()).next().expect("an entry")), 2000);
+}
+
+#[test]
+fn rooms_share_the_bytes() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    for n in 0..400 {
+        let room = format!("room{}", n % 8).parse().expect("a room");
+        assert!(history.insert(&room, key(&ada, n), &[0; 1000], at(100_000)));
+        assert!(bytes(&history) <= KEEP.bytes);
+    }
+    assert!(history.logs.values().all(|log| (4..=5).contains(&log.entries.len())));
+}
+
+#[test]
+fn nothing_is_kept_if_that_is_wanted() {
+    let (mut history, ada) = (History::new(Keep { bytes: 0, ..KEEP }), PeerId::random());
+    assert!(!add(&mut history, &ada, 1, 10));
+    assert!(ids(&history).is_empty());
+}
+
+#[test]
+fn the_last_value_of_a_subject_stays_however_old() {
+    let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
+    let set = |history: &mut History, author, n, subject, now| {
+        history.insert(&room(), Key { subject, ..key(author, n) }, &[n as u8], now)
+    };
+    let values = |history: &History| -> Vec<u8> {
+        history.retained(&room()).filter_map(|entry| Some(entry.data.as_ref()?[0])).collect()
+    };
+    for (author, n, subject) in [(&ada, 1, 7), (&bob, 5, 7), (&ada, 3, 7), (&ada, 2, 8)] {
+        assert!(set(&mut history, author, n, subject, at(100)));
+    }
+    assert_eq!(values(&history), [2, 5], "the later one counts, in whatever order they arrive");
+    let month = at(0).ahead(KEEP.age * 1000);
+    history.expire(month, |_| true);
+    assert_eq!((ids(&history).len(), values(&history)), (0, vec![2, 5]));
+    let compared = history.remembered(&room(), history.since(month), true).since(month, true);
+    assert_eq!(compared.len(), 2, "who was away for a month gets them, too");
+    assert_eq!(history.stored().count(), 2);
+    assert!(!set(&mut history, &ada, 4, 7, month) && set(&mut history, &ada, 6, 7, month));
+    assert_eq!(values(&history), [2, 6]);
+    history.expire(month, |_| false);
+    assert_eq!(values(&history), [0; 0], "nobody asks for them any more");
+}
+
+#[test]
+fn what_is_compared_has_no_message_twice() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    for n in 0..10 {
+        let subject = n as u64 % 2 * n as u64;
+        history.insert(&room(), Key { subject, ..key(&ada, n) }, b"x", at(100));
+    }
+    let compared = history.remembered(&room(), Timestamp::default(), true).since(at(4), true);
+    let ids: Vec<MessageId> = compared.iter().map(|entry| entry.id).collect();
+    assert_eq!(ids, [1, 3, 4, 5, 6, 7, 8, 9].map(id));
+}
+
+#[test]
+fn a_retained_value_outlasts_the_data_that_follows_it() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    history.insert(&room(), Key { subject: 1, ..key(&ada, 0) }, b"x", at(100_000));
+    (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
+    assert!(!ids(&history).contains(&id(0)));
+    let compared = history.remembered(&room(), at(0), true).since(at(0), true);
+    assert_eq!(compared[0].data.as_deref(), Some(&b"x"[..]));
+    assert!(history.stored().any(|(_, data)| *data == *b"x"));
+}
+
+#[test]
+fn a_value_from_the_future_keeps_no_later_one_out() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    let ahead = Key { time: at(0).ahead(limits::CLOCK_RESERVE * 2), subject: 1, ..key(&ada, 0) };
+    history.insert(&room(), ahead, b"x", at(0));
+    assert!(history.retained(&room()).next().is_none());
+    history.insert(&room(), Key { subject: 1, ..key(&ada, 1) }, b"y", at(1));
+    assert_eq!(history.retained(&room()).len(), 1);
+}
+
+#[test]
+fn retained_values_have_a_budget_of_their_own() {
+    let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
+    history.insert(&room(), Key { subject: 1, ..key(&bob, 0) }, b"x", at(100_000));
+    for n in 1..=1010 {
+        history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[0; 100], at(100_000));
+    }
+    assert_eq!(history.retained(&room()).next().expect("an entry").id, id(0));
+    let (bytes, most) = (history.retained_cost(), KEEP.retained_bytes());
+    assert!(bytes <= most && bytes > most * 9 / 10, "{bytes}");
+    assert!(bytes + history.reach(&room()).bytes <= KEEP.bytes / 4 * 5);
+    let kept = history.retained(&room()).len();
+    assert_eq!((history.evicted + kept, history.subjects(&room()).len()), (1011, kept));
+}
+
+/// A history with values of 100 bytes: that of the subject `n` has the time `n`.
+fn with_values(bytes: usize, count: usize, author: &PeerId) -> History {
+    let mut history = History::new(Keep { bytes, ..KEEP });
+    // They are too old to be among the messages.
+    let now = at(0).ahead(KEEP.age * 2);
+    for n in 1..=count {
+        history.insert(&room(), Key { subject: n as u64, ..key(author, n) }, &[0; 100], now);
+    }
+    history
+}
+
+#[test]
+fn only_bytes_limit_the_retained_values_and_0_2_gets_those_that_it_would_keep() {
+    let history = with_values(4 << 20, 10_000, &PeerId::random());
+    let terms = Terms { budget: history.budget(&room()), is_keeper: false, since: at(0) };
+    assert_eq!(swept_with(&history, Some(terms), Some(&[])), ((1..=10_000).map(id).collect(), 3));
+    assert_eq!(swept_with(&history, None, Some(&[])), ((9001..=10_000).map(id).collect(), 1));
+}
+
+#[test]
+fn a_member_is_offered_no_value_that_it_has_dropped() {
+    let ada = PeerId::random();
+    let [mut small, mut large] = [40_000, 4 << 20].map(|bytes| with_values(bytes, 1000, &ada));
+    let bob = PeerId::random();
+    for history in [&mut small, &mut large] {
+        history.insert(&room(), Key { subject: 9999, ..key(&bob, 0) }, b"x", at(0).ahead(KEEP.age * 2));
+    }
+    let terms = Some(Terms { budget: small.budget(&room()), is_keeper: false, since: at(0) });
+    let evicted = small.remembered(&room(), at(0), true).evicted;
+    let kept: Vec<_> = small.retained(&room()).map(|entry| entry.id).collect();
+    assert!(kept.len() < 200 && kept[0] == id(0));
+    assert_eq!(swept_with(&small, terms, Some(&[])).0, kept);
+    assert_eq!(swept_with(&large, terms, Some(&evicted)).0, kept);
+}
+
+#[test]
+fn a_deletion_that_cannot_be_kept_still_deletes() {
+    let (ada, now) = (PeerId::random(), at(100_000));
+    let mut history = with_values(KEEP.bytes, 1, &ada);
+    let deletion = |subject, n| Key { subject, class: Class::Deletion, ..key(&ada, n) };
+    (10..1000).for_each(|n| _ = history.insert(&room(), deletion(n as u64, n), &[0; 100], now));
+    assert!(history.is_last(&room(), at(1), &id(1)) && history.evicted == 0);
+    history.insert(&room(), deletion(1, 2), &[0; 100], now);
+    assert!(!history.subjects(&room()).contains(&1) && !history.is_last(&room(), at(1), &id(1)));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8))]
+
+    /// Otherwise the small one would fetch again and again what it has dropped.
+    #[test]
+    fn members_with_different_budgets_compare_the_same_messages(seed: u64) {
+        let authors: Vec<PeerId> = (0..5).map(|_| PeerId::random()).collect();
+        let mut random = fastrand::Rng::with_seed(seed);
+        let [mut small, mut large] = [200_000, 4 << 20].map(|bytes| History::new(Keep { bytes, ..KEEP }));
+        for n in 0..3000_usize {
+            // One author has most of them.
+            let (author, bytes) = (&authors[if random.u8(..3) == 0 { n % 5 } else { 0 }], random.usize(1..400));
+            add(&mut small, author, n, bytes);
+            add(&mut large, author, n, bytes);
+        }
+        let terms = Some(Terms { budget: small.budget(&room()), is_keeper: false, since: at(0) });
+        let (of_small, of_large) = (swept(&small, terms).0, swept(&large, terms).0);
+        prop_assert!(of_small.len() > 500);
+        prop_assert_eq!(of_small, of_large);
+    }
+}

@@ -1,0 +1,308 @@
+//! When this node compares which window of a room with which neighbour. Pure.
+
+use std::time::{Duration, Instant};
+
+use async_channel::{Receiver, Sender};
+use libp2p::PeerId;
+
+use super::{exchange::Ended, window::Terms};
+use crate::base::{
+    flat::FlatMap,
+    limits,
+    model::{Room, Timestamp},
+};
+
+#[derive(Default)]
+pub(crate) struct Schedule {
+    /// Neighbours to compare with.
+    due: FlatMap<(Room, PeerId), Due>,
+    /// Rooms in which this node compares with a neighbour, or validates what that has sent.
+    running: FlatMap<Room, Running>,
+    /// Rooms in which this node may miss much, and when the latest exchange began: while it gets everything from one neighbour, and
+    /// validates it, others would send it the same.
+    first: FlatMap<Room, Option<Instant>>,
+}
+
+/// What is left to compare with a neighbour.
+#[derive(Clone, Copy)]
+pub(crate) struct Sweep {
+    pub(crate) from: Timestamp,
+    /// See [`Window::needed`](super::window::Window::needed).
+    pub(crate) needed: Timestamp,
+    /// Those of the neighbour, once it has answered. `Some(None)`: it is of 0.2.
+    pub(crate) terms: Option<Option<Terms>>,
+    /// The neighbour was sent as much as it takes unasked, or the link is slow: it fetches the rest itself.
+    pub(crate) has_pushed: bool,
+    /// See [`Window::halvings`](super::window::Window::halvings).
+    pub(crate) halvings: u8,
+    /// It only passes on messages that gossip was still spreading, and is left out if the neighbour has them by then.
+    pub(crate) is_optional: bool,
+    /// An exchange that the neighbour begins after this replaces it. By default that is when it is due.
+    pub(crate) asked: Option<Instant>,
+    /// Messages wait for its end, so an exchange that the neighbour begins does not replace it.
+    is_awaited: bool,
+    /// The latest window has brought something new, or was about to.
+    is_fetching: bool,
+    /// Failed exchanges since the last one that succeeded.
+    failures: u32,
+}
+
+#[derive(Clone, Copy)]
+struct Due {
+    at: Instant,
+    sweep: Sweep,
+}
+
+/// An exchange that this node has begun.
+struct Running {
+    peer: PeerId,
+    began: Instant,
+    is_fetching: bool,
+    /// The exchange ends when this is dropped.
+    _end: Sender<()>,
+}
+
+impl Sweep {
+    /// Of all that was said since a time.
+    pub(crate) const fn since(from: Timestamp) -> Self {
+        Sweep {
+            from,
+            needed: Timestamp::END,
+            terms: None,
+            has_pushed: false,
+            halvings: 0,
+            is_optional: false,
+            asked: None,
+            is_awaited: false,
+            is_fetching: false,
+            failures: 0,
+        }
+    }
+
+    /// One that messages wait for.
+    pub(crate) fn awaited(from: Timestamp, needed: Timestamp) -> Self {
+        Sweep { needed, is_awaited: true, ..Sweep::since(from) }
+    }
+
+    pub(crate) const ALL: Sweep = Sweep::since(Timestamp::from_bits(0));
+}
+
+impl Running {
+    /// When it makes way for one with another neighbour.
+    fn makes_way(&self) -> Instant {
+        self.began + limits::HISTORY_PATIENCE
+    }
+}
+
+impl Schedule {
+    /// When [`Self::next_due`] has something.
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        let is_full = self.running.len() >= limits::HISTORY_OWN;
+        let slowest = self.running.values().map(Running::makes_way).min().filter(|_| is_full);
+        let free = self.due.iter().filter_map(|((room, peer), due)| match self.running.get(room) {
+            Some(running) if running.peer == *peer => None,
+            Some(running) => Some(due.at.max(running.makes_way())),
+            None => Some(slowest.map_or(due.at, |slowest| due.at.max(slowest))),
+        });
+        free.min()
+    }
+
+    /// Sweeps at a time, unless that is due earlier anyway. An exchange that runs does not count: it does not know of later
+    /// messages.
+    pub(super) fn request(&mut self, room: &Room, peer: PeerId, at: Instant, sweep: Sweep) {
+        let due = self.due.get_or_insert((room.clone(), peer), Due { at, sweep });
+        let other = due.sweep;
+        due.at = due.at.min(at);
+        due.sweep = Sweep {
+            from: sweep.from.min(other.from),
+            needed: sweep.needed.min(other.needed),
+            terms: sweep.terms.or(other.terms),
+            has_pushed: sweep.has_pushed && other.has_pushed || sweep.halvings.max(other.halvings) > 0,
+            halvings: sweep.halvings.max(other.halvings),
+            is_optional: sweep.is_optional && other.is_optional,
+            asked: sweep.asked.zip(other.asked).map(|(one, other)| one.max(other)),
+            is_awaited: sweep.is_awaited || other.is_awaited,
+            is_fetching: sweep.is_fetching || other.is_fetching,
+            failures: sweep.failures.max(other.failures),
+        };
+    }
+
+    /// What is due with a neighbour.
+    pub(crate) fn sweep(&self, room: &Room, peer: PeerId) -> Sweep {
+        self.due.get(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep)
+    }
+
+    pub(crate) fn is_running(&self, room: &Room) -> bool {
+        self.running.contains_key(room)
+    }
+
+    /// Whether an exchange runs or is planned.
+    pub(crate) fn has_work(&self, room: &Room) -> bool {
+        self.is_running(room) || self.due.iter().any(|((other, _), _)| other == room)
+    }
+
+    /// Whether a sweep has just brought messages, and goes on.
+    pub(crate) fn is_fetching(&self, room: &Room) -> bool {
+        self.running.get(room).is_some_and(|running| running.is_fetching)
+            || self.due.iter().any(|((other, _), due)| other == room && due.sweep.is_fetching)
+    }
+
+    pub(super) fn on_gone(&mut self, room: &Room, peer: &PeerId) {
+        self.due.remove(&(room.clone(), *peer));
+    }
+
+    pub(super) fn on_alone(&mut self, room: &Room) {
+        self.first.insert(room.clone(), None);
+    }
+
+    pub(super) fn on_validated(&mut self, room: &Room) {
+        self.first.remove(room);
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room) {
+        self.due.retain(|(other, _), _| other != room);
+        self.running.remove(room);
+        self.first.remove(room);
+    }
+
+    /// The next neighbour to compare with: first those with which it has not failed. What takes too long makes way.
+    pub(super) fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
+        let is_slow = |running: &Running| running.makes_way() <= now;
+        let is_due = |((room, peer), due): &(&(Room, PeerId), &Due)| {
+            let is_free = |running: &Running| running.peer != *peer && is_slow(running);
+            due.at <= now && self.running.get(room).is_none_or(is_free)
+        };
+        let (key, _) = self.due.iter().filter(is_due).min_by_key(|(_, due)| (due.sweep.failures, due.at))?;
+        let key = key.clone();
+        if self.waits(&key.0, now) {
+            if let Some(due) = self.due.get_mut(&key) {
+                due.at = now + limits::ORDER_TICK;
+            }
+            return None;
+        }
+        if self.running.remove(&key.0).is_none() && self.running.len() >= limits::HISTORY_OWN {
+            let slow = self.running.iter().find(|(_, running)| is_slow(running))?.0.clone();
+            self.running.remove(&slow);
+        }
+        Some(key)
+    }
+
+    /// This node begins an exchange. It is to end when the channel closes.
+    pub(super) fn begin(&mut self, room: Room, peer: PeerId, now: Instant) -> (Ended, Receiver<()>) {
+        let (slot, end) = async_channel::bounded(1);
+        let mut sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
+        (sweep.is_optional, sweep.asked) = (false, None);
+        self.running
+            .insert(room.clone(), Running { peer, began: now, is_fetching: sweep.is_fetching, _end: slot });
+        self.set_first(&room, now);
+        (Ended::new(peer, room, Some(sweep), now), end)
+    }
+
+    /// A neighbour begins an exchange. `None`: it has to try again later.
+    pub(super) fn answer(&mut self, room: Room, peer: PeerId, now: Instant) -> Option<Ended> {
+        // Two that begin at the same time must not refuse each other.
+        if self.waits(&room, now) && self.running.get(&room).is_none_or(|running| running.peer != peer) {
+            return None;
+        }
+        self.set_first(&room, now);
+        Some(Ended::new(peer, room, None, now))
+    }
+
+    /// An exchange has ended, and what it brought is validated. `latest_old`: if none of that was new, its latest time.
+    ///
+    /// Returns whether nothing is left to compare with the neighbour.
+    pub(crate) fn on_ended(&mut self, ended: &Ended, latest_old: Option<Timestamp>, now: Instant) -> bool {
+        let (room, peer) = (&ended.room, ended.peer);
+        // It may have made way for another one.
+        let is_running = |running: &Running| ended.sweep.is_some() && running.began == ended.began;
+        if self.running.get(room).is_some_and(is_running) {
+            self.running.remove(room);
+        }
+        let began = self.first.get(room).copied().flatten();
+        let is_refused =
+            began.is_some_and(|began| ended.sweep.is_some() && now < began + limits::HISTORY_RETRY);
+        match &ended.result {
+            // A neighbour that is busy refuses at once, and then the next one is the first.
+            Err(_) if is_refused => self.on_alone(room),
+            // Any other one has had its chance.
+            _ => self.on_validated(room),
+        }
+        let has_news = latest_old.is_none();
+        let Some(sweep) = ended.sweep else { return self.on_answered(ended, has_news, now) };
+        let next = match &ended.result {
+            Ok(()) => {
+                let from = match latest_old {
+                    _ if !ended.is_cut() => ended.until,
+                    None => sweep.from,
+                    // It sends what this node has no room for, and would again.
+                    Some(latest) if latest.ms() > sweep.from.ms() => latest.min(ended.until),
+                    Some(_) => ended.until,
+                };
+                // Otherwise a neighbour could keep this node at one window.
+                let is_stuck = from <= sweep.from && !has_news && sweep.terms.is_some();
+                if from == Timestamp::END || is_stuck {
+                    return true;
+                }
+                let (terms, has_pushed) = (Some(ended.window.terms), sweep.has_pushed || ended.has_pushed);
+                let is_quick = now < ended.began + limits::HISTORY_QUICK;
+                let halvings = sweep.halvings.saturating_sub(u8::from(is_quick));
+                (
+                    now,
+                    Sweep { from, terms, has_pushed, halvings, is_fetching: has_news, failures: 0, ..sweep },
+                )
+            }
+            Err(error) => {
+                log::debug!("compared no history of '{room}' with {peer}: {error}");
+                let failures = if has_news { 1 } else { sweep.failures + 1 };
+                if failures >= limits::HISTORY_TRIES || error.kind() == std::io::ErrorKind::Unsupported {
+                    return true;
+                }
+                // The neighbour may have been busy with another exchange.
+                let mut pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
+                // In a room that forms, each node is busy with its first exchange, for a moment. Readers wait meanwhile.
+                if sweep.is_awaited && failures <= limits::HISTORY_QUICK_TRIES {
+                    pause /= 8;
+                }
+                // It has answered, and its messages take too long: they may yet come, so others should wait for them.
+                let is_slow = now >= ended.began + limits::HISTORY_PATIENCE && ended.until > sweep.from;
+                let is_fetching = has_news || is_slow && sweep.is_awaited;
+                let halvings = if is_slow { limits::HISTORY_HALVINGS } else { sweep.halvings };
+                (now + pause, Sweep { failures, is_fetching, halvings, ..sweep })
+            }
+        };
+        self.request(room, peer, next.0, next.1);
+        false
+    }
+
+    /// The same for an exchange that a neighbour has begun.
+    fn on_answered(&mut self, ended: &Ended, has_news: bool, now: Instant) -> bool {
+        let (key, from) = ((ended.room.clone(), ended.peer), ended.window.from);
+        if ended.is_cut() && has_news {
+            self.request(&key.0, key.1, now, Sweep { is_fetching: true, ..Sweep::since(from) });
+        }
+        let is_all = ended.result.is_ok() && ended.is_whole && !ended.is_cut();
+        // What is due since it began may be newer.
+        let is_done = |due: &Due| !due.sweep.is_awaited && due.sweep.asked.unwrap_or(due.at) <= ended.began;
+        if is_all && self.due.get(&key).is_some_and(is_done) {
+            self.due.remove(&key);
+        }
+        is_all
+    }
+
+    /// Whether another exchange in the room has to wait for the first one.
+    fn waits(&self, room: &Room, now: Instant) -> bool {
+        self.first.get(room).copied().flatten().is_some_and(|first| now < first + limits::HISTORY_FIRST)
+    }
+
+    /// An exchange has begun. If one did before and is not the end of it, others no longer wait.
+    fn set_first(&mut self, room: &Room, now: Instant) {
+        if let Some(first) = self.first.get_mut(room) {
+            first.get_or_insert(now);
+        }
+    }
+}
+
+/// A random delay, so that a newcomer's neighbours do not all begin at once.
+pub fn delay() -> Duration {
+    limits::HISTORY_DELAY.mul_f64(fastrand::f64())
+}

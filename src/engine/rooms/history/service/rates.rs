@@ -1,0 +1,144 @@
+//! How many exchanges peers may begin: each costs this node some milliseconds, and a slot for a while. Pure.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use crate::{
+    base::{
+        flat::FlatMap,
+        limits,
+        model::Timestamp,
+        rate_limit::{self, Bucket, Rate},
+    },
+    engine::rooms::history::window::Window,
+    net::{protocols::Caller, scope::Prefix},
+};
+
+/// Of the exchanges that one peer begins.
+const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: limits::HISTORY_PACE };
+
+/// Of those that the peers of one network begin, and all peers.
+const OWNER: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
+const ALL: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
+
+/// More than five networks that keep asking take each token of [`ALL`] as it comes, since their shares fill again faster. This
+/// fills so slowly that it is left to networks that have not asked for long.
+const RESERVE: Rate = Rate { burst: limits::HISTORY_RESERVE, interval: limits::HISTORY_PACE_RESERVE };
+
+#[derive(Default)]
+pub(super) struct SyncRates {
+    peers: FlatMap<PeerId, Bucket>,
+    usual: Pool,
+    reserve: Pool,
+    /// The latest last.
+    sweeps: Vec<Served>,
+}
+
+/// Tokens that come at the rate [`ALL`], and that networks share.
+#[derive(Default)]
+struct Pool {
+    owners: FlatMap<Prefix, Bucket>,
+    all: Option<Bucket>,
+}
+
+/// A peer that was served a full window. A sweep counts once in the shares of networks, or a siege would leave a newcomer one
+/// window in [`limits::HISTORY_PACE_PER_OWNER`].
+struct Served {
+    peer: PeerId,
+    until: Timestamp,
+    /// It has begun its next exchange.
+    is_back: bool,
+}
+
+impl SyncRates {
+    /// Whether a peer may begin an exchange.
+    pub(super) fn admit(&mut self, caller: Caller, now: Instant) -> bool {
+        if !PEER.admit_key(&mut self.peers, limits::CONNECTIONS as usize, caller.peer, now) {
+            return false;
+        }
+        let served = self.sweeps.iter_mut().find(|served| served.peer == caller.peer);
+        if served.is_some_and(|served| !std::mem::replace(&mut served.is_back, true)) {
+            return true;
+        }
+        // Peers in this machine's own networks are exempt.
+        let Some(owner) = caller.origin.map(Prefix::of_owner) else { return true };
+        self.usual.take(owner, &OWNER, now) || self.reserve.take(owner, &RESERVE, now)
+    }
+
+    /// A peer is answered with this window. It may go on only forwards, so a sweep ends with the history.
+    pub(super) fn on_served(&mut self, peer: PeerId, window: &Window) {
+        let before =
+            self.sweeps.iter().position(|served| served.peer == peer).map(|at| self.sweeps.remove(at));
+        let is_full = window.until < Timestamp::END && window.bytes >= limits::HISTORY_PUSH_BYTES;
+        if is_full && before.is_none_or(|before| before.until <= window.from) {
+            if self.sweeps.len() >= limits::HISTORY_SWEEPS {
+                self.sweeps.remove(0);
+            }
+            self.sweeps.push(Served { peer, until: window.until, is_back: false });
+        }
+    }
+}
+
+impl Pool {
+    /// Whether a network, whose own rate is `rate`, gets a token.
+    fn take(&mut self, owner: Prefix, rate: &Rate, now: Instant) -> bool {
+        let of_owner = self.owners.get(&owner).copied();
+        if !rate_limit::has_share((rate, of_owner), (&ALL, self.all), now) {
+            return false;
+        }
+        let (Some(used), Some(all)) = (rate.take(of_owner, now), ALL.take(self.all, now)) else {
+            return false;
+        };
+        self.all = Some(all);
+        rate_limit::store(&mut self.owners, limits::CONNECTIONS as usize, owner, used);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn caller(network: u8) -> Caller {
+        Caller { peer: PeerId::random(), origin: Some([11, network, 0, 1].into()) }
+    }
+
+    #[test]
+    fn a_newcomer_is_served_however_long_a_siege_lasts() {
+        let (mut rates, began) = (SyncRates::default(), Instant::now());
+        let hostile: Vec<Caller> = (0..16).map(caller).collect();
+        let mut served = 0;
+        for second in 0..3600 {
+            let now = began + Duration::from_secs(second);
+            served += hostile.iter().filter(|caller| rates.admit(**caller, now)).count();
+            if second % 300 == 299 {
+                let newcomer = caller(100 + (second / 300) as u8);
+                assert!((0..limits::HISTORY_RESERVE).all(|_| rates.admit(newcomer, now)), "at {second} s");
+            }
+        }
+        assert!(served < 2400, "{served} exchanges of hostile peers");
+    }
+
+    #[test]
+    fn in_a_siege_a_sweep_goes_on_but_does_not_repeat() {
+        let (mut rates, now) = (SyncRates::default(), Instant::now());
+        let window = |from, until, bytes| {
+            let [from, until] = [from, until].map(Timestamp::from_ms);
+            Window { from, until, bytes, ..Window::default() }
+        };
+        let (newcomer, idler, full) = (caller(0), caller(1), limits::HISTORY_PUSH_BYTES);
+        assert!(rates.admit(newcomer, now) && rates.admit(idler, now));
+        assert!((2..=255).chain(2..=255).any(|network| !rates.admit(caller(network), now)));
+        rates.on_served(idler.peer, &window(0, 1, full - 1));
+        assert!(!rates.admit(idler, now), "a small window is no reason");
+        for from in 0..5 {
+            rates.on_served(newcomer.peer, &window(from, from + 1, full));
+            assert!(rates.admit(newcomer, now) && !rates.admit(newcomer, now), "{from}");
+        }
+        rates.on_served(newcomer.peer, &window(0, 9, full));
+        assert!(!rates.admit(newcomer, now));
+    }
+}

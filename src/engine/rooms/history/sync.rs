@@ -1,0 +1,356 @@
+//! Two members compare what they remember of a room, and send each other what is missing: range-based set reconciliation
+//! (A. Meyer, arXiv 2212.13567), as the crate `negentropy` and NIP-77 have it. Pure.
+//!
+//! ```text
+//!   one stream of /warren/history/1.0.0 for one room, each message behind its length as a varint
+//!
+//!   initiator  ── Hello ──▶  responder       room, nonce, the earliest time that it remembers
+//!              ◀─ Hello ──                   nonce, earliest time, digest of its IDs: if that is right, this is the end
+//!              ── Step ───▶                  ranges, IDs that it wants, messages that the responder lacks
+//!              ◀─ Step ───                   ranges, messages that were wanted
+//!              ...                           until nothing is left
+//!
+//!   message Hello { string room = 1; bytes nonce = 2; fixed64 since = 3; bytes digest = 4; bool last = 5; bytes proof = 6;
+//!                   bytes window = 7; bytes evicted = 8; }
+//!   message Step  { bytes ranges = 1; bytes wanted = 2; bytes envelopes = 3; uint32 handled = 4; }
+//! ```
+//! In `envelopes` each stands behind its length in two bytes.
+//!
+//! Both compare only what is in their window (see `window.rs`) and younger than both of their earliest times, and the last values of subjects in it
+//! if both want them, unless one side has dropped them. They do not compare message IDs, but their
+//! hashes with both nonces: the fingerprint of a range is a sum, and a peer that could choose IDs could cancel a part of it.
+//! `since` is in milliseconds since 1970. An envelope proves its author, whichever peer sends it.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use negentropy::{Id, Negentropy, NegentropyStorageVector};
+use sha2::{Digest, Sha256};
+
+use super::{
+    log::{Entry, Remembered},
+    pass::Pass,
+    window::Window,
+};
+use crate::base::{
+    limits,
+    model::{Room, Timestamp},
+};
+
+/// The first message of each side.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Hello {
+    #[prost(string, tag = "1")]
+    room: String,
+    #[prost(bytes = "vec", tag = "2")]
+    nonce: Vec<u8>,
+    #[prost(fixed64, tag = "3")]
+    since: u64,
+    #[prost(bytes = "vec", tag = "4")]
+    digest: Vec<u8>,
+    #[prost(bool, tag = "5")]
+    pub(super) last: bool,
+    /// Of a private room: see [`Pass`].
+    #[prost(bytes = "vec", tag = "6")]
+    pub(crate) proof: Vec<u8>,
+    /// An encoded [`Window`]. 0.2 has none.
+    #[prost(bytes = "vec", tag = "7")]
+    window: Vec<u8>,
+    /// See [`Remembered::evicted`].
+    #[prost(bytes = "vec", tag = "8")]
+    pub(super) evicted: Vec<u8>,
+}
+
+/// Each later message.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Step {
+    /// A message of negentropy. Empty: the sides have compared everything.
+    #[prost(bytes = "vec", tag = "1")]
+    ranges: Vec<u8>,
+    /// IDs with nonces, 32 bytes each.
+    #[prost(bytes = "vec", tag = "2")]
+    wanted: Vec<u8>,
+    /// Messages, each behind its length: as a repeated field, empty ones would take 12 times their bytes.
+    #[prost(bytes = "vec", tag = "3")]
+    envelopes: Vec<u8>,
+    /// How many of the IDs that were wanted are dealt with: all messages may not fit into one step.
+    #[prost(uint32, tag = "4")]
+    handled: u32,
+}
+
+/// The exchange does not follow the protocol, or is longer than honest peers need.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the peer does not follow the protocol: {0}")]
+pub struct Violation(&'static str);
+
+impl Hello {
+    /// `since`: the earliest time of messages that this side remembers. `last`: it wants the last values of subjects, however old.
+    pub fn new(room: &Room, since: Timestamp, last: bool, pass: &Pass) -> Self {
+        let mut nonce = vec![0; limits::HISTORY_NONCE_BYTES];
+        nonce.fill_with(|| fastrand::u8(..));
+        Hello {
+            room: room.as_str().to_owned(),
+            nonce,
+            since: since.ms(),
+            digest: Vec::new(),
+            last,
+            proof: pass.proof.clone(),
+            window: Vec::new(),
+            evicted: Vec::new(),
+        }
+    }
+
+    /// The same for a window. A peer of 0.2 knows only the earliest time.
+    pub(super) fn with(self, Remembered { window, evicted, .. }: &Remembered) -> Self {
+        let since = self.since.max(window.from.ms());
+        Hello { since, window: window.encode(), evicted: evicted.clone(), ..self }
+    }
+
+    pub(crate) fn window(&self) -> Window {
+        Window::decode(&self.window, self.common(self))
+    }
+
+    /// The room, if the message is valid.
+    pub fn room(&self) -> Option<Room> {
+        self.room.parse().ok().filter(|_| self.nonce.len() == limits::HISTORY_NONCE_BYTES)
+    }
+
+    /// Whether both sides want the last values of subjects.
+    pub fn wants_last(&self, other: &Hello) -> bool {
+        self.last && other.last
+    }
+
+    /// The earliest time to compare.
+    pub fn common(&self, other: &Hello) -> Timestamp {
+        Timestamp::from_ms(self.since.max(other.since).min(u64::MAX >> 16))
+    }
+}
+
+#[cfg(any(test, feature = "fuzzing"))]
+impl Step {
+    /// A step with these ranges only.
+    pub(super) fn with_ranges(ranges: &[u8]) -> Self {
+        Step { ranges: ranges.to_vec(), ..Step::default() }
+    }
+}
+
+/// An ID with nonces, and the message's data. `None`: it is no longer here.
+type Salted = ([u8; 32], Option<Arc<[u8]>>);
+
+/// The messages of one side, as both sides see them.
+pub struct Side {
+    set: NegentropyStorageVector,
+    entries: Vec<Salted>,
+    digest: [u8; 32],
+    /// What the peer has sent so far.
+    received: usize,
+    received_bytes: usize,
+    steps: usize,
+}
+
+/// The side that asks.
+pub struct Initiator {
+    side: Side,
+    state: Option<Negentropy<'static, NegentropyStorageVector>>,
+    ranges: Vec<u8>,
+    wanted: VecDeque<[u8; 32]>,
+    /// What the responder lacks.
+    to_send: VecDeque<Arc<[u8]>>,
+    sent_bytes: usize,
+}
+
+/// The side that is asked.
+pub struct Responder {
+    side: Side,
+    sent_bytes: usize,
+}
+
+impl Side {
+    /// `entries`: since [`Hello::common`], in order.
+    fn new(initiator: &Hello, responder: &Hello, entries: Vec<Entry>) -> Result<Self, Violation> {
+        let mut set = NegentropyStorageVector::with_capacity(entries.len());
+        let mut salted = Vec::with_capacity(entries.len());
+        let nonces = Sha256::new_with_prefix(&initiator.nonce).chain_update(&responder.nonce);
+        let mut digest = nonces.clone();
+        for entry in entries {
+            let id = nonces.clone().chain_update(entry.id).finalize().into();
+            digest.update(id);
+            set.insert(entry.time.ms(), Id::from_byte_array(id))
+                .map_err(|_| Violation("too many messages"))?;
+            salted.push((id, entry.data));
+        }
+        set.seal().map_err(|_| Violation("one ID twice"))?;
+        salted.sort_unstable_by_key(|(id, _)| *id);
+        let digest = digest.finalize().into();
+        Ok(Side { set, entries: salted, digest, received: 0, received_bytes: 0, steps: 0 })
+    }
+
+    /// The data of a message, if it is still here.
+    fn data(&self, id: &[u8; 32]) -> Option<&Arc<[u8]>> {
+        let at = self.entries.binary_search_by(|(other, _)| other.cmp(id)).ok()?;
+        self.entries[at].1.as_ref()
+    }
+
+    /// Whether enough was received. The next exchange goes on from there.
+    fn is_full(&self) -> bool {
+        self.received_bytes >= limits::HISTORY_SYNC_BYTES
+    }
+
+    /// Counts a step, and returns its messages. The peer may send `most` bytes in all, and the rest of a step.
+    fn receive(&mut self, step: &Step, most: usize) -> Result<Vec<Vec<u8>>, Violation> {
+        self.steps += 1;
+        self.received_bytes += step.envelopes.len();
+        if self.steps > limits::HISTORY_STEPS
+            || self.received_bytes > most + limits::HISTORY_STEP_BYTES + 2 * limits::HISTORY_ENTRIES
+            || step.ranges.len() > limits::HISTORY_RANGE_BYTES as usize
+        {
+            return Err(Violation("it sends too much"));
+        }
+        let mut envelopes = Vec::new();
+        let mut rest = &step.envelopes[..];
+        while let Some((length, behind)) = rest.split_first_chunk() {
+            let length = usize::from(u16::from_be_bytes(*length));
+            self.received += 1;
+            if length == 0 || self.received > limits::HISTORY_ENTRIES {
+                return Err(Violation("it sends too many messages"));
+            }
+            let (envelope, behind) = behind.split_at_checked(length).ok_or(Violation("half a message"))?;
+            envelopes.push(envelope.to_vec());
+            rest = behind;
+        }
+        if !rest.is_empty() {
+            return Err(Violation("half a message"));
+        }
+        Ok(envelopes)
+    }
+}
+
+impl Initiator {
+    /// `None`: both sides have the same.
+    pub fn new(own: &Hello, other: &Hello, entries: Vec<Entry>) -> Result<Option<Self>, Violation> {
+        let mut side = Side::new(own, other, entries)?;
+        if other.digest == side.digest {
+            return Ok(None);
+        }
+        let set = std::mem::take(&mut side.set);
+        let mut state =
+            Negentropy::owned(set, limits::HISTORY_RANGE_BYTES).map_err(|_| Violation("frames"))?;
+        let ranges = state.initiate().map_err(|_| Violation("the first ranges"))?;
+        let (wanted, to_send) = (VecDeque::new(), VecDeque::new());
+        Ok(Some(Initiator { side, state: Some(state), ranges, wanted, to_send, sent_bytes: 0 }))
+    }
+
+    /// Whether it has sent as much as the responder takes unasked.
+    pub(super) fn has_pushed(&self) -> bool {
+        self.sent_bytes >= limits::HISTORY_PUSH_BYTES
+    }
+
+    pub(super) fn push_nothing(&mut self) {
+        self.sent_bytes = limits::HISTORY_PUSH_BYTES;
+    }
+
+    /// The next step to send. `None`: nothing is left.
+    pub fn next_step(&mut self) -> Option<Step> {
+        if self.side.is_full() {
+            self.wanted.clear();
+        }
+        if self.has_pushed() {
+            self.to_send.clear();
+        }
+        let envelopes = take_bytes(&mut self.to_send);
+        self.sent_bytes += envelopes.len();
+        let wanted: Vec<u8> = self.wanted.iter().take(limits::HISTORY_WANTED).flatten().copied().collect();
+        let ranges = std::mem::take(&mut self.ranges);
+        let is_left = !ranges.is_empty() || !wanted.is_empty() || !envelopes.is_empty();
+        is_left.then_some(Step { ranges, wanted, envelopes, handled: 0 })
+    }
+
+    /// Takes the response to the last step. Returns the envelopes that came with it.
+    pub fn receive(&mut self, step: Step) -> Result<Vec<Vec<u8>>, Violation> {
+        let envelopes = self.side.receive(&step, limits::HISTORY_SYNC_BYTES)?;
+        let handled = step.handled as usize;
+        if handled > self.wanted.len() || handled == 0 && !self.wanted.is_empty() && step.ranges.is_empty() {
+            return Err(Violation("it does not send what it has"));
+        }
+        self.wanted.drain(..handled);
+        if step.ranges.is_empty() {
+            self.state = None;
+            return Ok(envelopes);
+        }
+        let Some(state) = &mut self.state else { return Err(Violation("ranges after the end")) };
+        let (mut have, mut need) = (Vec::new(), Vec::new());
+        let next = state.reconcile_with_ids(&step.ranges, &mut have, &mut need);
+        self.ranges = next.map_err(|_| Violation("malformed ranges"))?.unwrap_or_default();
+        if self.wanted.len() + need.len() > limits::HISTORY_ENTRIES {
+            return Err(Violation("it has too many messages"));
+        }
+        self.wanted.extend(need.into_iter().map(Id::to_bytes));
+        let missing = have.into_iter().filter_map(|id| self.side.data(id.as_bytes()));
+        self.to_send.extend(missing.cloned());
+        Ok(envelopes)
+    }
+}
+
+impl Responder {
+    /// Also completes the responder's `own` greeting.
+    pub fn new(own: &mut Hello, other: &Hello, entries: Vec<Entry>) -> Result<Self, Violation> {
+        let side = Side::new(other, own, entries)?;
+        own.digest = side.digest.to_vec();
+        Ok(Responder { side, sent_bytes: 0 })
+    }
+
+    /// The response to a step, and the envelopes that came with the step.
+    pub fn respond(&mut self, step: Step) -> Result<(Step, Vec<Vec<u8>>), Violation> {
+        let received = self.side.receive(&step, limits::HISTORY_PUSH_BYTES)?;
+        let (ids, rest) = step.wanted.as_chunks::<32>();
+        if !rest.is_empty() || ids.len() > limits::HISTORY_WANTED {
+            return Err(Violation("malformed IDs"));
+        }
+        let (mut envelopes, mut bytes, mut handled) = (Vec::new(), 0, 0);
+        for id in ids {
+            if let Some(data) = self.side.data(id) {
+                bytes += data.len();
+                if bytes > limits::HISTORY_STEP_BYTES {
+                    break;
+                }
+                append(&mut envelopes, data);
+            }
+            handled += 1;
+        }
+        self.sent_bytes += bytes;
+        if self.sent_bytes > limits::HISTORY_SYNC_BYTES + 2 * limits::HISTORY_STEP_BYTES {
+            return Err(Violation("it asks for too much"));
+        }
+        let ranges = match &step.ranges[..] {
+            [] => Vec::new(),
+            ranges => {
+                let state = Negentropy::borrowed(&self.side.set, limits::HISTORY_RANGE_BYTES);
+                let response = state.and_then(|mut state| state.reconcile(ranges));
+                response.map_err(|_| Violation("malformed ranges"))?
+            }
+        };
+        Ok((Step { ranges, wanted: Vec::new(), envelopes, handled }, received))
+    }
+}
+
+/// Takes messages from the front as far as they fit into a step.
+fn take_bytes(queue: &mut VecDeque<Arc<[u8]>>) -> Vec<u8> {
+    let mut bytes = 0;
+    let fitting = queue.iter().take_while(|data| {
+        bytes += data.len();
+        bytes <= limits::HISTORY_STEP_BYTES
+    });
+    let count = fitting.count();
+    let mut envelopes = Vec::new();
+    queue.drain(..count).for_each(|data| append(&mut envelopes, &data));
+    envelopes
+}
+
+/// Adds a message to those of a step.
+fn append(envelopes: &mut Vec<u8>, data: &[u8]) {
+    // The limit of an envelope is far below 64 KiB.
+    envelopes.extend((data.len() as u16).to_be_bytes());
+    envelopes.extend(data);
+}
+
+#[cfg(test)]
+mod tests;

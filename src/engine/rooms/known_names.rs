@@ -1,0 +1,157 @@
+//! Which names of rooms are known to be private, and which to be public. This is kept apart from the keys, so that a name stays
+//! private when its key is lost, and in a build without private rooms.
+//!
+//! ```text
+//! # warren room names 1
+//! private family
+//! public lobby
+//! ```
+//! A node that never had a private room has no such file.
+
+use std::path::Path;
+
+use crate::base::{
+    limits,
+    model::Room,
+    store::{self, StateFile},
+};
+
+pub(super) const HEADER: &str = "# warren room names 1\n";
+
+/// The names, and their file.
+#[derive(Default)]
+pub(super) struct KnownNames {
+    /// Each with whether it is private; the oldest first.
+    names: Vec<(Room, bool)>,
+    pub(super) file: StateFile,
+    is_changed: bool,
+}
+
+impl KnownNames {
+    /// `keys`: the file of private rooms. `is_own`: this node has the identity that the files belong to, and may write them.
+    pub(super) fn open(keys: Option<&Path>, is_own: bool) -> Self {
+        let path = keys.map(|keys| store::with_suffix(keys, ".names"));
+        let (mut file, bytes) = StateFile::open_cache(path.as_deref(), limits::ROOM_NAMES_FILE_BYTES);
+        if !is_own {
+            file = StateFile::default();
+        }
+        let bytes = bytes.unwrap_or_default();
+        let (names, is_whole) = parse(&crate::base::text_input::decode(&bytes));
+        let is_changed = !is_whole && !bytes.is_empty();
+        if is_changed {
+            file.set_damaged();
+        }
+        KnownNames { names, file, is_changed }
+    }
+
+    /// Whether a name is private. `None`: nothing is known of it.
+    pub(super) fn is_private(&self, room: &Room) -> Option<bool> {
+        self.names.iter().find(|(name, _)| name == room).map(|(_, is_private)| *is_private)
+    }
+
+    pub(super) fn private(&self) -> impl Iterator<Item = &Room> + Clone {
+        self.names.iter().filter(|(_, is_private)| *is_private).map(|(name, _)| name)
+    }
+
+    /// The oldest public name makes way when there are many; a private one never does.
+    pub(super) fn note(&mut self, room: &Room, is_private: bool) {
+        if self.is_private(room) == Some(is_private) {
+            return;
+        }
+        self.forget(room);
+        if self.names.len() - self.private().count() >= 2 * limits::ROOMS
+            && let Some(at) = self.names.iter().position(|(_, is_private)| !is_private)
+        {
+            self.names.remove(at);
+        }
+        self.names.push((room.clone(), is_private));
+        self.is_changed |= self.names.iter().any(|(_, is_private)| *is_private);
+    }
+
+    /// Returns whether it was known.
+    pub(super) fn forget(&mut self, room: &Room) -> bool {
+        let at = self.names.iter().position(|(name, _)| name == room);
+        at.is_some_and(|at| {
+            self.is_changed |= self.names.remove(at).1;
+            true
+        })
+    }
+
+    /// Has the file written, even if it has no private name.
+    pub(super) fn set_changed(&mut self) {
+        self.is_changed = true;
+    }
+
+    /// Begins to write the file, if it has changed.
+    pub(super) fn save(&mut self) {
+        if std::mem::take(&mut self.is_changed) {
+            let mut text = String::from(HEADER);
+            for (name, is_private) in &self.names {
+                text += &format!("{} {name}\n", if *is_private { "private" } else { "public" });
+            }
+            self.file.write(text.into_bytes());
+        }
+    }
+}
+
+/// The names in a text, and whether all of it was understood. A line that is cut short would be another name.
+pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
+    let (mut names, mut is_whole) = (Vec::new(), text.starts_with(HEADER));
+    for line in text.split_inclusive('\n').skip(1) {
+        let words = line.strip_suffix('\n').and_then(|line| line.split_once(' '));
+        match words.map(|(kind, name)| (kind, name.parse())) {
+            Some((kind @ ("private" | "public"), Ok(name))) => names.push((name, kind == "private")),
+            _ => is_whole = false,
+        }
+    }
+    (names, is_whole)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{base::files::TestDir, tests::room};
+
+    fn saved(names: &mut KnownNames) {
+        names.save();
+        smol::block_on(names.file.flush());
+    }
+
+    #[test]
+    fn there_is_a_file_from_the_first_private_name_on() {
+        let dir = TestDir::new();
+        let keys = dir.0.join("private-rooms");
+        let mut names = KnownNames::open(Some(&keys), true);
+        names.note(&room("den"), false);
+        saved(&mut names);
+        assert_eq!(std::fs::read_dir(&dir.0).expect("there").count(), 0);
+        names.note(&room("family"), true);
+        saved(&mut names);
+        let again = KnownNames::open(Some(&keys), false);
+        let known = ["den", "family", "attic"].map(|name| again.is_private(&room(name)));
+        assert_eq!(known, [Some(false), Some(true), None]);
+        assert!(names.forget(&room("family")) && !names.forget(&room("family")));
+        saved(&mut names);
+        assert_eq!(KnownNames::open(Some(&keys), false).is_private(&room("family")), None);
+    }
+
+    #[test]
+    fn public_names_never_push_out_a_private_one() {
+        let mut names = KnownNames::default();
+        names.note(&room("family"), true);
+        (0..1000).for_each(|number| names.note(&room(&format!("room{number}")), false));
+        assert_eq!(
+            (names.names.len(), names.is_private(&room("family"))),
+            (2 * limits::ROOMS + 1, Some(true))
+        );
+    }
+
+    #[test]
+    fn a_cut_makes_no_other_name_public() {
+        let text = format!("{HEADER}public family-fair\nprivate family\n");
+        for length in 0..text.len() {
+            assert!(!parse(&text[..length]).0.contains(&(room("family"), false)), "{length}");
+        }
+        assert_eq!(parse(&text), (vec![(room("family-fair"), false), (room("family"), true)], true));
+    }
+}

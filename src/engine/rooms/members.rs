@@ -1,0 +1,472 @@
+//! The members of a room, as far as this node knows them.
+//!
+//! A neighbour, which is a connected peer that is subscribed to the room, is a member from its subscription on; any
+//! other peer from its first message on. Members announce themselves when they join, when another member joins, and
+//! periodically, and they say goodbye when they leave. Pure.
+//!
+//! Anybody can make up members. In a full table the peers of each network get equal shares for the members that they deliver, and
+//! there, a member that has spoken stays rather than a silent one, and an older member rather than a newcomer.
+
+mod suspicion;
+
+use std::{
+    cmp::Reverse,
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use libp2p::PeerId;
+
+use crate::{
+    base::{
+        features,
+        flat::FlatMap,
+        limits,
+        model::{
+            Nick, Timestamp,
+            names::{Look, UsedNames},
+        },
+    },
+    net::shares,
+};
+
+/// The members of one room, without this node.
+#[derive(Default)]
+pub struct Members {
+    all: FlatMap<PeerId, Member>,
+    /// How many of them are neighbours.
+    neighbours: usize,
+    /// How often a member got a new nickname.
+    renamings: u32,
+    /// A member that had to make room, with its nickname.
+    evicted: Option<(PeerId, Option<Nick>)>,
+    doubts: suspicion::Doubts,
+}
+
+/// What is known of a member.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// Its last nickname; none before its first message.
+    pub nick: Option<Nick>,
+    names: UsedNames,
+    joined: Instant,
+    /// When its last message arrived, or when it became a member.
+    last_message: Instant,
+    /// When its last chat message arrived.
+    last_chat: Option<Instant>,
+    /// When its last typing mark that counted arrived.
+    typed: Option<Instant>,
+    /// The time of its last announcement, or 0 if it does not answer those that ask for it.
+    announced: Timestamp,
+    /// The address of the peer that delivered its first message.
+    from: Option<IpAddr>,
+    /// Whether it is a neighbour. Then its subscription or its connection shows when it leaves.
+    neighbour: bool,
+    /// It numbers no lines, as 0.1 and 0.2 do not.
+    is_older: bool,
+}
+
+/// What a message shows of its author.
+#[derive(Clone, Copy, Debug)]
+pub struct Sign<'a> {
+    pub nick: &'a Nick,
+    /// It is chat, and not an announcement.
+    pub is_chat: bool,
+    /// The address of the peer that delivered it.
+    pub from: IpAddr,
+}
+
+/// What a message or subscription changed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// A new member.
+    Joined,
+    /// A known member with a new nickname.
+    Renamed,
+    /// Nothing new, or there is no room for a new member.
+    None,
+}
+
+/// Schedules the announcements of this node in one room.
+#[derive(Debug)]
+pub struct Announcer {
+    /// When the next announcement is due.
+    due: Instant,
+    /// When the last one was made.
+    last: Option<Instant>,
+}
+
+impl Members {
+    /// A neighbour subscribed to the room.
+    pub fn subscribed(&mut self, peer: PeerId, now: Instant) -> MemberChange {
+        self.entry(peer, now, |member| member.neighbour = true)
+    }
+
+    /// A message of a member arrived.
+    pub fn heard(&mut self, peer: PeerId, sign: Sign<'_>, now: Instant) -> MemberChange {
+        let Sign { nick, is_chat, from } = sign;
+        let mut renamed = false;
+        let order = self.renamings;
+        let change = self.entry(peer, now, |member| {
+            member.last_message = now;
+            member.last_chat = if is_chat { Some(now) } else { member.last_chat };
+            member.from = member.from.or(Some(from));
+            renamed = member.nick.as_ref() != Some(nick);
+            if renamed {
+                member.nick = Some(nick.clone());
+                if features::MODERATION.is_built {
+                    member.names.add(nick, order);
+                }
+            }
+        });
+        self.renamings = order.wrapping_add(u32::from(renamed));
+        let is_known = change == MemberChange::None && self.all.contains_key(&peer);
+        if is_known && renamed { MemberChange::Renamed } else { change }
+    }
+
+    pub(super) fn set_older(&mut self, peer: &PeerId, is_older: bool) {
+        self.all.get_mut(peer).into_iter().for_each(|member| member.is_older = is_older);
+    }
+
+    /// Whether a member is of 0.1 or 0.2, or is too new to tell.
+    pub(super) fn has_older(&self, now: Instant) -> bool {
+        let is_new = |member: &Member| member.nick.is_none() && now < member.joined + limits::BATCH_UNSURE;
+        self.all.values().any(|member| member.is_older || is_new(member))
+    }
+
+    /// Whether a member has sent a line since it became one.
+    pub(super) fn has_spoken(&self, peer: &PeerId) -> bool {
+        self.all.get(peer).is_some_and(|member| member.last_chat.is_some())
+    }
+
+    /// Whether a typing mark counts: the last one is old enough. `None`: the peer is no member.
+    pub(crate) fn on_typing(&mut self, peer: &PeerId, now: Instant) -> Option<bool> {
+        let typed = &mut self.all.get_mut(peer)?.typed;
+        typed.take_if(|last| now >= *last + limits::ROOM_TYPING_SHOWN);
+        Some(typed.is_none() && typed.replace(now).is_none())
+    }
+
+    /// Whether another member used a nickname before a peer did, or one that looks like it.
+    pub(super) fn is_taken(&self, look: Look, peer: &PeerId) -> bool {
+        let own = self.all.get(peer).and_then(|member| member.names.since(look));
+        let mut others = self.all.iter().filter(|(other, _)| *other != peer);
+        others.any(|(_, member)| {
+            member.names.since(look).is_some_and(|since| own.is_none_or(|own| since < own))
+        })
+    }
+
+    /// The member that had to make room for the latest new one, with its nickname.
+    pub fn take_evicted(&mut self) -> Option<(PeerId, Option<Nick>)> {
+        self.evicted.take()
+    }
+
+    /// Removes a member that left. Returns whether it was known.
+    pub fn left(&mut self, peer: &PeerId) -> bool {
+        self.forget(peer)
+    }
+
+    /// A neighbour disconnected. It may still be in the room through other peers, so it stays a member until it
+    /// expires, or fails to answer a doubt.
+    pub fn disconnected(&mut self, peer: &PeerId) {
+        if let Some(member) = self.all.get_mut(peer) {
+            self.neighbours -= usize::from(std::mem::take(&mut member.neighbour));
+        }
+    }
+
+    /// Whether any member is a neighbour.
+    pub fn has_neighbour(&self) -> bool {
+        self.neighbours > 0
+    }
+
+    /// The members that are neighbours.
+    pub fn iter_neighbours(&self) -> impl Iterator<Item = &PeerId> {
+        self.all.iter().filter(|(_, member)| member.neighbour).map(|(peer, _)| peer)
+    }
+
+    /// Whether a peer is a neighbour.
+    pub fn is_neighbour(&self, peer: &PeerId) -> bool {
+        self.all.get(peer).is_some_and(|member| member.neighbour)
+    }
+
+    /// The number of neighbours.
+    pub fn neighbours(&self) -> usize {
+        self.neighbours
+    }
+
+    /// Removes the members that are not neighbours and have been silent for [`limits::MEMBER_SILENCE`].
+    pub fn expire(&mut self, now: Instant) -> Vec<PeerId> {
+        let gone = |m: &Member| !m.neighbour && now.duration_since(m.last_message) >= limits::MEMBER_SILENCE;
+        let peers: Vec<_> = self.all.iter().filter(|(_, m)| gone(m)).map(|(p, _)| *p).collect();
+        for peer in &peers {
+            self.forget(peer);
+        }
+        peers
+    }
+
+    /// The members, by peer ID.
+    pub fn iter(&self) -> impl Iterator<Item = (&PeerId, &Member)> {
+        self.all.iter()
+    }
+
+    /// One member.
+    pub fn member(&self, peer: &PeerId) -> Option<&Member> {
+        self.all.get(peer)
+    }
+
+    /// The number of members.
+    pub fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Whether the table is full. If so, members may have been evicted.
+    pub fn is_full(&self) -> bool {
+        self.all.len() >= limits::MEMBERS
+    }
+
+    /// Whether there are no other members.
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    fn entry(&mut self, peer: PeerId, now: Instant, update: impl FnOnce(&mut Member)) -> MemberChange {
+        if let Some(member) = self.all.get_mut(&peer) {
+            let was_neighbour = member.neighbour;
+            update(member);
+            self.neighbours += usize::from(member.neighbour && !was_neighbour);
+            return MemberChange::None;
+        }
+        let (joined, last_message) = (now, now);
+        let mut member = Member {
+            nick: None,
+            names: UsedNames::default(),
+            joined,
+            last_message,
+            last_chat: None,
+            typed: None,
+            announced: Timestamp::default(),
+            from: None,
+            neighbour: false,
+            is_older: false,
+        };
+        update(&mut member);
+        self.neighbours += usize::from(member.neighbour);
+        self.all.insert(peer, member);
+        if self.all.len() > limits::MEMBERS {
+            let evicted = self.evict(now);
+            if evicted.as_ref().is_some_and(|(evicted, _)| *evicted == peer) {
+                return MemberChange::None;
+            }
+            self.evicted = evicted;
+        }
+        MemberChange::Joined
+    }
+
+    /// Returns whether it was a member.
+    fn forget(&mut self, peer: &PeerId) -> bool {
+        let member = self.all.remove(peer);
+        self.neighbours -= usize::from(member.as_ref().is_some_and(|member| member.neighbour));
+        member.is_some()
+    }
+
+    /// Evicts one member, perhaps the latest; a neighbour only if all members are neighbours.
+    fn evict(&mut self, now: Instant) -> Option<(PeerId, Option<Nick>)> {
+        let has_distant = self.neighbours < self.all.len();
+        let may_go = |member: &Member| !(member.neighbour && has_distant);
+        let network = shares::greatest(self.all.values().filter(|member| may_go(member)).map(|m| m.from));
+        let is_there = |member: &Member| match (network, member.from) {
+            (Some(network), Some(ip)) => network.contains(ip),
+            (network, _) => network.is_none(),
+        };
+        let has_spoken = |member: &Member| {
+            member.last_chat.is_some_and(|last| now.saturating_duration_since(last) < limits::MEMBER_SILENCE)
+        };
+        let candidates = self.all.iter().filter(|(_, member)| may_go(member) && is_there(member));
+        let least = candidates.min_by_key(|(_, member)| (has_spoken(member), Reverse(member.joined)));
+        let (peer, nick) = least.map(|(peer, member)| (*peer, member.nick.clone()))?;
+        self.forget(&peer);
+        Some((peer, nick))
+    }
+}
+
+impl Announcer {
+    /// An announcer for a room joined at `now`: the first announcement is due at once.
+    pub fn new(now: Instant) -> Self {
+        Self { due: now, last: None }
+    }
+
+    /// A new member joined: announce within `delay`, but never more often than [`limits::PRESENCE_INTERVAL`].
+    pub fn answer(&mut self, now: Instant, delay: Duration) {
+        let earliest = self.last.map_or(now, |last| last + limits::PRESENCE_INTERVAL);
+        self.due = self.due.min((now + delay).max(earliest));
+    }
+
+    /// A member asks whether this node is still there.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.due = self.due.min(self.last.map_or(now, |last| last + limits::MISSING_ANSWER));
+    }
+
+    /// Whether an announcement is due.
+    pub fn is_due(&self, now: Instant) -> bool {
+        now >= self.due
+    }
+
+    /// The announcement was sent.
+    pub fn done(&mut self, now: Instant) {
+        self.last = Some(now);
+        self.due = now + limits::PRESENCE_REPEAT;
+    }
+
+    /// The announcement could not be sent, as no peer is there yet: the next new member makes it due again.
+    pub fn postpone(&mut self, now: Instant) {
+        self.due = now + limits::PRESENCE_REPEAT;
+    }
+
+    /// When the next one is due.
+    pub fn due(&self) -> Instant {
+        self.due
+    }
+}
+
+/// The probability with which each of `members` answers a new member, so that about [`limits::PRESENCE_ANSWERS`] do.
+///
+/// With a full table it is 0, since an unknown peer may only have been evicted. In a room of more than about 544
+/// members (`warren-bench sim`) each answer would otherwise look like a new member, which other members answer, without
+/// end.
+pub fn answer_chance(members: usize) -> f64 {
+    if members >= limits::MEMBERS {
+        return 0.0;
+    }
+    (limits::PRESENCE_ANSWERS as f64 / members.max(1) as f64).min(1.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{base::model::names::look_of, tests::nick};
+
+    fn sign(nick: &Nick) -> Sign<'_> {
+        Sign { nick, is_chat: false, from: [198, 18, 0, 1].into() }
+    }
+
+    #[test]
+    fn a_member_joins_once_and_is_renamed() {
+        let (mut members, ada, now) = (Members::default(), PeerId::random(), Instant::now());
+        assert_eq!(members.subscribed(ada, now), MemberChange::Joined);
+        assert_eq!(members.heard(ada, sign(&nick("ada")), now), MemberChange::Renamed);
+        assert_eq!(members.heard(ada, sign(&nick("ada")), now), MemberChange::None);
+        assert_eq!(members.heard(ada, sign(&nick("countess")), now), MemberChange::Renamed);
+        assert!(members.left(&ada));
+        assert!(!members.left(&ada));
+    }
+
+    #[test]
+    fn a_name_belongs_to_its_first_user_until_that_one_leaves() {
+        let (mut members, now) = (Members::default(), Instant::now());
+        let [ada, eve, bob] = [(); 3].map(|()| PeerId::random());
+        let is_taken = |members: &Members, nick, peer| members.is_taken(look_of(nick), peer);
+        let (name, twin, other) = (nick("ada"), nick("Ada."), nick("countess"));
+        // Eve is known for longer, but not by this name.
+        members.heard(eve, sign(&nick("eve")), now);
+        members.heard(ada, sign(&name), now);
+        members.heard(eve, sign(&twin), now);
+        assert!(!is_taken(&members, &name, &ada) && is_taken(&members, &twin, &eve));
+        members.heard(ada, sign(&other), now);
+        assert!(is_taken(&members, &twin, &eve), "it was hers, and she is here");
+        assert!(is_taken(&members, &name, &bob), "a peer that is no member");
+        members.heard(ada, sign(&name), now);
+        assert!(!is_taken(&members, &name, &ada), "she may have it again");
+        members.left(&ada);
+        assert!(!is_taken(&members, &twin, &eve));
+        members.heard(ada, sign(&name), now);
+        assert!(is_taken(&members, &name, &ada), "now it is Eve's");
+    }
+
+    #[test]
+    fn silent_members_expire_unless_they_are_neighbours() {
+        let (mut members, now) = (Members::default(), Instant::now());
+        let (near, far) = (PeerId::random(), PeerId::random());
+        members.subscribed(near, now);
+        members.heard(far, sign(&nick("far")), now);
+        let later = now + limits::MEMBER_SILENCE;
+        assert_eq!(members.expire(later), vec![far]);
+        members.disconnected(&near);
+        assert_eq!(members.expire(later), vec![near]);
+    }
+
+    #[test]
+    fn the_number_of_neighbours_stays_correct() {
+        let (mut members, now) = (Members::default(), Instant::now());
+        let peers: [PeerId; 3] = std::array::from_fn(|_| PeerId::random());
+        members.heard(peers[0], sign(&nick("far")), now);
+        for peer in peers.iter().chain(&peers) {
+            members.subscribed(*peer, now);
+        }
+        assert_eq!((members.neighbours(), members.iter_neighbours().count()), (3, 3));
+        (0..2).for_each(|_| members.disconnected(&peers[0]));
+        assert!(members.left(&peers[1]) && !members.left(&peers[1]));
+        assert_eq!((members.neighbours(), members.iter_neighbours().count()), (1, 1));
+        members.left(&peers[2]);
+        assert!(!members.has_neighbour());
+    }
+
+    #[test]
+    fn made_up_members_displace_no_others_but_their_networks_share() {
+        let (mut members, now) = (Members::default(), Instant::now());
+        let mut hear = |peer, word: &str, is_chat, network, ms| {
+            let nick = nick(word);
+            let sign = Sign { nick: &nick, is_chat, from: [198, 18, network, 1].into() };
+            let change = members.heard(peer, sign, now + Duration::from_millis(ms));
+            (change, members.take_evicted(), members.len())
+        };
+        let (speaker, newcomer) = (PeerId::random(), PeerId::random());
+        hear(speaker, "speaker", true, 0, 0);
+        for i in 1..300 {
+            hear(PeerId::random(), "honest", false, 0, i);
+        }
+        let mut evicted = Vec::new();
+        for i in 300..2000 {
+            let (_, gone, len) = hear(PeerId::random(), "x", i % 2 == 0, 1, i);
+            evicted.extend(gone);
+            assert!(len <= limits::MEMBERS);
+        }
+        let honest = evicted.iter().filter(|(_, gone)| *gone == Some(nick("honest"))).count();
+        assert_eq!(honest, 300 - limits::MEMBERS / 2, "each eviction is told, and each network has a half");
+        let (change, gone, _) = hear(newcomer, "new", false, 2, 2000);
+        assert!(change == MemberChange::Joined && gone.is_some());
+        let (change, gone, _) = hear(PeerId::random(), "x", false, 1, 2001);
+        assert_eq!((change, gone), (MemberChange::None, None), "there is no room for it");
+        assert!(members.member(&speaker).is_some() && members.member(&newcomer).is_some());
+    }
+
+    #[test]
+    fn members_are_limited_and_neighbours_stay() {
+        let (mut members, now) = (Members::default(), Instant::now());
+        for i in 0..2 * limits::MEMBERS {
+            members.heard(PeerId::random(), sign(&nick("x")), now + Duration::from_millis(i as u64));
+        }
+        let near = PeerId::random();
+        assert_eq!(members.subscribed(near, now), MemberChange::Joined);
+        assert!(members.is_full() && members.len() == limits::MEMBERS);
+        assert!(members.member(&near).is_some() && members.take_evicted().is_some());
+    }
+
+    #[test]
+    fn announcements_answer_new_members_but_not_in_a_storm() {
+        let now = Instant::now();
+        let mut announcer = Announcer::new(now);
+        assert!(announcer.is_due(now));
+        announcer.done(now);
+        announcer.answer(now, Duration::ZERO);
+        assert!(!announcer.is_due(now + limits::PRESENCE_INTERVAL - Duration::from_millis(1)));
+        assert!(announcer.is_due(now + limits::PRESENCE_INTERVAL));
+        announcer.done(now + limits::PRESENCE_INTERVAL);
+        assert!(announcer.is_due(now + limits::PRESENCE_INTERVAL + limits::PRESENCE_REPEAT));
+    }
+
+    #[test]
+    fn few_answer_in_a_large_room() {
+        assert_eq!(answer_chance(3), 1.0);
+        assert!((answer_chance(160) - 0.1).abs() < 1e-9);
+        assert_eq!(answer_chance(limits::MEMBERS), 0.0, "a peer that is not in a full table may not be new");
+    }
+}

@@ -1,0 +1,127 @@
+//! Members that may be gone without a goodbye. Pure.
+//!
+//! Who loses a neighbour (in a large room: of its mesh) asks the room for it, and it is gone unless it answers with an announcement.
+//! So a quiet room has no traffic for this, and a member that asks for a live one achieves nothing. Members of 0.1 and 0.2 do not
+//! answer: only their own neighbours doubt them, and only in a small room.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use super::{Member, Members};
+use crate::base::{limits, model::Timestamp};
+
+#[derive(Default)]
+pub(super) struct Doubts {
+    all: Vec<Doubt>,
+    /// When a doubt last ended a membership.
+    dropped: Option<Instant>,
+    /// That may have been because this node itself was cut off.
+    was_cut_off: bool,
+}
+
+struct Doubt {
+    peer: PeerId,
+    /// [`Member::announced`] when it began.
+    announced: Timestamp,
+    end: Instant,
+    /// When this node asks for it. It does so twice, since the first question may find the room still in parts.
+    ask: Option<Instant>,
+    /// Somebody has asked for it, so the end is fixed.
+    is_asked: bool,
+}
+
+impl Member {
+    fn answers(&self) -> bool {
+        self.announced != Timestamp::default()
+    }
+}
+
+impl Doubt {
+    /// Whether the member has shown no sign since. This is looked at late, so that a message costs nothing more.
+    fn holds(&self, member: &Member) -> bool {
+        let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.end;
+        !member.neighbour && member.announced == self.announced && is_silent
+    }
+}
+
+impl Members {
+    /// A member has announced itself. `time`: none for one that does not answer.
+    pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>) {
+        self.all.get_mut(peer).into_iter().for_each(|member| member.announced = time.unwrap_or_default());
+    }
+
+    /// A neighbour has [disconnected](Self::disconnected). Those that are no neighbours may have hung on it.
+    ///
+    /// A connection outside of the mesh has most likely been pruned. If its member is dead, those of that member's mesh ask.
+    pub(crate) fn on_lost(&mut self, lost: &PeerId, was_in_mesh: bool, now: Instant) {
+        let (count, doubts) = (self.all.len(), &mut self.doubts);
+        doubts.was_cut_off |=
+            self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + limits::DEAD_LINK);
+        doubts.all.retain(|doubt| doubt.peer != *lost);
+        let ask = now + limits::MISSING_DELAY + limits::MISSING_DELAY / 50 * fastrand::u32(..100);
+        let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
+        for (peer, member) in self.all.iter().filter(|_| count <= most) {
+            let (is_lost, is_few) = (peer == lost, count <= limits::FEW_MEMBERS);
+            if is_lost && is_few || member.answers() && (is_lost || is_few) {
+                doubts.add(peer, member, if member.answers() { ask } else { now }, member.answers());
+            }
+        }
+    }
+
+    /// The room was asked for a member. `time`: that of another member's question, which a later announcement has answered.
+    pub(crate) fn on_asked(&mut self, peer: &PeerId, time: Option<Timestamp>, now: Instant) {
+        let is_open = |member: &&Member| member.answers() && time.is_none_or(|time| member.announced < time);
+        let Some(member) = self.all.get(peer).filter(is_open) else { return };
+        let Some(doubt) = self.doubts.add(peer, member, now, false) else { return };
+        if !std::mem::replace(&mut doubt.is_asked, true) {
+            doubt.end = now + limits::MISSING_WAIT;
+            doubt.ask = time.is_none().then_some(now + limits::MISSING_WAIT / 2);
+        } else if time.is_none() {
+            doubt.ask = None;
+        }
+    }
+
+    pub(crate) fn next_doubt(&self) -> Option<Instant> {
+        self.doubts.all.iter().map(|doubt| doubt.ask.map_or(doubt.end, |ask| ask.min(doubt.end))).min()
+    }
+
+    /// The members to ask for now. They come again until [`Self::on_asked`] has had them.
+    pub(crate) fn take_missing(&mut self, now: Instant) -> Vec<PeerId> {
+        let (all, doubts, mut peers) = (&self.all, &mut self.doubts.all, Vec::new());
+        doubts.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
+        for doubt in doubts {
+            if doubt.ask.is_some_and(|ask| ask <= now) && peers.len() < limits::PRESENCE_ADDRESSES {
+                peers.push(doubt.peer);
+                doubt.ask = Some(now + limits::MISSING_DELAY);
+            }
+        }
+        peers
+    }
+
+    /// A member whose time to answer is over. To be called after [`Self::take_missing`].
+    pub(crate) fn next_gone(&mut self, now: Instant) -> Option<PeerId> {
+        let doubts = &mut self.doubts;
+        let at = doubts.all.iter().position(|doubt| doubt.end <= now)?;
+        doubts.dropped = Some(now);
+        doubts.was_cut_off |= self.neighbours == 0;
+        Some(doubts.all.swap_remove(at).peer)
+    }
+
+    /// Whether this node may have dropped members only because it was cut off itself. True once.
+    pub(crate) fn take_cut_off(&mut self) -> bool {
+        std::mem::take(&mut self.doubts.was_cut_off)
+    }
+}
+
+impl Doubts {
+    /// Begins a doubt at `since`, unless one is running. A neighbour gets none: its connection shows when it is gone.
+    fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Doubt> {
+        self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
+        if !member.neighbour && self.all.iter().all(|doubt| doubt.peer != *peer) {
+            let (end, ask) = (since + limits::MISSING_WAIT, asks.then_some(since));
+            self.all.push(Doubt { peer: *peer, announced: member.announced, end, ask, is_asked: false });
+        }
+        self.all.iter_mut().find(|doubt| doubt.peer == *peer)
+    }
+}

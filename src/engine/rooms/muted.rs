@@ -1,0 +1,146 @@
+//! The muted peers, whose messages no face shows, and the file that keeps them: one peer ID a line. Other members may want
+//! their messages, so these are remembered and forwarded like others.
+
+use std::path::Path;
+
+use libp2p::PeerId;
+
+use crate::base::{features, flat::FlatSet, limits, model::MuteError, store::StateFile, text_input};
+
+/// A list of peers, and its file.
+#[derive(Default)]
+pub(super) struct Muted {
+    peers: FlatSet<PeerId>,
+    pub(super) file: StateFile,
+}
+
+impl Muted {
+    /// Begins with the list of an earlier run.
+    pub(super) fn open(path: Option<&Path>) -> Self {
+        let Some(path) = path.filter(|_| features::MODERATION.is_built) else { return Muted::default() };
+        let (file, bytes) = StateFile::open(Some(path), limits::MUTED_FILE_BYTES);
+        let (peers, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
+        for (number, line) in damaged {
+            file.set_damaged();
+            log::warn!(
+                "'{}' has a damaged line, which is left out: '{line}' in line {number} is no peer ID, or one too many",
+                path.display()
+            );
+        }
+        Muted { peers, file }
+    }
+
+    pub(super) fn has(&self, peer: &PeerId) -> bool {
+        features::MODERATION.is_built && self.peers.contains(peer)
+    }
+
+    /// By peer ID.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PeerId> {
+        self.peers.iter()
+    }
+
+    /// # Errors
+    /// [`MuteError::Full`].
+    pub(super) fn insert(&mut self, peer: PeerId) -> Result<(), MuteError> {
+        if !self.has(&peer) && self.peers.len() >= limits::MUTED {
+            return Err(MuteError::Full);
+        }
+        if self.peers.insert(peer) {
+            self.save();
+        }
+        Ok(())
+    }
+
+    /// Returns whether it was muted.
+    pub(super) fn remove(&mut self, peer: &PeerId) -> bool {
+        let was_muted = self.peers.remove(peer);
+        if was_muted {
+            self.save();
+        }
+        was_muted
+    }
+
+    fn save(&self) {
+        let text: String = self.peers.iter().map(|peer| format!("{peer}\n")).collect();
+        self.file.write(text.into_bytes());
+    }
+}
+
+/// The peers in a text, and the numbers and beginnings of the lines that are none, or too many.
+fn parse(text: &str) -> (FlatSet<PeerId>, Vec<(usize, String)>) {
+    let (mut peers, mut damaged) = (FlatSet::default(), Vec::new());
+    for (number, line) in text_input::entries(text) {
+        let line = text_input::without_comment(line);
+        // The time to decode base58 grows with the square of the length.
+        let peer =
+            Some(line).filter(|line| line.len() <= limits::PEER_ID_CHARS).and_then(|line| line.parse().ok());
+        match peer.filter(|_| peers.len() < limits::MUTED) {
+            Some(peer) => _ = peers.insert(peer),
+            None => damaged.push((number, line.chars().take(limits::PEER_ID_CHARS).collect())),
+        }
+    }
+    (peers, damaged)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    use super::*;
+    use crate::base::files::TestDir;
+
+    fn listed(muted: &Muted) -> Vec<PeerId> {
+        muted.iter().copied().collect()
+    }
+
+    #[test]
+    fn the_list_outlasts_a_restart_and_is_for_the_owner_only() {
+        let dir = TestDir::new();
+        let file = dir.0.join("muted");
+        let peers = [(); 3].map(|()| PeerId::random());
+        let mut muted = Muted::open(Some(&file));
+        assert!(listed(&muted).is_empty() && !file.exists());
+        // All but the first change while a write is under way.
+        peers.iter().for_each(|peer| assert_eq!(muted.insert(*peer), Ok(())));
+        assert!(muted.remove(&peers[1]) && !muted.remove(&peers[1]));
+        smol::block_on(muted.file.flush());
+        assert_eq!(fs::metadata(&file).expect("a file").permissions().mode() & 0o777, 0o600);
+        let again = Muted::open(Some(&file));
+        assert_eq!(listed(&again), listed(&muted));
+        assert!(again.has(&peers[0]) && !again.has(&peers[1]) && again.has(&peers[2]));
+    }
+
+    #[test]
+    fn a_damaged_line_costs_only_itself() {
+        let (ada, bob) = (PeerId::random(), PeerId::random());
+        let text = format!("{ada}\n\n16Uiu2HAm\u{fffd}\n{}\n  {bob}\r\n{ada}\n", "1".repeat(9000));
+        let (peers, damaged) = parse(&text_input::decode(text.as_bytes()));
+        assert!(peers.len() == 2 && peers.contains(&ada) && peers.contains(&bob));
+        assert_eq!((damaged.len(), damaged[0].0, damaged[0].1.as_str()), (2, 3, "16Uiu2HAm\u{fffd}"));
+        assert_eq!(damaged[1].1.len(), limits::PEER_ID_CHARS, "it is quoted in part");
+    }
+
+    #[test]
+    fn the_list_has_a_limit() {
+        let mut muted = Muted::default();
+        let first = PeerId::random();
+        assert_eq!(muted.insert(first), Ok(()));
+        (1..limits::MUTED).for_each(|_| assert_eq!(muted.insert(PeerId::random()), Ok(())));
+        assert_eq!(muted.insert(PeerId::random()), Err(MuteError::Full));
+        assert_eq!(muted.insert(first), Ok(()), "it is muted already");
+        assert!(muted.remove(&first));
+        assert_eq!(muted.insert(PeerId::random()), Ok(()));
+    }
+
+    #[test]
+    fn a_list_that_cannot_be_written_holds_for_this_run() {
+        let dir = TestDir::new();
+        let mut muted = Muted::open(Some(&dir.0.join("muted")));
+        fs::create_dir(dir.0.join("muted")).expect("in the way");
+        let peer = PeerId::random();
+        assert_eq!(muted.insert(peer), Ok(()));
+        let result = muted.file.written().recv_blocking().expect("a result");
+        let problem = result.expect_err("a problem").to_string();
+        assert!(problem.contains(&dir.0.display().to_string()) && muted.has(&peer), "{problem}");
+    }
+}

@@ -1,0 +1,167 @@
+//! Writes and reads the [`NameNotes`]. A note has the format of [`known_names`](super::known_names), with private names only.
+//! Every user can read the note beside a control socket, so that one has the SHA-256 of each name instead.
+
+use std::{
+    fs, io,
+    os::unix::fs::{PermissionsExt, symlink},
+    path::{Path, PathBuf},
+};
+
+use super::known_names::{HEADER, parse};
+use crate::{
+    base::{base64, files, hash::sha256, limits, model::Room, store, text_input},
+    engine::settings::name_notes::NameNotes,
+};
+
+/// The private names in the notes of this node.
+pub(super) struct NotedNames {
+    notes: NameNotes,
+    /// Private names of which the state directory knows nothing: it is lost, not mounted, or an old backup.
+    pub(super) lost: Vec<Room>,
+    /// The names at the latest write. `None`: there was none since the start.
+    written: Option<Vec<Room>>,
+}
+
+impl NotedNames {
+    /// `is_own`: this node owns its state, and may write the notes. `is_known`: whether that state knows a name.
+    pub(super) fn open(notes: &NameNotes, is_own: bool, is_known: impl Fn(&Room) -> bool) -> Self {
+        let mut lost = Vec::new();
+        for (name, is_private) in notes
+            .in_home
+            .iter()
+            .chain(&notes.inherited)
+            .flat_map(|path| read(path))
+            .flat_map(|(names, _)| names)
+        {
+            if is_private && !is_known(&name) && !lost.contains(&name) {
+                lost.push(name);
+            }
+        }
+        NotedNames { notes: if is_own { notes.clone() } else { NameNotes::default() }, lost, written: None }
+    }
+
+    /// Returns whether the name was among the lost ones.
+    pub(super) fn forget(&mut self, room: &Room) -> bool {
+        self.lost.iter().position(|name| name == room).map(|at| self.lost.remove(at)).is_some()
+    }
+
+    /// Writes the notes if the private names have changed. That is rare, and a command may rely on them at once, so it blocks.
+    /// `is_complete`: no further name may be private.
+    pub(super) fn save<'a>(&mut self, private: impl Iterator<Item = &'a Room> + Clone, is_complete: bool) {
+        let is_written = |written: &Vec<Room>| {
+            written.strip_prefix(&self.lost[..]).is_some_and(|rest| rest.iter().eq(private.clone()))
+        };
+        if self.written.as_ref().is_some_and(is_written) {
+            return;
+        }
+        let names = self.written.insert(self.lost.iter().cloned().chain(private.cloned()).collect());
+        let warn = |path: &PathBuf, e: io::Error| {
+            let path = path.display();
+            log::warn!(
+                "'{path}' cannot be written: {e}; give --control to pub and sub, so that they use no public room in place of this node's"
+            );
+        };
+        if let Some(path) =
+            self.notes.in_home.as_ref().filter(|path| !names.is_empty() || store::exists(path))
+        {
+            let result = match &self.notes.link_target {
+                _ if names.is_empty() => fs::remove_file(path),
+                Some(target) => link(target, path),
+                None => write(path, &text(names.iter().map(Room::to_string))),
+            };
+            result.unwrap_or_else(|e| warn(path, e));
+        }
+        if let Some(path) = &self.notes.beside_socket {
+            // A reader takes a note with a line that it does not know for one that lacks names.
+            let text = text(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
+            let result = write(path, &text)
+                .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));
+            result.unwrap_or_else(|e| warn(path, e));
+        }
+    }
+}
+
+/// Whether a note, or a node's own file of names, calls a room private. `None`: it is whole, and does not have the name.
+///
+/// # Errors
+/// The file cannot be read, or the name may have been in a damaged part of it.
+pub(crate) fn is_private(path: &Path, room: &Room) -> io::Result<Option<bool>> {
+    let ((names, is_whole), digest) = (read(path)?, digest(room));
+    match names.iter().find(|(name, _)| name == room || name.as_str() == digest) {
+        None if !is_whole => Err(io::Error::other("it is incomplete")),
+        found => Ok(found.map(|(_, is_private)| *is_private)),
+    }
+}
+
+fn read(path: &Path) -> io::Result<(Vec<(Room, bool)>, bool)> {
+    store::read(path, limits::ROOM_NAMES_FILE_BYTES).map(|bytes| parse(&text_input::decode(&bytes)))
+}
+
+fn text(names: impl Iterator<Item = String>) -> String {
+    names.fold(HEADER.into(), |text, name| text + "private " + &name + "\n")
+}
+
+fn digest(room: &Room) -> String {
+    base64::encode_url(&sha256(room.as_str()))
+}
+
+/// Flash is not written for nothing.
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    match store::read(path, limits::ROOM_NAMES_FILE_BYTES) {
+        Ok(bytes) if bytes == text.as_bytes() => Ok(()),
+        _ => files::write_atomically(path, text.as_bytes()),
+    }
+}
+
+/// Makes a link, and removes those beside it whose state directories are gone.
+fn link(target: &Path, path: &Path) -> io::Result<()> {
+    let dir = path.parent().unwrap_or(path);
+    files::make_private_dir(dir)?;
+    for other in fs::read_dir(dir)?.flatten().map(|entry| entry.path()) {
+        if other == path
+            || fs::read_link(&other).is_ok_and(|target| !target.parent().is_some_and(store::exists))
+        {
+            // Another node may have been faster.
+            let _ = fs::remove_file(other);
+        }
+    }
+    symlink(target, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::files::TestDir;
+
+    fn rooms() -> [Room; 2] {
+        ["family", "square"].map(|name| name.parse().expect("a name"))
+    }
+
+    #[test]
+    fn the_note_for_all_users_answers_for_a_name_and_shows_none() {
+        let (dir, [family, square]) = (TestDir::new(), rooms());
+        let path = dir.0.join("control.names");
+        let notes = NameNotes { beside_socket: Some(path.clone()), ..NameNotes::default() };
+        for is_complete in [true, false] {
+            NotedNames::open(&notes, true, |_| false).save([&family].into_iter(), is_complete);
+            assert_eq!(is_private(&path, &family).ok(), Some(Some(true)));
+            assert_eq!(is_private(&path, &square).ok(), is_complete.then_some(None));
+            assert!(!fs::read_to_string(&path).expect("a note").contains("family"));
+        }
+    }
+
+    #[test]
+    fn the_notes_of_temporary_states_do_not_pile_up() {
+        let (home, [family, _]) = (TestDir::new(), rooms());
+        for name in ["first", "second"] {
+            let (state, path) = (TestDir::new(), home.0.join(name));
+            let target = state.0.join("names");
+            fs::write(&target, text([family.to_string()].into_iter())).expect("written");
+            let notes =
+                NameNotes { in_home: Some(path.clone()), link_target: Some(target), ..NameNotes::default() };
+            NotedNames::open(&notes, true, |_| true).save([&family].into_iter(), true);
+            assert_eq!(is_private(&path, &family).ok(), Some(Some(true)));
+            assert_eq!(fs::read_dir(&home.0).expect("there").count(), 1);
+        }
+    }
+}

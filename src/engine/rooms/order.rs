@@ -1,0 +1,310 @@
+//! The ordering stage of a room: live, recovered and stored messages pass it, and leave in their authors' order. Pure.
+//!
+//! A post whose number follows the previous one has its turn at once. Any other is held, and neighbours are asked in a
+//! [`Round`]. Then it is one of two cases:
+//!
+//! - **A beginning**: the first post of an author or of a run, or one without a number. Nothing tells whether something came before
+//!   it, so it waits only until the neighbours have answered.
+//! - **A hole**: numbers are missing. They are given up when the author itself does not have them, or after
+//!   [`limits::ORDER_PATIENCE`]. That is a gap, unless they were said before this node listened. Such numbers are waited for
+//!   only if a reader that resumes would miss them.
+
+mod author_clock;
+mod round;
+mod sequence;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::VecDeque, time::Instant};
+
+use libp2p::PeerId;
+
+pub(crate) use self::round::Neighbours;
+use self::{
+    round::Round,
+    sequence::{Held, Sequence, Setting},
+};
+use crate::base::{
+    features,
+    flat::FlatMap,
+    limits,
+    model::{
+        Timestamp,
+        cursor::{Author, Cursor, Place, author_of},
+        post::{Origin, Post, Turn},
+        spans::Spans,
+    },
+};
+
+pub(crate) struct Order {
+    sequences: FlatMap<Author, Box<Sequence>>,
+    listening: Listening,
+    /// This node has compared its history with a neighbour since it was last alone.
+    is_settled: bool,
+    round: Option<Round>,
+    /// The earliest time of the next round.
+    next_round: Instant,
+    /// When to look at what is held.
+    due: Option<Instant>,
+    /// Of what is held.
+    bytes: usize,
+    ready: VecDeque<Turn>,
+}
+
+/// Since when a missing line is a loss.
+struct Listening {
+    /// Since then this node would have noticed what was said.
+    start: Timestamp,
+    /// Where the latest readers have resumed: they have listened for longer than this node.
+    resumed: Vec<Cursor>,
+}
+
+/// What to ask neighbours for.
+pub(crate) struct Question {
+    pub(crate) peers: Vec<PeerId>,
+    /// What is missing was said after this.
+    pub(crate) from: Timestamp,
+    /// Readers wait for what was said after this, so it is wanted even if the history has no room for it.
+    pub(crate) needed: Timestamp,
+}
+
+/// How far this node has come in an author's current run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    pub(crate) next: Place,
+    /// The number behind the latest gap.
+    pub(crate) gap_end: u32,
+}
+
+impl Order {
+    /// For a room that is joined at `start`.
+    pub(crate) fn new(start: Timestamp, now: Instant) -> Self {
+        Order {
+            sequences: FlatMap::default(),
+            listening: Listening { start, resumed: Vec::new() },
+            is_settled: false,
+            round: None,
+            next_round: now,
+            due: None,
+            bytes: 0,
+            ready: VecDeque::new(),
+        }
+    }
+
+    /// Takes a post. `is_new`: it has not been here before, so it has a turn even if that is late.
+    pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
+        let key = sequence::key_of(&post);
+        if !self.sequences.contains_key(&key) {
+            let since = self.sequences.values().map(|sequence| sequence.waits_since);
+            let silent = since.filter(|since| now > *since + limits::AUTHOR_SILENCE).count();
+            if self.sequences.len() >= limits::ORDER_AUTHORS || silent > limits::ORDER_SILENT_AUTHORS {
+                self.evict(post.time, now);
+            }
+            self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));
+        }
+        // What an answer brings needs no further question.
+        let arrived =
+            self.round.as_ref().filter(|_| !sequence::is_live(&post)).map_or(now, |round| round.began);
+        let (is_own, setting) = (post.is_own(), self.setting());
+        let Some(sequence) = self.sequences.get_mut(&key) else { return };
+        if features::MQTT.is_built && post.origin == Origin::Gossip {
+            sequence.clock.on_live(post.time, now);
+        }
+        self.bytes -= sequence.bytes;
+        let late = sequence.hold(post, arrived, now);
+        self.ready.extend(late.filter(|_| is_new));
+        while sequence.release(&|_, _| is_own, setting, now, &mut self.ready) {}
+        self.bytes += sequence.bytes;
+        if sequence.is_waiting() {
+            self.due.get_or_insert(now + limits::ORDER_TICK);
+        }
+    }
+
+    pub(crate) fn next_turn(&mut self) -> Option<Turn> {
+        let turn = self.ready.pop_front();
+        if turn.is_none() {
+            self.ready.shrink_to(4);
+        }
+        turn
+    }
+
+    /// Bytes of the posts that are held.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Gives up the first hole of the author of which most is held.
+    pub(crate) fn relieve(&mut self, now: Instant) {
+        let largest = self.sequences.iter().max_by_key(|(_, sequence)| sequence.bytes).map(|(key, _)| *key);
+        let is_first = std::cell::Cell::new(true);
+        self.release(&|sequence, _, _| Some(sequence.key()) == largest && is_first.replace(false), now);
+    }
+
+    /// Gives up all holes: this node leaves the room.
+    pub(crate) fn end(&mut self, now: Instant) {
+        self.release(&|_, _, _| true, now);
+    }
+
+    /// A reader goes on from a cursor.
+    pub(crate) fn on_resumed(&mut self, cursor: Cursor) {
+        let resumed = &mut self.listening.resumed;
+        if resumed.len() >= limits::ORDER_READERS {
+            resumed.remove(0);
+        }
+        resumed.push(cursor);
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    /// Neighbours may have what this node has never heard of.
+    pub(crate) fn unsettle(&mut self) {
+        self.is_settled = false;
+    }
+
+    /// This node has all that a neighbour has of the time before `until`.
+    pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
+        self.is_settled |= until == Timestamp::END;
+        self.release(&|sequence, held, _| sequence.is_unknown() && held.post.time < until, now);
+    }
+
+    /// An exchange has succeeded. `is_fetching`: it has brought something, or the neighbour still gets messages from others.
+    pub(crate) fn on_exchanged(&mut self, is_fetching: bool, now: Instant) {
+        if let Some(round) = &mut self.round {
+            round.active = now;
+            round.has_hope |= is_fetching;
+        }
+    }
+
+    /// A neighbour has nothing more to send, or cannot be asked. `began`: when it was last asked. `is_answer`: it would have the
+    /// messages if it could get them.
+    pub(crate) fn on_answer(&mut self, peer: &PeerId, began: Instant, is_answer: bool, now: Instant) {
+        if let Some(round) = self.round.as_mut().filter(|round| round.began <= began) {
+            round.on_answer(peer, is_answer);
+            self.due = Some(now);
+        }
+    }
+
+    /// A neighbour is still fetching from others, so what it lacks now it may have in a moment.
+    pub(crate) fn on_fetching(&mut self) {
+        if let Some(round) = &mut self.round {
+            round.is_early = true;
+        }
+    }
+
+    /// A neighbour has said what [`Self::awaits_neighbour`] says here.
+    pub(crate) fn on_passed_on(&mut self) {
+        if let Some(round) = &mut self.round {
+            round.is_passed_on = true;
+        }
+    }
+
+    /// Whether messages wait for earlier ones of an author that this node can ask.
+    pub(crate) fn awaits_neighbour(&self, is_neighbour: &dyn Fn(&PeerId) -> bool) -> bool {
+        self.sequences.values().any(|sequence| sequence.is_waiting() && is_neighbour(&sequence.author))
+    }
+
+    /// When [`Self::poll`] has something to do.
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Ends the waits that are over, and begins a round if others remain.
+    pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
+        if neighbours.peers.is_empty() {
+            self.round = None;
+            self.release(&|sequence, held, start| sequence.is_over_alone(held, start, now), now);
+        } else if let Some(round) = self.round.take() {
+            let state = round.state(neighbours, now);
+            self.is_settled |= state.has_ended && !round.is_early || state.ends_beginnings;
+            self.release(&|sequence, held, start| round.ends_wait(state, sequence, held, start, now), now);
+            self.round = Some(round).filter(|_| !state.has_ended && self.bytes > 0);
+        }
+        let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
+        self.due = (self.bytes > 0).then_some(now + tick);
+        if self.round.is_some() || neighbours.peers.is_empty() || now < self.next_round {
+            return None;
+        }
+        let question = self.question(neighbours, now)?;
+        self.round = Some(Round::new(question.peers.clone(), now));
+        self.next_round = now + limits::ORDER_PACE;
+        Some(question)
+    }
+
+    /// The authors that this node has heard since it listens, each with the place of its next line.
+    pub(crate) fn heads(&self) -> impl Iterator<Item = Post> {
+        self.sequences.values().filter_map(|sequence| sequence.head())
+    }
+
+    pub(crate) fn progress(&self, author: &PeerId) -> Progress {
+        self.sequences.get(&author_of(author)).map_or_else(Progress::default, |sequence| sequence.progress())
+    }
+
+    /// The lines of an author's latest run that this node has.
+    pub(crate) fn arrived(&self, author: &PeerId) -> Option<&Spans> {
+        self.sequences.get(&author_of(author)).map(|sequence| &sequence.arrived)
+    }
+
+    /// What the clock of a post's author shows now, if gossip has brought anything of it.
+    pub(crate) fn author_time(&self, post: &Post, now: Instant) -> Option<Timestamp> {
+        self.sequences.get(&sequence::key_of(post))?.clock.read(now)
+    }
+
+    fn question(&self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
+        let mut question = Question { peers: Vec::new(), from: Timestamp::END, needed: Timestamp::END };
+        let mut authors = Vec::new();
+        for sequence in self.sequences.values() {
+            let Some((from, is_gap)) = sequence.question(&self.listening, self.is_settled, now) else {
+                continue;
+            };
+            question.from = question.from.min(from);
+            question.needed = question.needed.min(if is_gap { from } else { Timestamp::END });
+            authors.push(sequence.author);
+        }
+        question.peers = neighbours.choose(&authors);
+        (!authors.is_empty()).then_some(question)
+    }
+
+    fn setting(&self) -> Setting {
+        let is_crowded = self.sequences.len() >= limits::ORDER_AUTHORS;
+        Setting { start: self.listening.start, is_settled: self.is_settled, is_crowded }
+    }
+
+    /// Gives their turns to the posts that have waited enough, and to those that follow them. `is_over` also gets the time since
+    /// which lines before the post would be missed.
+    fn release(&mut self, is_over: &dyn Fn(&Sequence, &Held, Timestamp) -> bool, now: Instant) {
+        let (setting, listening) = (self.setting(), &self.listening);
+        let is_over =
+            &|sequence: &Sequence, held: &Held| is_over(sequence, held, listening.start_for(&held.post));
+        let mut waiting: Vec<_> =
+            self.sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
+        // By time, so that a conversation reads as it went.
+        while let Some(at) = (0..waiting.len()).min_by_key(|at| waiting[*at].first_time()) {
+            if !waiting[at].release(is_over, setting, now, &mut self.ready) {
+                waiting.swap_remove(at);
+            }
+        }
+        self.bytes = self.sequences.values().map(|sequence| sequence.bytes).sum();
+    }
+
+    /// Makes room for an author. `time`: that of its post.
+    fn evict(&mut self, time: Timestamp, now: Instant) {
+        let least =
+            self.sequences.iter().min_by_key(|(_, sequence)| (sequence.is_waiting(), sequence.waits_since));
+        let (key, setting) = (least.map_or(0, |(key, _)| *key), self.setting());
+        let Some(mut sequence) = self.sequences.remove(&key) else { return };
+        self.bytes -= sequence.bytes;
+        while sequence.release(&|_, _| true, setting, now, &mut self.ready) {}
+        // Its earlier lines must not count as missing when it speaks again.
+        self.listening.start = self.listening.start.max(sequence.latest.min(time));
+    }
+}
+
+impl Listening {
+    /// Since when the lines before a post would be missed. What a reader would be told as a gap is, whenever it was said.
+    fn start_for(&self, post: &Post) -> Timestamp {
+        let is_missed = |cursor: &Cursor| cursor.missing(author_of(&post.author), post.place) > 0;
+        if self.resumed.iter().any(is_missed) { Timestamp::default() } else { self.start }
+    }
+}

@@ -1,0 +1,326 @@
+use std::time::Duration;
+
+use super::*;
+use crate::{
+    base::model::{Content, Data, post::Origin},
+    engine::rooms::{
+        envelope::{Body, Envelope},
+        series::Position,
+    },
+};
+
+/// When the room is joined, in milliseconds.
+const START: u64 = 1_000_000;
+
+/// A room with the author and one other neighbour.
+struct Test {
+    order: Order,
+    now: Instant,
+    author: PeerId,
+    other: PeerId,
+    is_alone: bool,
+    /// The author is no neighbour.
+    is_far: bool,
+    /// When the latest round began.
+    asked: Option<Instant>,
+}
+
+impl Test {
+    fn new() -> Self {
+        let (now, author, other) = (Instant::now(), PeerId::random(), PeerId::random());
+        Test {
+            order: Order::new(Timestamp::from_ms(START), now),
+            now,
+            author,
+            other,
+            is_alone: false,
+            is_far: false,
+            asked: None,
+        }
+    }
+
+    fn settled() -> Self {
+        let mut test = Test::new();
+        test.order.on_compared(Timestamp::END, test.now);
+        test
+    }
+
+    fn push(&mut self, run_ms: u64, number: u32, body: Body, origin: Origin) {
+        let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
+        let time = Timestamp::from_ms(run_ms + u64::from(number));
+        let envelope = Envelope { author: self.author, room, nick, time, body };
+        self.order.push(
+            Post::new(envelope, Place { run: run_ms << 16, number }, [0; 32], origin),
+            true,
+            self.now,
+        );
+    }
+
+    fn say(&mut self, run_ms: u64, numbers: &[u32]) {
+        for number in numbers {
+            self.push(run_ms, *number, Body::text(number.to_string()), Origin::Gossip);
+        }
+    }
+
+    fn wait(&mut self, time: Duration) {
+        let end = self.now + time;
+        while let Some(due) = self.order.next_timeout().filter(|due| *due <= end) {
+            self.now = self.now.max(due);
+            let skipped = if self.is_alone { 2 } else { usize::from(self.is_far) };
+            let peers = [self.author, self.other][skipped..].to_vec();
+            if self.order.poll(&Neighbours { peers, is_exchanging: false }, self.now).is_some() {
+                self.asked = Some(self.now);
+            }
+        }
+        self.now = end;
+    }
+
+    /// Both neighbours say that they have nothing more. The author may be unable to.
+    fn answer(&mut self, has_author: bool) {
+        self.wait(limits::ORDER_PACE);
+        let began = self.asked.take().expect("a round");
+        self.order.on_answer(&self.author, began, has_author, self.now);
+        self.order.on_answer(&self.other, began, true, self.now);
+        self.wait(Duration::ZERO);
+    }
+
+    /// What had its turn since the last call.
+    fn turns(&mut self) -> String {
+        let mut words = Vec::new();
+        while let Some(Turn { post, gap, is_late, .. }) = self.order.next_turn() {
+            words.extend((gap > 0).then(|| format!("gap:{gap}")));
+            let late = if is_late { "late:" } else { "" };
+            words.extend(post.message.map(|message| format!("{late}{}", message.content.text().0)));
+        }
+        words.join(" ")
+    }
+}
+
+#[test]
+fn what_overtakes_waits_and_nobody_is_asked_if_the_rest_follows_at_once() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0, 3, 2, 3]);
+    assert_eq!(test.turns(), "0");
+    test.say(START + 1, &[1]);
+    test.wait(limits::ORDER_PATIENCE);
+    assert_eq!((test.turns().as_str(), test.asked, test.order.bytes()), ("1 2 3", None, 0));
+    assert_eq!(test.order.next_timeout(), None, "an idle node sleeps");
+}
+
+#[test]
+fn all_holes_are_given_up_when_the_author_does_not_have_them() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0, 3, 5]);
+    test.answer(true);
+    test.say(START + 1, &[1]);
+    assert_eq!(test.turns(), "0 gap:2 3 gap:1 5 late:1");
+    assert_eq!(test.order.progress(&test.author).gap_end, 5);
+}
+
+#[test]
+fn without_the_author_a_hole_is_waited_for_and_longer_while_the_node_is_alone() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0, 2]);
+    test.answer(false);
+    test.is_alone = true;
+    test.wait(10 * limits::ORDER_PATIENCE);
+    assert_eq!(test.turns(), "0");
+    test.is_alone = false;
+    test.answer(false);
+    assert_eq!(test.turns(), "gap:1 2");
+}
+
+#[test]
+fn lines_from_before_the_start_are_waited_for_while_a_neighbour_still_fetches() {
+    let mut test = Test::new();
+    test.say(START - 9, &[1]);
+    test.wait(limits::ORDER_PACE);
+    test.say(START - 9, &[3]);
+    test.answer(false);
+    test.wait(limits::ORDER_PACE);
+    test.order.on_fetching();
+    test.answer(false);
+    test.say(START - 9, &[2]);
+    assert_eq!(test.turns(), "1 2 3");
+}
+
+#[test]
+fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
+    let mut test = Test::settled();
+    let (mut cursor, time) = (Cursor::default(), Timestamp::from_ms(START - 9));
+    let next = Place { run: time.bits(), number: 1 };
+    cursor
+        .advance(crate::base::model::cursor::Position { author: author_of(&test.author), time, next }, time);
+    test.order.on_resumed(cursor);
+    test.say(START - 9, &[2]);
+    test.now += limits::ORDER_TICK;
+    let neighbours = Neighbours { peers: vec![test.author, test.other], is_exchanging: false };
+    assert_eq!(test.order.poll(&neighbours, test.now).map(|question| question.needed), Some(time.previous()));
+    test.asked = Some(test.now);
+    test.answer(false);
+    assert_eq!(test.turns(), "");
+    test.say(START - 9, &[0, 1]);
+    assert_eq!(test.turns(), "0 1 2");
+}
+
+#[test]
+fn neighbours_are_asked_again_after_a_round_that_a_busy_author_has_made_long() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0, 2]);
+    test.wait(2 * limits::ORDER_PATIENCE);
+    test.answer(false);
+    assert_eq!(test.turns(), "0");
+    test.answer(false);
+    assert_eq!(test.turns(), "gap:1 2");
+}
+
+#[test]
+fn a_hole_of_a_far_author_is_waited_for_while_a_neighbour_asks_it() {
+    for (is_far, expected) in [(true, "0"), (false, "0 gap:1 2")] {
+        let mut test = Test { is_far, ..Test::settled() };
+        test.say(START + 1, &[0, 2]);
+        assert!(test.order.awaits_neighbour(&|peer| *peer == test.author));
+        test.wait(2 * limits::ORDER_PATIENCE);
+        test.answer(false);
+        test.wait(limits::ORDER_PACE);
+        test.order.on_passed_on();
+        test.answer(false);
+        assert_eq!(test.turns(), expected);
+    }
+}
+
+#[test]
+fn a_hole_outlasts_neighbours_that_are_busy_or_still_fetching() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0, 2]);
+    test.wait(2 * limits::ORDER_PATIENCE);
+    test.order.on_exchanged(true, test.now);
+    test.answer(false);
+    assert_eq!(test.turns(), "0");
+    test.answer(false);
+    assert_eq!(test.turns(), "gap:1 2");
+}
+
+#[test]
+fn a_lost_tail_shows_at_the_goodbye_and_the_next_run_need_not_wait() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0]);
+    test.push(START + 1, 4, Body::Gone, Origin::Gossip);
+    test.answer(true);
+    test.say(START + 100, &[0]);
+    assert_eq!(test.turns(), "0 gap:3 0");
+}
+
+#[test]
+fn the_first_line_follows_an_announcement_at_once_and_a_late_announcement_changes_nothing() {
+    let (mut test, here) = (Test::settled(), Body::Here(Vec::new(), Vec::new()));
+    test.push(START + 50, 0, here.clone(), Origin::Gossip);
+    test.say(START + 100, &[0]);
+    test.push(START + 1, 0, here, Origin::Gossip);
+    test.say(START + 100, &[1]);
+    assert_eq!(test.turns(), "0 1");
+}
+
+#[test]
+fn a_run_after_a_killed_one_waits_for_its_tail() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0]);
+    test.say(START + 100, &[0]);
+    test.wait(limits::ORDER_TICK);
+    test.push(START + 1, 1, Body::text("tail"), Origin::Recovered);
+    assert_eq!(test.turns(), "0 tail");
+    test.answer(true);
+    assert_eq!(test.turns(), "0");
+}
+
+#[test]
+fn what_was_said_before_the_start_makes_no_gap_and_comes_first() {
+    let mut test = Test::new();
+    test.say(1000, &[900]);
+    test.wait(limits::ORDER_TICK);
+    for number in [5, 898, 899] {
+        test.push(1000, number, Body::text(number.to_string()), Origin::Earlier);
+    }
+    test.answer(true);
+    assert_eq!(test.turns(), "5 898 899 900");
+}
+
+#[test]
+fn a_beginning_does_not_wait_long_for_neighbours_that_do_not_answer() {
+    let mut test = Test::new();
+    test.say(1000, &[900]);
+    test.wait(limits::ORDER_SETTLE + 2 * limits::ORDER_TICK);
+    assert_eq!(test.turns(), "900");
+}
+
+#[test]
+fn an_author_whose_clock_was_set_back_goes_on_in_order() {
+    let mut test = Test::settled();
+    test.say(START + 9000, &[0]);
+    test.say(START + 1, &[1, 0]);
+    test.answer(true);
+    test.say(START + 1, &[2]);
+    assert_eq!(test.turns(), "0 0 1 2");
+}
+
+#[test]
+fn a_full_stage_gives_up_one_hole() {
+    let mut test = Test::settled();
+    test.say(START + 1, &[0, 2, 3, 5]);
+    test.order.relieve(test.now);
+    assert_eq!(test.turns(), "0 gap:1 2 3");
+}
+
+#[test]
+fn messages_without_numbers_are_sorted_until_the_first_comparison() {
+    let mut test = Test::new();
+    for (count, text) in [(2, "c"), (0, "a"), (1, "b")] {
+        let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
+        let time = Timestamp::from_bits(START << 16 | count);
+        let envelope = Envelope { author: test.author, room, nick, time, body: Body::text(text) };
+        test.order.push(Post::new(envelope, Place::default(), [0; 32], Origin::Gossip), true, test.now);
+    }
+    test.order.on_compared(Timestamp::END, test.now);
+    assert_eq!(test.turns(), "a b c");
+}
+
+#[test]
+fn values_that_share_an_envelope_take_a_number_each() {
+    let mut test = Test::settled();
+    let mut records = Vec::new();
+    (0..3).for_each(|_| {
+        crate::engine::rooms::series::Value { subject: "a", ..Default::default() }.write(&mut records)
+    });
+    let batch = Data::of_records(Position { series: 1, number: 0 }, &records, false).expect("valid");
+    test.push(START + 1, 0, Body::Said(Content::Data(batch)), Origin::Gossip);
+    test.say(START + 1, &[3]);
+    assert_eq!(test.turns(), " 3");
+}
+
+#[test]
+fn made_up_authors_neither_fill_the_memory_nor_cause_a_gap() {
+    let mut test = Test::settled();
+    let honest = test.author;
+    test.say(START + 1, &[0]);
+    for _ in 0..2 * limits::ORDER_AUTHORS {
+        test.now += Duration::from_millis(1);
+        test.author = PeerId::random();
+        test.say(START + 50, &[0]);
+    }
+    assert_eq!(test.order.sequences.len(), limits::ORDER_AUTHORS);
+    test.turns();
+    test.author = honest;
+    test.say(START + 1, &[1]);
+    assert_eq!(test.turns(), "1");
+}
+
+#[test]
+fn few_of_the_authors_that_have_been_silent_for_days_stay() {
+    let mut test = Test::settled();
+    for _ in 0..2 * limits::ORDER_SILENT_AUTHORS {
+        test.now += limits::AUTHOR_SILENCE + Duration::from_secs(1);
+        test.author = PeerId::random();
+        test.say(START + 1, &[0]);
+    }
+    assert_eq!(test.order.sequences.len(), limits::ORDER_SILENT_AUTHORS + 1);
+}

@@ -1,0 +1,122 @@
+//! Who belongs to a private room: the members that owners have listed, and newcomers that have shown an invitation.
+
+use libp2p::PeerId;
+
+use super::{Access, Keys, MemberKeys, seconds};
+use crate::{
+    base::{
+        limits,
+        model::{Role, Timestamp},
+    },
+    engine::rooms::private::{
+        Admission,
+        notice::{Invited, Member},
+    },
+};
+
+impl Access {
+    /// Whether a peer may speak now: the state lists it, or it was invited.
+    pub fn admits(&mut self, peer: &PeerId, admission: Option<&Admission>, now: Timestamp) -> bool {
+        let Keys::Member(keys) = &mut self.keys else { return false };
+        let listed = keys.state.present(peer);
+        let is_owner = listed.is_some_and(|listed| listed.is_owner);
+        let Some(admission) = admission.filter(|_| !is_owner && !keys.newcomers.contains_key(peer)) else {
+            return listed.is_some() || keys.newcomers.contains_key(peer);
+        };
+        let is_full = listed.is_none() && keys.is_full();
+        let is_open = |invited: &&Invited| !invited.is_closed && !invited.has_expired(seconds(now));
+        let invited = admission.invitation(&self.id, peer, &keys.state).filter(is_open);
+        if let Some(invited) = invited.filter(|_| !is_full) {
+            // A listed member needs an invitation only to become an owner.
+            if listed.is_none() || invited.is(Role::Owner) {
+                let newcomer = admission.member(peer, invited.is(Role::Owner), now.bits());
+                keys.newcomers.insert(*peer, newcomer);
+            }
+            return true;
+        }
+        listed.is_some()
+    }
+
+    /// Whether this node speaks by its invitation, and needs an owner to list it.
+    pub(crate) fn awaits_listing(&self) -> bool {
+        self.member().is_some_and(|keys| keys.admission.is_some() && keys.owner.is_none())
+    }
+
+    /// Whether the invitation by which this node speaks has expired.
+    pub(crate) fn has_invitation_expired(&self, now: Timestamp) -> bool {
+        let Some(MemberKeys { admission: Some(admission), state, .. }) = self.member() else { return false };
+        let mut own = state.invitations.iter().filter(|invited| invited.number() == admission.invitation);
+        own.any(|invited| invited.has_expired(seconds(now)))
+    }
+
+    /// How many members the state lists as present, and how many as removed.
+    pub(crate) fn entries(&self) -> (usize, usize) {
+        let Some(MemberKeys { state, .. }) = self.member() else { return (0, 0) };
+        let present = state.all_present().count();
+        (present, state.members.len() - present)
+    }
+
+    /// Whether this node owns a room that has open invitations, and no place for their holders.
+    pub(crate) fn invites_in_vain(&self) -> bool {
+        self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
+            keys.is_full() && keys.state.open_invitations().any(|invited| !invited.is(Role::Keeper))
+        })
+    }
+
+    /// Whether a peer could speak at a time.
+    pub fn admitted(&self, peer: &PeerId, admission: Option<&Admission>, time: Timestamp) -> bool {
+        let Some(keys) = self.member() else { return false };
+        match keys.state.member(peer) {
+            Some(listed) => !listed.is_removed || time.bits() < listed.changed,
+            None => {
+                keys.newcomers.contains_key(peer)
+                    || admission.is_some_and(|proof| proof.invitation(&self.id, peer, &keys.state).is_some())
+            }
+        }
+    }
+
+    /// Whether an owner has something to tidy up. `time`: in seconds since 1970.
+    pub fn is_untidy(&self, time: u32) -> bool {
+        self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
+            !keys.newcomers.is_empty()
+                || keys.state.open_invitations().any(|invited| invited.has_expired(time))
+                || !keys.merged().is_like(&keys.state)
+        })
+    }
+
+    /// All members that owners have listed.
+    pub fn listed(&self) -> Vec<PeerId> {
+        let listed = self.member().into_iter().flat_map(|keys| keys.state.all_present());
+        listed.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect()
+    }
+
+    /// Whether a peer is listed.
+    pub fn lists(&self, peer: &PeerId) -> bool {
+        self.member().is_some_and(|keys| keys.state.present(peer).is_some())
+    }
+
+    /// Whether a peer has the rights of a member. An owner gives them to a newcomer at once, since it is about to list it.
+    /// Other members wait for that: only an owner's node decides that an invitation has expired.
+    pub(crate) fn grants(&self, peer: &PeerId) -> bool {
+        self.lists(peer)
+            || self.member().is_some_and(|keys| keys.owner.is_some() && keys.newcomers.contains_key(peer))
+    }
+
+    /// The peers that may speak and came by the same invitation as another one. `None`: that one may not.
+    pub fn companions(&self, peer: &PeerId) -> Option<Vec<PeerId>> {
+        let keys = self.member()?;
+        let all: Vec<&Member> = keys.state.all_present().chain(keys.newcomers.values()).collect();
+        let bytes = peer.to_bytes();
+        let via = all.iter().find(|member| member.peer == bytes)?.via;
+        let came = all.iter().filter(|member| member.via == via && via != 0 && member.peer != bytes);
+        Some(came.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect())
+    }
+}
+
+impl MemberKeys {
+    /// A removed member takes no place. Its entry stays all the same, so that no merge brings it back.
+    fn is_full(&self) -> bool {
+        let unlisted = self.newcomers.keys().filter(|peer| self.state.present(peer).is_none());
+        self.state.all_present().count() + unlisted.count() >= limits::PRIVATE_MEMBERS
+    }
+}

@@ -1,0 +1,70 @@
+//! The secrets by which members and invited peers find each other. None depends on the room's key: a newcomer has none
+//! yet, a member that slept has an old one, and a removed member knows the last one.
+
+use libp2p::PeerId;
+
+use super::{Access, Denied, next};
+use crate::{
+    base::{
+        limits,
+        model::{
+            Role, Secret, Timestamp,
+            invitation::secret::{RoomId, Seed},
+            relation::{Relation, With},
+        },
+    },
+    engine::rooms::private::keys::{self, Identity, Party},
+};
+
+/// The seed of the invitation that a member adds to a room at a time. The member can derive it again, so it needs no file.
+fn seed(own: &Identity, room: &RoomId, changed: Timestamp) -> Option<Seed> {
+    let keys = keys::Derivation::new(b"warren-seed", &*Party::of_member(own, room).ok()?.seal);
+    keys.secret(b"invitation", &changed.bits().to_be_bytes()).ok()?.first_chunk().copied()
+}
+
+/// The relation of an invitation, at either end.
+pub(in crate::engine::rooms::private) fn of_invitation(seed: &Seed, with: With) -> Option<Relation> {
+    Some(Relation {
+        secret: *keys::Derivation::new(b"warren-invited", seed).secret(b"meet", &[]).ok()?,
+        with,
+    })
+}
+
+impl Access {
+    /// As [`Self::invitation`], with a seed that this node can derive again. The change has to have the same `time`.
+    pub(in crate::engine::rooms::private) fn lasting_invitation(
+        &self,
+        own: &Identity,
+        role: Role,
+        time: Timestamp,
+    ) -> Result<Secret, Denied> {
+        let mut secret = self.invitation(role, time)?;
+        secret.seed = seed(own, &self.id, next(self.after_revision(time))).unwrap_or(secret.seed);
+        Ok(secret)
+    }
+
+    /// Adds the relations with this node's inviter, with its latest guests, and with some members: owners first, then
+    /// those with the nearest keys, since nearness is mutual.
+    pub(in crate::engine::rooms::private) fn relations(&self, own: &Identity, all: &mut Vec<Relation>) {
+        all.extend(self.ticket.iter().filter_map(|ticket| of_invitation(&ticket.seed, With::Host)));
+        let (Some(member), Ok(party)) = (self.member(), Party::of_member(own, &self.id)) else { return };
+        let mut invitations: Vec<_> = member.state.open_invitations().filter(|_| self.is_owner()).collect();
+        invitations.sort_by_key(|invited| !invited.changed);
+        let seeds = invitations.into_iter().filter_map(|invited| {
+            let seed = seed(own, &self.id, Timestamp::from_bits(invited.changed))?;
+            (Party::new(&seed).ok()?.seal_key() == *invited.seal).then_some(seed)
+        });
+        all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
+        let (own_key, own_id) = (party.seal_key(), own.peer.to_bytes());
+        let mut others: Vec<_> = member.state.all_present().filter(|other| other.peer != own_id).collect();
+        others.sort_by_key(|other| {
+            let distance =
+                other.seal.iter().zip(own_key).take(4).fold(0, |sum, (a, b)| sum << 8 | u64::from(a ^ b));
+            u64::from(!other.is_owner) << 32 | distance
+        });
+        all.extend(others.into_iter().take(limits::RELATIONS).filter_map(|other| {
+            let secret = *keys::shared(&party.seal, other.seal[..].try_into().ok()?)?;
+            Some(Relation { secret, with: With::Peer(PeerId::from_bytes(&other.peer).ok()?) })
+        }));
+    }
+}

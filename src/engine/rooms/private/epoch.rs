@@ -1,0 +1,106 @@
+//! The key of a room for as long as no member is removed, and what follows from it.
+
+use std::fmt;
+
+use libp2p::identity::Keypair;
+use zeroize::Zeroizing;
+
+use super::{
+    frame::{Frame, FrameError, SALT_BYTES, Seal},
+    keys::{Derivation, KeyBytes, decrypt, encrypt, public, random},
+};
+use crate::base::{
+    base64, limits,
+    model::{Room, Timestamp},
+};
+
+/// The key of an epoch. Any peer that has it reads and writes.
+pub(super) struct Epoch {
+    secret: Zeroizing<KeyBytes>,
+    keys: Derivation,
+    signer: Keypair,
+    topic: Room,
+}
+
+impl Epoch {
+    /// # Errors
+    /// None that a random secret gives.
+    pub(super) fn new(secret: &KeyBytes) -> Result<Self, FrameError> {
+        let keys = Derivation::new(b"warren-epoch", secret);
+        let signer = keys.signer()?;
+        let topic = topic_of(&public(&signer)?)?;
+        Ok(Epoch { secret: Zeroizing::new(*secret), keys, signer, topic })
+    }
+
+    pub(super) fn secret(&self) -> &KeyBytes {
+        &self.secret
+    }
+
+    /// The name of the room on the wire: the public key that verifies its frames.
+    pub(super) fn topic(&self) -> &Room {
+        &self.topic
+    }
+
+    /// Signs something else than a frame.
+    pub(super) fn sign(&self, bytes: &[u8]) -> Result<Vec<u8>, FrameError> {
+        Ok(self.signer.sign(bytes)?)
+    }
+
+    /// Encrypts and signs a message. `time` is that of the envelope in it. `keep`: keepers keep it.
+    ///
+    /// # Errors
+    /// It has more than [`limits::FRAME_MESSAGE_BYTES`], or the system has no random numbers.
+    pub(super) fn seal(&self, time: Timestamp, keep: bool, message: &[u8]) -> Result<Vec<u8>, FrameError> {
+        let size = limits::FRAME_SIZES
+            .into_iter()
+            .find(|size| message.len() + 2 <= *size)
+            .ok_or(FrameError::Long)?;
+        let mut padded = Vec::with_capacity(size + 16);
+        padded.extend((message.len() as u16).to_be_bytes());
+        padded.extend_from_slice(message);
+        padded.resize(size, 0);
+        let salt: [u8; SALT_BYTES] = random()?;
+        let sealed = encrypt(&self.keys.cipher(b"frame", &frame_info(time, &salt))?, padded)?;
+        let seal = Seal { time, salt: &salt, sealed: &sealed, keep };
+        let signature = self.sign(&seal.signed(&self.topic))?;
+        Ok(seal.encode(&self.topic, signature))
+    }
+
+    /// Decrypts a verified frame.
+    ///
+    /// # Errors
+    /// A member made it wrong.
+    pub(super) fn open(&self, frame: Frame) -> Result<Vec<u8>, FrameError> {
+        let key = self.keys.cipher(b"frame", &frame_info(frame.time(), frame.salt()))?;
+        let padded = decrypt(&key, frame.into_sealed())?;
+        let (length, rest) = padded.split_first_chunk().ok_or(FrameError::Sealed)?;
+        let message = rest.get(..u16::from_be_bytes(*length).into()).ok_or(FrameError::Sealed)?;
+        Ok(message.to_vec())
+    }
+
+    /// Encrypts the state of the room. `sender` is used for nothing else.
+    pub(super) fn seal_state(&self, sender: &[u8], state: Vec<u8>) -> Result<Vec<u8>, FrameError> {
+        encrypt(&self.keys.cipher(b"state", sender)?, state)
+    }
+
+    pub(super) fn open_state(&self, sender: &[u8], sealed: &[u8]) -> Result<Vec<u8>, FrameError> {
+        decrypt(&self.keys.cipher(b"state", sender)?, sealed.to_vec())
+    }
+}
+
+/// The topic whose frames a public key verifies.
+pub(super) fn topic_of(public: &[u8; 32]) -> Result<Room, FrameError> {
+    base64::encode_url(public).parse().map_err(|_| FrameError::Key)
+}
+
+/// Each frame has a key of its own.
+fn frame_info(time: Timestamp, salt: &[u8]) -> Vec<u8> {
+    [&time.bits().to_be_bytes(), salt].concat()
+}
+
+/// Without the key.
+impl fmt::Debug for Epoch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Epoch").field("topic", &self.topic).finish_non_exhaustive()
+    }
+}

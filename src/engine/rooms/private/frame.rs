@@ -1,0 +1,223 @@
+//! The frame: the part of a private room's message that any peer can see.
+//!
+//! ```proto
+//! message Frame {
+//!   fixed64 time      = 1;   // as in the envelope inside
+//!   bytes   salt      = 2;   // 16 random bytes
+//!   bytes   sealed    = 3;   // ChaCha20-Poly1305 of the length, the envelope, and zeros up to one of five sizes
+//!   bytes   signature = 4;   // Ed25519 by the epoch's key, over "warren-frame:", the topic and the fields before it
+//!   fixed32 epoch     = 5;   // the first 4 bytes of that key, so that members find the right one of several
+//!   bool    keep      = 6;   // it is worth keeping, unlike announcements
+//! }
+//! ```
+//! As an envelope it has exactly one valid encoding. Pure.
+
+use libp2p::identity::{PublicKey, SigningError, ed25519};
+use prost::Message as _;
+
+use crate::{
+    base::{
+        base64, limits,
+        model::{Room, Timestamp},
+    },
+    engine::rooms::weak_key,
+};
+
+pub(super) const SALT_BYTES: usize = 16;
+
+const SIGNATURE_BYTES: usize = 64;
+
+/// A frame. Each function says whether its signature must have been checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Frame(Wire);
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct Wire {
+    #[prost(fixed64, tag = "1")]
+    time: u64,
+    #[prost(bytes = "vec", tag = "2")]
+    salt: Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    sealed: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    signature: Vec<u8>,
+    #[prost(fixed32, tag = "5")]
+    epoch: u32,
+    #[prost(bool, tag = "6")]
+    keep: bool,
+}
+
+/// What the signature covers besides the topic.
+pub(super) struct Seal<'a> {
+    pub(super) time: Timestamp,
+    pub(super) salt: &'a [u8],
+    pub(super) sealed: &'a [u8],
+    pub(super) keep: bool,
+}
+
+impl Seal<'_> {
+    pub(super) fn signed(&self, topic: &Room) -> Vec<u8> {
+        let Seal { time, salt, sealed, keep } = self;
+        let topic = topic.as_str().as_bytes();
+        [b"warren-frame:", topic, &time.bits().to_be_bytes(), salt, sealed, &[u8::from(*keep)]].concat()
+    }
+
+    /// The frame with a signature.
+    pub(super) fn encode(self, topic: &Room, signature: Vec<u8>) -> Vec<u8> {
+        let Seal { time, salt, sealed, keep } = self;
+        let (time, salt, sealed) = (time.bits(), salt.to_vec(), sealed.to_vec());
+        Wire { time, salt, sealed, signature, epoch: epoch_of(topic), keep }.encode_to_vec()
+    }
+}
+
+/// Why data is no frame of a room, or cannot be made one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FrameError {
+    #[error("it is no frame of a private room")]
+    Malformed,
+    #[error("no member has signed it")]
+    Forged,
+    #[error("a member has sealed it wrong")]
+    Sealed,
+    #[error("it has more than {} bytes", limits::FRAME_MESSAGE_BYTES - 2)]
+    Long,
+    #[error("the system has no random numbers")]
+    Random,
+    #[error("the key is unusable")]
+    Key,
+    #[error("it has a key that this node does not know")]
+    Unknown,
+    #[error("this node keeps the room, and cannot read it")]
+    Keeper,
+}
+
+impl From<SigningError> for FrameError {
+    fn from(_: SigningError) -> Self {
+        FrameError::Key
+    }
+}
+
+impl Frame {
+    /// Decodes a frame that anybody may have made.
+    ///
+    /// # Errors
+    /// [`FrameError::Malformed`].
+    pub fn read(data: &[u8]) -> Result<Self, FrameError> {
+        let wire = Wire::decode(data).map_err(|_| FrameError::Malformed)?;
+        let is_valid = data.len() <= limits::ENVELOPE_BYTES
+            && wire.salt.len() == SALT_BYTES
+            && wire.signature.len() == SIGNATURE_BYTES
+            && wire.encode_to_vec() == data;
+        if !is_valid {
+            return Err(FrameError::Malformed);
+        }
+        Ok(Frame(wire))
+    }
+
+    /// Whether it says that it belongs to a topic.
+    pub fn is_for(&self, topic: &Room) -> bool {
+        self.0.epoch == epoch_of(topic)
+    }
+
+    /// Checks that a member made it for a topic, which needs no secret.
+    ///
+    /// # Errors
+    /// [`FrameError::Forged`].
+    pub fn verify(self, topic: &Room) -> Result<Self, FrameError> {
+        let key = public_key(topic).ok_or(FrameError::Key)?;
+        let Wire { salt, sealed, keep, .. } = &self.0;
+        let signed = Seal { time: self.time(), salt, sealed, keep: *keep }.signed(topic);
+        if !self.is_for(topic) || !key.verify(&signed, &self.0.signature) {
+            return Err(FrameError::Forged);
+        }
+        Ok(self)
+    }
+
+    /// Whether keepers keep it.
+    pub fn is_kept(&self) -> bool {
+        self.0.keep
+    }
+
+    pub fn time(&self) -> Timestamp {
+        Timestamp::from_bits(self.0.time)
+    }
+
+    pub(super) fn salt(&self) -> &[u8] {
+        &self.0.salt
+    }
+
+    pub(super) fn into_sealed(self) -> Vec<u8> {
+        self.0.sealed
+    }
+}
+
+/// The key that a topic names.
+pub(super) fn public_key(topic: &Room) -> Option<PublicKey> {
+    verifier(&base64::decode_url(topic.as_str())?)
+}
+
+/// The Ed25519 key with these bytes, unless it proves nothing.
+pub(super) fn verifier(bytes: &[u8]) -> Option<PublicKey> {
+    let key = PublicKey::from(ed25519::PublicKey::try_from_bytes(bytes).ok()?);
+    (!weak_key::is_weak(&key)).then_some(key)
+}
+
+fn epoch_of(topic: &Room) -> u32 {
+    let bytes = base64::decode_url(topic.as_str()).unwrap_or_default();
+    bytes.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::{super::epoch::Epoch, *};
+
+    const TIME: Timestamp = Timestamp::from_ms(1_790_000_000_000);
+
+    fn epoch(seed: u8) -> Epoch {
+        Epoch::new(&[seed; 32]).expect("a key")
+    }
+
+    #[test]
+    fn members_read_and_others_only_verify() {
+        let (own, other) = (epoch(1), epoch(2));
+        let data = own.seal(TIME, true, b"an envelope").expect("seals");
+        let frame = Frame::read(&data).expect("valid").verify(own.topic()).expect("a member made it");
+        assert_eq!((frame.time(), own.open(frame.clone())), (TIME, Ok(b"an envelope".to_vec())));
+        assert_eq!(other.open(frame.clone()), Err(FrameError::Sealed));
+        assert_eq!(frame.clone().verify(other.topic()), Err(FrameError::Forged));
+        assert_eq!(own.topic().as_str().len(), 43);
+        assert_eq!(frame.verify(&"den".parse().expect("a room")), Err(FrameError::Key));
+    }
+
+    #[test]
+    fn short_messages_look_the_same() {
+        let own = epoch(1);
+        let size = |length| own.seal(TIME, true, &vec![7; length]).expect("seals").len();
+        assert_eq!(size(0), size(400));
+        let longest = limits::FRAME_MESSAGE_BYTES - 2;
+        assert!(size(longest) <= limits::ENVELOPE_BYTES, "{}", size(longest));
+        assert_eq!(own.seal(TIME, true, &vec![7; longest + 1]), Err(FrameError::Long));
+        assert_ne!(own.seal(TIME, true, b"x"), own.seal(TIME, true, b"x"));
+    }
+
+    proptest! {
+        #[test]
+        fn any_message_opens(message in proptest::collection::vec(any::<u8>(), 0..5000), bits: u64) {
+            let (own, time) = (epoch(3), Timestamp::from_bits(bits));
+            let data = own.seal(time, true, &message).expect("seals");
+            let frame = Frame::read(&data).and_then(|frame| frame.verify(own.topic())).expect("valid");
+            prop_assert_eq!(own.open(frame), Ok(message));
+        }
+
+        #[test]
+        fn a_flipped_bit_is_found(bit: proptest::sample::Index) {
+            let own = epoch(1);
+            let mut data = own.seal(TIME, true, b"hi").expect("seals");
+            let bit = bit.index(data.len() * 8);
+            data[bit / 8] ^= 1 << (bit % 8);
+            prop_assert!(Frame::read(&data).and_then(|frame| frame.verify(own.topic())).is_err());
+        }
+    }
+}

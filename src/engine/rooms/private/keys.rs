@@ -1,0 +1,127 @@
+//! Keys that follow from secrets.
+
+use hkdf::Hkdf;
+use libp2p::{PeerId, identity::Keypair};
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use sha2::Sha256;
+use x25519_dalek::{PublicKey, StaticSecret};
+use zeroize::Zeroizing;
+
+use super::FrameError;
+use crate::base::{identity::public_ed25519, model::invitation::secret::RoomId};
+
+const KEY_BYTES: usize = 32;
+
+/// What other keys follow from, or an Ed25519 or X25519 secret.
+pub(crate) type KeyBytes = [u8; KEY_BYTES];
+
+/// Derives keys from a secret.
+pub(crate) struct Derivation(Hkdf<Sha256>);
+
+impl Derivation {
+    /// `purpose`: keys for other purposes are others.
+    pub(crate) fn new(purpose: &[u8], secret: &[u8]) -> Self {
+        Derivation(Hkdf::new(Some(purpose), secret))
+    }
+
+    pub(crate) fn secret(&self, what: &[u8], of: &[u8]) -> Result<Zeroizing<KeyBytes>, FrameError> {
+        self.bytes(&[what, of])
+    }
+
+    pub(super) fn bytes<const BYTES: usize>(
+        &self,
+        info: &[&[u8]],
+    ) -> Result<Zeroizing<[u8; BYTES]>, FrameError> {
+        let mut derived = Zeroizing::new([0; BYTES]);
+        self.0.expand_multi_info(info, &mut *derived).map_err(|_| FrameError::Key)?;
+        Ok(derived)
+    }
+
+    /// A key that encrypts one message, so its nonce need not differ: see [`nonce`].
+    pub(crate) fn cipher(&self, what: &[u8], of: &[u8]) -> Result<LessSafeKey, FrameError> {
+        cipher(&*self.secret(what, of)?)
+    }
+
+    pub(super) fn signer(&self) -> Result<Keypair, FrameError> {
+        signer(*self.secret(b"sign", &[])?)
+    }
+}
+
+/// The Ed25519 key pair of a secret.
+pub(crate) fn signer(secret: KeyBytes) -> Result<Keypair, FrameError> {
+    Keypair::ed25519_from_bytes(secret).map_err(|_| FrameError::Key)
+}
+
+/// The 32 bytes of an Ed25519 public key.
+pub(crate) fn public(key: &Keypair) -> Result<[u8; 32], FrameError> {
+    public_ed25519(key).ok_or(FrameError::Key)
+}
+
+pub(super) fn cipher(key: &KeyBytes) -> Result<LessSafeKey, FrameError> {
+    Ok(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).map_err(|_| FrameError::Key)?))
+}
+
+/// The nonce of a key that is used once.
+pub(crate) fn nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; 12])
+}
+
+/// Encrypts with a key that is used once.
+pub(super) fn encrypt(key: &LessSafeKey, mut bytes: Vec<u8>) -> Result<Vec<u8>, FrameError> {
+    key.seal_in_place_append_tag(nonce(), Aad::empty(), &mut bytes).map_err(|_| FrameError::Long)?;
+    Ok(bytes)
+}
+
+/// # Errors
+/// [`FrameError::Sealed`]: another key encrypted it.
+pub(super) fn decrypt(key: &LessSafeKey, mut bytes: Vec<u8>) -> Result<Vec<u8>, FrameError> {
+    let length = key.open_in_place(nonce(), Aad::empty(), &mut bytes).map_err(|_| FrameError::Sealed)?.len();
+    bytes.truncate(length);
+    Ok(bytes)
+}
+
+/// # Errors
+/// The system has no random numbers.
+pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], FrameError> {
+    crate::base::random::bytes().map_err(|_| FrameError::Random)
+}
+
+/// The X25519 public key of a secret.
+pub(super) fn public_x25519(secret: &KeyBytes) -> [u8; 32] {
+    PublicKey::from(&StaticSecret::from(*secret)).to_bytes()
+}
+
+/// What both owners of two X25519 keys know. `None`: a public key of small order gives the same for every secret key.
+pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<Zeroizing<KeyBytes>> {
+    let shared = StaticSecret::from(*secret).diffie_hellman(&PublicKey::from(*public));
+    shared.was_contributory().then(|| shared.to_bytes().into())
+}
+
+/// The keys of an invitation, a keeper, or a member: one to sign, and one to which others seal.
+pub(super) struct Party {
+    pub(super) signer: Keypair,
+    pub(super) seal: Zeroizing<KeyBytes>,
+}
+
+impl Party {
+    pub(super) fn new(seed: &[u8]) -> Result<Self, FrameError> {
+        let keys = Derivation::new(b"warren-party", seed);
+        Ok(Party { signer: keys.signer()?, seal: keys.secret(b"seal", &[])? })
+    }
+
+    /// Those of a peer in one room. They need no file of their own.
+    pub(super) fn of_member(identity: &Identity, room: &RoomId) -> Result<Self, FrameError> {
+        let secret = crate::base::identity::encode(&identity.key).ok_or(FrameError::Key)?;
+        Self::new(&Zeroizing::new([b"member:", &room[..], &secret].concat()))
+    }
+
+    pub(super) fn seal_key(&self) -> [u8; 32] {
+        public_x25519(&self.seal)
+    }
+}
+
+/// This node.
+pub struct Identity {
+    pub key: Keypair,
+    pub peer: PeerId,
+}

@@ -1,0 +1,112 @@
+//! What a node keeps of one private room.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use super::{Access, notice::Revision, stored::StoredRoom};
+use crate::base::model::{Role, Room, Secret, invitation::secret::RoomId};
+
+/// A private room under its local name.
+pub(super) struct Known {
+    pub(super) entrance: Entrance,
+    /// This node is in it now.
+    pub(super) is_joined: bool,
+    /// This node, an owner, has tried to get rid of it: it has left it twice, or to another owner. The key stays, since
+    /// nothing could bring it back.
+    pub(super) is_given_up: bool,
+    /// A peer has proven that the key is the present one, since this node is there.
+    pub(super) is_confirmed: bool,
+    /// The same, but others that were asked may know a later one: until then.
+    pub(super) settled: Option<Instant>,
+}
+
+pub(super) enum Entrance {
+    Open(Box<Access>),
+    /// No notice has opened it yet, or this node is no longer a member.
+    Closed(Lock),
+}
+
+/// A room that this node cannot read.
+pub(super) struct Lock {
+    pub(super) secret: Secret,
+    /// The latest notice that does not open it.
+    pub(super) refused: Revision,
+    /// What the file has for a room that this identity cannot open. Another identity may, so it is written back
+    /// unchanged until the user leaves the room or takes a new invitation under its name.
+    pub(super) unread: Option<Box<StoredRoom>>,
+}
+
+impl Lock {
+    pub(super) fn new(secret: Secret, refused: Revision) -> Self {
+        Lock { secret, refused, unread: None }
+    }
+
+    /// Of a room of which nothing is known but its name.
+    pub(super) fn lost(stored: StoredRoom) -> Self {
+        let secret = Secret::new(Role::Member, 0, [0; 16], [0; 16], &[]);
+        Lock { secret, refused: Revision { time: 1, ..Revision::default() }, unread: Some(Box::new(stored)) }
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.secret.room == [0; 16]
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        self.refused != Revision::default()
+    }
+
+    /// Why it is closed, for people.
+    pub(super) fn why(&self, name: &Room) -> String {
+        // The invitation of a member that was listed is not kept.
+        if self.is_lost() {
+            return format!(
+                "'{name}' is a private room of another identity than this node has; use the node that has that identity.key, or restore the file"
+            );
+        }
+        let why = match self.secret.issued {
+            0 => format!("this node is not a member of the private room '{name}' any more"),
+            _ => format!("the invitation to '{name}' was revoked or has expired"),
+        };
+        why + "; ask for a new invitation, or leave the room to forget it"
+    }
+}
+
+impl Known {
+    pub(super) fn new(entrance: Entrance) -> Self {
+        Known { entrance, is_joined: false, is_given_up: false, is_confirmed: false, settled: None }
+    }
+
+    pub(super) fn into_access(self) -> Option<Access> {
+        match self.entrance {
+            Entrance::Open(access) => Some(*access),
+            Entrance::Closed(_) => None,
+        }
+    }
+
+    pub(super) fn access(&self) -> Option<&Access> {
+        match &self.entrance {
+            Entrance::Open(access) => Some(access),
+            Entrance::Closed(_) => None,
+        }
+    }
+
+    /// Whether this node knows that a peer is a member.
+    pub(super) fn lists(&self, peer: &PeerId) -> bool {
+        self.access().is_some_and(|access| access.lists(peer))
+    }
+
+    pub(super) fn id(&self) -> &RoomId {
+        match &self.entrance {
+            Entrance::Open(access) => access.id(),
+            Entrance::Closed(lock) => &lock.secret.room,
+        }
+    }
+
+    pub(super) fn revision(&self) -> &Revision {
+        match &self.entrance {
+            Entrance::Open(access) => access.revision(),
+            Entrance::Closed(lock) => &lock.refused,
+        }
+    }
+}

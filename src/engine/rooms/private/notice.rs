@@ -1,0 +1,390 @@
+//! The state of a private room: signed by an owner, handed on by anybody, and read by members only.
+//!
+//! ```proto
+//! message Notice {
+//!   bytes   room      = 1;  // 16 random bytes
+//!   uint32  epoch     = 2;  // of two notices the one with the later epoch counts, then the later one, then
+//!   fixed64 time      = 3;  // the greater `sender`
+//!   bytes   owner     = 4;  // the owners' Ed25519 public key
+//!   bytes   sender    = 5;  // an X25519 public key for this notice only
+//!   bytes   boxes     = 6;  // 56 bytes for each that may read, with the key of the epoch, or keep, with its topic
+//!   bytes   sealed    = 7;  // a State, ChaCha20-Poly1305
+//!   bytes   signature = 8;  // by the owners' key, over "warren-notice:" and the encoding without it
+//! }
+//! message State {
+//!   string  name        = 1;
+//!   repeated Member     members     = 2;  // also removed ones, for 90 days
+//!   repeated Invitation invitations = 3;  // also closed ones
+//!   repeated bytes      past        = 4;  // the secrets of earlier epochs, the latest first
+//!   bytes   sender      = 5;  // as above, for the boxes of owners, which have the secret of the owners' key
+//!   bytes   boxes       = 6;
+//!   fixed64 forgotten   = 7;  // the latest change among removed and closed entries that are no longer listed
+//! }
+//! ```
+//! Pure.
+
+use libp2p::PeerId;
+use prost::Message as _;
+
+use super::{
+    FrameError,
+    boxes::{self, BOX_BYTES, BoxContent, Recipient},
+    epoch::Epoch,
+    frame::verifier,
+    keys::{KeyBytes, public, public_x25519, random, signer},
+};
+use crate::base::{
+    base64, limits,
+    model::{Role, Timestamp, invitation::secret::RoomId},
+};
+
+const DOMAIN: &[u8] = b"warren-notice:";
+
+/// Dummy boxes are added until their number is a multiple of this: it says little of the number of members.
+const BOXES: usize = 8;
+
+/// A notice whose signature was checked.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Notice {
+    #[prost(bytes = "vec", tag = "1")]
+    room: Vec<u8>,
+    #[prost(uint32, tag = "2")]
+    epoch: u32,
+    #[prost(fixed64, tag = "3")]
+    time: u64,
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) owner: Vec<u8>,
+    #[prost(bytes = "vec", tag = "5")]
+    sender: Vec<u8>,
+    #[prost(bytes = "vec", tag = "6")]
+    boxes: Vec<u8>,
+    #[prost(bytes = "vec", tag = "7")]
+    sealed: Vec<u8>,
+    #[prost(bytes = "vec", tag = "8")]
+    signature: Vec<u8>,
+}
+
+/// Of two states, the entries that were changed later count: owners merge what they did at the same time.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct State {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) members: Vec<Member>,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) invitations: Vec<Invited>,
+    #[prost(bytes = "vec", repeated, tag = "4")]
+    pub(super) past: Vec<Vec<u8>>,
+    #[prost(bytes = "vec", tag = "5")]
+    pub(super) sender: Vec<u8>,
+    #[prost(bytes = "vec", tag = "6")]
+    pub(super) boxes: Vec<u8>,
+    #[prost(fixed64, tag = "7")]
+    pub(super) forgotten: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Member {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) peer: Vec<u8>,
+    /// The X25519 public key to which others seal.
+    #[prost(bytes = "vec", tag = "2")]
+    pub(super) seal: Vec<u8>,
+    /// The beginning of the signing key of the invitation that admitted it.
+    #[prost(fixed32, tag = "3")]
+    pub(super) via: u32,
+    #[prost(bool, tag = "4")]
+    pub(super) is_owner: bool,
+    /// When an owner added or removed it.
+    #[prost(fixed64, tag = "5")]
+    pub(super) changed: u64,
+    #[prost(bool, tag = "6")]
+    pub(super) is_removed: bool,
+}
+
+/// An invitation that admits, or a keeper.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Invited {
+    /// Its Ed25519 public key.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) sign: Vec<u8>,
+    /// Its X25519 public key.
+    #[prost(bytes = "vec", tag = "2")]
+    pub(super) seal: Vec<u8>,
+    /// In seconds since 1970. 0: never.
+    #[prost(fixed32, tag = "3")]
+    pub(super) expires: u32,
+    #[prost(uint32, tag = "4")]
+    pub(super) role: u32,
+    /// As a member's.
+    #[prost(fixed64, tag = "5")]
+    pub(super) changed: u64,
+    /// It admits no more peers.
+    #[prost(bool, tag = "6")]
+    pub(super) is_closed: bool,
+}
+
+/// Which notice is the newest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Revision {
+    pub(super) epoch: u32,
+    pub(super) time: u64,
+    pub(super) sender: Vec<u8>,
+}
+
+/// What an owner makes a notice of.
+pub(super) struct Draft<'a> {
+    pub(super) room: &'a RoomId,
+    pub(super) epoch: u32,
+    pub(super) time: Timestamp,
+    pub(super) secret: &'a KeyBytes,
+    pub(super) owner: &'a KeyBytes,
+    pub(super) state: State,
+}
+
+impl Notice {
+    /// Decodes a notice and checks its signature. `None`: no owner made it.
+    pub(super) fn read(data: &[u8]) -> Option<Self> {
+        let notice = Notice::decode(data).ok().filter(|_| data.len() <= limits::NOTICE_BYTES)?;
+        // Otherwise a peer that forwards it could make another one of it.
+        let is_valid = notice.encode_to_vec() == data && notice.boxes.len().is_multiple_of(BOX_BYTES);
+        let unsigned = Notice { signature: Vec::new(), ..notice.clone() };
+        let signed = [DOMAIN, &unsigned.encode_to_vec()].concat();
+        (is_valid && verifier(&notice.owner)?.verify(&signed, &notice.signature)).then_some(notice)
+    }
+
+    pub(super) fn room(&self) -> Option<RoomId> {
+        self.room.as_slice().try_into().ok()
+    }
+
+    pub(super) fn revision(&self) -> Revision {
+        Revision { epoch: self.epoch, time: self.time, sender: self.sender.clone() }
+    }
+
+    /// What the box of a party has: the secret of the epoch, or for a keeper its topic.
+    pub(super) fn open(&self, content: BoxContent, party: &KeyBytes) -> Option<KeyBytes> {
+        open(content, &self.boxes, &self.sender, party)
+    }
+
+    pub(super) fn state(&self, epoch: &Epoch) -> Option<State> {
+        State::decode(&*epoch.open_state(&self.sender, &self.sealed).ok()?).ok()
+    }
+}
+
+impl Draft<'_> {
+    /// The notice, encoded and signed.
+    pub(super) fn issue(self) -> Result<Vec<u8>, FrameError> {
+        let Draft { room, epoch: number, time, secret, owner, mut state } = self;
+        let (epoch, owner_key) = (Epoch::new(secret)?, signer(*owner)?);
+        let [sender, owner_sender]: [KeyBytes; 2] = [random()?, random()?];
+        let topic = base64::decode_url(epoch.topic().as_str()).and_then(|bytes| bytes.try_into().ok());
+        let mut all = [
+            boxes::seal(BoxContent::Epoch, secret, &sender, &recipients(state.readers())),
+            boxes::seal(
+                BoxContent::Topic,
+                &topic.ok_or(FrameError::Key)?,
+                &sender,
+                &recipients(state.keepers()),
+            ),
+        ]
+        .concat();
+        while !all.len().is_multiple_of(BOXES) {
+            all.push(random()?);
+        }
+        // Their tags are random, and so is this order.
+        all.sort_unstable();
+        let owners = recipients(state.owners());
+        state.boxes = boxes::seal(BoxContent::Owner, owner, &owner_sender, &owners).concat();
+        state.sender = public_x25519(&owner_sender).to_vec();
+        let sender = public_x25519(&sender);
+        let mut notice = Notice {
+            room: room.to_vec(),
+            epoch: number,
+            time: time.bits(),
+            owner: public(&owner_key)?.to_vec(),
+            sender: sender.to_vec(),
+            boxes: all.concat(),
+            sealed: epoch.seal_state(&sender, state.encode_to_vec())?,
+            signature: Vec::new(),
+        };
+        notice.signature = owner_key.sign(&[DOMAIN, &notice.encode_to_vec()].concat())?;
+        Ok(notice.encode_to_vec())
+    }
+}
+
+impl State {
+    /// The secret of the owners' key, if a party is one.
+    pub(super) fn owner_secret(&self, party: &KeyBytes) -> Option<KeyBytes> {
+        open(BoxContent::Owner, &self.boxes, &self.sender, party)
+    }
+
+    pub(super) fn member(&self, peer: &PeerId) -> Option<&Member> {
+        let bytes = peer.to_bytes();
+        self.members.iter().find(|member| member.peer == bytes)
+    }
+
+    /// All members but those that were removed.
+    pub(super) fn all_present(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| !member.is_removed)
+    }
+
+    /// The entry of a peer, unless it was removed.
+    pub(super) fn present(&self, peer: &PeerId) -> Option<&Member> {
+        self.member(peer).filter(|member| !member.is_removed)
+    }
+
+    pub(super) fn open_invitations(&self) -> impl Iterator<Item = &Invited> {
+        self.invitations.iter().filter(|invited| !invited.is_closed)
+    }
+
+    /// The keys of all that may read.
+    pub(super) fn readers(&self) -> impl Iterator<Item = &Vec<u8>> {
+        let members = self.all_present().map(|member| &member.seal);
+        let invited = self.open_invitations().filter(|invited| !invited.is(Role::Keeper));
+        members.chain(invited.map(|invited| &invited.seal))
+    }
+
+    fn keepers(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.open_invitations().filter(|invited| invited.is(Role::Keeper)).map(|invited| &invited.seal)
+    }
+
+    fn owners(&self) -> impl Iterator<Item = &Vec<u8>> {
+        let members = self.all_present().filter(|member| member.is_owner);
+        let invited = self.open_invitations().filter(|invited| invited.is(Role::Owner));
+        members.map(|member| &member.seal).chain(invited.map(|invited| &invited.seal))
+    }
+
+    /// Whether all that may read or keep the room by this state still may by a later one.
+    pub(super) fn is_within(&self, later: &State) -> bool {
+        self.readers().all(|key| later.readers().any(|other| other == key))
+            && self.keepers().all(|key| later.keepers().any(|other| other == key))
+    }
+
+    /// Whether both say the same of members and invitations.
+    pub(super) fn is_like(&self, other: &State) -> bool {
+        let members = |state: &State| -> Vec<(Vec<u8>, Vec<u8>, bool, bool)> {
+            let entry = |member: &Member| {
+                (member.peer.clone(), member.seal.clone(), member.is_owner, member.is_removed)
+            };
+            state.members.iter().map(entry).collect()
+        };
+        let invitations = |state: &State| -> Vec<(Vec<u8>, bool)> {
+            state.invitations.iter().map(|invited| (invited.sign.clone(), invited.is_closed)).collect()
+        };
+        members(self) == members(other) && invitations(self) == invitations(other)
+    }
+
+    /// The same with the entries of another state that were changed later.
+    pub(super) fn with(&self, other: &State) -> State {
+        let mut merged = self.clone();
+        merged.merge(other);
+        merged
+    }
+
+    /// Takes over the entries that were changed later.
+    pub(super) fn merge(&mut self, other: &State) {
+        // Where an old entry is missing, its removal is forgotten.
+        let forgotten = self.forgotten;
+        for member in other.members.iter().filter(|member| member.changed > forgotten) {
+            self.set_member(member.clone());
+        }
+        for invited in other.invitations.iter().filter(|invited| invited.changed > forgotten) {
+            self.set_invitation(invited.clone());
+        }
+        // One owner listed a peer by an invitation that another one had closed before.
+        let closed: Vec<(u32, u64)> = self
+            .invitations
+            .iter()
+            .filter(|invited| invited.is_closed)
+            .map(|invited| (invited.number(), invited.changed))
+            .collect();
+        self.members.retain(|member| {
+            let is_late = |(via, changed): &(u32, u64)| *via == member.via && *changed < member.changed;
+            member.is_removed || !closed.iter().any(is_late)
+        });
+    }
+
+    /// Closes what has expired. `now`: in seconds since 1970. `changed`: the time of the change.
+    pub(super) fn expire(&mut self, now: u32, changed: u64) {
+        let has_expired = |invited: &&mut Invited| !invited.is_closed && invited.has_expired(now);
+        for invited in self.invitations.iter_mut().filter(has_expired) {
+            (invited.is_closed, invited.changed) = (true, changed);
+        }
+    }
+
+    pub(super) fn set_member(&mut self, new: Member) {
+        match self.members.binary_search_by(|member| member.peer.cmp(&new.peer)) {
+            Ok(at) if self.members[at].changed < new.changed => self.members[at] = new,
+            Ok(_) => {}
+            Err(at) => self.members.insert(at, new),
+        }
+    }
+
+    pub(super) fn set_invitation(&mut self, new: Invited) {
+        match self.invitations.binary_search_by(|invited| invited.sign.cmp(&new.sign)) {
+            Ok(at) if self.invitations[at].changed < new.changed => self.invitations[at] = new,
+            Ok(_) => {}
+            Err(at) => self.invitations.insert(at, new),
+        }
+    }
+
+    /// Forgets removed members and closed invitations, when they are old or too many.
+    pub(super) fn forget(&mut self, before: u64) {
+        let removed = |state: &State| -> Vec<u64> {
+            state.members.iter().filter(|member| member.is_removed).map(|member| member.changed).collect()
+        };
+        let closed = |state: &State| -> Vec<u64> {
+            let closed = state.invitations.iter().filter(|invited| invited.is_closed);
+            closed.map(|invited| invited.changed).collect()
+        };
+        loop {
+            let (removed, closed) = (removed(self), closed(self));
+            let has_many_members = removed.len() > limits::PRIVATE_REMOVED;
+            let has_many_invitations = self.invitations.len() > limits::PRIVATE_INVITATIONS;
+            let oldest = match (has_many_members, has_many_invitations) {
+                (true, _) => removed.iter().min(),
+                (_, true) => closed.iter().min(),
+                _ => removed.iter().chain(&closed).min().filter(|oldest| **oldest <= before),
+            };
+            let Some(oldest) = oldest.copied() else { return };
+            self.forgotten = self.forgotten.max(oldest);
+            self.members.retain(|member| !member.is_removed || member.changed > oldest);
+            self.invitations.retain(|invited| !invited.is_closed || invited.changed > oldest);
+        }
+    }
+
+    /// Earlier epochs, the latest first.
+    pub(super) fn past(&self) -> Vec<Epoch> {
+        let secrets = self.past.iter().take(limits::PRIVATE_EPOCHS);
+        secrets.filter_map(|secret| Epoch::new(&secret.as_slice().try_into().ok()?).ok()).collect()
+    }
+}
+
+impl Invited {
+    pub(super) fn is(&self, role: Role) -> bool {
+        self.role == role as u32
+    }
+
+    /// `now`: in seconds since 1970.
+    pub(super) fn has_expired(&self, now: u32) -> bool {
+        self.expires != 0 && self.expires <= now
+    }
+
+    /// A number to recognise an invitation by.
+    pub(super) fn number(&self) -> u32 {
+        number(&self.sign)
+    }
+}
+
+/// The beginning of a public key.
+pub(super) fn number(key: &[u8]) -> u32 {
+    key.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))
+}
+
+fn open(content: BoxContent, boxes: &[u8], sender: &[u8], party: &KeyBytes) -> Option<KeyBytes> {
+    boxes::open(content, boxes.as_chunks().0, &sender.try_into().ok()?, party)
+}
+
+fn recipients<'a>(keys: impl Iterator<Item = &'a Vec<u8>>) -> Vec<Recipient> {
+    keys.filter_map(|key| key.as_slice().try_into().ok()).collect()
+}

@@ -1,0 +1,237 @@
+//! The protocol by which peers hand on notices.
+
+use std::{io, sync::Arc, time::Instant};
+
+use futures::{AsyncReadExt, AsyncWriteExt};
+use libp2p::{PeerId, Stream, StreamProtocol};
+use sha2::{Digest, Sha256};
+
+use super::PrivateRooms;
+use crate::{
+    base::{
+        features, limits,
+        model::{Room, invitation::secret::RoomId},
+        rate_limit::Rate,
+        timeout::io_timeout,
+    },
+    engine::rooms::private::{Access, keys::random, known::Known, notice::Revision},
+    net::protocols::{Caller, StreamEvent, frame},
+};
+
+pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
+
+/// Bytes of a message with two notices.
+const ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + 512;
+
+/// Questions of one peer.
+const PACE: Rate = Rate { burst: limits::NOTICE_BURST, interval: limits::NOTICE_PACE };
+
+/// An event of the protocol.
+pub type Incoming = StreamEvent<Exchanged>;
+
+/// The result of a task.
+pub enum Exchanged {
+    /// A peer asks.
+    Asked(Caller, Message, Stream),
+    /// A peer has handed on a notice.
+    Pushed(PeerId, RoomId, Message),
+    Answered(NoticeAnswer),
+    Nothing,
+}
+
+/// What a peer has answered.
+pub struct NoticeAnswer {
+    peer: PeerId,
+    room: Room,
+    result: io::Result<Message>,
+}
+
+/// The caller's side of one exchange.
+pub(super) struct Question {
+    pub(super) peer: PeerId,
+    pub(super) room: Room,
+    pub(super) ask: Message,
+    /// What only a peer that knows the room can answer.
+    expected: Vec<u8>,
+    /// `None`: the room is closed.
+    notice: Option<Arc<[u8]>>,
+}
+
+/// The other side.
+pub(super) struct Reply {
+    pub(super) room: RoomId,
+    pub(super) answer: Message,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Message {
+    #[prost(bytes = "vec", tag = "1")]
+    salt: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    room: Vec<u8>,
+    #[prost(uint32, tag = "3")]
+    epoch: u32,
+    #[prost(fixed64, tag = "4")]
+    time: u64,
+    #[prost(bytes = "vec", tag = "5")]
+    sender: Vec<u8>,
+    #[prost(bytes = "vec", tag = "6")]
+    pub(super) notice: Vec<u8>,
+    #[prost(bytes = "vec", tag = "7")]
+    pub(super) proof: Vec<u8>,
+    /// The sender has a notice that lost against the present one, and owners should know it.
+    #[prost(bool, tag = "8")]
+    has_lost: bool,
+    #[prost(bytes = "vec", tag = "9")]
+    pub(super) lost: Vec<u8>,
+}
+
+impl Message {
+    fn new(Revision { epoch, time, sender }: Revision, room: Vec<u8>, proof: Vec<u8>) -> Self {
+        Message { room, epoch, time, sender, proof, ..Message::default() }
+    }
+
+    fn revision(&self) -> Revision {
+        Revision { epoch: self.epoch, time: self.time, sender: self.sender.clone() }
+    }
+}
+
+/// A peer that knows the room can tell that a message is about it. `role`: that of the sender, so that no peer can send it back.
+fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
+    Sha256::new_with_prefix(role).chain_update(salt).chain_update(room).finalize().to_vec()
+}
+
+impl PrivateRooms {
+    /// `None`: this node has left the room.
+    pub(super) fn question(&self, peer: PeerId, name: &Room) -> Option<Question> {
+        let known = self.rooms.get(name).filter(|known| known.is_joined)?;
+        let (salt, access) = (random::<16>().ok()?, known.access());
+        let proof = access.map(|access| access.pass(&self.own.peer, &peer).proof().to_vec());
+        let room = hash(b"ask", &salt, known.id());
+        let ask = Message {
+            salt: salt.to_vec(),
+            has_lost: access.is_some_and(|access| access.lost().is_some()),
+            ..Message::new(known.revision().clone(), room, proof.unwrap_or_default())
+        };
+        let (expected, notice) = (hash(b"answer", &salt, known.id()), access.map(Access::notice).cloned());
+        Some(Question { peer, room: name.clone(), ask, expected, notice })
+    }
+
+    /// Asks a peer for a newer notice, and hands on a newer one.
+    pub(super) fn ask(&mut self, question: Question) {
+        #[cfg(test)]
+        if let Some(held) = &mut self.held {
+            return held.push(question);
+        }
+        let stream = self.protocol.open(question.peer);
+        self.protocol.spawn(async move {
+            let result = io_timeout(limits::NOTICE_TIMEOUT, question.exchange(stream)).await;
+            Exchanged::Answered(NoticeAnswer { peer: question.peer, room: question.room, result })
+        });
+    }
+
+    /// Handles an event of [`Self::next`].
+    pub(crate) fn on_stream(&mut self, event: Incoming, now: Instant) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
+        match event {
+            StreamEvent::Inbound(caller, mut stream) => {
+                if !self.may_ask(caller.peer, now) {
+                    return;
+                }
+                let read = async move {
+                    let ask = frame::read(&mut stream, limits::NOTICE_ASK_BYTES);
+                    match io_timeout(limits::NOTICE_TIMEOUT, ask).await {
+                        Ok(ask) => Exchanged::Asked(caller, ask, *stream),
+                        Err(_) => Exchanged::Nothing,
+                    }
+                };
+                self.protocol.serve(caller, read, Exchanged::Nothing);
+            }
+            StreamEvent::Done(Exchanged::Asked(caller, ask, stream)) => {
+                self.answer(caller, &ask, stream, now)
+            }
+            StreamEvent::Done(Exchanged::Pushed(peer, id, push)) => {
+                self.on_push(&peer, &id, &push.notice, now)
+            }
+            StreamEvent::Done(Exchanged::Answered(NoticeAnswer { peer, room, result })) => {
+                self.on_answer(&peer, &room, result, now);
+            }
+            StreamEvent::Done(Exchanged::Nothing) => {}
+        }
+    }
+
+    /// Counts a question of a peer, unless it asks too often.
+    pub(super) fn may_ask(&mut self, peer: PeerId, now: Instant) -> bool {
+        PACE.admit_key(&mut self.paces, limits::CONNECTIONS as usize, peer, now)
+    }
+
+    fn answer(&mut self, caller: Caller, ask: &Message, mut stream: Stream, now: Instant) {
+        let Some(Reply { room, answer }) = self.reply(&caller.peer, ask, now) else { return };
+        let is_behind = answer.revision() < ask.revision();
+        let respond = async move {
+            let exchange = async {
+                frame::write(&mut stream, &answer).await?;
+                match is_behind {
+                    true => frame::read(&mut stream, ANSWER_BYTES).await.map(Some),
+                    false => stream.close().await.map(|()| None),
+                }
+            };
+            match io_timeout(limits::NOTICE_TIMEOUT, exchange).await {
+                Ok(Some(push)) => Exchanged::Pushed(caller.peer, room, push),
+                _ => Exchanged::Nothing,
+            }
+        };
+        self.protocol.serve(caller, respond, Exchanged::Nothing);
+    }
+
+    /// Handles a question. `None`: this node is not in that room, or cannot read it.
+    pub(super) fn reply(&mut self, peer: &PeerId, ask: &Message, now: Instant) -> Option<Reply> {
+        let is_it =
+            |(_, known): &(&Room, &Known)| known.is_joined && ask.room == hash(b"ask", &ask.salt, known.id());
+        let (name, known) = self.rooms.iter().find(is_it)?;
+        let (name, access, room) = (name.clone(), known.access()?, *known.id());
+        let proof = access.pass(&self.own.peer, peer).proof().to_vec();
+        let mut answer = Message::new(access.revision().clone(), hash(b"answer", &ask.salt, &room), proof);
+        if ask.revision() < *access.revision() {
+            answer.notice = access.notice().to_vec();
+        }
+        let lost = access.lost().filter(|_| access.is_other_owner(peer));
+        answer.lost = lost.map(|lost| lost.to_vec()).unwrap_or_default();
+        let asks_back = ask.has_lost && access.is_owner();
+        self.on_proof(peer, &name, &ask.proof, now);
+        if asks_back {
+            self.questions.ask(peer, &name);
+        }
+        Some(Reply { room, answer })
+    }
+}
+
+impl Question {
+    /// What the peer gets after its answer: this node's notice, if that is newer.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::UnexpectedEof`], as without an answer: the peer does not know the room.
+    pub(super) fn push_after(&self, answer: &Message) -> io::Result<Option<Message>> {
+        if answer.room != self.expected {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let notice = self.notice.as_ref().filter(|_| answer.revision() < self.ask.revision());
+        Ok(notice.map(|notice| Message { notice: notice.to_vec(), ..Message::default() }))
+    }
+
+    async fn exchange(&self, stream: impl Future<Output = io::Result<Stream>>) -> io::Result<Message> {
+        let mut stream = stream.await?;
+        frame::write(&mut stream, &self.ask).await?;
+        let answer: Message = frame::read(&mut stream, ANSWER_BYTES).await?;
+        if let Some(push) = self.push_after(&answer)? {
+            frame::write(&mut stream, &push).await?;
+            // The peer ends the stream in some way when it has read all. Until then the next question would displace this one.
+            let _ = stream.read(&mut [0]).await;
+        } else {
+            stream.close().await?;
+        }
+        Ok(answer)
+    }
+}

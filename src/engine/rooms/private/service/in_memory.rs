@@ -1,0 +1,85 @@
+//! Exchanges of notices without streams, for tests in virtual time.
+
+use std::{io, time::Instant};
+
+use super::PrivateRooms;
+
+impl PrivateRooms {
+    /// From now on [`Self::poll`] opens no streams: its questions wait for [`Self::exchange_with`].
+    pub(crate) fn stay_in_memory(&mut self) {
+        self.held = Some(Vec::new());
+    }
+
+    /// Does what the streams between two nodes would do, in both directions, for the questions that [`Self::poll`] has begun.
+    /// Returns whether there were any; then both nodes have to be polled again.
+    ///
+    /// Both need [`Self::stay_in_memory`], and [`Self::on_peer`] for the other one. A question does not time out: it waits
+    /// for the next call, and [`Self::on_disconnected`] drops it.
+    pub(crate) fn exchange_with(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
+        self.put_questions(other, now) | other.put_questions(self, now)
+    }
+
+    fn put_questions(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
+        let (caller, peer) = (self.own.peer, other.own.peer);
+        let Some(held) = &mut self.held else { return false };
+        let questions: Vec<_> = held.extract_if(.., |question| question.peer == peer).collect();
+        for question in &questions {
+            let reply = other.may_ask(caller, now).then(|| other.reply(&caller, &question.ask, now));
+            let answer = reply.flatten().ok_or(io::ErrorKind::UnexpectedEof.into()).and_then(|reply| {
+                if let Some(push) = question.push_after(&reply.answer)? {
+                    other.on_push(&caller, &reply.room, &push.notice, now);
+                }
+                Ok(reply.answer)
+            });
+            self.on_answer(&peer, &question.room, answer, now);
+        }
+        !questions.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, time::Duration};
+
+    use libp2p::identity::Keypair;
+
+    use super::*;
+    use crate::{
+        base::{
+            limits,
+            model::{Role, Room, Timestamp},
+        },
+        engine::rooms::Settings,
+        net::protocols::{Streams, streams::Behaviour},
+    };
+
+    fn node() -> PrivateRooms {
+        let streams = Streams::new(Behaviour::default().control(), Arc::default());
+        let mut node =
+            PrivateRooms::from_settings(&Settings::in_memory(0), &Keypair::generate_ed25519(), &streams);
+        node.stay_in_memory();
+        node
+    }
+
+    #[test]
+    fn all_the_rooms_that_a_node_may_join_are_confirmed_within_two_seconds() {
+        let (mut owner, mut guest) = (node(), node());
+        let (time, start) = (Timestamp::from_ms(1_800_000_000_000), Instant::now());
+        let rooms: Vec<Room> = (0..limits::ROOMS).map(|n| format!("r{n}").parse().expect("a room")).collect();
+        for room in &rooms {
+            owner.found_room(room, time).expect("a new room");
+            owner.on_joined(room, start);
+            let secret = owner.invite_to(room, Role::Member, time).expect("it is the owner");
+            guest.redeem(room, &secret, time).expect("a new invitation");
+            guest.on_joined(room, start);
+        }
+        owner.on_peer(guest.own.peer);
+        guest.on_peer(owner.own.peer);
+        for now in (0..200).map(|step| start + Duration::from_millis(10) * step) {
+            owner.poll(time, now);
+            guest.poll(time, now);
+            owner.exchange_with(&mut guest, now);
+        }
+        assert!(rooms.iter().all(|room| guest.is_confirmed(room) && guest.topic(room) == owner.topic(room)));
+    }
+}

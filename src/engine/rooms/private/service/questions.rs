@@ -1,0 +1,234 @@
+//! Which peer is asked next for the notice of which room. Pure.
+//!
+//! Each question takes a stream. A peer serves only [`limits::STREAMS_PER_PEER`] of them at once, and ends a connection on which
+//! streams are opened too fast. So each peer has a queue, which is worked off within both limits.
+//!
+//! A peer that is busy ends a stream just as one does that does not know the room. So a question without an answer is
+//! repeated when the queue is empty, if that peer has answered another one meanwhile.
+
+use std::{collections::VecDeque, mem, time::Instant};
+
+use libp2p::PeerId;
+
+use crate::base::{
+    flat::FlatMap,
+    limits,
+    model::Room,
+    rate_limit::{Bucket, Rate},
+};
+
+/// Of the questions to one peer.
+const PACE: Rate = Rate { burst: limits::NOTICE_OWN_BURST, interval: limits::NOTICE_OWN_PACE };
+
+/// The connected peers that speak the protocol, each with its questions.
+#[derive(Default)]
+pub(super) struct Questions(FlatMap<PeerId, Queue>);
+
+/// How a question has ended.
+#[derive(Clone, Copy)]
+pub(super) enum Outcome {
+    Answered,
+    /// The peer has ended the stream, and its answer would matter.
+    Missed,
+    /// The peer was silent, or the stream broke.
+    Failed,
+    /// There is no reason to ask again.
+    Dropped,
+}
+
+/// The questions to one peer. No list but `running` has a room twice.
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Room>,
+    /// How many at the front of `waiting` come before the questions to other peers.
+    urgent: usize,
+    running: Vec<Room>,
+    /// Since the queue was last empty.
+    missed: Vec<Room>,
+    /// In the same time.
+    has_answered: bool,
+    /// For [`Questions::repeat_failed`].
+    failed: Vec<Room>,
+    pace: Option<Bucket>,
+}
+
+impl Questions {
+    /// Returns whether the peer is new.
+    pub(super) fn on_peer(&mut self, peer: PeerId) -> bool {
+        let is_new = !self.0.contains_key(&peer);
+        self.0.get_or_insert(peer, Queue::default());
+        is_new
+    }
+
+    pub(super) fn on_disconnected(&mut self, peer: &PeerId) {
+        self.0.remove(peer);
+    }
+
+    /// Asks a peer after all that it is to be asked already.
+    pub(super) fn ask(&mut self, peer: &PeerId, room: &Room) {
+        if let Some(queue) = self.0.get_mut(peer) {
+            queue.push(room);
+        }
+    }
+
+    /// Asks a random peer.
+    pub(super) fn ask_any(&mut self, room: &Room) {
+        let any = fastrand::usize(..self.0.len().max(1));
+        if let Some(queue) = self.0.values_mut().nth(any) {
+            queue.push(room);
+        }
+    }
+
+    /// Asks all peers but one, members first.
+    pub(super) fn ask_all(&mut self, room: &Room, but: Option<&PeerId>, is_member: impl Fn(&PeerId) -> bool) {
+        for (peer, queue) in self.0.iter_mut().filter(|(peer, _)| Some(*peer) != but) {
+            queue.push(room);
+            let at = queue.waiting.iter().position(|other| other == room);
+            if let Some(at) = at.filter(|at| *at >= queue.urgent && is_member(peer)) {
+                queue.waiting.swap(at, queue.urgent);
+                queue.urgent += 1;
+            }
+        }
+    }
+
+    pub(super) fn repeat_failed(&mut self) {
+        for queue in self.0.values_mut() {
+            mem::take(&mut queue.failed).iter().for_each(|room| queue.push(room));
+        }
+    }
+
+    /// Whether a peer may still answer for a room.
+    pub(super) fn is_open(&self, room: &Room) -> bool {
+        self.0.values().any(|queue| queue.running.contains(room) || queue.waiting.contains(room))
+    }
+
+    /// When [`Self::next`] has a question.
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        self.0.values().filter_map(|queue| queue.due(now)).min()
+    }
+
+    /// The next question, which runs until [`Self::on_end`]. Peers that have failed come last, and equal ones in any order.
+    pub(super) fn next(&mut self, now: Instant) -> Option<(PeerId, Room)> {
+        let due = self.0.iter_mut().filter(|(_, queue)| queue.due(now) == Some(now));
+        let (peer, queue) =
+            due.min_by_key(|(_, queue)| (queue.urgent == 0, !queue.failed.is_empty(), fastrand::u16(..)))?;
+        let room = queue.waiting.pop_front()?;
+        queue.urgent = queue.urgent.saturating_sub(1);
+        queue.pace = PACE.take(queue.pace, now);
+        queue.running.push(room.clone());
+        Some((*peer, room))
+    }
+
+    pub(super) fn on_end(&mut self, peer: &PeerId, room: &Room, outcome: Outcome) {
+        let Some(queue) = self.0.get_mut(peer) else { return };
+        // It may have been asked on an earlier connection.
+        let Some(at) = queue.running.iter().position(|other| other == room) else { return };
+        let room = queue.running.remove(at);
+        queue.missed.retain(|other| *other != room);
+        queue.failed.retain(|other| *other != room);
+        match outcome {
+            Outcome::Answered => queue.has_answered = true,
+            Outcome::Missed => queue.missed.push(room),
+            // A busy peer may have ended the stream before the question was written.
+            Outcome::Failed => {
+                queue.missed.push(room.clone());
+                queue.failed.push(room);
+            }
+            Outcome::Dropped => {}
+        }
+        if queue.running.is_empty() && queue.waiting.is_empty() {
+            let missed = mem::take(&mut queue.missed);
+            if mem::take(&mut queue.has_answered) {
+                queue.waiting = missed.into();
+            }
+        }
+    }
+}
+
+impl Queue {
+    fn push(&mut self, room: &Room) {
+        if !self.waiting.contains(room) {
+            self.waiting.push_back(room.clone());
+        }
+    }
+
+    /// When the peer may be asked, `now` at the earliest. `None`: no question waits, or another one has to end first.
+    fn due(&self, now: Instant) -> Option<Instant> {
+        let may_ask = !self.waiting.is_empty() && self.running.len() < limits::STREAMS_PER_PEER;
+        may_ask.then(|| PACE.next_token(self.pace, now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn room(number: usize) -> Room {
+        format!("r{number}").parse().expect("a room")
+    }
+
+    /// One peer, which is to be asked for so many rooms.
+    fn asking(rooms: usize) -> (Questions, PeerId) {
+        let (mut questions, peer) = (Questions::default(), PeerId::random());
+        questions.on_peer(peer);
+        (0..rooms).for_each(|number| questions.ask(&peer, &room(number)));
+        (questions, peer)
+    }
+
+    /// Ends each question at once. Returns the rooms that were asked for, and how long that took.
+    fn work_off(
+        questions: &mut Questions,
+        mut outcome: impl FnMut(&Room) -> Outcome,
+    ) -> (Vec<Room>, Duration) {
+        let start = Instant::now();
+        let (mut asked, mut now) = (Vec::new(), start);
+        while let Some(due) = questions.next_timeout(now) {
+            now = due;
+            let (peer, room) = questions.next(now).expect("it is due");
+            questions.on_end(&peer, &room, outcome(&room));
+            asked.push(room);
+        }
+        (asked, now - start)
+    }
+
+    #[test]
+    fn a_peer_gets_no_more_questions_at_once_than_it_serves_and_holds_up_no_other() {
+        let ((mut questions, silent), now) = (asking(limits::ROOMS), Instant::now());
+        assert_eq!(std::iter::from_fn(|| questions.next(now)).count(), limits::STREAMS_PER_PEER);
+        assert_eq!(questions.next_timeout(now), None);
+        let other = PeerId::random();
+        questions.on_peer(other);
+        questions.ask_all(&room(9), None, |peer| *peer == silent);
+        assert_eq!(questions.next(now), Some((other, room(9))));
+        questions.on_end(&silent, &room(0), Outcome::Failed);
+        assert_eq!(questions.next(now), Some((silent, room(9))), "it is a member there");
+    }
+
+    #[test]
+    fn questions_beyond_the_burst_are_paced() {
+        let (asked, time) = work_off(&mut asking(limits::ROOMS).0, |_| Outcome::Answered);
+        assert_eq!(asked.len(), limits::ROOMS);
+        assert_eq!(time, PACE.interval * (limits::ROOMS as u32 - PACE.burst));
+    }
+
+    #[test]
+    fn only_a_peer_that_answers_some_questions_is_asked_the_others_again() {
+        let (asked, _) = work_off(&mut asking(2).0, |_| Outcome::Missed);
+        assert_eq!(asked, [0, 1].map(room));
+        let knows_one = |asked: &Room| if *asked == room(1) { Outcome::Answered } else { Outcome::Missed };
+        assert_eq!(work_off(&mut asking(3).0, knows_one).0, [0, 1, 2, 0, 2].map(room));
+    }
+
+    #[test]
+    fn what_has_failed_is_repeated_until_the_peer_is_gone() {
+        let (mut questions, peer) = asking(1);
+        work_off(&mut questions, |_| Outcome::Failed);
+        assert!(!questions.is_open(&room(0)));
+        questions.repeat_failed();
+        assert!(questions.is_open(&room(0)));
+        questions.on_disconnected(&peer);
+        assert!(!questions.is_open(&room(0)));
+    }
+}

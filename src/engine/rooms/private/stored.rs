@@ -1,0 +1,119 @@
+//! The file with the private rooms of a node: `warren private rooms 1`, a line feed, and a protobuf.
+
+use prost::Message as _;
+
+use super::{
+    Access, Identity,
+    known::{Entrance, Known, Lock},
+    notice::Revision,
+};
+use crate::base::{
+    flat::FlatMap,
+    limits,
+    model::{
+        Role, Room,
+        invitation::secret::{Seed, Ticket},
+    },
+};
+
+const MAGIC: &[u8] = b"warren private rooms 1\n";
+
+/// Bytes of the largest file.
+pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS * (limits::NOTICE_BYTES + 512)) as u64;
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Stored {
+    #[prost(message, repeated, tag = "1")]
+    rooms: Vec<StoredRoom>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct StoredRoom {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(bytes = "vec", tag = "2")]
+    notice: Vec<u8>,
+    #[prost(uint32, tag = "3")]
+    role: u32,
+    #[prost(bytes = "vec", tag = "4")]
+    seed: Vec<u8>,
+    /// Of a room that is closed: what may open it ...
+    #[prost(string, tag = "5")]
+    secret: String,
+    /// ... and the notice that does not.
+    #[prost(uint32, tag = "6")]
+    epoch: u32,
+    #[prost(fixed64, tag = "7")]
+    time: u64,
+    #[prost(bytes = "vec", tag = "8")]
+    sender: Vec<u8>,
+    #[prost(bool, tag = "9")]
+    is_given_up: bool,
+}
+
+/// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left, and
+/// perhaps the name of the next.
+pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, bool, Option<Room>) {
+    let (mut stored, mut rooms) = (Stored::default(), FlatMap::default());
+    let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
+    let cut = bytes.get(MAGIC.len() + stored.encoded_len() + 1..).filter(|_| !is_whole).and_then(name_at);
+    for room in stored.rooms {
+        let Ok(name) = room.name.parse::<Room>() else {
+            is_whole = false;
+            continue;
+        };
+        let is_given_up = room.is_given_up;
+        let entrance = entrance(&room, own).unwrap_or_else(|| {
+            log::info!("the file of private rooms has no key of this node for the room '{name}'");
+            Entrance::Closed(Lock::lost(room))
+        });
+        rooms.insert(name, Known { is_given_up, ..Known::new(entrance) });
+    }
+    (rooms, is_whole, cut)
+}
+
+/// The name of a room of which the beginning is left, from its length on.
+fn name_at(bytes: &[u8]) -> Option<Room> {
+    let mut bytes = &bytes[bytes.iter().position(|byte| *byte < 0x80)? + 1..];
+    let mut room = StoredRoom::default();
+    // The name is the first field, and stays when a later one fails.
+    let _ = room.merge(&mut bytes);
+    room.name.parse().ok()
+}
+
+fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
+    if !room.secret.is_empty() {
+        let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
+        return Some(Entrance::Closed(Lock::new(room.secret.parse().ok()?, revision)));
+    }
+    let seed = Seed::try_from(room.seed.as_slice()).ok();
+    let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
+    let ticket = seed.zip(role).map(|(seed, role)| Ticket { role, seed });
+    Access::open(&room.notice, own, ticket).ok().map(|access| Entrance::Open(Box::new(access)))
+}
+
+/// What the file has for these rooms.
+pub(super) fn encode(rooms: &FlatMap<Room, Known>) -> Vec<u8> {
+    let stored = |(name, known): (&Room, &Known)| {
+        let name = name.as_str().to_owned();
+        match &known.entrance {
+            Entrance::Closed(Lock { unread: Some(room), .. }) => StoredRoom::clone(room),
+            Entrance::Closed(lock) => {
+                let Revision { epoch, time, sender } = lock.refused.clone();
+                let secret = lock.secret.to_string();
+                StoredRoom { name, secret, epoch, time, sender, ..StoredRoom::default() }
+            }
+            Entrance::Open(access) => StoredRoom {
+                name,
+                is_given_up: known.is_given_up,
+                notice: access.notice().to_vec(),
+                role: access.ticket().map_or(0, |ticket| ticket.role as u32),
+                seed: access.ticket().map_or_else(Vec::new, |ticket| ticket.seed.to_vec()),
+                ..StoredRoom::default()
+            },
+        }
+    };
+    let mut bytes = MAGIC.to_vec();
+    bytes.extend(Stored { rooms: rooms.iter().map(stored).collect() }.encode_to_vec());
+    bytes
+}

@@ -1,0 +1,229 @@
+//! The replay filter: distinguishes new messages from repeated ones, in limited memory.
+//!
+//! gossipsub remembers message IDs only for some time ([`limits::SEEN_TIME`]). This filter catches later repetitions: an
+//! author's timestamps rise, so it keeps the latest ones of each author and a floor below them, like the sliding window
+//! of IPsec (RFC 4303, section 3.4.3), but with sparse numbers. Of an author that has to make room it keeps the latest
+//! timestamp: see `traces`.
+
+mod traces;
+
+use std::{
+    collections::{HashMap, VecDeque},
+    net::IpAddr,
+};
+
+use libp2p::PeerId;
+
+use self::traces::{Hashed, Traces};
+use crate::{
+    base::{limits, model::Timestamp},
+    net::shares,
+};
+
+/// The result of the filter for a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// Never seen.
+    Fresh,
+    /// Seen before.
+    Duplicate,
+    /// So old that the filter cannot know whether it was seen.
+    Stale,
+}
+
+/// How a message arrived.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival {
+    /// The time of the room: see [`super::clock`].
+    pub now: Timestamp,
+    /// The address of the peer that delivered it.
+    pub from: IpAddr,
+    /// The author itself sent the message to this node. Then it is not a replay, however old it seems: so a node accepts
+    /// the messages of an author whose clock was wrong and has been corrected.
+    pub is_live: bool,
+}
+
+/// The filter, with the authors of recent messages.
+pub struct Replay {
+    authors: HashMap<PeerId, Window>,
+    /// See [`limits::AUTHORS`].
+    most: usize,
+    /// Those that had to make room.
+    traces: Traces,
+    /// The number of fresh messages so far. It shows which author has been silent longest.
+    messages: u64,
+    /// From this time on, a new author causes a search for silent ones.
+    sweep: Timestamp,
+}
+
+/// The filter of plain rooms, whose messages carry a sequence number instead of a time. Some programs count, others
+/// draw it at random, so this can only remember the latest [`limits::PLAIN_SEEN`]: an attacker that sends as many others can
+/// repeat a message.
+#[derive(Default)]
+pub struct Seen {
+    /// The place of each message in the order of arrival, by author and number.
+    known: Hashed,
+    messages: u64,
+}
+
+impl Seen {
+    /// Remembers a message. Returns `false` if it was known.
+    pub fn insert(&mut self, author: PeerId, number: u64) -> bool {
+        if self.known.get(&(author, number)).is_some() {
+            return false;
+        }
+        if self.known.len() >= limits::PLAIN_SEEN {
+            self.known.drop_lowest();
+        }
+        self.messages += 1;
+        self.known.insert(&(author, number), self.messages);
+        true
+    }
+}
+
+/// The timestamps of one author.
+struct Window {
+    /// The latest timestamps, in ascending order.
+    seen: VecDeque<Timestamp>,
+    /// Everything up to this one is stale.
+    floor: Timestamp,
+    /// Everything above this one is from before the author restarted, and stale.
+    ceiling: Timestamp,
+    /// [`Replay::messages`] at the author's last fresh message.
+    last: u64,
+    /// The address of the peer that delivered its first message.
+    from: IpAddr,
+}
+
+impl Default for Replay {
+    fn default() -> Self {
+        Self::new(limits::AUTHORS, limits::TRACES)
+    }
+}
+
+impl Replay {
+    /// A filter that remembers `authors` with their latest timestamps, and `traces` more with one each.
+    fn new(authors: usize, traces: usize) -> Self {
+        let (traces, sweep) = (Traces::new(traces), Timestamp::default());
+        Replay { authors: HashMap::new(), most: authors, traces, messages: 0, sweep }
+    }
+
+    /// Checks a message of `author` at `time`, and remembers it if it is fresh. The first message of an unknown author
+    /// is compared with the time of the room.
+    ///
+    /// To be called only for messages with a valid signature: otherwise a peer could make the messages of another
+    /// author stale.
+    pub fn check(&mut self, author: PeerId, time: Timestamp, arrival: Arrival) -> Freshness {
+        if !self.authors.contains_key(&author) {
+            let Some(floor) = self.floor(&author, time, arrival) else { return Freshness::Stale };
+            self.evict(arrival.now);
+            self.authors.insert(author, Window::above(floor, arrival.from));
+        }
+        let Some(window) = self.authors.get_mut(&author) else { return Freshness::Stale };
+        if arrival.is_live && window.is_from_restarted_author(time) {
+            let ceiling = time.ahead(limits::CLOCK_AHEAD);
+            *window = Window { ceiling, ..Window::above(time.previous(), window.from) };
+        }
+        let freshness = window.check(time);
+        if freshness == Freshness::Fresh {
+            self.messages += 1;
+            window.last = self.messages;
+        }
+        freshness
+    }
+
+    /// Whether [`Self::check`] would find a forwarded message of `author` at `time` not fresh. It changes nothing, so
+    /// the message's signature need not be checked before.
+    pub fn knows(&self, author: &PeerId, time: Timestamp) -> bool {
+        match self.authors.get(author) {
+            Some(window) => time <= window.floor || window.seen.binary_search(&time).is_ok(),
+            None => self.traces.latest(author).is_some_and(|latest| time <= latest),
+        }
+    }
+
+    /// Whether a message of `author` at `time` was fresh, and is remembered.
+    pub fn has(&self, author: &PeerId, time: Timestamp) -> bool {
+        self.authors.get(author).is_some_and(|window| window.seen.binary_search(&time).is_ok())
+    }
+
+    /// The time up to which messages of an author are stale that is not in the table. `None`: so is this one.
+    fn floor(&mut self, author: &PeerId, time: Timestamp, arrival: Arrival) -> Option<Timestamp> {
+        let Arrival { now, is_live, .. } = arrival;
+        if let Some(latest) = self.traces.latest(author) {
+            return (is_live || time > latest).then_some(latest);
+        }
+        let floor = self.traces.floor(now);
+        match time > floor {
+            true => (is_live || self.traces.admits(time, now)).then_some(floor),
+            false => is_live.then(|| time.back(limits::STALE_AFTER)),
+        }
+    }
+
+    /// Makes room for an author. Those make way that have been silent longest, of those that peers of one network
+    /// delivered: the network that delivered most. So do all that have been silent for [`limits::AUTHOR_SILENCE`].
+    fn evict(&mut self, now: Timestamp) {
+        let is_full = self.authors.len() >= self.most;
+        if !is_full && now < self.sweep {
+            return;
+        }
+        self.sweep = now.ahead(limits::AUTHOR_SWEEP);
+        let network = shares::greatest(self.authors.values().map(|window| Some(window.from)));
+        let is_there =
+            |window: &Window| is_full && network.is_none_or(|network| network.contains(window.from));
+        let last: Vec<u64> =
+            self.authors.values().filter(|window| is_there(window)).map(|w| w.last).collect();
+        // Some at a time, so that a stream of new authors does not cause a search of the table for each of them.
+        let at = (self.most / 64).min(last.len().saturating_sub(1));
+        let oldest = traces::nth_lowest(last, at);
+        let (traces, since) = (&mut self.traces, now.back(limits::AUTHOR_SILENCE));
+        self.authors.retain(|author, window| {
+            let stays = (window.last > oldest || !is_there(window)) && window.latest() >= since;
+            if !stays {
+                traces.keep(author, window.latest(), now);
+            }
+            stays
+        });
+    }
+}
+
+impl Window {
+    /// An empty window, in which everything above `floor` is fresh.
+    fn above(floor: Timestamp, from: IpAddr) -> Self {
+        Window { seen: VecDeque::new(), floor, ceiling: Timestamp::from_bits(u64::MAX), last: 0, from }
+    }
+
+    /// The latest timestamp, or the floor if there is none.
+    fn latest(&self) -> Timestamp {
+        self.seen.back().copied().unwrap_or(self.floor)
+    }
+
+    /// Whether the author's clock has jumped: `time` is far behind the known timestamps, and would be stale, or it is
+    /// above the ceiling.
+    fn is_from_restarted_author(&self, time: Timestamp) -> bool {
+        time > self.ceiling || time <= self.floor.back(limits::STALE_AFTER)
+    }
+
+    fn check(&mut self, time: Timestamp) -> Freshness {
+        if time <= self.floor || time > self.ceiling {
+            return Freshness::Stale;
+        }
+        let at = match self.seen.back() {
+            Some(latest) if *latest >= time => match self.seen.binary_search(&time) {
+                Ok(_) => return Freshness::Duplicate,
+                Err(at) => at,
+            },
+            _ => self.seen.len(),
+        };
+        self.seen.insert(at, time);
+        self.ceiling = self.ceiling.max(time.ahead(limits::CLOCK_AHEAD));
+        if self.seen.len() > limits::REPLAY_WINDOW
+            && let Some(evicted) = self.seen.pop_front()
+        {
+            self.floor = self.floor.max(evicted);
+        }
+        Freshness::Fresh
+    }
+}
+
+#[cfg(test)]
+mod tests;

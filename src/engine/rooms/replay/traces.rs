@@ -1,0 +1,114 @@
+//! What the replay filter keeps of authors that had to make room: the latest timestamp of each. Pure.
+//!
+//! Anybody can make keys, and so fill any table. When this one is full, the oldest timestamps are dropped, and from then on
+//! an unknown author's messages up to those are stale: so nothing that was seen is fresh again. Timestamps in the future would
+//! turn that against honest authors, so they get at most half of the table.
+
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher, Hash, RandomState},
+    time::Duration,
+};
+
+use libp2p::PeerId;
+
+use crate::base::{limits, model::Timestamp};
+
+/// Numbers by the salted hash of their keys, so that an entry is small whatever its key is.
+#[derive(Default)]
+pub(super) struct Hashed {
+    numbers: BTreeMap<u64, u64>,
+    salt: RandomState,
+}
+
+/// The latest timestamps of authors.
+pub(super) struct Traces {
+    latest: Hashed,
+    most: usize,
+    /// The latest timestamp that was dropped to make room.
+    floor: Timestamp,
+    /// Timestamps more than [`limits::CLOCK_AHEAD`] in the future were dropped.
+    has_dropped_far: bool,
+}
+
+impl Hashed {
+    pub(super) fn get(&self, key: &impl Hash) -> Option<u64> {
+        self.numbers.get(&self.salt.hash_one(key)).copied()
+    }
+
+    pub(super) fn insert(&mut self, key: &impl Hash, number: u64) {
+        self.numbers.insert(self.salt.hash_one(key), number);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.numbers.len()
+    }
+
+    /// Drops the lowest eighth of the numbers. Returns the greatest of them.
+    pub(super) fn drop_lowest(&mut self) -> u64 {
+        let numbers: Vec<u64> = self.numbers.values().copied().collect();
+        if numbers.is_empty() {
+            return 0;
+        }
+        let at = numbers.len() / 8;
+        let greatest = nth_lowest(numbers, at);
+        self.numbers.retain(|_, number| *number > greatest);
+        greatest
+    }
+}
+
+impl Traces {
+    pub(super) fn new(most: usize) -> Self {
+        Traces { latest: Hashed::default(), most, floor: Timestamp::default(), has_dropped_far: false }
+    }
+
+    /// The latest timestamp of an author, if it is known.
+    pub(super) fn latest(&self, author: &PeerId) -> Option<Timestamp> {
+        self.latest.get(author).map(Timestamp::from_bits)
+    }
+
+    /// Keeps the latest timestamp of an author. `now`: the time of the room.
+    pub(super) fn keep(&mut self, author: &PeerId, latest: Timestamp, now: Timestamp) {
+        if self.latest.len() >= self.most && !self.drop_far(now) {
+            self.floor = self.floor.max(Timestamp::from_bits(self.latest.drop_lowest()));
+        }
+        self.latest.insert(author, latest.bits());
+    }
+
+    /// Messages up to this time are stale if their author is not known.
+    pub(super) fn floor(&self, now: Timestamp) -> Timestamp {
+        // What an attacker makes this node drop must not silence authors whose clocks are right.
+        now.back(limits::STALE_AFTER).max(self.floor.min(now.back(limits::CLOCK_SLACK)))
+    }
+
+    /// Whether a forwarded message above the floor is accepted from an author that is not known. One from the future is
+    /// refused if it could only be remembered at the expense of others.
+    pub(super) fn admits(&mut self, time: Timestamp, now: Timestamp) -> bool {
+        let is_ahead = |time: Timestamp, by: Duration| time > now.ahead(by);
+        if !is_ahead(time, limits::CLOCK_SLACK) {
+            return true;
+        }
+        if self.latest.len() >= self.most / 2 {
+            self.drop_far(now);
+            let latest = self.latest.numbers.values().map(|bits| Timestamp::from_bits(*bits));
+            if latest.filter(|time| is_ahead(*time, limits::CLOCK_SLACK)).count() >= self.most / 2 {
+                return false;
+            }
+        }
+        !(self.has_dropped_far && is_ahead(time, limits::CLOCK_AHEAD))
+    }
+
+    /// Drops the timestamps of no honest clock. Returns whether there were any.
+    fn drop_far(&mut self, now: Timestamp) -> bool {
+        let (before, far) = (self.latest.len(), now.ahead(limits::CLOCK_AHEAD).bits());
+        self.latest.numbers.retain(|_, latest| *latest <= far);
+        let has_dropped = self.latest.len() < before;
+        self.has_dropped_far |= has_dropped;
+        has_dropped
+    }
+}
+
+/// The number that would be at `index` if all were sorted; 0 if there are too few.
+pub(super) fn nth_lowest(mut numbers: Vec<u64>, index: usize) -> u64 {
+    if index < numbers.len() { *numbers.select_nth_unstable(index).1 } else { 0 }
+}

@@ -1,0 +1,215 @@
+//! A series: data whose envelopes are numbered, so that a receiver can restore their order, and of which one envelope may have
+//! many values, so that they share its signature. Pure.
+//!
+//! ```text
+//! Data::series = id u32, number u32, qos u8, properties      (big-endian; the last two are those of a single value)
+//! record       = qos u8, three lengths u16, subject, properties, bytes
+//! ```
+//! A single value is ordinary data under its subject, and a retained or large one is always single. Several values are records in the bytes
+//! of the subject [`BATCH`]. A node that knows no series forwards, remembers and shows both as any data.
+//!
+//! Lines of other faces than MQTT share an envelope without being numbered. Then `Data::series` is one byte: 0 for values, which
+//! 0.2 unpacks, too, and 1 for texts, whose records have no subject.
+
+use crate::base::{
+    limits,
+    model::{Content, Data},
+};
+
+/// The subject of an envelope with several values.
+pub const BATCH: &str = "$batch";
+
+/// Bytes of [`Data::series`] without properties.
+pub const HEADER_BYTES: usize = 9;
+
+/// The place of an envelope in its series.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    /// Random, and new at each start of the author.
+    pub series: u32,
+    /// From 0 on; it wraps around.
+    pub number: u32,
+}
+
+/// One value.
+#[derive(Clone, Copy, Default)]
+pub struct Value<'a> {
+    /// Not validated.
+    pub subject: &'a str,
+    /// MQTT's quality of service. Not validated.
+    pub qos: u8,
+    /// As MQTT 5 encodes them, without their length. Not validated.
+    pub properties: &'a [u8],
+    pub bytes: &'a [u8],
+}
+
+/// The values of an envelope, up to the first malformed one.
+pub struct Values<'a> {
+    single: Option<Value<'a>>,
+    records: &'a [u8],
+}
+
+impl<'a> Value<'a> {
+    /// Bytes of its record.
+    pub fn size(&self) -> usize {
+        7 + self.subject.len() + self.properties.len() + self.bytes.len()
+    }
+
+    /// Appends its record. It must fit into an envelope.
+    pub fn write(&self, records: &mut Vec<u8>) {
+        let parts = [self.subject.as_bytes(), self.properties, self.bytes];
+        records.push(self.qos);
+        parts.iter().for_each(|part| records.extend_from_slice(&(part.len() as u16).to_be_bytes()));
+        parts.iter().for_each(|part| records.extend_from_slice(part));
+    }
+
+    /// The first record, and the rest.
+    fn read(records: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let (head, rest) = records.split_first_chunk::<7>()?;
+        let length = |at: usize| usize::from(u16::from_be_bytes([head[at], head[at + 1]]));
+        let (subject, rest) = rest.split_at_checked(length(1))?;
+        let (properties, rest) = rest.split_at_checked(length(3))?;
+        let (bytes, rest) = rest.split_at_checked(length(5))?;
+        Some((Value { subject: str::from_utf8(subject).ok()?, qos: head[0], properties, bytes }, rest))
+    }
+}
+
+impl<'a> Iterator for Values<'a> {
+    type Item = Value<'a>;
+
+    fn next(&mut self) -> Option<Value<'a>> {
+        self.single.take().or_else(|| {
+            let (value, rest) = Value::read(self.records)?;
+            self.records = rest;
+            Some(value)
+        })
+    }
+}
+
+impl Content {
+    /// The envelope for the first of some lines, at most `most`, and how many it has. `None`: the first one has to go alone.
+    pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, most: usize) -> Option<(Self, usize)> {
+        let (mut bytes, mut count, mut kind) = (Vec::new(), 0, None);
+        for line in lines {
+            let (subject, value) = match line {
+                Content::Text(text) => ("", text.as_bytes()),
+                Content::Data(data) if !data.is_retained && data.series.is_empty() && !data.is_large() => {
+                    (data.subject.as_str(), &data.bytes[..])
+                }
+                _ => break,
+            };
+            let (value, is_text) =
+                (Value { subject, qos: 1, properties: &[], bytes: value }, subject.is_empty());
+            let fits = BATCH.len() + bytes.len() + value.size() < limits::TEXT_BYTES;
+            if count == most || !fits || *kind.get_or_insert(is_text) != is_text {
+                break;
+            }
+            value.write(&mut bytes);
+            count += 1;
+        }
+        let (series, subject) = (vec![kind.filter(|_| count > 1)?.into()], BATCH.parse().ok()?);
+        Some((Content::Data(Data { subject, bytes, is_retained: false, series }), count))
+    }
+
+    /// Its records, if it has several lines.
+    pub(crate) fn batch(&self) -> Option<&Data> {
+        self.data().filter(|data| data.is_batch())
+    }
+
+    /// Whether it is for people: a text, an action, or a batch of texts.
+    pub(crate) fn is_chat(&self) -> bool {
+        self.data().is_none_or(|data| data.series == [1] && data.is_batch())
+    }
+
+    /// Whether it is chat or an attachment, which last equally long.
+    pub(crate) fn is_conversation(&self) -> bool {
+        self.is_chat() || self.attachment().is_some()
+    }
+
+    /// How many numbers it takes.
+    pub(crate) fn lines(&self) -> u32 {
+        self.batch().map_or(1, |data| data.values().count().max(1) as u32)
+    }
+}
+
+impl Data {
+    /// The envelope for some records. `None`: there are none, or a single one has no valid subject.
+    pub fn of_records(position: Position, records: &[u8], is_retained: bool) -> Option<Self> {
+        let value = match Value::read(records)? {
+            (single, []) => single,
+            _ => Value { subject: BATCH, bytes: records, ..Value::default() },
+        };
+        let (id, number) = (position.series.to_be_bytes(), position.number.to_be_bytes());
+        let series = [&id[..], &number, &[value.qos], value.properties].concat();
+        Some(Data { subject: value.subject.parse().ok()?, bytes: value.bytes.to_vec(), is_retained, series })
+    }
+
+    /// `None`: it is not of a series.
+    pub fn position(&self) -> Option<Position> {
+        let both = u64::from_be_bytes(*self.series.first_chunk()?);
+        Some(Position { series: (both >> 32) as u32, number: both as u32 })
+    }
+
+    /// Whether its bytes are records.
+    pub fn is_batch(&self) -> bool {
+        !self.series.is_empty() && !self.is_retained && self.subject.as_str() == BATCH && !self.is_large()
+    }
+
+    /// Data that is not of a series is one value with QoS 1.
+    pub fn values(&self) -> Values<'_> {
+        if self.is_batch() {
+            return Values { single: None, records: &self.bytes };
+        }
+        let qos = self.series.get(HEADER_BYTES - 1).copied().unwrap_or(1);
+        let properties = self.series.get(HEADER_BYTES..).unwrap_or_default();
+        let single = Value { subject: self.subject.as_str(), qos, properties, bytes: &self.bytes };
+        Values { single: Some(single), records: &[] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_lines_of_one_kind_that_fit_share_an_envelope() {
+        let value = |size, is_retained| {
+            Content::Data(Data::new("a".parse().expect("valid"), vec![7; size], is_retained))
+        };
+        let (small, text) = (value(1, false), Content::Text("hi".into()));
+        let batch = |lines: &[&Content], most| Content::batch_of(&mut lines.iter().copied(), most);
+        let (values, count) = batch(&[&small, &small, &text, &small], 9).expect("a batch");
+        assert_eq!((count, values.lines(), values.is_chat(), values.is_of_series()), (2, 2, false, false));
+        assert_eq!(values.data().expect("data").bytes, b"\x01\0\x01\0\0\0\x01a\x07".repeat(2));
+        let (texts, count) = batch(&[&text; 5], 3).expect("a batch");
+        assert_eq!((count, texts.lines(), texts.is_chat()), (3, 3, true));
+        for alone in
+            [value(1, true), value(limits::TEXT_BYTES - 20, false), Content::Action("waves".into()), values]
+        {
+            assert!(batch(&[&small, &alone], 9).is_none() && batch(&[&alone, &small], 9).is_none());
+        }
+        let (full, _) = batch(&[&value(100, false); 500], 500).expect("a batch");
+        assert!((limits::TEXT_BYTES - 108..=limits::TEXT_BYTES).contains(&full.size()));
+    }
+
+    #[test]
+    fn one_value_is_ordinary_data_and_two_are_a_batch() {
+        let (position, mut records) = (Position { series: 1, number: 2 }, Vec::new());
+        Value { subject: "a", qos: 2, properties: &[1, 1], bytes: b"on" }.write(&mut records);
+        let single = Data::of_records(position, &records, true).expect("data");
+        assert_eq!((single.subject.as_str(), &*single.bytes), ("a", &b"on"[..]));
+        assert_eq!(single.series, [0, 0, 0, 1, 0, 0, 0, 2, 2, 1, 1]);
+        Value { subject: "b", ..Value::default() }.write(&mut records);
+        let mut batch = Data::of_records(position, &records, false).expect("data");
+        assert_eq!(batch.bytes, b"\x02\0\x01\0\x02\0\x02a\x01\x01on\0\0\x01\0\0\0\0b");
+        assert!(batch.position() == Some(position));
+        assert!(batch.values().map(|value| value.subject).eq(["a", "b"]));
+        assert_eq!(
+            crate::engine::rooms::envelope::Body::Said(Content::Data(batch.clone())).lines(),
+            1,
+            "as in 0.2"
+        );
+        batch.bytes.pop();
+        assert_eq!(batch.values().count(), 1);
+    }
+}

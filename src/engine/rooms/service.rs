@@ -1,0 +1,313 @@
+//! The rooms of a node: joining, publishing, validating what gossipsub delivers, and the members.
+//!
+//! The state is in parts, each with its own fields: `joined`, `privacy`, `moderation`, `publisher`, `outlet`, and the `Memory`
+//! of `remembering`. Each of the other files is a job that takes several parts.
+
+mod acknowledging;
+mod confidential;
+mod delivering;
+mod exclusion;
+mod joined;
+mod joining;
+mod lagging;
+pub(super) mod large;
+mod marks;
+mod moderation;
+mod muting;
+mod outlet;
+mod pages;
+mod peers;
+mod presence;
+mod privacy;
+mod publisher;
+mod publishing;
+mod reading;
+mod recovering;
+mod remembering;
+#[cfg(test)]
+mod tests;
+mod validation;
+
+use std::{
+    io,
+    net::IpAddr,
+    time::{Instant, SystemTime},
+};
+
+use libp2p::{Multiaddr, PeerId, identity::Keypair};
+use smol::future;
+
+pub(crate) use self::confidential::Stored;
+use self::{
+    acknowledging::Handover, joined::JoinedRooms, lagging::Confirmation, moderation::Moderation,
+    outlet::Outlet, privacy::Privacy, publisher::Publisher, remembering::Memory,
+};
+use super::{
+    Settings,
+    clock::PersistentClock,
+    history::{disk::Saved, service::ExchangeResult},
+    members::Members,
+    private::Incoming,
+    replay::{Replay, Seen},
+};
+use crate::{
+    base::{
+        metrics::Metrics,
+        model::{Nick, Room},
+    },
+    engine::api::current::{Event, EventBus, Refusal, Stats},
+    net::{
+        gossip::{self, Router, TopicId},
+        protocols::{StreamEvent, Streams},
+    },
+};
+
+/// All rooms that a node is in, and what it publishes there.
+pub struct Rooms {
+    local: PeerId,
+    /// The time of what is being handled: see [`Self::set_clocks`].
+    now: Instant,
+    clock: PersistentClock,
+    joined: JoinedRooms,
+    privacy: Privacy,
+    moderation: Moderation,
+    publisher: Publisher,
+    memory: Memory,
+    replay: Replay,
+    /// Messages of plain rooms that were shown.
+    plain_seen: Seen,
+    /// Confirmations that wait for a first receiver, before they join the others.
+    handovers: Vec<Handover>,
+    confirmations: Vec<Confirmation>,
+    /// Large values that have had their turns, for the bodies.
+    references: Vec<large::Reference>,
+    outlet: Outlet,
+    /// Typing marks are sent and shown.
+    has_typing: bool,
+}
+
+/// What rooms work with.
+pub struct Context<'a> {
+    pub mesh: &'a mut Router,
+    pub metrics: &'a mut Metrics,
+    pub stats: &'a mut Stats,
+    /// The address at which a peer is connected.
+    pub ip_of: &'a dyn Fn(&PeerId) -> IpAddr,
+}
+
+/// An event of the rooms' own protocols.
+pub enum StreamResult {
+    History(Box<StreamEvent<ExchangeResult>>),
+    Private(Box<Incoming>),
+    Saved(Saved),
+    /// Does not occur: the store tells whoever waits for the list of muted peers.
+    Muted(io::Result<()>),
+}
+
+/// What the connection manager and the DHT need to know of a room.
+#[derive(Debug)]
+pub enum RoomEvent {
+    Joined(Room),
+    Left(Room),
+    /// A connected peer subscribed to a room.
+    Neighbour(Room, PeerId),
+    /// A member announces its addresses.
+    Addresses(Room, PeerId, Vec<Multiaddr>),
+    /// A member announces the card of its mailbox, or an empty one. Only in a build that addresses single peers.
+    Card(PeerId, Vec<u8>),
+    /// A member left.
+    Gone(Room, PeerId),
+}
+
+impl Rooms {
+    pub(crate) fn from_settings(
+        settings: &Settings<'_>,
+        key: &Keypair,
+        nick: Nick,
+        streams: &Streams,
+        event_bus: EventBus,
+        now: Instant,
+    ) -> Self {
+        let clock = PersistentClock::from_settings(settings);
+        let privacy = Privacy::new(settings, key, streams);
+        let memory = Memory::new(settings, streams, &privacy, (clock.time(), now));
+        let local = key.public().to_peer_id();
+        Rooms {
+            local,
+            now,
+            clock,
+            joined: JoinedRooms::new(now),
+            privacy,
+            moderation: Moderation::new(settings, local, &nick),
+            publisher: Publisher::new(settings, key, nick),
+            memory,
+            replay: Replay::default(),
+            plain_seen: Seen::default(),
+            handovers: Vec::new(),
+            confirmations: Vec::new(),
+            references: Vec::new(),
+            outlet: Outlet::new(event_bus, settings.logs_problems),
+            has_typing: settings.has_typing,
+        }
+    }
+
+    /// To be called before each thing that the rooms handle: they read no clock themselves.
+    pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
+        self.now = now;
+        self.clock.set_clocks(wall, now);
+    }
+
+    /// To be called once, before a room is joined.
+    pub fn begin(&mut self) {
+        self.clock.begin();
+    }
+
+    /// The next event for the connection manager and the DHT.
+    pub fn next_event(&mut self) -> Option<RoomEvent> {
+        self.outlet.next_event()
+    }
+
+    /// In the order of joining.
+    pub fn order(&self) -> &[Room] {
+        self.joined.order()
+    }
+
+    /// The room that a command names, or else the first one.
+    pub(crate) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
+        self.joined.named(room)
+    }
+
+    pub fn nick(&self) -> &Nick {
+        self.publisher.nick()
+    }
+
+    /// The members of a room that this node is in.
+    pub fn members(&self, room: &Room) -> Option<&Members> {
+        self.joined.get(room).map(|state| &state.members)
+    }
+
+    /// The members of all rooms.
+    pub fn iter(&self) -> impl Iterator<Item = (&Room, &Members)> {
+        self.joined.iter().map(|(room, state)| (room, &state.members))
+    }
+
+    /// Whether a message waits for a slow peer.
+    pub fn is_blocked(&self) -> bool {
+        self.publisher.sending.is_some()
+    }
+
+    pub fn set_nick(&mut self, nick: Nick) {
+        self.moderation.set_nick(&nick);
+        self.publisher.set_nick(nick);
+        self.announce_soon(self.now);
+    }
+
+    /// Waits for the next event of the rooms' own protocols, which is for [`Self::on_stream`].
+    pub async fn next(&mut self) -> StreamResult {
+        let Self { memory, privacy, .. } = self;
+        let private = async { StreamResult::Private(Box::new(privacy.keys.next().await)) };
+        future::or(memory.next(), private).await
+    }
+
+    pub fn on_stream(
+        &mut self,
+        result: StreamResult,
+        is_connected: impl Fn(&PeerId) -> bool,
+        cx: &mut Context<'_>,
+    ) {
+        match result {
+            StreamResult::History(event) => self.on_exchange(*event, is_connected, cx),
+            StreamResult::Private(event) => self.privacy.keys.on_stream(*event, self.now),
+            StreamResult::Saved(saved) => self.memory.on_saved(saved, self.now),
+            StreamResult::Muted(_) => {}
+        }
+    }
+
+    pub fn on_mesh(&mut self, event: gossip::Event, cx: &mut Context<'_>) {
+        match event {
+            gossip::Event::Received => self.validate_received(cx),
+            gossip::Event::Subscribed { peer, topic } => {
+                self.on_subscribed(peer, topic, cx);
+                self.retry(cx);
+            }
+            gossip::Event::Unsubscribed { peer, topic } => {
+                if let Some(room) = self.joined.room_of(topic) {
+                    self.on_left(room, peer);
+                }
+            }
+            gossip::Event::Writable => self.retry(cx),
+            gossip::Event::Stalled { peer, messages } => {
+                cx.stats.dropped = cx.stats.dropped.wrapping_add(messages as u32);
+                log::info!(
+                    "{peer} accepts no data: {messages} messages were dropped, and are offered again later"
+                );
+                self.on_stalled(peer);
+            }
+        }
+    }
+
+    /// When [`Self::poll`] has something to do.
+    pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        let announcements =
+            self.joined.values().filter(|_| !self.publisher.is_plain()).map(|state| state.announcer.due());
+        let others = [
+            self.publisher.next_timeout(now),
+            self.memory.next_timeout(now),
+            self.privacy.keys.next_timeout(now),
+            self.next_turn(),
+            self.next_reading(),
+            self.next_confirmation(),
+            Some(self.joined.next_timeout()),
+        ];
+        announcements.chain(others.into_iter().flatten()).min()
+    }
+
+    /// Does what is due. `addrs`: where peers can dial this node, for announcements.
+    pub fn poll(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
+        self.privacy.save_names();
+        self.outlet.poll();
+        self.poll_private(now, cx);
+        self.poll_acknowledgements(cx);
+        self.poll_lagging(cx);
+        self.remember(cx);
+        self.poll_order(cx);
+        self.poll_readers(cx);
+        self.poll_doubts(cx);
+        if self.publisher.next_timeout(now).is_some_and(|due| due <= now) {
+            self.retry(cx);
+        }
+        if !self.publisher.is_plain() {
+            self.announce(addrs, now, cx);
+        }
+        let faces = self.outlet.faces();
+        let mut on_left =
+            |room: &Room, peer| faces.emit(Event::MemberLeft { room: room.clone(), peer, nick: None });
+        if self.joined.expire(now, &mut on_left) {
+            self.privacy.keys.tidy(self.clock.time());
+        }
+    }
+
+    /// What this node has subscribed to for a room. `None`: it is not there, or the room is private and not open yet.
+    pub fn subscription(&self, room: &Room) -> Option<TopicId> {
+        self.joined.get(room)?.topic
+    }
+
+    /// Writes what is not written yet.
+    pub async fn save(&mut self) {
+        self.moderation.file().flush().await;
+        self.privacy.flush_names().await;
+        self.memory.end().await;
+        // What two owners changed at the same time may not be merged yet.
+        self.privacy.keys.tidy(self.clock.time());
+        self.privacy.keys.save().await;
+    }
+
+    /// Says goodbye in all rooms.
+    pub fn end(&mut self, cx: &mut Context<'_>) {
+        self.clock.end();
+        for room in self.order().to_vec() {
+            self.publish_gone(&room, cx);
+            self.end_order(&room, cx);
+        }
+    }
+}

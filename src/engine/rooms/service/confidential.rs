@@ -1,0 +1,353 @@
+//! Private rooms among the others: their topics change with their keys, their messages are encrypted, and a neighbour counts as
+//! a member when it has proven that it is one.
+
+use std::{
+    io,
+    time::{Duration, Instant},
+};
+
+use async_channel::{Receiver, Sender};
+use libp2p::PeerId;
+
+use super::{Context, Rooms, validation::reject};
+use crate::{
+    base::{
+        limits,
+        metrics::Validation,
+        model::{MessageId, Role, Room, Secret},
+        store::StateFile,
+    },
+    engine::{
+        api::current::{Answer, Event, Refusal, Stats},
+        rooms::{
+            history::Key,
+            members::Announcer,
+            private::{Admission, Change, PrivateEvent, Source},
+        },
+    },
+    net::gossip::message_id,
+};
+
+/// The file that has what a command changes.
+#[derive(Clone, Copy)]
+pub(crate) enum Stored {
+    PrivateRooms,
+    Muted,
+}
+
+impl Rooms {
+    /// Whether only invited peers read a room.
+    pub fn is_private(&self, room: &Room) -> bool {
+        self.privacy.is_private(room)
+    }
+
+    /// Whether this node has a private room, or may have had one.
+    pub(crate) fn has_private(&self) -> bool {
+        self.privacy.has_any()
+    }
+
+    /// Whether founding a room of this name would lead to one that exists.
+    pub(crate) fn is_founded(&self, room: &Room) -> bool {
+        self.privacy.keys.has(room)
+    }
+
+    /// Whether a room counts as private although this node has nothing that could open it.
+    pub(crate) fn is_keyless(&self, room: &Room) -> bool {
+        self.privacy.is_keyless(room)
+    }
+
+    /// The name under which members of a room find each other in the DHT. It stays when the key changes.
+    pub fn meeting_point(&self, room: &Room) -> Room {
+        self.privacy.keys.meeting_point(room).unwrap_or_else(|| room.clone())
+    }
+
+    /// A name for a room that says nothing of it.
+    pub fn kept_name(&self, room: &Room) -> Room {
+        let short: String = self.meeting_point(room).as_str().chars().take(8).collect();
+        format!("kept-{short}").parse().unwrap_or_else(|_| room.clone())
+    }
+
+    /// Remembers the ID of a message that members do not want, so that the neighbour does not send it again.
+    pub(super) fn refuse(&mut self, room: &Room, data: &[u8], from: &PeerId) {
+        if self.privacy.keys.has(room)
+            && let Some(time) = self.privacy.keys.time_of(room, data).filter(|time| !self.is_future(*time))
+        {
+            let (key, now) = (Key::new(from, time, message_id(data)), self.clock.time());
+            self.memory.history.insert_id(room, key, now);
+        }
+    }
+
+    /// Whether an author may speak in a room.
+    pub(super) fn admits(&mut self, room: &Room, author: &PeerId, admission: Option<&Admission>) -> bool {
+        !self.privacy.keys.has(room) || self.privacy.keys.admits(room, author, admission, self.clock.time())
+    }
+
+    /// A member has spoken. In a private room it counts as a neighbour from now on, if it is one.
+    pub(super) fn meet(&mut self, room: &Room, peer: PeerId, cx: &mut Context<'_>) {
+        let Some(state) = self.joined.get(room).filter(|_| self.privacy.is_confidential(room)) else {
+            return;
+        };
+        if !state.members.is_neighbour(&peer)
+            && state.topic.is_some_and(|topic| cx.mesh.subscribers(topic).any(|other| *other == peer))
+        {
+            self.on_neighbour(room.clone(), peer, cx);
+            // A message may have waited for the first member.
+            self.retry(cx);
+        }
+    }
+
+    /// Validates a message that this node keeps and cannot read: a member made it, and it is new.
+    pub(super) fn validate_kept(
+        &mut self,
+        room: &Room,
+        data: &[u8],
+        (id, source): (MessageId, Source),
+        stats: &mut Stats,
+    ) -> Result<Option<PeerId>, Validation> {
+        let (time, is_kept) =
+            self.privacy.keys.check_kept(room, data, source).map_err(|error| reject(&error, stats))?;
+        if self.memory.history.has(room, time, &id) {
+            return Err(Validation::Known);
+        }
+        let now = self.clock.time();
+        if time < self.memory.history.since(now) || time > now.ahead(limits::CLOCK_AHEAD) {
+            return Err(Validation::Stale);
+        }
+        if is_kept {
+            let author = self.local;
+            self.store(room, Key::new(&author, time, id), data);
+        }
+        Ok(None)
+    }
+
+    /// This machine has slept: owners may have changed keys, and neighbours have left it behind.
+    pub fn on_wake(&mut self, now: Instant) {
+        self.compare_all();
+        self.privacy.keys.on_wake(now);
+    }
+
+    /// Leaves a room. A private one that is closed is forgotten with that, and any that this node does not own when it is left
+    /// once more.
+    pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        let left = self.part(room, cx);
+        if self.privacy.forget(room, left.is_ok()) { Ok(()) } else { left }
+    }
+
+    /// A peer speaks the protocol of private rooms.
+    pub fn on_private_peer(&mut self, peer: PeerId) {
+        self.privacy.keys.on_peer(peer);
+    }
+
+    /// Joins the private room of an invitation.
+    ///
+    /// Returns the name that it has here.
+    pub(crate) fn accept_secret(
+        &mut self,
+        name: &Room,
+        secret: &Secret,
+        cx: &mut Context<'_>,
+    ) -> Result<Room, Refusal> {
+        self.check_private(name)?;
+        let was_keyless = self.is_keyless(name);
+        let here = self.privacy.keys.redeem(name, secret, self.clock.time())?;
+        self.join_private(&here, was_keyless && here == *name, cx)?;
+        Ok(here)
+    }
+
+    /// See [`PrivateRooms::open_when_stored`].
+    pub(crate) fn open_when_stored(&mut self) {
+        self.privacy.keys.open_when_stored();
+    }
+
+    /// The secret of a new invitation to a room. `None`: the room is public. `role`: make it private, if it is new.
+    pub(crate) fn invite_to(
+        &mut self,
+        name: &Room,
+        role: Option<Role>,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Secret>, Refusal> {
+        if role.is_none() && !self.privacy.keys.has(name) {
+            return if self.is_keyless(name) { Err(self.privacy.why_closed(name)) } else { Ok(None) };
+        }
+        self.found(name, cx)?;
+        let time = self.clock.tick();
+        self.privacy.keys.invite_to(name, role.unwrap_or(Role::Member), time).map(Some)
+    }
+
+    /// Joins a private room, and founds it first if this node has none of that name.
+    pub(crate) fn found(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        let was_keyless = self.is_keyless(name);
+        // A new room of that name would not be the one that its members are in.
+        if was_keyless && self.privacy.is_known(name) {
+            return Err(self.privacy.why_closed(name));
+        }
+        if self.privacy.keys.is_given_up(name) {
+            return Err(Refusal::NotAdmitted(format!(
+                "'{name}' would not be a new room: this node still owns the one that it left, and all its members could read \
+                 on; choose another name, or join '{name}' to return to the old room"
+            )));
+        }
+        if !self.privacy.keys.has(name) {
+            self.check_private(name)?;
+            self.privacy.keys.found_room(name, self.clock.tick())?;
+        }
+        self.join_private(name, was_keyless, cx)
+    }
+
+    /// Whether this node is in a private room whose owners have yet to list it.
+    pub(crate) fn is_newcomer(&self) -> bool {
+        self.order().iter().filter(|room| self.privacy.is_confidential(room)).any(|room| {
+            match self.privacy.keys.get(room) {
+                Some(access) => !access.lists(&self.local),
+                None => self.privacy.keys.why_refused(room).is_none(),
+            }
+        })
+    }
+
+    /// Removes a member of a private room.
+    pub(crate) fn expel(&mut self, name: &Room, peer: &PeerId) -> Result<Answer, Refusal> {
+        let access = self.privacy.keys.get(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
+        let companions = access.companions(peer).filter(|_| *peer != self.local);
+        let companions = companions.ok_or(Refusal::NotAMember(*peer))?;
+        if access.is_other_owner(peer) {
+            return Err(Refusal::IsOwner(*peer));
+        }
+        let time = self.clock.tick();
+        self.privacy.keys.amend(name, &Change::Remove(*peer), time)?;
+        Ok(Answer::Removed(*peer, companions))
+    }
+
+    /// Ends all open invitations to a private room, or has no keeper keep it any more.
+    pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
+        if !self.privacy.keys.has(name) {
+            return Err(Refusal::NotPrivate(name.clone()));
+        }
+        let time = self.clock.tick();
+        self.privacy.keys.amend(name, &Change::Revoke { keepers }, time)
+    }
+
+    /// A private room cannot have the name of a public one that this node is in.
+    fn check_private(&self, name: &Room) -> Result<(), Refusal> {
+        match (self.publisher.is_plain(), self.joined.contains_key(name)) {
+            (true, _) => Err(Refusal::PlainOnly),
+            (_, true) if !self.privacy.was_private(name) => Err(Refusal::NameTaken(name.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn poll_private(&mut self, now: Instant, cx: &mut Context<'_>) {
+        self.privacy.keys.poll(self.clock.time(), now);
+        while let Some((room, event)) = self.privacy.keys.next_event() {
+            (self.privacy.has_changed, self.privacy.is_unreviewed) = (true, true);
+            match event {
+                PrivateEvent::Opened => {
+                    self.outlet.faces().emit(Event::RoomOpened(room.clone()));
+                    self.on_key(&room, now, cx);
+                }
+                PrivateEvent::NewKey => self.on_key(&room, now, cx),
+                // Messages may have waited until an owner lists this node.
+                PrivateEvent::Changed => {
+                    self.publish_first(&room, cx);
+                    self.retry(cx);
+                }
+                PrivateEvent::Confirmed => {
+                    if let Some(state) = self.joined.get_mut(&room) {
+                        state.announcer.answer(now, Duration::ZERO);
+                    }
+                    self.publish_first(&room, cx);
+                    self.retry(cx);
+                }
+                PrivateEvent::Closed(why) => {
+                    self.outlet.faces().emit(Event::Problem(why));
+                    self.on_closed(&room, now, cx);
+                }
+            }
+        }
+        for state in self.joined.values_mut() {
+            if let Some((topic, _)) = state.former.take_if(|(_, until)| *until <= now) {
+                cx.mesh.unsubscribe(topic, now);
+            }
+        }
+    }
+
+    /// This node is no longer a member. It stays in the room, closed, so that what is typed does not go to a public one.
+    fn on_closed(&mut self, room: &Room, now: Instant, cx: &mut Context<'_>) {
+        let Some(state) = self.joined.get_mut(room) else { return };
+        let former = state.former.take().map(|(topic, _)| topic);
+        state.topic.take().into_iter().chain(former).for_each(|topic| cx.mesh.unsubscribe(topic, now));
+        let members: Vec<PeerId> = state.members.iter().map(|(peer, _)| *peer).collect();
+        members.into_iter().for_each(|peer| self.remove_member(room.clone(), peer));
+    }
+
+    /// A private room can be read now, or has another key.
+    fn on_key(&mut self, room: &Room, now: Instant, cx: &mut Context<'_>) {
+        let (Some(name), Some(state)) = (self.privacy.keys.topic(room), self.joined.get_mut(room)) else {
+            return;
+        };
+        let mut topic = cx.mesh.subscribe(name.as_str(), now);
+        if topic.is_some() && topic == state.topic {
+            return;
+        }
+        // Those that have no new key yet still use the former topic.
+        if let Some((former, _)) = state.former.take().filter(|(former, _)| Some(*former) != topic) {
+            cx.mesh.unsubscribe(former, now);
+        }
+        if let Some(former) = state.topic.take() {
+            if topic.is_some() {
+                state.former = Some((former, now + limits::EPOCH_OVERLAP));
+            } else {
+                cx.mesh.unsubscribe(former, now);
+                topic = cx.mesh.subscribe(name.as_str(), now);
+            }
+        }
+        state.topic = topic;
+        state.announcer = Announcer::new(now);
+        log::info!("the private room '{room}' has a new key");
+        let members: Vec<PeerId> = state.members.iter().map(|(peer, _)| *peer).collect();
+        for peer in members {
+            if !self.privacy.is_kept(room) && !self.admits(room, &peer, None) {
+                self.remove_member(room.clone(), peer);
+            }
+        }
+        // Members have no need to prove anything to a keeper.
+        let subscribers = topic.filter(|_| self.privacy.is_kept(room)).into_iter();
+        let subscribers: Vec<PeerId> =
+            subscribers.flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
+        subscribers.into_iter().for_each(|peer| self.on_neighbour(room.clone(), peer, cx));
+        self.reseal(room);
+    }
+
+    /// Logs if the key of a room that the configuration has just brought does not reach the disk.
+    pub(crate) fn warn_unless_stored(&mut self, room: Room) {
+        let Some(file) = self.privacy.keys.store() else { return };
+        file.when_written(Box::new(move |failure| {
+            if failure.is_some() {
+                log::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
+            }
+        }));
+    }
+
+    /// Tells when the keys of private rooms are on the disk, or why they are not.
+    pub(crate) fn keys_written(&mut self) -> Option<Receiver<io::Result<()>>> {
+        self.privacy.keys.store().map(StateFile::written)
+    }
+
+    /// Answers a command when what it has changed is on the disk: success means stored.
+    pub(crate) fn answer_when_stored(
+        &mut self,
+        stored: Stored,
+        result: Result<Answer, Refusal>,
+        asker: Sender<Result<Answer, Refusal>>,
+    ) {
+        self.privacy.save_names();
+        let none = StateFile::default();
+        let file = match stored {
+            Stored::PrivateRooms => self.privacy.keys.store().unwrap_or(&none),
+            Stored::Muted => self.moderation.file(),
+        };
+        file.when_written(Box::new(move |failure| {
+            // The client may be gone.
+            let _ = asker.try_send(failure.map_or(result, |why| Err(Refusal::NotStored(why.into()))));
+        }));
+    }
+}

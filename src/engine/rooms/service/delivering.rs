@@ -1,0 +1,239 @@
+//! Delivery: posts pass the ordering stage of their room, and then go to the readers.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use super::{Context, Rooms};
+use crate::{
+    base::{
+        features, limits,
+        model::{
+            Content, Message, Room, Timestamp,
+            post::{Post, Turn},
+        },
+    },
+    engine::{
+        api::{current::Event, feed::Delivery},
+        rooms::{
+            history::schedule::Sweep,
+            order::{Neighbours, Question},
+        },
+    },
+};
+
+/// The latest messages from before that have had their turns. People's faces get them together, and have no use for all.
+#[derive(Default)]
+pub(super) struct Backlog {
+    messages: Vec<Message>,
+    /// Of those that were added since it was last cut.
+    bytes: usize,
+}
+
+impl Rooms {
+    /// Takes a valid post. `is_new`: it has not been here before.
+    pub(super) fn post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
+        // Only its number could tell whether it has had its turn, or give a post without lines any meaning.
+        let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
+        let Some(state) = self.joined.get_mut(room).filter(|_| !is_void) else { return };
+        let author = post.author;
+        state.order.push(post, is_new, self.now);
+        state.acknowledge(&author, cx.mesh);
+        let is_holding = state.order.bytes() > 0;
+        self.take_turns(room, cx);
+        let most = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
+        while is_holding
+            && self.joined.values().map(|state| state.order.bytes()).sum::<usize>() > most
+            && let Some((room, state)) = self.joined.iter_mut().max_by_key(|(_, state)| state.order.bytes())
+        {
+            state.order.relieve(self.now);
+            let room = room.clone();
+            self.take_turns(&room, cx);
+        }
+    }
+
+    /// Ends the waits that are over, and asks neighbours for what is missing.
+    pub(super) fn poll_order(&mut self, cx: &mut Context<'_>) {
+        let now = self.now;
+        for at in 0..self.order().len() {
+            let (Some((room, state)), exchanges) = (self.joined.nth_mut(at), &mut self.memory.exchanges)
+            else {
+                continue;
+            };
+            let is_due = state.order.next_timeout().is_some_and(|due| due <= now);
+            if !is_due && state.backlog.messages.is_empty() {
+                continue;
+            }
+            let (room, is_exchanging) = (room.clone(), exchanges.schedule.is_running(room));
+            let has_more = exchanges.schedule.is_fetching(&room);
+            if is_due {
+                let peers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic).copied());
+                let neighbours = Neighbours { peers: peers.collect(), is_exchanging };
+                if let Some(question) = state.order.poll(&neighbours, now) {
+                    self.ask(&room, question);
+                }
+                self.take_turns(&room, cx);
+            }
+            if !has_more {
+                self.show_backlog(&room);
+            }
+        }
+    }
+
+    fn ask(&mut self, room: &Room, Question { peers, from, needed }: Question) {
+        log::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
+        let sweep = Sweep::awaited(from, needed);
+        for (place, peer) in (0..).zip(peers) {
+            // In their order.
+            self.memory.exchanges.sweep(room, peer, self.now + limits::ORDER_TICK / 100 * place, sweep);
+            if !self.memory.history.is_on() {
+                self.on_no_answer(room, &peer);
+            }
+        }
+    }
+
+    /// A neighbour cannot be asked.
+    pub(super) fn on_no_answer(&mut self, room: &Room, peer: &PeerId) {
+        if let Some(state) = self.joined.get_mut(room) {
+            state.order.on_answer(peer, self.now, false, self.now);
+        }
+    }
+
+    /// When [`Self::poll_order`] has something to do.
+    pub(super) fn next_turn(&self) -> Option<Instant> {
+        self.joined.values().filter_map(|state| state.order.next_timeout()).min()
+    }
+
+    /// This node leaves a room: readers without a cursor get what waits, and are told what it waits for. Followers get
+    /// neither, so their cursors stay before the holes.
+    pub(super) fn end_order(&mut self, room: &Room, cx: &mut Context<'_>) {
+        if let Some(state) = self.joined.get_mut(room) {
+            state.is_ending = true;
+            state.order.end(self.now);
+            self.take_turns(room, cx);
+        }
+    }
+
+    /// Delivers the posts whose turn has come.
+    pub(super) fn take_turns(&mut self, room: &Room, cx: &mut Context<'_>) {
+        while let Some(turn) = self.joined.get_mut(room).and_then(|state| state.order.next_turn()) {
+            self.deliver(room, turn, cx);
+        }
+    }
+
+    pub(super) fn deliver(&mut self, room: &Room, mut turn: Turn, cx: &mut Context<'_>) {
+        let (post, is_ending) = (&mut turn.post, self.joined.get(room).is_some_and(|state| state.is_ending));
+        let number = self.memory.on_turn(room, post);
+        self.note_large(room, post);
+        self.present(room, post);
+        if turn.gap > 0 || post.message.is_some() && !post.is_earlier() {
+            self.show_backlog(room);
+        }
+        if turn.gap > 0 && post.nick.is_some() {
+            let (peer, count) = (post.author, turn.gap);
+            let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
+            log::info!("{count} messages of {peer} in '{room}' did not arrive: {why}");
+            cx.metrics.lost(room, count);
+            self.outlet.faces().emit(Event::Gap {
+                room: room.clone(),
+                peer: Some(peer),
+                nick: post.nick.clone(),
+                count,
+            });
+        }
+        let now = self.clock.time();
+        match (&post.message, self.joined.get_mut(room)) {
+            (Some(message), Some(state)) if post.is_earlier() => {
+                message.unpack(&mut |line| state.backlog.push(line, now));
+            }
+            (Some(_), _) if !post.is_own() => {
+                cx.stats.delivered =
+                    cx.stats.delivered.wrapping_add(if post.is_of_series() { 1 } else { post.lines })
+            }
+            _ => {}
+        }
+        let author_now = self.author_time(room, post);
+        let mut delivery = Delivery { room, turn: &turn, number, now, author_now, event: None };
+        self.outlet.faces().deliver(&mut delivery, is_ending);
+    }
+
+    /// What the clock of a post's author shows now, or else that of this node. Only the MQTT server asks.
+    pub(super) fn author_time(&self, room: &Room, post: &Post) -> Timestamp {
+        if !features::MQTT.is_built {
+            return post.time;
+        }
+        let reading = self.joined.get(room).and_then(|state| state.order.author_time(post, self.now));
+        reading.unwrap_or_else(|| self.clock.time())
+    }
+
+    /// Makes a post what faces show now: a muted peer has neither name nor message.
+    pub(super) fn present(&self, room: &Room, post: &mut Post) {
+        post.nick = self.shown_name(room, &post.author, post.nick.take());
+        if self.moderation.is_muted(&post.author) {
+            post.message = None;
+        }
+        let is_earlier = post.is_earlier();
+        if let Some(message) = &mut post.message {
+            message.nick = post.nick.clone();
+            if is_earlier {
+                self.update_retained(message, post.time);
+            }
+        }
+    }
+
+    /// Data from before counts as retained if it still is the last of its subject.
+    pub(super) fn update_retained(&self, message: &mut Message, time: Timestamp) {
+        if let Content::Data(data) = &mut message.content {
+            // An empty one deletes the last.
+            data.is_retained &=
+                !data.bytes.is_empty() && self.memory.history.is_last(&message.room, time, &message.id);
+        }
+    }
+
+    pub(super) fn show_backlog(&mut self, room: &Room) {
+        let Some(state) = self.joined.get_mut(room).filter(|state| !state.backlog.messages.is_empty()) else {
+            return;
+        };
+        let (mut backlog, is_wanted) = (std::mem::take(&mut state.backlog), state.has_history);
+        backlog.cut(self.clock.time());
+        let (data, chat) = backlog.messages.into_iter().partition(|message| message.content.data().is_some());
+        for messages in [chat, data] {
+            if is_wanted && !Vec::is_empty(&messages) {
+                self.outlet.faces().emit(Event::History(messages));
+            }
+        }
+    }
+}
+
+impl Backlog {
+    fn push(&mut self, message: &Message, now: Timestamp) {
+        let at = self.messages.partition_point(|other| other.time_ms <= message.time_ms);
+        self.messages.insert(at, message.clone());
+        self.bytes += size(message);
+        if self.bytes > limits::EARLIER_BYTES {
+            self.cut(now);
+        }
+    }
+
+    /// Keeps the latest of chat and of data, and last values. Those from the future leave half to the others.
+    fn cut(&mut self, now: Timestamp) {
+        // What is left for chat and data, each of the past and of the future, and for last values.
+        let most = limits::EARLIER_BYTES;
+        let (mut left, mut last) = ([most, most / 2, most, most / 2], limits::RETAINED_SUBJECTS);
+        self.messages.reverse();
+        self.messages.retain(|message| {
+            let data = message.content.data();
+            let is_ahead = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
+            let left = &mut left[2 * usize::from(data.is_some()) + usize::from(is_ahead)];
+            *left = left.saturating_sub(size(message));
+            last = last.saturating_sub(usize::from(*left == 0 && data.is_some_and(|data| data.is_retained)));
+            *left > 0 || last > 0 && data.is_some_and(|data| data.is_retained)
+        });
+        self.messages.reverse();
+        self.bytes = 0;
+    }
+}
+
+fn size(message: &Message) -> usize {
+    size_of::<Message>() + message.content.size()
+}

@@ -1,0 +1,79 @@
+//! Private rooms that do not admit this node, or that can admit nobody more.
+
+use super::Rooms;
+use crate::base::{
+    faults::{Kind, faults},
+    limits,
+    model::Room,
+};
+
+/// Why members drop what a newcomer says, although its invitation has opened the room.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Exclusion {
+    Expired,
+    Full,
+    /// Only the places of removed members are free. Members that run 0.2 or 0.3 count those as taken.
+    AwaitsOwner,
+}
+
+impl Exclusion {
+    /// The sentence for people.
+    pub(super) fn why(self, room: &Room) -> String {
+        match self {
+            Exclusion::Expired => format!(
+                "the invitation to '{room}' expired before an owner admitted this node; ask for a new one"
+            ),
+            Exclusion::Full => format!(
+                "the private room '{room}' is full with {} members, and does not admit this node; ask an owner to \
+                 remove a member",
+                limits::PRIVATE_MEMBERS
+            ),
+            Exclusion::AwaitsOwner => format!(
+                "the private room '{room}' was full, and this node waits for the place of a removed member; an owner \
+                 with warren 0.4 or later has to be online"
+            ),
+        }
+    }
+}
+
+impl Rooms {
+    /// `None`: the room admits this node, is public, or is closed.
+    pub(super) fn exclusion(&self, room: &Room) -> Option<Exclusion> {
+        let access = self.privacy.keys.get(room).filter(|access| access.awaits_listing())?;
+        let (present, removed) = access.entries();
+        if access.has_invitation_expired(self.clock.time()) {
+            Some(Exclusion::Expired)
+        } else if present >= limits::PRIVATE_MEMBERS {
+            Some(Exclusion::Full)
+        } else {
+            (present + removed >= limits::PRIVATE_MEMBERS).then_some(Exclusion::AwaitsOwner)
+        }
+    }
+
+    /// Whether a room was joined or left, or has a new notice, since the last call.
+    pub(crate) fn take_unreviewed(&mut self) -> bool {
+        std::mem::take(&mut self.privacy.is_unreviewed)
+    }
+
+    /// Reports the standing faults of the joined rooms.
+    pub(crate) fn review_faults(&self) {
+        let (mut closed, mut full) = (Vec::new(), Vec::new());
+        for room in self.order() {
+            if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
+                closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
+            } else if let Some(exclusion) = self.exclusion(room) {
+                let list = if exclusion == Exclusion::Expired { &mut closed } else { &mut full };
+                list.push((room.to_string(), exclusion.why(room)));
+            } else if self.privacy.keys.get(room).is_some_and(|access| access.invites_in_vain()) {
+                let why = format!(
+                    "the private room '{room}' is full with {} members, so its invitations admit nobody; remove a \
+                     member, or revoke them",
+                    limits::PRIVATE_MEMBERS
+                );
+                full.push((room.to_string(), why));
+            }
+        }
+        faults!(Kind::RoomClosed).shown(self.outlet.is_read_by_person()).set_all(closed);
+        faults!(Kind::RoomFull).set_all(full);
+    }
+}

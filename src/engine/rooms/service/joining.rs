@@ -1,0 +1,185 @@
+//! Joining, visiting and leaving rooms.
+
+use libp2p::PeerId;
+
+use super::{Context, RoomEvent, Rooms, joined::JoinedRoom};
+use crate::{
+    base::model::{Room, spelling},
+    engine::{
+        api::current::{Event, Refusal},
+        rooms::members::Members,
+    },
+};
+
+impl Rooms {
+    pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        self.joined.stay(&room);
+        if self.joined.contains_key(&room) {
+            self.want_history(&room);
+            return Ok(());
+        }
+        let is_private = self.privacy.check_join(&room)?;
+        self.enter(room.clone(), self.privacy.topic(&room), is_private, cx)?;
+        if self.is_keyless(&room) {
+            self.outlet.tell(self.privacy.why_closed(&room).to_string());
+        }
+        if let Some(warning) = self.privacy.twin_warning(&room, self.joined.order()) {
+            self.outlet.report(warning);
+        }
+        if let Some(doubt) = spelling::doubt("room", room.as_str()).filter(|_| !is_private) {
+            log::warn!("{doubt}");
+        }
+        Ok(())
+    }
+
+    /// Adds a room that this node is not in. `topic`: its name on the wire, unless it is closed.
+    pub(super) fn enter(
+        &mut self,
+        room: Room,
+        topic: Option<Room>,
+        is_private: bool,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
+        if self.joined.is_full() {
+            return Err(Refusal::TooManyRooms);
+        }
+        let now = self.now;
+        let topic = match topic {
+            Some(topic) => Some(cx.mesh.subscribe(topic.as_str(), now).ok_or(Refusal::TooManyRooms)?),
+            None => None,
+        };
+        let mut members = Members::default();
+        // In a private room a neighbour has to prove first that it is a member.
+        let open = topic.filter(|_| !self.privacy.is_confidential(&room));
+        let neighbours: Vec<PeerId> =
+            open.into_iter().flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
+        for peer in &neighbours {
+            members.subscribed(*peer, now);
+        }
+        let mut state = JoinedRoom::new(topic, members, self.clock.time(), now);
+        neighbours.iter().for_each(|peer| state.note_role(*peer, cx.mesh));
+        // Clients may have followed the room since before this node left it.
+        self.outlet.faces().each_cursor(&room, &mut |cursor| state.order.on_resumed(cursor.clone()));
+        self.joined.insert(room.clone(), state);
+        self.privacy.on_joined(&room, is_private, now);
+        self.show_rooms();
+        cx.metrics.joined(&room);
+        self.outlet.push(RoomEvent::Joined(room.clone()));
+        self.memory.on_joined(&room);
+        for peer in neighbours {
+            self.memory.on_neighbour(&room, &self.local, peer, false, now);
+            self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
+            self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
+        }
+        Ok(())
+    }
+
+    /// Joins a private room of which this node has just got a key or an invitation. `was_keyless`: it may be there already, with
+    /// nothing that could open the room.
+    pub(super) fn join_private(
+        &mut self,
+        room: &Room,
+        was_keyless: bool,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
+        self.privacy.note_private(room);
+        let order = self.order().to_vec();
+        if was_keyless {
+            // It need not be there.
+            let _ = self.part(room, cx);
+        }
+        self.join_room(room.clone(), cx)?;
+        self.sort(&order);
+        Ok(())
+    }
+
+    /// Leaves a room, but does not forget a private one.
+    pub(crate) fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        if !self.joined.contains_key(room) {
+            return Err(Refusal::NotInRoom(room.clone()));
+        }
+        self.publish_gone(room, cx);
+        self.end_order(room, cx);
+        if let Some(left) = self.joined.remove(room) {
+            for topic in left.topic.into_iter().chain(left.former.map(|(topic, _)| topic)) {
+                cx.mesh.unsubscribe(topic, self.now);
+            }
+        }
+        self.privacy.on_left(room);
+        cx.metrics.left(room);
+        self.memory.history.forget(room);
+        self.memory.exchanges.on_left(room);
+        self.show_rooms();
+        self.outlet.push(RoomEvent::Left(room.clone()));
+        Ok(())
+    }
+
+    /// Keeps the place of a room that the configuration names and that cannot be joined, so that what is typed for it does not
+    /// go to the next one.
+    pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        match why {
+            Refusal::NotAdmitted(why) => self.outlet.tell(why),
+            why => self.outlet.report(why.to_string()),
+        }
+        match self.joined.contains_key(room) || self.privacy.keys.has(room) {
+            true => self.join_room(room.clone(), cx),
+            false => self.enter(room.clone(), None, true, cx),
+        }
+    }
+
+    /// Warns the faces, and the log if no person reads them.
+    pub(crate) fn report(&mut self, problem: String) {
+        self.outlet.report(problem);
+    }
+
+    /// The user has joined a room, and not only visits it.
+    pub(crate) fn note_public(&mut self, room: &Room) {
+        self.privacy.note_public(room);
+    }
+
+    /// Joins a room for as long as a client is connected. `sends_only`: the client reads nothing there.
+    pub(crate) fn visit_room(
+        &mut self,
+        room: Room,
+        client: u32,
+        sends_only: bool,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
+        let is_joined = self.joined.contains_key(&room);
+        if !is_joined {
+            self.join_room(room.clone(), cx)?;
+            if let Some(state) = self.joined.get_mut(&room) {
+                state.has_history = false;
+            }
+        }
+        if !is_joined || self.joined.is_visited(&room) {
+            self.joined.add_visit(room, client, sends_only);
+        }
+        Ok(())
+    }
+
+    /// Leaves the rooms that only this client visited.
+    pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
+        while let Some(room) = self.joined.end_visit(client) {
+            if !self.joined.is_visited(&room) {
+                // It may have been left already.
+                let _ = self.part(&room, cx);
+            }
+        }
+    }
+
+    /// Sorts the rooms: those that are in `first` go first, in that order.
+    pub fn sort(&mut self, first: &[Room]) {
+        self.joined.sort(first);
+        self.show_rooms();
+    }
+
+    /// Lets the faces know which rooms this node is in, and which of them are private.
+    fn show_rooms(&self) {
+        let mut rooms = Vec::new();
+        for room in self.joined.order() {
+            rooms.push((room.clone(), self.is_private(room)));
+        }
+        self.outlet.faces().set_rooms(rooms);
+    }
+}

@@ -1,0 +1,272 @@
+//! Which rooms are private, and their keys. A name that was private never becomes a public room by accident: not when its key
+//! is lost, and not by a slip of the finger.
+
+use std::time::Instant;
+
+use libp2p::{PeerId, identity::Keypair};
+
+use crate::{
+    base::{
+        features,
+        model::{
+            Room, Timestamp,
+            names::look,
+            post::{Origin, Post},
+        },
+    },
+    engine::{
+        api::current::Refusal,
+        rooms::{
+            Settings,
+            envelope::{self, Envelope, OpenError, Unverified},
+            history::Entry,
+            known_names::KnownNames,
+            noted_names::NotedNames,
+            private::{Access, Admission, PrivateRooms, Source},
+        },
+    },
+    net::protocols::Streams,
+};
+
+pub(super) struct Privacy {
+    pub(super) keys: PrivateRooms,
+    /// A private room has reported an event that the node has not heard of.
+    pub(super) has_changed: bool,
+    /// The standing faults of the rooms may have changed.
+    pub(super) is_unreviewed: bool,
+    names: KnownNames,
+    noted: NotedNames,
+    /// Joined rooms that were private when this node joined them.
+    joined: Vec<Room>,
+    /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
+    never_public: Option<Room>,
+}
+
+impl Privacy {
+    pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
+        let keys = PrivateRooms::from_settings(settings, key, streams);
+        let mut names = KnownNames::open(settings.private_file, settings.owns_files);
+        keys.names().for_each(|name| names.note(name, true));
+        let never_public = settings.never_public.cloned();
+        let noted = NotedNames::open(&settings.name_notes, settings.owns_files, |name| {
+            names.is_private(name).is_some()
+        });
+        Privacy {
+            keys,
+            has_changed: false,
+            is_unreviewed: false,
+            names,
+            noted,
+            joined: Vec::new(),
+            never_public,
+        }
+    }
+
+    /// Returns whether a room is private, if it may be joined.
+    pub(super) fn check_join(&self, room: &Room) -> Result<bool, Refusal> {
+        if self.is_private(room) {
+            return Ok(true);
+        }
+        if features::MQTT.is_built && self.never_public.as_ref() == Some(room) {
+            return Err(Refusal::NotPrivate(room.clone()));
+        }
+        self.check_public(room).map(|()| false)
+    }
+
+    pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) {
+        if is_private {
+            self.joined.push(room.clone());
+        }
+        self.keys.on_joined(room, now);
+        self.is_unreviewed = true;
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room) {
+        self.joined.retain(|other| other != room);
+        self.keys.on_left(room);
+        self.is_unreviewed = true;
+    }
+
+    /// Whether this node is in a room that was private when it joined.
+    pub(super) fn was_private(&self, room: &Room) -> bool {
+        self.joined.contains(room)
+    }
+
+    /// Whether a name is known to be private, or to be public.
+    pub(super) fn is_known(&self, room: &Room) -> bool {
+        self.names.is_private(room).is_some()
+    }
+
+    /// Whether a room may be private, and its key may come back from a backup.
+    pub(super) fn may_be_lost(&self, room: &Room) -> bool {
+        self.keys.get(room).is_none()
+            && self
+                .names
+                .is_private(room)
+                .unwrap_or(self.keys.doubt().is_some() || self.noted.lost.contains(room))
+    }
+
+    /// Whether this node has a private room, or may have had one.
+    pub(super) fn has_any(&self) -> bool {
+        self.names.private().chain(&self.noted.lost).next().is_some() || self.keys.doubt().is_some()
+    }
+
+    pub(super) fn note_private(&mut self, room: &Room) {
+        self.noted.forget(room);
+        self.names.note(room, true);
+    }
+
+    /// The user leaves a room. Returns whether a private one is forgotten with that.
+    pub(super) fn forget(&mut self, room: &Room, was_joined: bool) -> bool {
+        if self.noted.forget(room) {
+            // Otherwise the next start would inherit the name again.
+            self.names.note(room, false);
+            self.names.set_changed();
+            return true;
+        }
+        (self.keys.forget(room, was_joined) || self.is_keyless(room)) && self.names.forget(room)
+    }
+
+    /// Whether only invited peers read a room.
+    pub(super) fn is_private(&self, room: &Room) -> bool {
+        self.keys.has(room)
+            || self.names.is_private(room) == Some(true)
+            || self.was_private(room)
+            || self.noted.lost.contains(room)
+    }
+
+    /// Whether a room counts as private although this node has nothing that could open it.
+    pub(super) fn is_keyless(&self, room: &Room) -> bool {
+        self.is_private(room) && !self.keys.has(room)
+    }
+
+    /// Why a name that is not known to be private must not be taken for a public room either.
+    fn check_public(&self, room: &Room) -> Result<(), Refusal> {
+        match self.keys.doubt().filter(|_| self.names.is_private(room).is_none()) {
+            Some(why) => {
+                Err(Refusal::NotAdmitted(format!("'{room}' may be a private room, and stays closed: {why}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Why nothing can be said in a private room.
+    pub(super) fn why_closed(&self, room: &Room) -> Refusal {
+        if !self.is_keyless(room) {
+            return self.keys.why_refused(room).map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
+        }
+        self.check_public(room).err().unwrap_or_else(|| {
+            let remedy = "join it with a new invitation, or leave it to forget that it is private";
+            let why = self.keys.doubt().unwrap_or(remedy);
+            Refusal::NotAdmitted(format!("this node has no key for the private room '{room}': {why}"))
+        })
+    }
+
+    /// A warning if a public room has a name that looks like that of a private one. `new` is one of the two.
+    pub(super) fn twin_warning(&self, new: &Room, joined: &[Room]) -> Option<String> {
+        let (new_look, mut warning) = (look(new.as_str()), None);
+        for other in self.names.private().chain(joined) {
+            if self.is_private(other) != self.is_private(new) && look(other.as_str()) == new_look {
+                let (public, private) = if self.is_private(new) { (other, new) } else { (new, other) };
+                warning = Some(format!(
+                    "'{public}' is a public room that anybody can read; your private room is '{private}'"
+                ));
+            }
+        }
+        warning
+    }
+
+    /// The user has joined a room, and not only visits it.
+    pub(super) fn note_public(&mut self, room: &Room) {
+        if !self.is_private(room) {
+            self.names.note(room, false);
+        }
+    }
+
+    /// The name of a room on the wire. `None`: it is private, and closed.
+    pub(super) fn topic(&self, room: &Room) -> Option<Room> {
+        // A room whose key is gone does not become a public one.
+        if self.is_keyless(room) { None } else { self.keys.topic(room) }
+    }
+
+    /// Whether neighbours have to prove that they are members.
+    pub(super) fn is_confidential(&self, room: &Room) -> bool {
+        self.keys.has(room) && !self.is_kept(room)
+    }
+
+    /// Whether this node keeps a room that it cannot read.
+    pub(super) fn is_kept(&self, room: &Room) -> bool {
+        self.keys.get(room).is_some_and(Access::is_keeper)
+    }
+
+    pub(super) fn read(
+        &self,
+        room: &Room,
+        data: &[u8],
+        source: Source,
+    ) -> Result<(Unverified, Option<Admission>), OpenError> {
+        read(&self.keys, room, data, source)
+    }
+
+    /// What is wrong with a signature. In a private room the keeper that forwards a message cannot see it.
+    pub(super) fn signature_error(&self, room: &Room, error: OpenError) -> OpenError {
+        if self.keys.has(room) { OpenError::Unreadable } else { error }
+    }
+
+    /// Whether an author could speak in a room when it sent a message.
+    pub(super) fn admitted(
+        &self,
+        room: &Room,
+        author: &PeerId,
+        admission: Option<&Admission>,
+        time: Timestamp,
+    ) -> bool {
+        let access = self.keys.get(room);
+        !self.keys.has(room) || access.is_some_and(|access| access.admitted(author, admission, time))
+    }
+
+    /// Begins to write the names, if they have changed.
+    pub(super) fn save_names(&mut self) {
+        self.names.save();
+        self.noted.save(self.names.private(), self.keys.doubt().is_none());
+    }
+
+    pub(super) async fn flush_names(&mut self) {
+        self.save_names();
+        self.names.file.flush().await;
+    }
+}
+
+/// Decodes a message of a room. The caller checks the envelope's signature.
+fn read(
+    private: &PrivateRooms,
+    room: &Room,
+    data: &[u8],
+    source: Source,
+) -> Result<(Unverified, Option<Admission>), OpenError> {
+    if !private.has(room) {
+        return Ok((envelope::read(data)?.of_room(room, room)?, None));
+    }
+    let opened = private.read(room, data, source)?;
+    let message = envelope::read(&opened.envelope).and_then(|message| message.of_room(&opened.topic, room));
+    // Keepers, which may have forwarded it, see neither.
+    let message = message.ok().filter(|message| message.time() == opened.time);
+    Ok((message.ok_or(OpenError::Unreadable)?, opened.admission))
+}
+
+/// A message that this node remembers: it was valid.
+pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
+    read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
+}
+
+/// The same for readers.
+pub(super) fn recall_post(
+    private: &PrivateRooms,
+    room: &Room,
+    entry: &Entry,
+    origin: Origin,
+) -> Option<Post> {
+    let (message, _) = read(private, room, entry.data.as_ref()?, Source::Memory).ok()?;
+    let place = message.place();
+    Some(Post::new(message.trust(), place, entry.id, origin))
+}

@@ -1,0 +1,348 @@
+//! This node as an author: its key and its name, sealing a message, and the messages that wait.
+
+use std::{collections::VecDeque, time::Instant};
+
+use async_channel::Sender;
+use libp2p::{
+    Multiaddr, PeerId,
+    identity::{Keypair, SigningError},
+};
+
+use super::{Context, joined::JoinedRoom, privacy::Privacy};
+use crate::{
+    base::{
+        limits,
+        model::{Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place},
+    },
+    engine::{
+        api::current::{Answer, Line, Refusal},
+        rooms::{
+            Settings,
+            clock::PersistentClock,
+            envelope::{self, Body},
+            plain::Signer,
+            private::Access,
+        },
+    },
+    net::gossip::{PublishError, RawMessage, Router, TopicId},
+};
+
+pub(super) struct Publisher {
+    key: Keypair,
+    nick: Nick,
+    /// The encoded card of the mailbox, for announcements. Empty: there is none.
+    card: Vec<u8>,
+    /// For rooms of bare text, without envelopes.
+    plain: Option<Signer>,
+    /// While a message waits, others wait, too: that is the back-pressure on clients.
+    pub(super) sending: Option<Box<Sending>>,
+    /// The rooms in which texts share envelopes.
+    batch_texts: Vec<Room>,
+    /// When a client of this node sent the latest message.
+    latest_sent: Option<Instant>,
+    /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one for each line.
+    invitations: Collector,
+    /// Texts for the first room, until a peer is there.
+    first_texts: Vec<String>,
+    mqtt_room: Option<Room>,
+}
+
+/// A joined room, with what the publisher needs of the other parts to speak there.
+pub(super) struct Target<'a> {
+    pub(super) room: &'a Room,
+    pub(super) state: &'a mut JoinedRoom,
+    pub(super) privacy: &'a Privacy,
+    pub(super) clock: &'a mut PersistentClock,
+    pub(super) now: Instant,
+}
+
+/// Messages of one client that were ready together.
+pub(super) struct Sending {
+    pub(super) room: Room,
+    pub(super) client: u32,
+    /// Those that are not sent yet.
+    pub(super) lines: VecDeque<Line>,
+    /// The envelope of the first of them.
+    pub(super) outgoing: Option<Outgoing>,
+    pub(super) began: Instant,
+    /// For all, unless each has its own answer. It has the next two.
+    pub(super) answer: Option<Sender<Result<Answer, Refusal>>>,
+    pub(super) ids: Vec<MessageId>,
+    pub(super) refusal: Option<Box<Refusal>>,
+}
+
+/// An envelope that waits until a peer has taken earlier ones, or until the only peer is back.
+pub(super) struct Outgoing {
+    pub(super) body: Body,
+    /// How many of the client's messages it has.
+    pub(super) count: usize,
+    /// The same at each try.
+    pub(super) sealed: SealedMessage,
+    pub(super) give_up: Instant,
+}
+
+/// A message's data, and the time and the place that it names.
+pub(super) struct SealedMessage {
+    pub(super) data: Vec<u8>,
+    pub(super) time: Timestamp,
+    pub(super) place: Place,
+}
+
+/// Why a message was not published.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SendError {
+    #[error("no peer is in the room")]
+    NoPeers,
+    /// A member lost its connection a moment ago, and may be back soon.
+    #[error("no peer is in the room at the moment")]
+    Away,
+    #[error("peers take no messages at the moment")]
+    Busy,
+    #[error("the same text was sent a moment ago, and plain rooms drop repeats")]
+    Duplicate,
+    #[error(transparent)]
+    Signing(#[from] SigningError),
+    /// It would not be private.
+    #[error("{0}")]
+    Private(String),
+    #[error(
+        "it has a part of an invitation to a private room, and this room is public; pass an invitation on in a direct message"
+    )]
+    Secret,
+}
+
+impl From<PublishError> for SendError {
+    fn from(error: PublishError) -> Self {
+        match error {
+            PublishError::NoPeers => SendError::NoPeers,
+            PublishError::Away => SendError::Away,
+            PublishError::Busy => SendError::Busy,
+            PublishError::Duplicate => SendError::Duplicate,
+        }
+    }
+}
+
+impl Publisher {
+    pub(super) fn new(settings: &Settings<'_>, key: &Keypair, nick: Nick) -> Self {
+        Publisher {
+            key: key.clone(),
+            nick,
+            card: Vec::new(),
+            plain: settings.plain.then(|| Signer::new(key)),
+            sending: None,
+            batch_texts: settings.batch_texts.to_vec(),
+            latest_sent: None,
+            invitations: Collector::default(),
+            first_texts: settings.publish.to_vec(),
+            mqtt_room: settings.mqtt_room.cloned(),
+        }
+    }
+
+    pub(super) fn nick(&self) -> &Nick {
+        &self.nick
+    }
+
+    pub(super) fn set_nick(&mut self, nick: Nick) {
+        self.nick = nick;
+    }
+
+    pub(super) fn set_card(&mut self, card: Vec<u8>) {
+        self.card = card;
+    }
+
+    /// Whether rooms have bare text instead of envelopes.
+    pub(super) fn is_plain(&self) -> bool {
+        self.plain.is_some()
+    }
+
+    /// Whether this node is an MQTT broker of a room.
+    pub(super) fn is_broker(&self, room: &Room) -> bool {
+        crate::base::features::MQTT.is_built && self.mqtt_room.as_ref() == Some(room)
+    }
+
+    pub(super) fn announcement(&self, addrs: &[Multiaddr]) -> Body {
+        Body::Here(addrs.to_vec(), self.card.clone())
+    }
+
+    pub(super) fn take_first_texts(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.first_texts)
+    }
+
+    /// When the envelope that waits has its last try; `now` if the next one is to be sealed. `None`: no message waits.
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        self.sending
+            .as_ref()
+            .map(|sending| sending.outgoing.as_ref().map_or(now, |outgoing| outgoing.give_up))
+    }
+
+    /// A message of a client is on its way.
+    pub(super) fn on_sent(&mut self, now: Instant) {
+        self.latest_sent = Some(now);
+    }
+
+    pub(super) fn has_just_sent(&self, now: Instant) -> bool {
+        self.latest_sent.is_some_and(|sent| now < sent + limits::DELIVERY)
+    }
+
+    pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
+        let size = content.size();
+        if size == 0 {
+            return Err(Refusal::EmptyText);
+        }
+        if size > limits::TEXT_BYTES {
+            return Err(Refusal::TooLong(size));
+        }
+        if self.plain.is_some() && !matches!(content, Content::Text(_)) {
+            return Err(Refusal::TextOnly);
+        }
+        let text = match content.data() {
+            // A series that lacks a message would stall, and only a private room has one by default.
+            Some(data) if data.series.is_empty() && !data.is_large() => {
+                std::str::from_utf8(&data.bytes).unwrap_or_default()
+            }
+            _ => content.text().0,
+        };
+        self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
+    }
+
+    /// The next envelope for some lines, and how many it has.
+    pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>) -> (Body, usize) {
+        let first = &lines[0].0;
+        let is_batched = lines.len() > 1
+            && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
+            // Readers at 0.2 lose what they cannot take at once. Only a signature for each line keeps their node slow enough.
+            && !target.state.members.has_older(target.now);
+        let batch =
+            is_batched.then(|| Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES));
+        let (content, count) = batch.flatten().unwrap_or_else(|| (first.clone(), 1));
+        (Body::Said(content), count)
+    }
+
+    /// Refuses a text for a public room that has an invitation to a private one, or a line of it.
+    pub(super) fn check_secret(&mut self, target: &Target<'_>, text: &str) -> Result<(), SendError> {
+        let is_secret = !target.privacy.is_private(target.room)
+            && self.invitations.feed(text, false, target.now).is_some();
+        if is_secret { Err(SendError::Secret) } else { Ok(()) }
+    }
+
+    /// The data that gossipsub carries. `None`: the room is closed.
+    pub(super) fn seal(
+        &self,
+        target: &mut Target<'_>,
+        body: &Body,
+    ) -> Result<Option<SealedMessage>, SendError> {
+        let Target { room, state, privacy, clock, .. } = target;
+        let Some(topic) = privacy.topic(room) else { return Ok(None) };
+        let time = clock.tick();
+        // The first line begins a run of its own, so that a reader which began before it knows that it should have all.
+        let is_first = state.place.run == 0 || state.place.number == 0 && body.is_said();
+        // No envelope has as many lines as bytes.
+        if is_first || state.place.after(limits::TEXT_BYTES as u32).number == u32::MAX {
+            state.place = Place { run: time.bits(), number: 0 };
+        }
+        let place = state.place;
+        let data = match body {
+            Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
+            _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, place), body, self.is_broker(room))?,
+        };
+        Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, place }))
+    }
+
+    /// The same for a [mark](envelope::marks). `None`: it cannot be sent.
+    pub(super) fn seal_mark(
+        &self,
+        target: &mut Target<'_>,
+        kind: u32,
+        peers: &[PeerId],
+    ) -> Option<SealedMessage> {
+        let topic =
+            target.privacy.topic(target.room).filter(|_| !self.is_plain() && !target.clock.is_unsure())?;
+        let time = target.clock.tick();
+        let data = envelope::marks::seal(&self.key, (&topic, &self.nick, time), kind, peers).ok()?;
+        Some(SealedMessage {
+            data: target.encrypt(&Body::Unknown(kind), time, data).ok()?,
+            time,
+            place: Place::default(),
+        })
+    }
+
+    /// Seals again what waits for a room.
+    pub(super) fn reseal(&mut self, target: &mut Target<'_>) {
+        let Some(mut sending) = self.sending.take_if(|sending| sending.room == *target.room) else { return };
+        if let Some(outgoing) = &mut sending.outgoing
+            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body)
+        {
+            outgoing.sealed = sealed;
+        }
+        self.sending = Some(sending);
+    }
+
+    pub(super) fn hand_over(
+        &mut self,
+        target: &Target<'_>,
+        sealed: &SealedMessage,
+        body: &Body,
+        cx: &mut Context<'_>,
+    ) -> Result<MessageId, SendError> {
+        let (topic, name) = target.may_publish(body, cx.mesh)?;
+        let (room, data, now) = (target.room, &sealed.data, target.now);
+        if body.is_said() {
+            cx.mesh.check_receiver(topic, now).map_err(|error| target.publish_error(error))?;
+        }
+        // `warren-bench private` looks for the topic.
+        log::trace!("publishes to {name}");
+        let id = match &mut self.plain {
+            None => {
+                let raw = RawMessage { data, topic: name.as_str().as_bytes(), ..RawMessage::default() };
+                cx.mesh.publish(topic, &raw, now).map_err(|error| target.publish_error(error))?
+            }
+            Some(signer) => {
+                let clock_ms = target.clock.now().ms();
+                let publish = |raw: &RawMessage<'_>| cx.mesh.publish(topic, raw, now);
+                signer.sign(data, room.as_str(), clock_ms, publish)??
+            }
+        };
+        cx.metrics.published(room, data.len());
+        Ok(id)
+    }
+}
+
+impl Target<'_> {
+    /// Encrypts a message of a private room.
+    fn encrypt(&self, body: &Body, time: Timestamp, data: Vec<u8>) -> Result<Vec<u8>, SendError> {
+        match self.privacy.keys.get(self.room) {
+            Some(access) => {
+                access.seal(time, body.is_said(), data).map_err(|e| SendError::Private(e.to_string()))
+            }
+            None => Ok(data),
+        }
+    }
+
+    /// The topic of a message and its name, if it may be published now.
+    fn may_publish(&self, body: &Body, mesh: &Router) -> Result<(TopicId, Room), SendError> {
+        let Target { room, state, privacy, .. } = self;
+        let topic = state.topic.zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
+        if !privacy.is_confidential(room) {
+            return Ok(topic);
+        }
+        // An owner may have changed the key while this node was away.
+        let is_confirmed = privacy.keys.is_confirmed(room);
+        // A subscriber need not be a member. A keeper proves nothing.
+        let has_keeper = || privacy.keys.get(room).is_some_and(Access::has_keeper);
+        match is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
+            true => Ok(topic),
+            // They may prove in a moment that they are members.
+            false if mesh.receivers(topic.0).next().is_some() => Err(SendError::Away),
+            false => Err(SendError::NoPeers),
+        }
+    }
+
+    /// Why a message is not published. After a new key, members need a moment to subscribe to the new topic.
+    fn publish_error(&self, error: PublishError) -> SendError {
+        let is_expected = || self.privacy.is_confidential(self.room) && self.state.receiving_neighbours() > 0;
+        match error {
+            PublishError::NoPeers if is_expected() => SendError::Away,
+            error => error.into(),
+        }
+    }
+}

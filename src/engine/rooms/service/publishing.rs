@@ -1,0 +1,286 @@
+//! Publishing: what a user sends, and what the node itself publishes.
+
+use std::collections::VecDeque;
+
+use async_channel::Sender;
+
+use super::{
+    Context, Rooms,
+    exclusion::Exclusion,
+    publisher::{Outgoing, Publisher, SealedMessage, SendError, Sending, Target},
+};
+use crate::{
+    base::{
+        limits,
+        model::{
+            Content, MessageId, Room,
+            post::{Origin, Post},
+        },
+    },
+    engine::{
+        api::current::{Answer, Event, Line, Refusal, line_id, reply},
+        rooms::envelope::{Body, Envelope},
+    },
+    net::gossip::message_id,
+};
+
+impl Rooms {
+    /// Publishes what a user says, and answers when it is on its way, which may be later. `client` sends it.
+    pub(crate) fn send_message(
+        &mut self,
+        room: Option<Room>,
+        content: Content,
+        (client, answer): (u32, Sender<Result<Answer, Refusal>>),
+        cx: &mut Context<'_>,
+    ) {
+        self.send_lines(room, vec![(content, Some(answer))], (client, None), cx);
+    }
+
+    /// The same for messages that are ready together. With one `answer` for all, none is sent after one that is refused.
+    pub(crate) fn send_lines(
+        &mut self,
+        room: Option<Room>,
+        lines: Vec<Line>,
+        (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
+        cx: &mut Context<'_>,
+    ) {
+        let room = match self.joined.named(room) {
+            Ok(room) => room,
+            Err(refusal) => {
+                let own = lines.into_iter().map(|line| line.1);
+                return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
+            }
+        };
+        let (mut checked, mut refusal) = (VecDeque::with_capacity(lines.len()), None);
+        let Some((publisher, target)) = self.target(&room) else { return };
+        for line in lines {
+            match publisher.check(&target, &line.0) {
+                Ok(()) => checked.push_back(line),
+                Err(why) if answer.is_none() => reply_if_asked(line.1, Err(why)),
+                Err(why) => {
+                    refusal = Some(Box::new(why));
+                    break;
+                }
+            }
+        }
+        let sending = Sending {
+            room,
+            client,
+            began: self.now,
+            lines: checked,
+            outgoing: None,
+            answer,
+            ids: Vec::new(),
+            refusal,
+        };
+        self.publisher.sending = Some(Box::new(sending));
+        self.retry(cx);
+    }
+
+    /// Whether a message was sent a moment ago, and may still be on its way.
+    pub fn has_just_sent(&self) -> bool {
+        self.publisher.has_just_sent(self.now)
+    }
+
+    /// Publishes the next envelope of the messages that wait: one, so that other events have their turn.
+    pub(super) fn retry(&mut self, cx: &mut Context<'_>) {
+        let Some(mut sending) = self.publisher.sending.take() else { return };
+        if let Err(refusal) = self.try_send(&mut sending, cx) {
+            sending.lines.drain(..).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
+            sending.refusal = Some(Box::new(refusal));
+        }
+        let is_overdue = sending.outgoing.is_none() && self.now > sending.began + limits::SEND_LINES_TIME;
+        if is_overdue && !sending.ids.is_empty() && !sending.lines.is_empty() {
+            (sending.lines, sending.refusal) = Default::default();
+        }
+        if sending.lines.is_empty() {
+            let Sending { room, answer, ids, refusal, .. } = *sending;
+            return reply_if_asked(answer, Ok(Answer::SentLines { room, ids, refusal }));
+        }
+        self.publisher.sending = Some(sending);
+    }
+
+    /// Publishes an envelope, or keeps it for later if a peer has to take earlier ones first or is to come back.
+    fn try_send(&mut self, sending: &mut Sending, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        let Sending { room, client, lines, outgoing: kept, ids, .. } = sending;
+        let give_up = self.now + limits::PUBLISH_PATIENCE;
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let exclusion = self.exclusion(room);
+        let (publisher, mut target) = self.target(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
+        let outgoing = match kept.take() {
+            Some(outgoing) => outgoing,
+            None => {
+                let (body, count) = publisher.pack(&target, lines);
+                match publisher.seal(&mut target, &body).map_err(|e| Refusal::Publish(e.to_string()))? {
+                    Some(sealed) => Outgoing { body, count, sealed, give_up },
+                    None => return Err(self.privacy.why_closed(room)),
+                }
+            }
+        };
+        match exclusion {
+            Some(Exclusion::AwaitsOwner) if target.now < outgoing.give_up => {
+                *kept = Some(outgoing);
+                return Ok(());
+            }
+            Some(exclusion) => return Err(Refusal::NotAdmitted(exclusion.why(room))),
+            None => {}
+        }
+        let Outgoing { body, sealed, .. } = &outgoing;
+        let id = match publisher.hand_over(&target, sealed, body, cx) {
+            Ok(id) => id,
+            // A series goes on while no peer takes messages: they get it from the history, and put it in order.
+            Err(error) if self.is_for_later(room, body, &error, cx) => {
+                self.compare_room(room, self.now + limits::HISTORY_PACE);
+                message_id(&sealed.data)
+            }
+            Err(SendError::Busy | SendError::Away) if self.now < outgoing.give_up => {
+                *kept = Some(outgoing);
+                return Ok(());
+            }
+            // Members that come later get it, too.
+            Err(SendError::NoPeers | SendError::Away) if self.is_wanted_here(*client, room, body) => {
+                message_id(&sealed.data)
+            }
+            Err(error) => {
+                let refusal = match error {
+                    SendError::NoPeers | SendError::Away => Refusal::NoPeers(room.clone()),
+                    error => Refusal::Publish(error.to_string()),
+                };
+                if sending.answer.is_some() {
+                    return Err(refusal);
+                }
+                // The next one may need no peer, or be no repeat.
+                lines.drain(..outgoing.count).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
+                return Ok(());
+            }
+        };
+        self.publisher.on_sent(self.now);
+        self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), cx);
+        for (index, line) in lines.drain(..outgoing.count).enumerate() {
+            match line.1 {
+                None => ids.push(line_id(id, index)),
+                own => reply_if_asked(own, Ok(Answer::Sent { room: room.clone(), id: line_id(id, index) })),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a message needs no peer: another client of this node reads it, or the node stays and retains it.
+    fn is_wanted_here(&self, client: u32, room: &Room, body: &Body) -> bool {
+        let is_visited = self.joined.is_visited(room);
+        self.outlet.faces().has_other_listener(client, room, is_visited)
+            || body.retained() != 0 && !is_visited
+    }
+
+    /// Whether a message that was not published is only remembered.
+    fn is_for_later(&self, room: &Room, body: &Body, error: &SendError, cx: &Context<'_>) -> bool {
+        matches!(body, Body::Said(content) if content.is_of_series())
+            && self.subscription(room).is_some_and(|topic| match error {
+                SendError::Busy => cx.mesh.is_stalled(topic),
+                error => matches!(error, SendError::NoPeers | SendError::Away),
+            })
+    }
+
+    /// A message of this node is accepted: it takes its numbers, is remembered, and is shown to the other clients.
+    fn on_sent(
+        &mut self,
+        room: &Room,
+        body: Body,
+        sealed: &SealedMessage,
+        (id, origin): (MessageId, Origin),
+        cx: &mut Context<'_>,
+    ) {
+        cx.stats.sent = cx.stats.sent.wrapping_add(body.lines());
+        if self.publisher.is_plain()
+            && let Body::Said(content) = &body
+        {
+            return self.deliver_plain(room, self.local, content.text().0.to_owned(), (id, origin), cx);
+        }
+        let envelope = Envelope {
+            author: self.local,
+            room: room.clone(),
+            nick: self.nick().clone(),
+            time: sealed.time,
+            body,
+        };
+        self.store(room, envelope.key(id), &sealed.data);
+        let post = Post::new(envelope, sealed.place, id, origin);
+        if let Some(state) = self.joined.get_mut(room) {
+            state.place = sealed.place.after(post.lines);
+        }
+        self.expect_acknowledgement(room, &post, cx);
+        self.post(room, post, true, cx);
+    }
+
+    /// Publishes what the operator wants said in the first room, when a member is there.
+    pub(super) fn publish_first(&mut self, room: &Room, cx: &mut Context<'_>) {
+        let has_neighbour = self.receiving_neighbours(room) > 0;
+        // The first announcement ends the wait for the time.
+        let is_ready = has_neighbour && self.privacy.keys.is_confirmed(room) && !self.clock.is_unsure();
+        if self.order().first() == Some(room) && is_ready && self.exclusion(room).is_none() {
+            for text in self.publisher.take_first_texts() {
+                let checked = self
+                    .target(room)
+                    .map_or(Ok(()), |(publisher, target)| publisher.check_secret(&target, &text));
+                let body = Body::text(text);
+                match checked.and_then(|()| self.publish(room, &body, cx)) {
+                    Ok((sealed, id)) => {
+                        self.on_sent(room, body, &sealed, (id, Origin::Configuration), cx);
+                        self.reseal(room);
+                    }
+                    Err(e) => {
+                        let trouble = format!("--publish failed in '{room}': {e}");
+                        self.outlet.faces().emit(Event::Problem(trouble));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Signs and publishes.
+    pub(super) fn publish(
+        &mut self,
+        room: &Room,
+        body: &Body,
+        cx: &mut Context<'_>,
+    ) -> Result<(SealedMessage, MessageId), SendError> {
+        let (publisher, mut target) = self.target(room).ok_or(SendError::NoPeers)?;
+        let sealed = publisher.seal(&mut target, body)?.ok_or(SendError::NoPeers)?;
+        publisher.hand_over(&target, &sealed, body, cx).map(|id| (sealed, id))
+    }
+
+    /// Publishes a [mark](crate::engine::rooms::envelope::marks), if a peer takes it now. Returns whether one has.
+    pub(super) fn publish_mark(
+        &mut self,
+        room: &Room,
+        kind: u32,
+        peers: &[libp2p::PeerId],
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Some((publisher, mut target)) = self.target(room) else { return false };
+        let sealed = publisher.seal_mark(&mut target, kind, peers);
+        sealed.is_some_and(|sealed| publisher.hand_over(&target, &sealed, &Body::Unknown(kind), cx).is_ok())
+    }
+
+    /// A room has another key, or another message has taken the number: what waits is sealed again.
+    pub(super) fn reseal(&mut self, room: &Room) {
+        if let Some((publisher, mut target)) = self.target(room) {
+            publisher.reseal(&mut target);
+        }
+    }
+
+    /// The publisher, and what it needs for a room that this node is in.
+    fn target<'a>(&'a mut self, room: &'a Room) -> Option<(&'a mut Publisher, Target<'a>)> {
+        let Rooms { publisher, joined, privacy, clock, now, .. } = self;
+        Some((publisher, Target { room, state: joined.get_mut(room)?, privacy, clock, now: *now }))
+    }
+}
+
+/// Not every line has a client that wants an answer.
+fn reply_if_asked(to: Option<Sender<Result<Answer, Refusal>>>, answer: Result<Answer, Refusal>) {
+    if let Some(to) = to {
+        reply(&to, answer);
+    }
+}

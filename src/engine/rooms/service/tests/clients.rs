@@ -1,0 +1,192 @@
+//! The clients of a node: one that speaks, and two that read. Each line names its author and its index.
+
+use async_channel::Receiver;
+use libp2p::PeerId;
+
+use super::node::Node;
+use crate::{
+    base::{
+        limits,
+        model::{Content, Data, Message},
+    },
+    engine::{
+        api::{
+            current::{Answer, Event, Refusal, Start},
+            event_bus::{EventReader, Item},
+        },
+        rooms::series::{Position, Value},
+    },
+};
+
+pub(super) const SPEAKER: u32 = 1;
+pub(super) const FOLLOWER: u32 = 2;
+pub(super) const LISTENER: u32 = 3;
+
+/// Says numbered lines, through all runs of its node.
+#[derive(Default)]
+pub(super) struct Speaker {
+    /// For each line that was accepted, the run of the node.
+    pub(super) runs: Vec<usize>,
+    /// Envelopes that it has yet to send, by their lines. More than one are a batch of the MQTT server.
+    pub(super) backlog: std::collections::VecDeque<usize>,
+    /// Bytes that fill up an envelope.
+    pub(super) padding: usize,
+    /// The answer for so many lines.
+    pending: Option<(Receiver<Result<Answer, Refusal>>, usize)>,
+}
+
+/// What a reader has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Read {
+    Line {
+        author: usize,
+        index: usize,
+        is_earlier: bool,
+    },
+    /// For a follower: a line that came too late for its turn.
+    Unordered {
+        author: usize,
+        index: usize,
+    },
+    Gap {
+        peer: Option<PeerId>,
+        count: usize,
+    },
+    Missed(usize),
+}
+
+#[derive(Default)]
+pub(super) struct Reader {
+    pub(super) events: Option<EventReader>,
+    pub(super) log: Vec<Read>,
+    /// As a client keeps it in a file: what the node answered, and each position since.
+    cursor: String,
+}
+
+impl Speaker {
+    /// Takes the answer, and sends what waits until the node lets it wait.
+    pub(super) fn speak(&mut self, node: &mut Node, author: usize, run: usize) {
+        while self.is_answered(run)
+            && let Some(lines) = self.backlog.pop_front()
+        {
+            let (content, (asker, answer)) = (self.content(author, lines), async_channel::bounded(1));
+            node.in_rooms(|rooms, cx| rooms.send_message(None, content, (SPEAKER, asker), cx));
+            self.pending = Some((answer, lines));
+        }
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.pending.is_some() || !self.backlog.is_empty()
+    }
+
+    /// Takes the answer, if there is one. Returns whether none is awaited any more.
+    pub(super) fn is_answered(&mut self, run: usize) -> bool {
+        let Some((answer, lines)) = &self.pending else { return true };
+        match answer.try_recv() {
+            Ok(Ok(_)) => self.runs.extend(std::iter::repeat_n(run, *lines)),
+            Err(error) if error.is_empty() => return false,
+            // The next lines take the indices of those that were refused.
+            _ => {}
+        }
+        self.pending = None;
+        true
+    }
+
+    fn content(&self, author: usize, lines: usize) -> Content {
+        let line = |at| format!("{author} {} {}", self.runs.len() + at, "x".repeat(self.padding / lines));
+        if lines == 1 {
+            return Content::Text(line(0));
+        }
+        let mut records = Vec::new();
+        for at in 0..lines {
+            Value { subject: "sensor", bytes: line(at).as_bytes(), ..Value::default() }.write(&mut records);
+        }
+        let position = Position { series: 1, number: self.runs.len() as u32 };
+        Content::Data(Data::of_records(position, &records, false).expect("valid records"))
+    }
+}
+
+impl Reader {
+    /// A plain reader that wants all messages, and for which `limit` bytes wait.
+    pub(super) fn listen(node: &Node, limit: usize) -> Self {
+        let events = node.event_bus.subscribe(limit, LISTENER);
+        events.listen();
+        events.want_all_history();
+        Reader { events: Some(events), ..Reader::default() }
+    }
+
+    /// Follows the room from its cursor, or else from the first line.
+    pub(super) fn follow(&mut self, node: &mut Node) {
+        self.events = None;
+        self.events = Some(node.event_bus.subscribe(limits::CONTROL_EVENT_BYTES, FOLLOWER));
+        let start = match self.cursor.is_empty() {
+            true => Start::Since(super::network::EPOCH_MS - 1000),
+            false => Start::Cursor(self.cursor.parse().expect("a cursor")),
+        };
+        let answer = node.in_rooms(|rooms, _| rooms.follow(None, start, false, FOLLOWER));
+        let Ok(Answer::Following(_, cursor)) = answer else { panic!("it cannot follow: {answer:?}") };
+        self.cursor = cursor.to_string();
+    }
+
+    /// Reads until it has got `most` more. Returns whether there was any event.
+    pub(super) fn read(&mut self, most: usize) -> bool {
+        let (end, mut has_read) = (self.log.len().saturating_add(most), false);
+        while self.log.len() < end
+            && let Some(item) = self.events.as_ref().and_then(EventReader::try_recv)
+        {
+            has_read = true;
+            match item {
+                Item::Missed(count) => self.log.push(Read::Missed(count)),
+                Item::Event(event) => match &*event {
+                    Event::At(event, position) => {
+                        self.cursor.extend(position.map(|position| format!(" {position}")));
+                        self.note(event, position.is_some());
+                    }
+                    event if self.cursor.is_empty() => self.note(event, true),
+                    _ => {}
+                },
+            }
+        }
+        has_read
+    }
+
+    /// The indices of an author's lines, as they were read.
+    pub(super) fn lines_of(&self, wanted: usize) -> Vec<usize> {
+        let index = |read: &Read| match *read {
+            Read::Line { author, index, .. } | Read::Unordered { author, index } => {
+                (author == wanted).then_some(index)
+            }
+            _ => None,
+        };
+        self.log.iter().filter_map(index).collect()
+    }
+
+    fn note(&mut self, event: &Event, is_ordered: bool) {
+        let (messages, is_earlier) = match event {
+            Event::Message(message) | Event::Said(message) | Event::Data(message) => {
+                (std::slice::from_ref(message), false)
+            }
+            Event::History(messages) => (&messages[..], true),
+            Event::Gap { peer, count, .. } => {
+                return self.log.push(Read::Gap { peer: *peer, count: *count as usize });
+            }
+            _ => return,
+        };
+        self.log.extend(messages.iter().flat_map(lines_in).map(|(author, index)| match is_ordered {
+            true => Read::Line { author, index, is_earlier },
+            false => Read::Unordered { author, index },
+        }));
+    }
+}
+
+/// Author and index of each line.
+pub(super) fn lines_in(message: &Message) -> Vec<(usize, usize)> {
+    let mut lines = Vec::new();
+    message.unpack(&mut |line| {
+        let bytes = line.content.data().map_or(line.content.text().0.as_bytes(), |data| &data.bytes);
+        let mut words = str::from_utf8(bytes).expect("text").split(' ');
+        let mut number = || words.next().and_then(|word| word.parse().ok()).expect("a number");
+        lines.push((number(), number()));
+    });
+    lines
+}

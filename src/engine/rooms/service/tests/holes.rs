@@ -1,0 +1,96 @@
+//! A node that stops or leaves while it catches up: its follower gets all lines later.
+
+use std::time::Duration;
+
+use super::{
+    clients::Read,
+    network::{FAST, Network, room},
+};
+use crate::base::limits;
+
+const SECOND: Duration = Duration::from_secs(1);
+const MISSED: usize = 60;
+
+/// Member 1 has read some lines of member 0, has missed the next ones, and holds the last while it fetches them.
+fn catching_up(read: usize) -> Network {
+    fastrand::seed(1);
+    let mut network = Network::new(&[64 << 20; 3], &[[0, 1], [0, 2]], false);
+    network.machines[0].speaker.padding = 2000;
+    let say = |network: &mut Network, lines| {
+        network.machines[0].speaker.backlog.extend(std::iter::repeat_n(1, lines));
+        network.run(2 * SECOND);
+    };
+    say(&mut network, read);
+    network.kill(1, false);
+    say(&mut network, MISSED);
+    network.links[0].rate = 8000;
+    network.start_with_history(1);
+    resume(&mut network);
+    network.run(SECOND);
+    say(&mut network, 1);
+    assert_eq!(network.machines[1].follower.log.len(), read);
+    network
+}
+
+fn resume(network: &mut Network) {
+    let machine = &mut network.machines[1];
+    machine.follower.follow(&mut machine.node);
+}
+
+#[track_caller]
+fn assert_whole(mut network: Network, lines: usize) {
+    (network.links[0].cuts, network.links[0].rate) = (0, FAST);
+    network.run(30 * SECOND);
+    let follower = &network.machines[1].follower;
+    assert_eq!((follower.lines_of(0), follower.log.len()), (Vec::from_iter(0..lines), lines));
+}
+
+/// The node starts again out of reach, and its follower is back some time later.
+fn restart_alone(network: &mut Network) {
+    network.kill(1, false);
+    network.links[0].cuts = 1;
+    network.start_with_history(1);
+    network.run(10 * SECOND);
+    resume(network);
+}
+
+#[test]
+fn a_stop_leaves_the_hole_open() {
+    let mut network = catching_up(1);
+    network.say_goodbye(1);
+    network.run(limits::GOODBYE);
+    network.kill(1, false);
+    network.start(1);
+    assert_whole(network, MISSED + 2);
+}
+
+#[test]
+fn leaving_the_room_leaves_the_hole_open() {
+    let mut network = catching_up(1);
+    network.machines[1].node.in_rooms(|rooms, cx| rooms.part(&room(), cx)).expect("a member");
+    network.run(SECOND);
+    network.machines[1].node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
+    assert_whole(network, MISSED + 2);
+}
+
+#[test]
+fn a_stored_hole_stays_open_for_a_reader_that_is_back_before_the_neighbours() {
+    for read in [0, 1] {
+        let mut network = catching_up(read);
+        restart_alone(&mut network);
+        network.run(60 * SECOND);
+        assert_whole(network, read + MISSED + 1);
+    }
+}
+
+#[test]
+fn a_stored_hole_is_a_gap_if_no_neighbour_comes() {
+    let mut network = catching_up(1);
+    restart_alone(&mut network);
+    network.run(limits::ORDER_PATIENCE_MOST);
+    let log = &network.machines[1].follower.log;
+    assert!(
+        matches!(log[..], [Read::Line { .. }, Read::Gap { count: MISSED, .. }, Read::Line { .. }]),
+        "{log:?}"
+    );
+}

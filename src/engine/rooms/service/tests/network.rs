@@ -1,0 +1,397 @@
+//! Machines, and the links between them. Time is virtual, and all chance comes from the thread's `fastrand`.
+
+use std::{
+    rc::Rc,
+    time::{Duration, Instant, SystemTime},
+};
+
+use libp2p::{PeerId, identity::Keypair, swarm::ConnectionId};
+
+use super::{
+    clients::{Reader, Speaker},
+    node::{Node, Socket},
+    pipe::{Shared, Stream},
+};
+use crate::{
+    base::{
+        limits,
+        model::{Room, Timestamp},
+    },
+    engine::rooms::envelope,
+    net::gossip::message_id,
+};
+
+/// 2090: a node's clock does not go back behind the real time at which it was made.
+pub(super) const EPOCH_MS: u64 = 3_786_912_000_000;
+
+pub(super) const TICK: Duration = Duration::from_millis(20);
+
+/// Bytes a second of a link that is not slow.
+pub(super) const FAST: usize = 10_000_000;
+
+/// A short queue, so that a plain reader often has to read on in the history.
+const LISTENER_BYTES: usize = 48 << 10;
+
+pub(super) struct Network {
+    began: Instant,
+    pub(super) now: Instant,
+    pub(super) machines: Vec<Machine>,
+    pub(super) links: Vec<Link>,
+    connections: Vec<Connection>,
+    /// The number of connections so far.
+    count: usize,
+    /// Bytes that a stream takes while they are not read.
+    pub(super) window: usize,
+}
+
+pub(super) struct Machine {
+    key: Keypair,
+    pub(super) id: PeerId,
+    keep_bytes: usize,
+    /// How far its clock is ahead.
+    pub(super) skew: Duration,
+    /// Its system clock shows 1970.
+    pub(super) has_lost_time: bool,
+    /// After its end it stays here, for what a state directory would keep.
+    pub(super) node: Node,
+    pub(super) state: State,
+    /// Counts the starts.
+    pub(super) run: usize,
+    pub(super) speaker: Speaker,
+    pub(super) follower: Reader,
+    /// The plain reader of the current run.
+    pub(super) listener: Reader,
+    /// How many lines the follower and the listener read in a tick.
+    pub(super) paces: [usize; 2],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Running,
+    Paused,
+    Ended,
+}
+
+/// Two machines that dial each other.
+pub(super) struct Link {
+    pub(super) ends: [usize; 2],
+    pub(super) delay: Duration,
+    /// Bytes a second in each direction.
+    pub(super) rate: usize,
+    /// How many faults cut it.
+    pub(super) cuts: usize,
+    /// When a dial succeeds.
+    dial: Option<Instant>,
+}
+
+struct Connection {
+    id: ConnectionId,
+    link: usize,
+    /// Towards either end. The first is that of gossipsub.
+    pipes: [Vec<Shared>; 2],
+    /// Streams that either end has yet to accept.
+    opened: [Vec<Stream>; 2],
+    is_open: [bool; 2],
+    /// When either end gives up, unless it hears from the other one.
+    deadlines: [Option<Instant>; 2],
+}
+
+pub(super) fn room() -> Room {
+    "den".parse().expect("a name")
+}
+
+impl Network {
+    /// Members of a room with their budgets, which have had some seconds to meet.
+    pub(super) fn new(budgets: &[usize], links: &[[usize; 2]], is_private: bool) -> Self {
+        let now = Instant::now() + Duration::from_secs(3600);
+        let machines = budgets.iter().map(|keep_bytes| Machine::new(*keep_bytes, now)).collect();
+        let link = |ends: &[usize; 2]| Link {
+            ends: *ends,
+            delay: TICK * fastrand::u32(1..6),
+            rate: FAST,
+            cuts: 0,
+            dial: None,
+        };
+        let (links, window) = (links.iter().map(link).collect(), limits::YAMUX_WINDOW as usize);
+        let mut network =
+            Network { began: now, now, machines, links, connections: Vec::new(), count: 0, window };
+        for at in 0..budgets.len() {
+            if is_private && at > 0 {
+                network.invite(at);
+            } else if is_private {
+                network.invitation();
+            }
+            network.machines[at].join();
+        }
+        network.run(Duration::from_secs(if is_private { 30 } else { 8 }));
+        network
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        self.now - self.began
+    }
+
+    pub(super) fn run(&mut self, time: Duration) {
+        let end = self.now + time;
+        while self.now < end {
+            self.tick();
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.now += TICK;
+        let (elapsed, now) = (self.elapsed(), self.now);
+        for machine in &mut self.machines {
+            machine.node.set_clocks(machine.wall(elapsed), now);
+        }
+        let mut connections = std::mem::take(&mut self.connections);
+        for connection in &mut connections {
+            for end in [0, 1] {
+                self.carry(connection, end);
+                self.watch(connection, end);
+            }
+        }
+        connections.retain(|connection| connection.is_open != [false; 2]);
+        self.connections = connections;
+        (0..self.links.len()).for_each(|link| self.dial(link));
+        let mut is_active = false;
+        for (at, machine) in self.machines.iter_mut().enumerate() {
+            is_active |= machine.state == State::Running && machine.work(at);
+        }
+        if is_active {
+            self.exchange_notices();
+        }
+    }
+
+    pub(super) fn pause(&mut self, at: usize) {
+        self.machines[at].state = State::Paused;
+    }
+
+    /// `has_slept`: the node notices that time has passed.
+    pub(super) fn resume(&mut self, at: usize, has_slept: bool) {
+        let (machine, now) = (&mut self.machines[at], self.now);
+        machine.state = State::Running;
+        if has_slept {
+            machine.node.in_rooms(|rooms, _| rooms.on_wake(now));
+        }
+    }
+
+    /// The node says goodbye. It is to be killed a moment later.
+    pub(super) fn say_goodbye(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        machine.speaker.backlog.clear();
+        machine.node.in_rooms(|rooms, cx| rooms.end(cx));
+    }
+
+    /// `is_silent`: the whole machine is gone, so no peer is told that its connection has ended.
+    pub(super) fn kill(&mut self, at: usize, is_silent: bool) {
+        let machine = &mut self.machines[at];
+        machine.state = State::Ended;
+        machine.speaker.is_answered(machine.run);
+        for connection in &mut self.connections {
+            let link = &self.links[connection.link];
+            let Some(end) = link.ends.iter().position(|other| *other == at) else { continue };
+            connection.is_open[end] = false;
+            if !is_silent && link.cuts == 0 {
+                connection.deadlines[1 - end] = Some(self.now + link.delay + TICK);
+            }
+        }
+    }
+
+    /// The node starts again with its key and its private rooms, but without its history.
+    pub(super) fn start(&mut self, at: usize) {
+        self.boot(at);
+        self.machines[at].join();
+    }
+
+    fn boot(&mut self, at: usize) {
+        let (elapsed, machine) = (self.elapsed(), &mut self.machines[at]);
+        let node = Node::new(&machine.key, machine.keep_bytes, machine.wall(elapsed), self.now);
+        let mut former = std::mem::replace(&mut machine.node, node);
+        let rooms = &mut machine.node.rooms;
+        rooms.clock.follow(former.rooms.clock.time().ahead(limits::CLOCK_LEADS[0]));
+        former.sockets.iter().for_each(|socket| former.rooms.privacy.keys.on_disconnected(&socket.peer));
+        former.rooms.privacy.keys.on_left(&room());
+        std::mem::swap(&mut rooms.privacy.keys, &mut former.rooms.privacy.keys);
+        (machine.state, machine.run) = (State::Running, machine.run + 1);
+        for link in self.links.iter_mut().filter(|link| link.ends.contains(&at)) {
+            link.dial = Some(self.now + link.delay * 3);
+        }
+    }
+
+    /// The node starts again with its history, as `--history` keeps it. Its follower is not back yet.
+    pub(super) fn start_with_history(&mut self, at: usize) {
+        let entries = self.machines[at].node.rooms.memory.history.entries(&room(), Timestamp::default());
+        let stored: Vec<_> = entries.filter_map(|entry| entry.data.clone()).collect();
+        self.boot(at);
+        let machine = &mut self.machines[at];
+        for data in stored {
+            let envelope = envelope::open(&data).expect("a message of a public room");
+            machine.node.rooms.store(&room(), envelope.key(message_id(&data)), &data);
+        }
+        machine.node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
+    }
+
+    fn invitation(&mut self) -> crate::base::model::Secret {
+        let role = Some(crate::base::model::Role::Member);
+        let secret = self.machines[0].node.in_rooms(|rooms, cx| rooms.invite_to(&room(), role, cx));
+        secret.expect("it is the owner").expect("a private room")
+    }
+
+    fn invite(&mut self, at: usize) {
+        let secret = self.invitation();
+        let joined = self.machines[at].node.in_rooms(|rooms, cx| rooms.accept_secret(&room(), &secret, cx));
+        joined.expect("a new invitation");
+    }
+
+    /// Notices of private rooms take no time.
+    fn exchange_notices(&mut self) {
+        #[cfg(feature = "private")]
+        for connection in self.connections.iter().filter(|connection| connection.is_open == [true; 2]) {
+            let link = &self.links[connection.link];
+            let [one, other] = self.machines.get_disjoint_mut(link.ends).expect("two machines");
+            if link.cuts == 0
+                && [one.state, other.state] == [State::Running; 2]
+                && one.node.rooms.privacy.keys.exchange_with(&mut other.node.rooms.privacy.keys, self.now)
+            {
+                one.node.in_rooms(|_, _| ());
+                other.node.in_rooms(|_, _| ());
+            }
+        }
+    }
+
+    /// Moves bytes towards one end. Streams share the link evenly.
+    fn carry(&mut self, connection: &mut Connection, to: usize) {
+        let link = &self.links[connection.link];
+        let sender = &mut self.machines[link.ends[1 - to]];
+        let (is_sending, peer) = (sender.state == State::Running && connection.is_open[1 - to], sender.id);
+        for socket in sender.node.sockets.iter_mut().filter(|socket| socket.id == connection.id) {
+            while let Some(stream) = socket.opened.pop() {
+                connection.pipes[to].push(stream.input.clone());
+                connection.pipes[1 - to].push(stream.output.clone());
+                connection.opened[to].push(stream);
+            }
+        }
+        let pipes = &mut connection.pipes[to];
+        // Without another owner a pipe has lost both of its ends.
+        pipes.retain(|pipe| Rc::strong_count(pipe) > 1);
+        let senders = pipes.iter().filter(|pipe| pipe.borrow().wants_to_send(self.window)).count();
+        for pipe in pipes {
+            let mut pipe = pipe.borrow_mut();
+            if is_sending && pipe.wants_to_send(self.window) {
+                let share = link.rate * TICK.as_millis() as usize / 1000 / senders;
+                pipe.send(share, self.window, self.now + link.delay);
+            }
+            if link.cuts == 0 {
+                pipe.arrive(self.now);
+            }
+        }
+        let receiver = &mut self.machines[link.ends[to]];
+        if receiver.state == State::Running && connection.is_open[to] {
+            for stream in connection.opened[to].extract_if(.., |stream| stream.input.borrow().has_input()) {
+                receiver.node.on_stream(connection.id, peer, stream);
+            }
+        }
+    }
+
+    /// One end closes a connection from which it has heard nothing for long.
+    fn watch(&mut self, connection: &mut Connection, end: usize) {
+        let link = &self.links[connection.link];
+        let is_answered = self.machines[link.ends[1 - end]].state == State::Running;
+        let (machine, deadline) = (&mut self.machines[link.ends[end]], &mut connection.deadlines[end]);
+        if !connection.is_open[end] || machine.state != State::Running {
+            return;
+        }
+        if link.cuts == 0 && is_answered && connection.is_open[1 - end] {
+            *deadline = None;
+        } else if self.now
+            >= *deadline.get_or_insert_with(|| self.now + between(limits::TCP_UNACKED, limits::DEAD_LINK))
+        {
+            connection.is_open[end] = false;
+            machine.node.on_closed(connection.id);
+        }
+    }
+
+    /// Connects the ends of a link. One of them may not have noticed yet that an older connection has ended.
+    fn dial(&mut self, at: usize) {
+        let link = &mut self.links[at];
+        let [one, other] = self.machines.get_disjoint_mut(link.ends).expect("two machines");
+        let is_there = |connection: &Connection| connection.link == at && connection.is_open == [true; 2];
+        if link.cuts > 0
+            || [one.state, other.state] != [State::Running; 2]
+            || self.connections.iter().any(is_there)
+        {
+            link.dial = None;
+            return;
+        }
+        if self.now < *link.dial.get_or_insert_with(|| self.now + between(TICK, Duration::from_secs(3))) {
+            return;
+        }
+        self.count += 1;
+        let (id, pipes) = (ConnectionId::new_unchecked(self.count), [Shared::default(), Shared::default()]);
+        let socket = |peer, end: usize| {
+            let (input, output) = (pipes[end].clone(), pipes[1 - end].clone());
+            Socket { id, peer, input, output, is_read: true, opened: Vec::new() }
+        };
+        one.node.on_connected(socket(other.id, 0), true, &other.node.program);
+        other.node.on_connected(socket(one.id, 1), false, &one.node.program);
+        self.connections.push(Connection {
+            id,
+            link: at,
+            pipes: pipes.map(|pipe| vec![pipe]),
+            opened: Default::default(),
+            is_open: [true; 2],
+            deadlines: [None; 2],
+        });
+    }
+}
+
+impl Machine {
+    fn new(keep_bytes: usize, now: Instant) -> Self {
+        let secret: [u8; 32] = std::array::from_fn(|_| fastrand::u8(..));
+        let key = Keypair::ed25519_from_bytes(secret).expect("32 bytes");
+        let skew = between(Duration::ZERO, Duration::from_millis(300));
+        Machine {
+            id: key.public().to_peer_id(),
+            node: Node::new(&key, keep_bytes, wall(skew), now),
+            key,
+            keep_bytes,
+            skew,
+            has_lost_time: false,
+            state: State::Running,
+            run: 0,
+            speaker: Speaker::default(),
+            follower: Reader::default(),
+            listener: Reader::default(),
+            paces: [usize::MAX; 2],
+        }
+    }
+
+    fn wall(&self, elapsed: Duration) -> SystemTime {
+        if self.has_lost_time { SystemTime::UNIX_EPOCH + elapsed } else { wall(elapsed + self.skew) }
+    }
+
+    fn join(&mut self) {
+        self.node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
+        self.listener = Reader::listen(&self.node, LISTENER_BYTES);
+        self.follower.follow(&mut self.node);
+    }
+
+    /// Returns whether the node had anything to do.
+    fn work(&mut self, author: usize) -> bool {
+        self.speaker.speak(&mut self.node, author, self.run);
+        let is_active = self.node.run();
+        if self.follower.read(self.paces[0]) | self.listener.read(self.paces[1]) {
+            self.node.on_read();
+        }
+        is_active
+    }
+}
+
+pub(super) fn between(least: Duration, most: Duration) -> Duration {
+    Duration::from_millis(fastrand::u64(least.as_millis() as u64..=most.as_millis() as u64))
+}
+
+fn wall(elapsed: Duration) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(EPOCH_MS) + elapsed
+}

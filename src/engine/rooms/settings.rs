@@ -1,0 +1,71 @@
+//! What the operator sets for the rooms of a node.
+
+use std::path::Path;
+
+use libp2p::PeerId;
+
+use crate::{
+    base::model::{Keep, Room},
+    engine::settings::name_notes::NameNotes,
+};
+
+pub(crate) struct Settings<'a> {
+    /// Send bare text instead of envelopes.
+    pub(crate) plain: bool,
+    pub(crate) keep: Keep,
+    /// Where the history is written. `None`: it is in memory only.
+    pub(crate) history_dir: Option<&'a Path>,
+    /// The upper bound of the clock.
+    pub(crate) clock_file: Option<&'a Path>,
+    pub(crate) muted_file: Option<&'a Path>,
+    /// The private rooms of this user. A node reads it even if another node owns it.
+    pub(crate) private_file: Option<&'a Path>,
+    /// Where the names of those rooms are noted for commands.
+    pub(crate) name_notes: NameNotes,
+    /// This node has the identity that the files belong to, and may write them.
+    pub(crate) owns_files: bool,
+    /// The file of the key, if that is meant to be in the state directory.
+    pub(crate) state_key: Option<&'a Path>,
+    /// Authors whose messages are ignored.
+    pub(crate) deny: &'a [PeerId],
+    /// Messages a second that are accepted from each author.
+    pub(crate) author_rate: Option<u32>,
+    /// Typing marks are sent and shown.
+    pub(crate) has_typing: bool,
+    /// No person reads the events, so warnings go to the log, too.
+    pub(crate) logs_problems: bool,
+    /// No public room of this name is ever joined.
+    pub(crate) never_public: Option<&'a Room>,
+    /// The room whose MQTT broker this node is.
+    pub(crate) mqtt_room: Option<&'a Room>,
+    /// Texts to send to the first room as soon as another member is there.
+    pub(crate) publish: &'a [String],
+    /// The rooms in which texts share envelopes.
+    pub(crate) batch_texts: &'a [Room],
+}
+
+#[cfg(test)]
+impl Settings<'_> {
+    /// Of a node without files or restrictions.
+    pub(crate) fn in_memory(keep_bytes: usize) -> Self {
+        Settings {
+            plain: false,
+            keep: Keep { age: crate::base::limits::HISTORY_AGE, bytes: keep_bytes },
+            history_dir: None,
+            clock_file: None,
+            muted_file: None,
+            private_file: None,
+            name_notes: NameNotes::default(),
+            owns_files: false,
+            state_key: None,
+            deny: &[],
+            author_rate: None,
+            has_typing: true,
+            logs_problems: false,
+            never_public: None,
+            mqtt_room: None,
+            publish: &[],
+            batch_texts: &[],
+        }
+    }
+}

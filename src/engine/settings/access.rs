@@ -1,0 +1,46 @@
+//! Peers that may connect, and peers that may not.
+
+use libp2p::PeerId;
+
+use super::{ConfigError, at_most};
+use crate::base::{features, limits, model::spelling};
+
+/// From `--allow` and `--deny`.
+pub(super) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, Vec<PeerId>), ConfigError> {
+    // Others were refused before.
+    if !features::MODERATION.is_built {
+        return Ok((Vec::new(), Vec::new()));
+    }
+    let (allow, deny) = (peers("allow", allow)?, peers("deny", deny)?);
+    match deny.iter().find(|peer| allow.contains(peer)) {
+        Some(peer) => Err(ConfigError::AllowedAndDenied(*peer)),
+        None => Ok((allow, deny)),
+    }
+}
+
+pub(super) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
+    at_most(option, values.len(), limits::LISTED_PEERS)?;
+    let peer = |value: &String| {
+        let quoted = || value.chars().take(limits::PEER_ID_CHARS).collect();
+        spelling::peer(value).ok_or_else(|| ConfigError::Peer { option, value: quoted() })
+    };
+    values.iter().map(peer).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_quote_the_peer() {
+        let [ada, eve] = [(); 2].map(|()| PeerId::random());
+        let of = |peers: &[PeerId]| peers.iter().map(PeerId::to_string).collect::<Vec<_>>();
+        assert_eq!(lists(&of(&[ada]), &of(&[eve, eve])).expect("valid"), (vec![ada], vec![eve, eve]));
+        let error = |allow: &[String], deny: &[String]| lists(allow, deny).expect_err("wrong").to_string();
+        assert!(error(&of(&[ada, eve]), &of(&[eve])).contains(&eve.to_string()));
+        assert!(error(&[], &["mallory".into()]).starts_with("--deny 'mallory' is not"));
+        assert!(error(&["1".repeat(9000)], &[]).len() < 200);
+        let many = vec![ada.to_string(); limits::LISTED_PEERS + 1];
+        assert!(error(&many, &[]).starts_with("--allow was given more than"));
+    }
+}

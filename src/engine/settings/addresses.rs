@@ -1,0 +1,176 @@
+//! The addresses among the options: what each option takes.
+
+use std::{fmt, net::IpAddr};
+
+use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+
+use super::{ConfigError, at_most};
+use crate::{
+    base::{
+        features, limits,
+        model::{Invitation, spelling},
+    },
+    net::{address::Host, is_for_browsers, scope, transport::TransportSet},
+};
+
+pub(super) fn addresses(
+    option: &'static str,
+    values: &[String],
+    check: &dyn Fn(&Multiaddr) -> Result<(), &'static str>,
+) -> Result<Vec<Multiaddr>, ConfigError> {
+    at_most(option, values.len(), limits::ADDRESSES)?;
+    let parse = |value: &String| {
+        let addr = spelling::multiaddr(value).map_err(|why| ConfigError::Address {
+            option,
+            value: value.clone(),
+            why,
+        })?;
+        check(&addr).map_err(|why| ConfigError::Unusable { option, value: value.clone(), why })?;
+        Ok(addr)
+    };
+    values.iter().map(parse).collect()
+}
+
+/// Why a word is not an address.
+#[derive(Debug)]
+pub struct AddressError {
+    value: String,
+    why: String,
+}
+
+impl AddressError {
+    pub fn new(value: &str, why: &impl ToString) -> Self {
+        AddressError { value: value.into(), why: why.to_string() }
+    }
+}
+
+impl fmt::Display for AddressError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { value, why } = self;
+        if Invitation::is_meant(value) {
+            return f.write_str("an invitation is for --room or /join, not for an address");
+        }
+        let value = spelling::shortened(value);
+        write!(f, "'{value}' is not a multiaddr ({why}); write it like /ip4/192.0.2.1/tcp/4001 or HOST:PORT")
+    }
+}
+
+/// An address as a node prints it ends with its peer ID.
+pub(super) fn without_peer(addr: &Multiaddr) -> Multiaddr {
+    let is_before = |part: &Protocol<'_>| !matches!(part, Protocol::P2p(_) | Protocol::P2pCircuit);
+    match scope::is_circuit(addr) {
+        true => addr.clone(),
+        false => addr.iter().take_while(is_before).collect(),
+    }
+}
+
+pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(), &'static str> {
+    let mut parts = addr.iter();
+    let host = Host::read(&mut parts);
+    if host.as_ref().is_some_and(Host::lacks_zone) {
+        return Err(NO_ZONE);
+    }
+    let is_ip = host.is_some();
+    match (parts.next(), parts.next(), parts.next()) {
+        _ if is_for_browsers(addr) => Err(SAME_PORT),
+        (Some(Protocol::Tcp(_)), None, _) if is_ip && transports.has_tcp() => Ok(()),
+        (Some(Protocol::Tcp(_)), None, _) if is_ip => Err("--quic-only allows no TCP"),
+        (Some(Protocol::Udp(_)), Some(Protocol::QuicV1), None) if is_ip && transports.has_quic() => Ok(()),
+        (Some(Protocol::Udp(_)), Some(Protocol::QuicV1), None) if is_ip && features::QUIC.is_built => {
+            Err("--tcp-only allows no QUIC")
+        }
+        _ if features::QUIC.is_built => {
+            Err("it must be an IP address with /tcp/PORT or /udp/PORT/quic-v1, and nothing more")
+        }
+        _ => Err("it must be an IP address with /tcp/PORT, and nothing more"),
+    }
+}
+
+const SAME_PORT: &str = "leave out /ws or /webtransport: each port serves browsers, too";
+
+/// A link-local address alone means another machine on each link.
+const NO_ZONE: &str = "its interface is missing: /ip6zone/eth0/ip6/fe80::1/... names it";
+
+pub(super) fn is_loopback(addr: &Multiaddr) -> bool {
+    scope::ip_of(addr).is_some_and(|ip| ip.is_loopback())
+}
+
+/// Whether an address can be dialled at all, directly or through a relay; the same for `--bootstrap` and `connect`.
+pub fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
+    let is_before = |part: &Protocol<'_>| *part != Protocol::P2pCircuit;
+    let first: Multiaddr = addr.iter().take_while(is_before).collect();
+    direct(&first)?;
+    let mut parts = addr.iter().skip_while(is_before);
+    match (parts.next(), parts.next(), parts.next()) {
+        (None, ..) => Ok(()),
+        (_, Some(Protocol::P2p(_)), None) if scope::relay_of(addr).is_some() => Ok(()),
+        _ => Err("through a relay it must end with /p2p/RELAY/p2p-circuit/p2p/PEER"),
+    }
+}
+
+/// Whether an address can be one of a machine, and be dialled.
+fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
+    let mut parts = addr.iter();
+    match addr.iter().next() {
+        Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_))
+            if !features::DNS.is_built =>
+        {
+            return Err("this warren was built without name resolution; use an IP address");
+        }
+        Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_)) => drop(parts.next()),
+        Some(Protocol::Dnsaddr(_)) => {
+            return match (parts.nth(1), parts.next()) {
+                (None, _) | (Some(Protocol::P2p(_)), None) => Ok(()),
+                _ => Err("after /dnsaddr/NAME only /p2p/PEER can follow"),
+            };
+        }
+        _ => match Host::read(&mut parts) {
+            Some(host) if host.lacks_zone() => return Err(NO_ZONE),
+            Some(Host { ip: IpAddr::V4(ip), .. }) if ip.is_unspecified() => {
+                return Err("0.0.0.0 is not the address of a machine");
+            }
+            Some(Host { ip, .. }) if ip.is_unspecified() => return Err(":: is not the address of a machine"),
+            Some(_) => {}
+            None => return Err("it must begin with an IP address or a name"),
+        },
+    }
+    let (port, is_quic) = match parts.next() {
+        Some(Protocol::Tcp(port)) => (port, false),
+        _ if !features::QUIC.is_built => return Err("a TCP port must follow"),
+        Some(Protocol::Udp(port)) if parts.next() == Some(Protocol::QuicV1) => (port, true),
+        _ => return Err("/tcp/PORT or /udp/PORT/quic-v1 must follow"),
+    };
+    let mut next = parts.next();
+    if features::WEBSOCKET.is_built && !is_quic && matches!(&next, Some(Protocol::Ws(path)) if path == "/") {
+        next = parts.next();
+    }
+    match (next, parts.next()) {
+        _ if port == 0 => Err("port 0 cannot be dialled"),
+        (None | Some(Protocol::P2p(_)), None) => Ok(()),
+        _ if is_quic => Err("after /quic-v1 only /p2p/PEER can follow"),
+        _ if features::WEBSOCKET.is_built => Err("after /tcp/PORT or /ws only /p2p/PEER can follow"),
+        _ => Err("after /tcp/PORT only /p2p/PEER can follow"),
+    }
+}
+
+/// Whether peers can dial an address of this node.
+pub(super) fn external(addr: &Multiaddr) -> Result<(), &'static str> {
+    match addr.iter().next() {
+        Some(Protocol::Ip6zone(_)) => Err("other machines do not know this interface"),
+        _ if is_for_browsers(addr) => Err(SAME_PORT),
+        _ => direct(addr),
+    }
+}
+
+pub(super) fn relays(values: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, ConfigError> {
+    let with_peer = |addr: &Multiaddr| match addr.iter().last() {
+        Some(Protocol::P2p(_)) => direct(addr),
+        _ => Err("it must end with /p2p/PEER: without the peer ID, another machine could pose as the relay"),
+    };
+    let addrs = addresses("relay", values, &with_peer)?;
+    let peer = |addr: Multiaddr| match addr.iter().last() {
+        Some(Protocol::P2p(peer)) => Some((peer, addr)),
+        _ => None,
+    };
+    Ok(addrs.into_iter().filter_map(peer).collect())
+}

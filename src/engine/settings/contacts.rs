@@ -1,0 +1,230 @@
+//! The contacts and rights that a node stores, and the text of their file. Pure.
+//!
+//! ```text
+//! warren contacts 1
+//! contact NAME PEER SECRET ADDRESS...     the secret in base64url
+//! former NAME PEER
+//! allow RIGHT GRANTEE
+//! ```
+
+use std::{fmt, str::FromStr};
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::{Grantee, Port};
+use crate::base::{
+    base64, limits,
+    model::{Nick, PeerName, names::look_of, spelling},
+};
+
+const HEAD: &str = "warren contacts 1\n";
+
+#[derive(Default)]
+pub(crate) struct ContactList {
+    /// At most [`limits::CONTACTS`], whose names do not look alike.
+    pub(crate) contacts: Vec<Contact>,
+    /// The names of contacts that were renamed or removed, the oldest first. A configuration may still have one, and that
+    /// must not keep the node from starting.
+    pub(crate) former: Vec<(Nick, PeerId)>,
+    /// At most [`limits::GRANTS`].
+    pub(crate) rights: Vec<(Grantee, Right)>,
+}
+
+/// A name that the user gave, bound to a key.
+pub(crate) struct Contact {
+    pub(crate) name: Nick,
+    pub(crate) peer: PeerId,
+    /// Only the two ends have it. They meet under it.
+    pub(crate) secret: [u8; 32],
+    /// Where it was last known to be.
+    pub(crate) addrs: Vec<Multiaddr>,
+}
+
+/// What the user lets a peer do. Written as a port, `files` or `operator`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Right {
+    Port(Port),
+    /// Its files arrive without being accepted one by one.
+    Files,
+    Operator,
+}
+
+impl ContactList {
+    /// Also returns whether a line was left out.
+    pub(crate) fn parse(bytes: &[u8]) -> (Self, bool) {
+        let (mut list, mut is_damaged) = (ContactList::default(), false);
+        let text = crate::base::text_input::decode(bytes);
+        let last = text.split('\n').count();
+        for (number, line) in
+            crate::base::text_input::entries(&text).filter(|(_, line)| *line != HEAD.trim_end())
+        {
+            // A line that was cut short may name another room. Any other line is whole if it can be read.
+            let is_read = !(number == last && line.contains(" room ")) && list.add_line(line).is_some();
+            let why = match (is_read, number == last) {
+                (true, false) => continue,
+                (true, true) => "has no line end, so the file may be cut short",
+                (false, true) => "has no line end, and is left out",
+                (false, false) => "is no contact, former name or right, and is left out",
+            };
+            log::warn!("line {number} of the file of contacts {why}");
+            is_damaged = true;
+        }
+        (list, is_damaged)
+    }
+
+    pub(crate) fn text(&self) -> String {
+        let mut text = String::from(HEAD);
+        for Contact { name, peer, secret, addrs } in &self.contacts {
+            text += &format!("contact {name} {peer} {}", base64::encode_url(secret));
+            addrs.iter().for_each(|addr| text += &format!(" {addr}"));
+            text.push('\n');
+        }
+        self.former.iter().for_each(|(name, peer)| text += &format!("former {name} {peer}\n"));
+        self.rights.iter().for_each(|(grantee, right)| text += &format!("allow {right} {grantee}\n"));
+        text
+    }
+
+    pub(crate) fn get(&self, peer: &PeerId) -> Option<&Contact> {
+        self.contacts.iter().find(|contact| contact.peer == *peer)
+    }
+
+    /// The contact whose name looks like this one.
+    pub(crate) fn called(&self, name: &Nick) -> Option<&Contact> {
+        let look = look_of(name);
+        self.contacts.iter().find(|contact| look_of(&contact.name) == look)
+    }
+
+    /// The peer that last had a name like this one.
+    pub(crate) fn once_called(&self, name: &Nick) -> Option<PeerId> {
+        let look = look_of(name);
+        self.former.iter().rfind(|(other, _)| look_of(other) == look).map(|(_, peer)| *peer)
+    }
+
+    fn add_line(&mut self, line: &str) -> Option<()> {
+        // A room's name may begin with `#`.
+        let line = line.split_once(" # ").map_or(line, |(before, _)| before.trim_end());
+        let (kind, rest) = line.split_once(' ')?;
+        let (word, rest) = rest.split_once(' ')?;
+        if kind == "allow" && self.rights.len() < limits::GRANTS {
+            self.rights.push((rest.parse().ok()?, word.parse().ok()?));
+            return Some(());
+        }
+        let mut words = rest.split(' ');
+        let (name, Ok(PeerName::Id(peer))) = (name(word).ok()?, words.next()?.parse()) else { return None };
+        match kind {
+            "former" if self.former.len() < limits::CONTACTS => self.former.push((name, peer)),
+            "contact" if self.contacts.len() < limits::CONTACTS => {
+                let secret = base64::decode_url(words.next()?)?.try_into().ok()?;
+                let addrs = words.take(limits::CONTACT_ADDRESSES).filter_map(|addr| addr.parse().ok());
+                self.contacts.push(Contact { name, peer, secret, addrs: addrs.collect() });
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+/// A name for a contact. It has to be one word in `me@NAME`, `NAME:22` and a rule, and no option of a command.
+///
+/// # Errors
+/// A sentence that quotes the word and says what a name consists of.
+pub(crate) fn name(word: &str) -> Result<Nick, String> {
+    let is_valid = word.chars().all(is_in_name) && !word.starts_with(['-', '.']);
+    word.parse().ok().filter(|_| is_valid).ok_or_else(|| {
+        let (word, most) = (word.chars().take(limits::PEER_ID_CHARS).collect::<String>(), limits::NICK_BYTES);
+        format!(
+            "'{word}' cannot be the name of a contact: use one word of up to {most} letters, digits and -_."
+        )
+    })
+}
+
+pub(crate) fn is_in_name(c: char) -> bool {
+    // Faces show a peer as "ada (…RzfL4S)".
+    matches!(c, '-' | '_' | '.') || !(c.is_ascii_punctuation() || c.is_whitespace() || c == '…')
+}
+
+impl FromStr for Right {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match &*spelling::keyword(text) {
+            "files" => Ok(Right::Files),
+            "operator" => Ok(Right::Operator),
+            _ => match text.parse::<Port>() {
+                Ok(port) if port.addr.port() != 0 => Ok(Right::Port(port)),
+                _ => Err(format!(
+                    "'{text}' is not a right; give files, operator, or a port as 22, 53/udp or 192.168.1.9:80"
+                )),
+            },
+        }
+    }
+}
+
+impl fmt::Display for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Right::Port(port) => {
+                let text = port.to_string();
+                f.write_str(text.strip_prefix("127.0.0.1:").unwrap_or(&text))
+            }
+            Right::Files => f.write_str("files"),
+            Right::Operator => f.write_str("operator"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_line_costs_only_itself() {
+        let (pi, old, secret) = (PeerId::random(), PeerId::random(), base64::encode_url(&[7; 32]));
+        let text = format!(
+            "{HEAD}contact büro {pi} {secret} /ip4/192.0.2.1/tcp/1\nformer nas {old}\n\
+            allow 53/udp {pi}\nallow 192.168.1.9:80 {old}\nallow files room family\n"
+        );
+        for (damage, is_damaged) in [
+            (String::new(), false),
+            ("allow operator room fam".into(), true),
+            (format!("contact eve {old} AAAA\n"), true),
+            (format!("contact e:ve {old} {secret}\nallow all {old}\n\u{fffd}\n"), true),
+        ] {
+            let (list, found) = ContactList::parse((text.clone() + &damage).as_bytes());
+            assert_eq!((list.text(), found), (text.clone(), is_damaged), "{damage}");
+        }
+    }
+
+    #[test]
+    fn the_file_may_be_saved_by_any_editor() {
+        let text = format!("{HEAD}allow files room #den\nallow 22 {}\n", PeerId::random());
+        let edited = format!("\u{feff}{}", text.replace('\n', " \r\n\r\n# a note\r\n"));
+        let wide: Vec<u8> = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (bytes, is_doubted) in
+            [(edited.as_bytes(), false), (&wide, false), (text.trim_end().as_bytes(), true)]
+        {
+            let (list, is_damaged) = ContactList::parse(bytes);
+            assert_eq!((list.text(), is_damaged), (text.clone(), is_doubted));
+        }
+    }
+
+    #[test]
+    fn a_name_is_one_word_that_no_command_takes_for_something_else() {
+        for word in ["pi", "Büro-2", "nas.home", "_"] {
+            assert_eq!(name(word).map(|name| name.to_string()).as_deref(), Ok(word));
+        }
+        for word in ["", " pi", "my pi", "me@pi", "pi:22", "-oX", "a\nb", "a…b", "$(id)", &"x".repeat(33)] {
+            assert!(name(word).is_err_and(|why| why.contains(&format!("'{word}'"))), "{word}");
+        }
+    }
+
+    #[test]
+    fn a_right_is_written_as_the_user_gives_it() {
+        for text in ["22", "53/udp", "[::1]:80", "files", "operator"] {
+            assert_eq!(text.parse::<Right>().map(|right| right.to_string()).as_deref(), Ok(text));
+        }
+        for text in ["", "0", "65536", "ssh", "/control"] {
+            assert!(text.parse::<Right>().is_err_and(|why| why.contains(&format!("'{text}'"))), "{text}");
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! What can be wrong with options.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use libp2p::PeerId;
+
+use super::AddressError;
+use crate::{
+    app::cli::NotBuilt,
+    base::{
+        limits,
+        model::{InvitationError, NameError, spelling},
+    },
+    net::{scope::PrefixError, server_name::NameError as ServerNameError},
+};
+
+/// An option that cannot be used. Each message quotes the value and says what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    #[error("--{option} {0}", AddressError::new(value, why))]
+    Address { option: &'static str, value: String, why: String },
+    #[error("--{option} '{value}' cannot be used ({why}); write it like /ip4/192.0.2.1/tcp/4001")]
+    Unusable { option: &'static str, value: String, why: &'static str },
+    #[error("{0}")]
+    Name(#[from] NameError),
+    #[error("{0}")]
+    Invitation(#[from] InvitationError),
+    #[error("--{option} '{value}' is not a whole number from {least} to {most}")]
+    Number { option: &'static str, value: String, least: u64, most: u64 },
+    #[error("{0}")]
+    NotBuilt(#[from] NotBuilt),
+    #[error("--stun-server {0}")]
+    Stun(#[from] ServerNameError),
+    #[error("--lan {0}")]
+    Lan(#[from] PrefixError),
+    #[error("--dht '{value}' is not known; use {known}")]
+    Dht { value: String, known: &'static str },
+    #[error(
+        "--{option} '{value}' is not a port, or an IP address and a port; write it like {example} or 127.0.0.1:{example}"
+    )]
+    Socket { option: &'static str, value: String, example: u16 },
+    #[error("--web and --metrics cannot both be at '{0}'; give one of them another port")]
+    OneAddress(SocketAddr),
+    #[error("{0}")]
+    Mqtt(String),
+    #[error("--key-type '{0}' is not known; use secp256k1 or ed25519")]
+    KeyType(String),
+    #[error("--{option} '{value}' is not a peer ID; write it like 16Uiu2HAm..., as 'warren id' prints it")]
+    Peer { option: &'static str, value: String },
+    #[error("--allow and --deny both name '{0}'; leave one of them out")]
+    AllowedAndDenied(PeerId),
+    #[error("--{option} {why}")]
+    Grant { option: &'static str, why: String },
+    #[error("--{0} and --{1} cannot be used together; give one of them")]
+    Conflict(&'static str, &'static str),
+    #[error("--{option} was given more than {most} times; leave some out")]
+    TooMany { option: &'static str, most: usize },
+    #[error("cannot read the rooms in '{}': {why}", .file.display())]
+    RoomFile { file: PathBuf, why: String },
+    #[error("--publish with {0} bytes is too long; at most {most} fit in a message", most = limits::TEXT_BYTES)]
+    PublishTooLong(usize),
+    #[error("--{0} '' is empty; leave it out or give it a value")]
+    Empty(&'static str),
+    #[error(
+        "--{option} '{value}' is not a rule; write it like '100M from PEER to /srv/inbox', with a peer ID or 'room NAME'; size and directory may be left out{}",
+        spelling::ambiguity(value)
+    )]
+    FileRule { option: &'static str, value: String },
+    #[error("--keep '{0}' is not a time up to 30 days, as 72h, 3d or 30m, and not off{more}", more = spelling::ambiguity_of_time(.0))]
+    Keep(String),
+    #[error("--keep-bytes '{0}' is not a size up to 256M, as 4M or 512K{more}", more = spelling::ambiguity(.0))]
+    KeepBytes(String),
+    #[error("--log-format '{0}' is not known; use full, timed, plain or journal")]
+    LogFormat(String),
+    #[error("there is no configuration file to read: this node was started without --config")]
+    NoFile,
+    #[error("the configuration '{}' is not a regular file, so it cannot be read again", .0.display())]
+    Unrepeatable(PathBuf),
+    #[error("cannot read the configuration file '{file}': {why}")]
+    File { file: PathBuf, why: String },
+    #[error("'{file}' line {line}: {why}")]
+    Line { file: PathBuf, line: usize, why: String },
+}

@@ -1,0 +1,137 @@
+//! The configuration file, which has the options of the command line, one per line; and the file with rooms.
+
+use std::path::PathBuf;
+
+use super::{ConfigError, check, rooms};
+use crate::{
+    app::cli::current::{Line, NodeOptions, Values},
+    base::{
+        features, limits,
+        model::Invitation,
+        standard_streams::print_error,
+        text_input::{self, entries, without_comment},
+    },
+};
+
+/// The text of a configuration file. The default is no file.
+#[derive(Default)]
+pub(super) struct ConfigFile {
+    path: PathBuf,
+    text: String,
+}
+
+impl ConfigFile {
+    /// Reads the file that a command line names, and returns its options, too. Each line is checked by itself, so that an error
+    /// has a line number.
+    pub(super) fn read(given: &NodeOptions) -> Result<(Self, NodeOptions), ConfigError> {
+        let (mut file, mut values) = (ConfigFile::default(), Values::new());
+        if let Some(path) = &given.config {
+            file.path = crate::base::files::os_text::decode(path);
+            file.text = text_input::read(&file.path, limits::CONFIG_FILE_BYTES)
+                .map_err(|why| ConfigError::File { file: path.into(), why })?;
+        }
+        // Comments as other formats have them, the start of a document in YAML, and the fences of a copied example.
+        let is_option =
+            |line: &str| ![";", "//", "```"].iter().any(|mark| line.starts_with(mark)) && line != "---";
+        for (number, line) in entries(&file.text).filter(|(_, line)| is_option(line)) {
+            let line = Line::new(line);
+            let added = match line.name.as_str() {
+                "config" => Err("'config' cannot be in a file; put all options into one file".into()),
+                "check" => Err("'check' cannot be in a file; use it on the command line".into()),
+                _ => line.add(given.mode, &mut values, &check_alone),
+            };
+            if let Some(value) = added.map_err(|why| file.at(number, why))? {
+                let why = format!(
+                    "all of '{value}' is one value; if that is meant, put it in quotes. A comment begins with ' # ', and \
+                     several values take a line each"
+                );
+                // There is no log yet.
+                print_error(&file.at(number, why).to_string());
+            }
+        }
+        Ok((file, NodeOptions::given(given.mode, &values)))
+    }
+
+    /// Gives an error of all options together the last line with an option that it names, unless the command line has that.
+    pub(super) fn blame(&self, error: ConfigError, given: &NodeOptions) -> ConfigError {
+        let why = error.to_string();
+        let is_named = |name: &str| {
+            let mut words = why.split([' ', ',', ';', ':']);
+            words.any(|word| word.strip_prefix("--") == Some(name)) && !given.has(name)
+        };
+        // A message that begins with an option and its value is about that one.
+        let subject = why
+            .split_once(" '")
+            .and_then(|(word, _)| word.strip_prefix("--"))
+            .filter(|word| !word.contains(' '));
+        let is_meant = |name: &str| subject.is_none_or(|subject| subject == name) && is_named(name);
+        match entries(&self.text).filter(|(_, line)| is_meant(&Line::new(line).name)).last() {
+            Some((number, _)) => self.at(number, why),
+            None => error,
+        }
+    }
+
+    /// Whether the file has not even a comment, as after a failed write. `/dev/null` is empty on purpose.
+    pub(super) fn is_blank(&self) -> bool {
+        self.text.trim().is_empty() && self.path.is_file()
+    }
+
+    fn at(&self, line: usize, why: String) -> ConfigError {
+        ConfigError::Line { file: self.path.clone(), line, why }
+    }
+}
+
+/// The rooms and invitations in a file.
+pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
+    let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
+    let text = text_input::read(&crate::base::files::os_text::decode(path), limits::CONFIG_FILE_BYTES)
+        .map_err(error)?;
+    let (mut lines, mut next) = (Vec::new(), 0);
+    for (number, line) in entries(&text) {
+        let mut room = [without_comment(line).to_owned()];
+        if features::PRIVATE.is_built {
+            if number < next {
+                continue;
+            }
+            if let Some((whole, count)) = unwrapped(&room[0], text.split('\n').skip(number)) {
+                (room[0], next) = (whole, number + count + 1);
+            }
+        }
+        rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;
+        let is_option =
+            matches!(room[0].strip_prefix("room").and_then(|rest| rest.get(..1)), Some("=" | ":"));
+        if (is_option || room[0].contains(',')) && room[0].len() <= limits::ROOM_NAME_BYTES {
+            let name = &room[0];
+            print_error(&format!("'{path}', line {number}: all of '{name}' is one room; give each a line"));
+        }
+        lines.extend(room);
+    }
+    Ok(lines)
+}
+
+/// An invitation to a private room that begins in `first` and ends in the lines behind it, and how many of those it takes.
+fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(String, usize)> {
+    if !first.contains("?p") || Invitation::has_secret(first) {
+        return None;
+    }
+    let mut whole = first.to_owned();
+    for (count, line) in (1..).zip(behind) {
+        if whole.len() > 2 * limits::INVITATION_BYTES || line.contains("warren:") {
+            break;
+        }
+        whole.extend(["\n", line]);
+        if Invitation::has_secret(&whole) {
+            return Some((whole, count));
+        }
+    }
+    None
+}
+
+fn check_alone(options: NodeOptions) -> Result<(), String> {
+    let options = if features::PAIRING.is_built { super::names::without(options) } else { options };
+    match check(options) {
+        // It needs other lines, and is checked with all of them.
+        Ok(_) | Err(ConfigError::Mqtt(_)) => Ok(()),
+        Err(e) => Err(e.to_string()),
+    }
+}

@@ -1,0 +1,48 @@
+//! Which peers may send files, how large, and where to.
+
+use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
+use crate::{
+    app::cli::path::expanded,
+    base::{features, limits, model::spelling},
+};
+
+/// Written as `[SIZE from] GRANTEE [to DIR]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileRule {
+    pub from: Grantee,
+    /// The size of the largest file.
+    pub most_bytes: u64,
+    /// An absolute path. `None`: `files` in the state directory.
+    pub dir: Option<String>,
+    /// No user has to accept the file.
+    pub is_automatic: bool,
+}
+
+/// From `--accept-files` and `--allow-files`, in this order: the first rule that fits an offer applies.
+pub(super) fn rules(accept: &[String], allow: &[String]) -> Result<Vec<FileRule>, ConfigError> {
+    let mut rules = Vec::new();
+    if features::TRANSFERS.is_built {
+        for (option, values, is_automatic) in [("accept-files", accept, true), ("allow-files", allow, false)]
+        {
+            at_most(option, values.len(), limits::FILE_RULES)?;
+            for value in values {
+                let rule = rule(value, is_automatic);
+                rules.push(rule.ok_or_else(|| ConfigError::FileRule { option, value: value.clone() })?);
+            }
+        }
+    }
+    Ok(rules)
+}
+
+fn rule(value: &str, is_automatic: bool) -> Option<FileRule> {
+    let (size, from, dir) = rule_parts(value);
+    let most_bytes = match size {
+        "" => limits::FILE_BYTES,
+        size => spelling::size(size, 0)?.min(limits::FILE_BYTES),
+    };
+    let dir = dir.map(expanded);
+    if dir.as_ref().is_some_and(|dir| !dir.starts_with('/')) {
+        return None;
+    }
+    Some(FileRule { from: from.parse().ok()?, most_bytes, dir, is_automatic })
+}

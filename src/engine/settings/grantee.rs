@@ -1,0 +1,66 @@
+//! The peers to which an operator grants a right.
+
+use std::{fmt, str::FromStr};
+
+use libp2p::PeerId;
+
+use crate::base::{
+    limits,
+    model::{PeerName, Room, spelling},
+};
+
+/// Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it cannot have a right.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Grantee {
+    Peer(PeerId),
+    /// The members that the owners of this private room have listed. A public room has none.
+    Room(Room),
+}
+
+/// A text that names no grantee.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "'{0}' is neither a contact, a peer ID as 'warren id' prints it, nor 'room NAME' for the members of a private room"
+)]
+pub struct GranteeError(String);
+
+/// The parts of `[WHAT from] GRANTEE [to DIR]`, as slices of it. A directory begins at the root or at home.
+pub(super) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
+    let (mut what, mut from, mut at) = ("", 0, 0);
+    for piece in rule.split_inclusive(char::is_whitespace) {
+        let (word, before) = (piece.trim_end().to_ascii_lowercase(), at);
+        at += piece.len();
+        let rest = rule[at..].trim_start();
+        if word == "to" && rest.trim_start_matches(spelling::is_quote).starts_with(['/', '~', '$']) {
+            return (what, rule[from..before].trim(), Some(rest));
+        }
+        if from == 0 && word.ends_with("from") && !rest.is_empty() {
+            (what, from) = (rule[..before + word.len() - "from".len()].trim(), at);
+        }
+    }
+    (what, rule[from..].trim(), None)
+}
+
+impl FromStr for Grantee {
+    type Err = GranteeError;
+
+    fn from_str(text: &str) -> Result<Self, GranteeError> {
+        let room =
+            text.trim().split_once(char::is_whitespace).filter(|(word, _)| spelling::keyword(word) == "room");
+        let grantee = match (room, text.parse()) {
+            (Some((_, room)), _) => Room::read(room).ok().map(Grantee::Room),
+            (None, Ok(PeerName::Id(peer))) => Some(Grantee::Peer(peer)),
+            (None, _) => None,
+        };
+        grantee.ok_or_else(|| GranteeError(text.chars().take(limits::PEER_ID_CHARS).collect()))
+    }
+}
+
+impl fmt::Display for Grantee {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Grantee::Peer(peer) => peer.fmt(f),
+            Grantee::Room(room) => write!(f, "room {room}"),
+        }
+    }
+}

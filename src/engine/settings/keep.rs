@@ -1,0 +1,121 @@
+//! How much of what is said in its rooms a node remembers.
+
+use std::time::Duration;
+
+use super::ConfigError;
+use crate::base::{
+    files, limits,
+    model::{Keep, spelling},
+};
+
+/// From `--keep` and `--keep-bytes`.
+pub(super) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
+    let age = match age {
+        None => limits::HISTORY_AGE,
+        Some(value) if spelling::keyword(value) == "off" => limits::HISTORY_AGE_LEAST,
+        Some(value) => time(value).ok_or_else(|| ConfigError::Keep(value.into()))?,
+    };
+    let bytes = match bytes {
+        None => default_bytes(&files::system_text),
+        Some(value) => spelling::size(value, 0)
+            .filter(|bytes| *bytes <= limits::HISTORY_BYTES_MOST)
+            .ok_or_else(|| ConfigError::KeepBytes(value.into()))? as usize,
+    };
+    Ok(Keep { age, bytes })
+}
+
+/// A share of the machine's memory, or of the lowest limit of this process or its control groups, in whole MiB. `read` returns
+/// a file of the system, or nothing.
+fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
+    let number = |word: Option<&str>| word?.trim().parse::<u64>().ok();
+    let total = number(files::system_field(&read("/proc/meminfo"), "MemTotal:"));
+    // OpenWrt's service is limited in this way.
+    let data = number(files::system_field(&read("/proc/self/limits"), "Max data size"));
+    let mut memory = total.unwrap_or(0).saturating_mul(1024).min(data.unwrap_or(u64::MAX));
+    for line in read("/proc/self/cgroup").lines() {
+        // Version 2 names no controller.
+        let (root, name, group) = match (line.split_once("::"), line.split_once(":memory:")) {
+            (Some((_, group)), _) => ("", "max", group),
+            (_, Some((_, group))) => ("/memory", "limit_in_bytes", group),
+            _ => continue,
+        };
+        // The limits of the groups above hold, too, and a container may see its own group as the topmost one.
+        let mut group = Some(group);
+        while let Some(path) = group {
+            let limit = read(&format!("/sys/fs/cgroup{root}{path}/memory.{name}"));
+            memory = memory.min(number(Some(&limit)).unwrap_or(memory));
+            group = path.rsplit_once('/').map(|(above, _)| above);
+        }
+    }
+    let share = (memory / limits::HISTORY_MEMORY_SHARE) >> 20 << 20;
+    share.clamp(limits::HISTORY_BYTES as u64, limits::HISTORY_BYTES_MOST) as usize
+}
+
+/// A time as 72h, 3d or 30m, of 30 days at most.
+pub(crate) fn time(value: &str) -> Option<Duration> {
+    spelling::time(value, 0).filter(|time| *time <= limits::HISTORY_AGE_MOST)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn default_mib(total_mib: u64, others: &[(&str, &str)]) -> usize {
+        let read = |path: &str| match others.iter().find(|(other, _)| *other == path) {
+            Some((_, text)) => format!("{text}\n"),
+            None if path == "/proc/meminfo" => format!("MemTotal:   {} kB\nMemFree: 1 kB\n", total_mib << 10),
+            None => String::new(),
+        };
+        default_bytes(&read) >> 20
+    }
+
+    #[test]
+    fn the_default_follows_the_memory() {
+        for (total, expected) in [(58, 4), (128, 4), (500, 15), (4096, 128), (1 << 20, 256)] {
+            assert_eq!(default_mib(total, &[]), expected);
+        }
+        assert_eq!(default_mib(4096, &[("/proc/meminfo", "")]), 4);
+    }
+
+    #[test]
+    fn the_limit_of_the_process_counts() {
+        for (limit, expected) in [("67108864", 4), ("1073741824", 32), ("unlimited", 128)] {
+            let limits = format!("Max file size  1  1  bytes\nMax data size  {limit}  unlimited  bytes\n");
+            assert_eq!(default_mib(4096, &[("/proc/self/limits", &limits)]), expected);
+        }
+    }
+
+    #[test]
+    fn the_lowest_limit_of_a_control_group_counts() {
+        let (groups, gib) = ("/proc/self/cgroup", "1073741824");
+        let second = [
+            (groups, "0::/a/b"),
+            ("/sys/fs/cgroup/a/b/memory.max", "max"),
+            ("/sys/fs/cgroup/a/memory.max", gib),
+        ];
+        assert_eq!(default_mib(4096, &second), 32);
+        assert_eq!(default_mib(512, &second), 16);
+        assert_eq!(default_mib(4096, &second[..2]), 128);
+        let first = |limit| {
+            [
+                (groups, "5:cpu:/\n4:memory:/docker/a\n0::/"),
+                ("/sys/fs/cgroup/memory/memory.limit_in_bytes", limit),
+            ]
+        };
+        assert_eq!(default_mib(4096, &first(gib)), 32);
+        assert_eq!(default_mib(4096, &first("9223372036854771712")), 128);
+    }
+
+    #[test]
+    fn times_and_sizes_have_a_unit() {
+        let hours = |n: u64| Duration::from_secs(3600 * n);
+        let parsed = |age, bytes| keep(age, bytes).expect("valid");
+        assert_eq!(parsed(None, Some("4M")), Keep { age: hours(72), bytes: 4 << 20 });
+        assert_eq!(parsed(Some("2d"), Some("512K")), Keep { age: hours(48), bytes: 512 << 10 });
+        assert_eq!(parsed(Some("off"), Some("0M")), Keep { age: limits::HISTORY_AGE_LEAST, bytes: 0 });
+        for wrong in ["", "h", "72", "-1h", "5w", "99999999999999999999d", "9999d", "1,500h"] {
+            assert!(matches!(keep(Some(wrong), None), Err(ConfigError::Keep(word)) if word == wrong));
+        }
+        assert!(keep(None, Some("4")).is_err() && keep(None, Some("9999M")).is_err());
+    }
+}

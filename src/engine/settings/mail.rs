@@ -1,0 +1,54 @@
+//! The options of messages to one peer.
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::{ConfigError, access::peers, addresses::addresses, at_most, dialable};
+use crate::{
+    app::cli,
+    base::{features, limits},
+    net::peer_of,
+};
+
+/// How a node handles messages to one peer.
+#[derive(Clone, Debug, Default)]
+pub struct MailConfig {
+    /// The node that holds messages while this one is away. The address ends with its peer ID.
+    pub mailbox: Option<Multiaddr>,
+    /// The peers whose mailbox this node is.
+    pub owners: Vec<PeerId>,
+    /// Typing marks are sent and shown.
+    pub has_typing: bool,
+    /// The node takes no messages, since it only serves one `warren pub` or `warren sub`.
+    pub is_off: bool,
+}
+
+impl MailConfig {
+    pub(super) fn new(options: &cli::current::NodeOptions) -> Result<Self, ConfigError> {
+        // Its options were refused before.
+        if !features::MAIL.is_built {
+            return Ok(MailConfig::default());
+        }
+        at_most("mailbox-for", options.mailbox_for.len(), limits::MAILBOX_OWNERS)?;
+        Ok(MailConfig {
+            mailbox: addresses("mailbox", options.mailbox.as_slice(), &announceable)?.pop(),
+            owners: peers("mailbox-for", &options.mailbox_for)?,
+            has_typing: !options.no_typing,
+            is_off: false,
+        })
+    }
+
+    /// Whether a peer is the mailbox of this node.
+    pub fn is_mailbox(&self, peer: &PeerId) -> bool {
+        self.mailbox.as_ref().and_then(peer_of) == Some(*peer)
+    }
+}
+
+fn announceable(addr: &Multiaddr) -> Result<(), &'static str> {
+    match peer_of(addr) {
+        None => {
+            Err("it must end with /p2p/PEER: without the peer ID, another machine could pose as the mailbox")
+        }
+        Some(_) if addr.len() > limits::ADDRESS_BYTES => Err("it is too long for an announcement"),
+        Some(_) => dialable(addr),
+    }
+}

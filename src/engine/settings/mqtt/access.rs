@@ -1,0 +1,211 @@
+//! The files that say who may use the MQTT server, in mosquitto's formats, and their way to the running server.
+
+use std::{num::NonZeroU32, sync::Arc, task::Context};
+
+use futures::task::AtomicWaker;
+
+use super::MqttUser;
+use crate::{
+    app::cli::current::NodeOptions,
+    base::{
+        base64,
+        hash::sha256,
+        limits,
+        model::{Pattern, spelling::is_quote},
+        mutex::Mutex,
+        standard_streams::print_error,
+        text_input::{self, entries, without_comment},
+    },
+    net::transport::{Chain, ServerConfig},
+};
+
+/// What the files say.
+#[derive(Default)]
+pub(crate) struct MqttAccess {
+    /// Empty: clients need no password.
+    pub(crate) users: Vec<MqttUser>,
+    /// `None`: each client may read and write each topic.
+    pub(crate) acl: Option<Vec<AclLine>>,
+    /// The certificates, until their key is read.
+    chain: Chain,
+    /// `None`: clients connect without TLS.
+    pub(crate) tls: Option<Arc<ServerConfig>>,
+}
+
+/// A line `topic` or `pattern` of the ACL file.
+pub(crate) struct AclLine {
+    /// Whose topic it is; empty for clients without a user name. `None`: it is a pattern, for all clients.
+    pub(crate) user: Option<String>,
+    /// [`Self::READ`] and [`Self::WRITE`]. A line `deny` has neither.
+    pub(crate) rights: u8,
+    pub(crate) filter: Pattern,
+}
+
+impl AclLine {
+    pub(crate) const READ: u8 = 1;
+    pub(crate) const WRITE: u8 = 2;
+}
+
+/// The files as they were read. The server has a clone, by which it gets them and those of each reload.
+#[derive(Clone, Default)]
+pub(crate) struct MqttFiles {
+    /// Of each file its option and its hash, to tell which ones a reload changes.
+    hashes: Vec<(&'static str, [u8; 32])>,
+    /// What the server has not taken yet, and its task.
+    unread: Arc<(Mutex<Option<MqttAccess>>, AtomicWaker)>,
+}
+
+impl std::fmt::Debug for MqttFiles {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("..")
+    }
+}
+
+/// Takes the path and the text of a file, or says what is wrong with the text.
+type Parser = fn(&mut MqttAccess, &str, &str) -> Result<(), String>;
+
+impl MqttFiles {
+    /// Reads the files that the options name. Also returns the users.
+    pub(super) fn read(options: &NodeOptions) -> Result<(Self, Vec<MqttUser>), String> {
+        let (mut all, mut access) = (MqttFiles::default(), MqttAccess::default());
+        let kinds: &[(_, _, Parser)] = &[
+            ("mqtt-users", &options.mqtt_users, users),
+            ("mqtt-acl", &options.mqtt_acl, acl),
+            ("mqtt-cert", &options.mqtt_cert, certificates),
+            ("mqtt-key", &options.mqtt_key, key),
+        ];
+        for (option, path, parse) in kinds {
+            let Some(path) = path else { continue };
+            let mut read = || {
+                let text =
+                    text_input::read(&crate::base::files::os_text::decode(path), limits::MQTT_USERS_BYTES)?;
+                all.hashes.push((option, sha256(&text)));
+                parse(&mut access, path, &text)
+            };
+            read().map_err(|why| format!("--{option} '{path}' cannot be used: {why}"))?;
+        }
+        let users = access.users.clone();
+        all.replace(Some(access));
+        Ok((all, users))
+    }
+
+    /// Passes the files of a reload on to the server, and adds the options of those that differ to `changed`.
+    pub(crate) fn follow(&mut self, new: &MqttFiles, changed: &mut Vec<String>) {
+        for file @ (option, _) in &new.hashes {
+            if !self.hashes.contains(file) && !changed.iter().any(|other| other == option) {
+                changed.push((*option).into());
+            }
+        }
+        self.hashes = new.hashes.clone();
+        self.replace(new.replace(None));
+        self.unread.1.wake();
+    }
+
+    /// What the files say, once after each time that they were read.
+    pub(crate) fn take(&self, cx: &Context<'_>) -> Option<MqttAccess> {
+        self.unread.1.register(cx.waker());
+        self.replace(None)
+    }
+
+    fn replace(&self, access: Option<MqttAccess>) -> Option<MqttAccess> {
+        std::mem::replace(&mut *self.unread.0.lock(), access)
+    }
+}
+
+fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> {
+    for (number, line) in entries(text) {
+        let (name, hash) = match line.split_once(':') {
+            Some((name, hash)) => (name, without_comment(hash)),
+            None if line.contains('$') => {
+                return Err(format!("line {number} has no colon between the name and the hash"));
+            }
+            // mosquitto skips such a line, too.
+            None => continue,
+        };
+        let name = name.trim();
+        if name.starts_with(is_quote) {
+            print_error(&format!("'{path}', line {number}: the quotes are a part of the user name {name}"));
+        }
+        // The hash is not quoted: it may be a password.
+        access.users.push(user(name, hash.split(':').next().unwrap_or(hash).trim()).ok_or_else(|| {
+            format!(
+                "line {number} is not a user with a hash $6$, or $7$ of at most {} iterations; set the password of \
+                 '{name}' again: mosquitto_passwd -H sha512-pbkdf2 '{path}' '{name}'",
+                limits::MQTT_ITERATIONS
+            )
+        })?);
+    }
+    if access.users.is_empty() { Err("it has no user; use mosquitto_passwd".into()) } else { Ok(()) }
+}
+
+fn user(name: &str, hash: &str) -> Option<MqttUser> {
+    let (iterations, rest) = match hash.strip_prefix("$6$") {
+        Some(rest) => (MqttUser::SALTED_SHA512, rest),
+        None => {
+            let (count, rest) = hash.strip_prefix("$7$")?.split_once('$')?;
+            (NonZeroU32::new(count.parse().ok().filter(|count| *count <= limits::MQTT_ITERATIONS)?)?, rest)
+        }
+    };
+    let (salt, hash) = rest.split_once('$')?;
+    let hash = base64::decode(hash).filter(|hash| hash.len() == 64 && !name.is_empty())?;
+    Some(MqttUser { name: name.into(), iterations, salt: base64::decode(salt)?, hash })
+}
+
+fn acl(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
+    let (lines, mut user) = (access.acl.insert(Vec::new()), "");
+    for (number, line) in entries(text) {
+        let (word, rest) = first_word(line);
+        match word.to_ascii_lowercase().as_str() {
+            "user" if access.users.iter().any(|user| user.name == rest) => user = rest,
+            "user" if !rest.is_empty() => user = without_comment(rest),
+            word => lines.push(acl_line(word, rest, user).ok_or_else(|| {
+                format!(
+                    "line {number}, '{line}', is not 'user NAME', nor 'topic' or 'pattern' with \
+                     [read|write|readwrite|deny] and a topic filter"
+                )
+            })?),
+        }
+    }
+    Ok(())
+}
+
+fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
+    let (first, filter) = first_word(rest);
+    let (rights, filter) = match first.to_ascii_lowercase().as_str() {
+        _ if filter.is_empty() => (AclLine::READ | AclLine::WRITE, first),
+        "readwrite" => (AclLine::READ | AclLine::WRITE, filter),
+        "read" => (AclLine::READ, filter),
+        "write" => (AclLine::WRITE, filter),
+        "deny" => (0, filter),
+        // A mistyped right before the filter `#` is no topic with a comment.
+        _ if first.contains('/') && filter.starts_with('#') => (AclLine::READ | AclLine::WRITE, first),
+        _ => return None,
+    };
+    let user = match word {
+        "topic" => Some(user.into()),
+        "pattern" => None,
+        _ => return None,
+    };
+    Some(AclLine { user, rights, filter: without_comment(filter).parse().ok()? })
+}
+
+fn certificates(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
+    access.chain = Chain::read(text).ok_or(
+        "it has no certificate in PEM whose key is on P-256; get one with certbot --key-type ecdsa, or make one: \
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=HOST \
+         -addext subjectAltName=DNS:HOST -keyout mqtt.key -out mqtt.crt",
+    )?;
+    Ok(())
+}
+
+fn key(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
+    let tls = std::mem::take(&mut access.chain).with_key(text);
+    access.tls = Some(tls.ok_or("it is not the key of --mqtt-cert, in PEM and without a passphrase")?);
+    Ok(())
+}
+
+/// The first word and the rest.
+fn first_word(text: &str) -> (&str, &str) {
+    let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    (word, rest.trim())
+}

@@ -1,0 +1,15 @@
+//! Replaces the files of the MQTT server in a build without it, which refuses the options for them.
+
+use super::MqttUser;
+use crate::app::cli::current::NodeOptions;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MqttFiles(());
+
+impl MqttFiles {
+    pub(super) fn read(_: &NodeOptions) -> Result<(Self, Vec<MqttUser>), String> {
+        Ok(Default::default())
+    }
+
+    pub(crate) fn follow(&mut self, _: &MqttFiles, _: &mut Vec<String>) {}
+}

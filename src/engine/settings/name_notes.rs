@@ -1,0 +1,78 @@
+//! Where a node notes which names of rooms are private, outside its state directory. `pub` and `sub` read these notes when
+//! they cannot ask the node, and the node reads its own when its state is lost.
+
+use std::{
+    env, fs,
+    os::unix::{ffi::OsStrExt, fs::MetadataExt},
+    path::{self, Path, PathBuf},
+};
+
+use super::{
+    ControlSocket,
+    current::Config,
+    state::{home_state_dir, usual_state_dir},
+};
+use crate::base::{base64, hash::sha256, store};
+
+/// The state directories of the services on Debian and OpenWrt. Commands look there without a note.
+pub(crate) const SERVICE_STATE_DIRS: [&str; 2] = ["/var/lib/warren", "/etc/warren"];
+
+/// The control socket of those services.
+pub(crate) const SERVICE_SOCKETS: [&str; 2] = ["/run/warren/control", "/var/run/warren/control"];
+
+/// The notes of one node. The default is none, as for a node within another program.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NameNotes {
+    /// The note in the user's home.
+    pub(crate) in_home: Option<PathBuf>,
+    /// The state is among temporary files. The note in the home is then a link to this file of names, and ends with it.
+    pub(crate) link_target: Option<PathBuf>,
+    /// The note for users who may not open the control socket.
+    pub(crate) beside_socket: Option<PathBuf>,
+    /// The names in the usual state directory, if the user's configuration file has led the node away from there.
+    pub(crate) inherited: Option<PathBuf>,
+}
+
+impl NameNotes {
+    pub(crate) fn of(config: &Config) -> Self {
+        let Some(Ok(keys)) = config.private_rooms.as_ref().map(path::absolute) else {
+            return Self::default();
+        };
+        let is_in = |dir: &Path| keys == dir.join("private-rooms");
+        let is_found = home_state_dir().is_some_and(|dir| is_in(&dir))
+            || SERVICE_STATE_DIRS.iter().any(|dir| is_in(dir.as_ref()));
+        let name = base64::encode_url(&sha256(keys.as_os_str().as_bytes()));
+        let in_home = Self::dir().filter(|_| !is_found && has_own_home()).map(|dir| dir.join(name));
+        let is_temporary = |path: &PathBuf| path.starts_with(env::temp_dir());
+        let is_outlasted = is_temporary(&keys) && !in_home.as_ref().is_some_and(is_temporary);
+        let beside_socket = match &config.control {
+            ControlSocket::At(path) | ControlSocket::Usual(path) => {
+                SERVICE_SOCKETS.iter().any(|socket| path == Path::new(socket)).then(|| Self::beside(path))
+            }
+            ControlSocket::Off => None,
+        };
+        let usual = usual_state_dir().filter(|dir| config.source.leaves_state_to_user() && !is_in(dir));
+        NameNotes {
+            in_home,
+            link_target: is_outlasted.then(|| Self::beside(&keys)),
+            beside_socket,
+            inherited: usual.map(|dir| Self::beside(&dir.join("private-rooms"))),
+        }
+    }
+
+    /// The directory of this user's notes. It ignores `XDG_STATE_HOME`, which cron does not pass on.
+    pub(crate) fn dir() -> Option<PathBuf> {
+        home_state_dir().map(|dir| dir.join("other-nodes"))
+    }
+
+    /// The file of names that belongs to a file of keys, or to a control socket.
+    pub(crate) fn beside(path: &Path) -> PathBuf {
+        store::with_suffix(path, ".names")
+    }
+}
+
+/// Under sudo, `HOME` may be that of another user, who could not use a directory that root makes there.
+fn has_own_home() -> bool {
+    let home = env::home_dir().and_then(|home| fs::metadata(home).ok());
+    home.is_some_and(|home| home.uid() == rustix::process::geteuid().as_raw())
+}

@@ -1,0 +1,143 @@
+//! The names of contacts in options. They are replaced by peer IDs before the options are checked.
+
+use libp2p::PeerId;
+
+use super::{
+    ConfigError, ForwardRule, Kept, TunnelConfig, access,
+    contacts::{self, ContactList},
+    current::Config,
+    file_rule,
+    grantee::rule_parts,
+    identity_source,
+};
+use crate::{
+    app::cli::current::NodeOptions,
+    base::{limits, model::spelling, store},
+};
+
+/// Looks the names up in the file of the identity that the options name. A name that no contact ever had is an error.
+pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, ConfigError> {
+    if replace(&mut options.clone(), &ContactList::default()).is_some() {
+        let dir = options.state_dir.clone().map(crate::base::files::os_text::decode);
+        let identity =
+            identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
+        let list = read(Kept::new(&identity, dir).as_ref());
+        if let Some(error) = replace(&mut options, &list) {
+            return Err(error);
+        }
+    }
+    Ok(options)
+}
+
+/// Leaves out the values with names, for a line of a file: another one may say where the contacts are.
+pub(super) fn without(mut options: NodeOptions) -> NodeOptions {
+    replace(&mut options, &ContactList::default());
+    options
+}
+
+/// The contacts of the node that a command would start for this user, as they are on the disk.
+pub(crate) fn users_contacts() -> ContactList {
+    let options = NodeOptions { config: super::state::user_file(), ..NodeOptions::default() };
+    read(Config::new(options).ok().and_then(|config| config.kept).as_ref())
+}
+
+impl Config {
+    /// Gives the names in the options the meaning that they have in this list. Returns whether there are any.
+    pub(crate) fn set_contacts(&mut self, list: &ContactList) -> bool {
+        let mut options = NodeOptions::clone(&self.source.all);
+        // A program may have set the fields by other means than options.
+        if replace(&mut options.clone(), &ContactList::default()).is_none() {
+            return false;
+        }
+        replace(&mut options, list);
+        // All but the names were checked before.
+        self.tunnels = TunnelConfig::new(&options).unwrap_or_default();
+        self.forwards = ForwardRule::all(&options.forward).unwrap_or_default();
+        self.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
+        if let Ok(lists) = access::lists(&options.allow, &options.deny) {
+            (self.allow, self.deny) = lists;
+        }
+        true
+    }
+}
+
+fn read(kept: Option<&Kept>) -> ContactList {
+    let bytes = kept.and_then(|kept| store::read(&kept.contacts(), limits::CONTACTS_FILE_BYTES).ok());
+    ContactList::parse(&bytes.filter(|bytes| !store::is_later(bytes)).unwrap_or_default()).0
+}
+
+/// Puts peer IDs in place of names, and returns an error for the first one that the list does not know.
+///
+/// The former name of a contact still means it. A value with any other name is left out, so a removed contact has no
+/// right, but stays denied.
+fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError> {
+    let mut error = None;
+    for (option, values) in [
+        ("allow-forward", &mut options.allow_forward),
+        ("allow-files", &mut options.allow_files),
+        ("accept-files", &mut options.accept_files),
+        ("forward", &mut options.forward),
+        ("operator", &mut options.operator),
+        ("fleet", &mut options.fleet),
+        ("allow", &mut options.allow),
+        ("deny", &mut options.deny),
+        ("mailbox-for", &mut options.mailbox_for),
+    ] {
+        for value in std::mem::take(values) {
+            let word = match option {
+                "forward" => ForwardRule::parts(&value).map_or(&value[..0], |[_, peer, _]| peer),
+                _ => rule_parts(&value).1,
+            };
+            let (before, rest) = value.split_at(word.as_ptr().addr() - value.as_ptr().addr());
+            let after = &rest[word.len()..];
+            let name = contacts::name(word).or_else(|_| contacts::name(&spelling::bare(word)));
+            let Some(name) = name.ok().filter(|_| spelling::peer(word).is_none()) else {
+                values.push(value);
+                continue;
+            };
+            let (now, once) = (list.called(&name).map(|contact| contact.peer), list.once_called(&name));
+            if now.or(once).is_none() && error.is_none() {
+                let place = if word == value.trim() { String::new() } else { format!("'{value}': ") };
+                let why = format!(
+                    "{place}'{name}' is not a peer ID or the name of a contact; 'warren contacts' lists those"
+                );
+                error = Some(ConfigError::Grant { option, why });
+            }
+            let peer = now.or(once.filter(|peer| option == "deny" || list.get(peer).is_some()));
+            // Without any value, `--allow` would admit all peers.
+            if let Some(peer) = peer.or((option == "allow").then(PeerId::random)) {
+                values.push(format!("{before}{peer}{after}"));
+            }
+        }
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_contact_has_no_right_and_stays_denied() {
+        let (pi, gone, secret) = (PeerId::random(), PeerId::random(), "A".repeat(43));
+        let text = format!("contact pi {pi} {secret}\nformer raspi {pi}\nformer old {gone}\n");
+        let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
+        let mut options = NodeOptions {
+            allow_forward: words(&["22 from pi", "23 from old", "24 from room pi"]),
+            accept_files: words(&["1M from raspi to /srv/from pi"]),
+            operator: words(&["old", "Pi"]),
+            allow: words(&["old"]),
+            deny: words(&["old"]),
+            ..NodeOptions::default()
+        };
+        let list = ContactList::parse(text.as_bytes()).0;
+        assert!(replace(&mut options, &list).is_none());
+        assert_eq!(options.allow_forward, [format!("22 from {pi}"), "24 from room pi".into()]);
+        assert_eq!(options.accept_files, [format!("1M from {pi} to /srv/from pi")]);
+        assert_eq!((&options.operator, &options.deny), (&vec![pi.to_string()], &vec![gone.to_string()]));
+        assert!(options.allow.len() == 1 && options.allow != options.deny);
+        options.fleet = words(&["nas"]);
+        let error = replace(&mut options, &list).expect("no such contact").to_string();
+        assert!(error.starts_with("--fleet 'nas' is not"), "{error}");
+    }
+}

@@ -1,0 +1,84 @@
+//! The options that only a relay has: its port, and the limits on what it gives to peers.
+
+use std::time::Duration;
+
+use super::{ConfigError, check_node, current::Config, number};
+use crate::{
+    app::cli,
+    base::{limits, model::spelling},
+    net::relay::RelayLimits,
+};
+
+/// The default port of `warren relay`, as of most libp2p programs.
+pub const RELAY_PORT: u16 = spelling::PEER_PORT;
+
+pub(super) fn check_relay(options: cli::current::NodeOptions) -> Result<Config, ConfigError> {
+    if options.port.is_some() && !options.listen.is_empty() {
+        return Err(ConfigError::Conflict("port", "listen"));
+    }
+    if options.dht.as_deref() == Some("public") {
+        let known = "private or off: a relay serves warren nodes";
+        return Err(ConfigError::Dht { value: "public".into(), known });
+    }
+    let port = match &options.port {
+        Some(value) => number("port", value, 1, u16::MAX.into())? as u16,
+        None => RELAY_PORT,
+    };
+    let relay_limits = relay_limits(&options)?;
+    let config = check_node(options, &[], Some(port))?;
+    Ok(Config { relay_limits, ..config })
+}
+
+fn relay_limits(options: &cli::current::NodeOptions) -> Result<RelayLimits, ConfigError> {
+    let given = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
+        let Some(value) = value else { return Ok(default) };
+        // The name of an option has its unit, and the value may have another one.
+        let (amount, unit) = match option.rsplit('-').next() {
+            Some("mib") => (spelling::size(value, 1 << 20), 1 << 20),
+            Some("minutes") => (spelling::time(value, 60_000).map(|time| time.as_secs()), 60),
+            _ => (None, 1),
+        };
+        let whole = amount.filter(|amount| amount % unit == 0).map(|amount| amount / unit);
+        whole.filter(|whole| (1..=most).contains(whole)).map_or_else(|| number(option, value, 1, most), Ok)
+    };
+    let reservations = given(
+        "max-reservations",
+        &options.max_reservations,
+        limits::RELAY_RESERVATIONS,
+        limits::RELAY_RESERVATIONS_MOST,
+    )?;
+    let circuits =
+        given("max-circuits", &options.max_circuits, limits::RELAY_CIRCUITS, limits::RELAY_CIRCUITS_MOST)?;
+    let per_peer = given(
+        "max-circuits-per-peer",
+        &options.max_circuits_per_peer,
+        limits::RELAY_CIRCUITS_PER_PEER,
+        limits::RELAY_CIRCUITS_PER_PEER_MOST,
+    )?;
+    let minutes = given(
+        "circuit-minutes",
+        &options.circuit_minutes,
+        limits::RELAY_CIRCUIT_MINUTES,
+        limits::RELAY_CIRCUIT_MINUTES_MOST,
+    )?;
+    let mib = given(
+        "circuit-mib",
+        &options.circuit_mib,
+        limits::RELAY_CIRCUIT_MIB,
+        limits::RELAY_CIRCUIT_MIB_MOST,
+    )?;
+    let network_mib = given(
+        "network-mib",
+        &options.network_mib,
+        limits::RELAY_NETWORK_MIB,
+        limits::RELAY_NETWORK_MIB_MOST,
+    )?;
+    Ok(RelayLimits {
+        reservations: reservations as usize,
+        circuits: circuits as usize,
+        circuits_per_peer: per_peer as usize,
+        circuit_time: Duration::from_secs(minutes * 60),
+        circuit_bytes: mib << 20,
+        network_bytes: network_mib << 20,
+    })
+}

@@ -1,0 +1,90 @@
+//! Options for a node that runs as a service: its sockets for other programs, and its log.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use super::{ConfigError, IdentitySource, path, state::usual_state_dir};
+use crate::base::{features, logs::Format, model::spelling};
+
+/// Where the control socket is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ControlSocket {
+    /// At a path that the operator named. If it cannot be created, the node does not start.
+    At(PathBuf),
+    /// At the default path. If it cannot be created, the node runs without it.
+    Usual(PathBuf),
+    /// There is none.
+    Off,
+}
+
+/// The default is a socket in the runtime directory. Without one, the node that has the user's key has it beside that key.
+pub(super) fn control(
+    value: Option<String>,
+    identity: &IdentitySource,
+) -> Result<ControlSocket, ConfigError> {
+    if !features::CONTROL.is_built {
+        return Ok(ControlSocket::Off);
+    }
+    Ok(match path("control", value)? {
+        Some(value) if value.as_os_str() == "off" => ControlSocket::Off,
+        Some(path) => ControlSocket::At(path),
+        None => {
+            let has_key =
+                |dir: &PathBuf| matches!(identity, IdentitySource::State(key) if key.parent() == Some(dir));
+            let dir = runtime_dir().or_else(|| usual_state_dir().filter(has_key));
+            dir.map_or(ControlSocket::Off, |dir| ControlSocket::Usual(dir.join("control")))
+        }
+    })
+}
+
+/// The directories in which a client looks for a socket, in this order.
+pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
+    // cron and sudo do not pass the variable on.
+    let of_login = std::env::var_os("XDG_RUNTIME_DIR")
+        .is_none()
+        .then(|| format!("/run/user/{}/warren", rustix::process::getuid().as_raw()).into());
+    let of_state = usual_state_dir().filter(|dir| dir.join("control").exists());
+    [runtime_dir(), of_login, of_state, Some("/run/warren".into()), Some("/var/run/warren".into())]
+        .into_iter()
+        .flatten()
+}
+
+/// The runtime directory that systemd made for this service, the first one if there are several, or else one in that of the
+/// user.
+fn runtime_dir() -> Option<PathBuf> {
+    let absolute = |dir: &PathBuf| dir.is_absolute();
+    let of_service = std::env::var_os("RUNTIME_DIRECTORY")
+        .and_then(|dirs| std::env::split_paths(&dirs).next().filter(absolute));
+    let of_user = || std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(absolute);
+    of_service.or_else(|| of_user().filter(|dir| dir.is_dir()).map(|dir| dir.join("warren")))
+}
+
+/// An IP address and port to listen at. `example`: the port in the error's example.
+pub(super) fn address(
+    option: &'static str,
+    value: Option<String>,
+    example: u16,
+) -> Result<Option<SocketAddr>, ConfigError> {
+    value
+        .map(|value| spelling::socket(&value).ok_or(ConfigError::Socket { option, value, example }))
+        .transpose()
+}
+
+/// The web page and the metrics have different readers, so each has a port of its own.
+pub(super) fn are_apart(metrics: Option<SocketAddr>, web: Option<SocketAddr>) -> Result<(), ConfigError> {
+    match web.filter(|web| metrics == Some(*web) && web.port() > 0) {
+        Some(addr) => Err(ConfigError::OneAddress(addr)),
+        None => Ok(()),
+    }
+}
+
+/// The default depends on what standard error is.
+pub(super) fn log_format(value: Option<String>) -> Result<Format, ConfigError> {
+    match value.as_deref() {
+        None => Ok(Format::usual()),
+        Some("full") => Ok(Format::Full),
+        Some("timed") => Ok(Format::Timed),
+        Some("plain") => Ok(Format::Plain),
+        Some("journal") => Ok(Format::Journal),
+        Some(value) => Err(ConfigError::LogFormat(value.into())),
+    }
+}

@@ -1,0 +1,129 @@
+//! Where a node stores its files.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
+
+use super::IdentitySource;
+use crate::base::{features, store};
+
+/// The files of a node beside its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kept {
+    /// The address book.
+    pub peers: PathBuf,
+    /// The upper bound of the message clock, see [`crate::engine::rooms::clock`].
+    pub clock: PathBuf,
+    /// Lines that were typed at a terminal.
+    pub history: PathBuf,
+    /// The token of the web page.
+    pub web_token: PathBuf,
+    /// The keys of private rooms.
+    pub private_rooms: PathBuf,
+    /// A directory: the list of transfers, and uploads.
+    pub transfers: PathBuf,
+    /// A directory: received files for which no rule names another.
+    pub files: PathBuf,
+    /// The muted peers.
+    pub muted: PathBuf,
+    /// Messages to and from single peers.
+    pub mail: PathBuf,
+}
+
+impl Kept {
+    /// The files belong to an identity. They are beside its key, unless the operator named a state directory.
+    pub(super) fn new(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<Self> {
+        if let Some(dir) = state_dir {
+            return Some(Kept::in_dir(&dir));
+        }
+        match identity {
+            IdentitySource::State(key) => key.parent().map(Kept::in_dir),
+            IdentitySource::File(key) => {
+                let beside = |end| {
+                    let mut name = key.file_name()?.to_os_string();
+                    name.push(end);
+                    Some(key.with_file_name(name))
+                };
+                Some(Kept {
+                    peers: beside(".peers")?,
+                    clock: beside(".clock")?,
+                    history: beside(".history")?,
+                    web_token: beside(".web-token")?,
+                    private_rooms: beside(".private-rooms")?,
+                    transfers: beside(".transfers")?,
+                    files: beside(".files")?,
+                    muted: beside(".muted")?,
+                    mail: beside(".mail")?,
+                })
+            }
+            IdentitySource::Seed(_) | IdentitySource::Temporary => None,
+        }
+    }
+
+    /// The file with the names of this user's private rooms, also for a node without files of its own.
+    pub(super) fn private_rooms(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<PathBuf> {
+        let own = Kept::new(identity, state_dir);
+        own.or_else(|| usual_state_dir().or_else(home_state_dir).as_deref().map(Kept::in_dir))
+            .map(|kept| kept.private_rooms)
+    }
+
+    /// The file of contacts and rights.
+    pub(crate) fn contacts(&self) -> PathBuf {
+        self.named("contacts")
+    }
+
+    /// A file that 0.2 does not have: `DIR/NAME`, or `KEY.NAME`.
+    pub(crate) fn named(&self, name: &str) -> PathBuf {
+        match self.peers.extension() {
+            Some(_) => self.peers.with_extension(name),
+            None => self.peers.with_file_name(name),
+        }
+    }
+
+    /// All but the directories.
+    pub fn all(&self) -> [&PathBuf; 7] {
+        let Kept { peers, clock, history, web_token, private_rooms, muted, mail, .. } = self;
+        [peers, clock, history, web_token, private_rooms, muted, mail]
+    }
+
+    fn in_dir(dir: &Path) -> Self {
+        let [peers, clock, history, web_token, private_rooms, muted, mail, transfers, files] = [
+            "peers",
+            "clock",
+            "history",
+            "web-token",
+            "private-rooms",
+            "muted",
+            "mail",
+            "transfers",
+            "files",
+        ]
+        .map(|name| dir.join(name));
+        Kept { peers, clock, history, web_token, private_rooms, muted, mail, transfers, files }
+    }
+}
+
+/// The state directory by the XDG base directory specification.
+pub(crate) fn usual_state_dir() -> Option<PathBuf> {
+    usual_dir("XDG_STATE_HOME", ".local/state")
+}
+
+/// The state directory in the user's home, even if the environment names no home.
+pub(crate) fn home_state_dir() -> Option<PathBuf> {
+    env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(".local/state/warren"))
+}
+
+/// The configuration file of this user, if there is one. Those in `/etc/warren` are for the services that name them.
+pub(crate) fn user_file() -> Option<String> {
+    let path =
+        features::HISTORY.is_built.then(|| usual_dir("XDG_CONFIG_HOME", ".config"))??.join("warren.conf");
+    // A broken link is a file that cannot be read, and may have named a private room.
+    let is_there = !path.starts_with("/etc/warren") && store::exists(&path);
+    is_there.then(|| crate::base::files::os_text::encode(path))
+}
+
+fn usual_dir(variable: &str, in_home: &str) -> Option<PathBuf> {
+    let absolute = |name: &str| env::var_os(name).map(PathBuf::from).filter(|p| p.is_absolute());
+    Some(absolute(variable).or_else(|| absolute("HOME").map(|home| home.join(in_home)))?.join("warren"))
+}

@@ -1,0 +1,72 @@
+//! Options in ordinary spellings give the configuration of the clean ones.
+
+use super::current::Config;
+use crate::app::cli::{Mode, current::NodeOptions};
+
+const PEER: &str = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
+
+/// What the options with values come to.
+fn read(option: &str, value: &str) -> Result<String, String> {
+    let mode = if option.starts_with("circuit") { Mode::Relay } else { Mode::Run };
+    let words = [format!("--{option}"), value.replace("PEER", PEER)];
+    let options = NodeOptions::parse(mode, &[&words[0], &words[1]]).map_err(|e| format!("{e:?}"))?;
+    let c = Config::new(*options).map_err(|e| e.to_string())?;
+    let addresses =
+        (c.bootstrap, c.listen, c.external, c.relays, c.stun_servers, c.mainline, c.web, c.metrics);
+    let rights = (c.deny, c.file_rules, c.tunnels, c.forwards, c.relay_limits, c.lan);
+    Ok(format!("{:?}", (addresses, rights, c.keep, c.rooms, c.dht, c.history)))
+}
+
+#[test]
+fn each_spelling_gives_the_result_of_the_clean_one() {
+    let inbox = format!("from PEER to {}/in box", std::env::var("HOME").expect("a home"));
+    let rows: &[(&str, &str, &[&str])] = &[
+        ("keep-bytes", "48M", &["48MB", "48m", "48MiB", "48 M", "50331648"]),
+        ("keep", "150m", &["2h30m", "2.5h", "2,5 H", "150min"]),
+        ("keep", "14d", &["2w", "14 days", "336 h", "336H"]),
+        ("keep", "off", &["Off "]),
+        ("accept-files", "2560M from PEER", &["2.5G from PEER", "2560 MB\u{a0}FROM  <PEER>"]),
+        ("accept-files", &inbox, &["from PEER to ~/in box", "PEER To \"~/in box\""]),
+        ("allow-files", "from PEER", &["PEER"]),
+        ("allow-files", "from room to", &["Room to"]),
+        ("allow-forward", "53/udp from PEER", &[":53/UDP\tFrom /p2p/PEER"]),
+        ("forward", "2222 PEER:22", &["localhost:2222\t“PEER”:22."]),
+        ("operator", "PEER", &["`PEER`"]),
+        ("deny", "PEER", &["PEER ", "/p2p/PEER"]),
+        ("bootstrap", "/ip4/192.0.2.9/tcp/77", &["192.0.2.9:77", " /ip4/192.0.2.9/tcp/77 "]),
+        ("bootstrap", "/ip4/192.0.2.9/tcp/77", &["/IP4/192.0.2.9/TCP/77", "/ip4/192.0.2.9/tcp/77/"]),
+        ("bootstrap", "/dns/pi.example.org/tcp/4001", &["pi.example.org"]),
+        ("relay", "/ip6/2001:db8::1/tcp/77/p2p/PEER", &["[2001:db8::1]:77/p2p/PEER"]),
+        ("listen", "/ip4/0.0.0.0/tcp/77", &["77", "0.0.0.0:77"]),
+        ("stun-server", "pi.example.org:3478", &["stun:pi.example.org", " pi.example.org "]),
+        ("mainline-node", "pi.example.org:77", &["udp://pi.example.org:77"]),
+        ("web", "127.0.0.1:8090", &["8090", ":8090", "localhost:8090", "http://127.0.0.1:8090/"]),
+        ("circuit-mib", "2048", &["2 GB"]),
+        ("circuit-minutes", "90", &["1.5h"]),
+        ("lan", "10.0.0.0/8", &[" 10.0.0.0/8,"]),
+        ("dht", "off", &["OFF"]),
+        ("room", "attic", &[" attic\u{200b}"]),
+        ("history", "/srv/a b", &["“/srv/a b”"]),
+    ];
+    for (option, clean, others) in rows {
+        let meant = read(option, clean).expect(clean);
+        for other in *others {
+            assert_eq!(read(option, other).as_ref(), Ok(&meant), "{option} {other}");
+        }
+    }
+}
+
+#[test]
+fn an_ambiguous_value_is_quoted_with_what_to_write() {
+    for (option, value, advice) in [
+        ("keep-bytes", "1,024K", "1500 or 1.5"),
+        ("keep-bytes", "64", "as 4M"),
+        ("keep", "1M", "min or d"),
+        ("bootstrap", "2001:db8::1:4001", "[ ]"),
+        ("bootstrap", "pi", "needs its port"),
+        ("circuit-minutes", "90s", "whole number"),
+    ] {
+        let error = read(option, value).expect_err(value);
+        assert!(error.contains(&format!("'{value}'")) && error.contains(advice), "{error}");
+    }
+}

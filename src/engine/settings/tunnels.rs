@@ -1,0 +1,207 @@
+//! What peers may use of this node through tunnels, and which nodes are its fleet.
+
+use std::{fmt, net::SocketAddr, str::FromStr};
+
+use libp2p::PeerId;
+
+use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
+use crate::{
+    app::cli,
+    base::{features, limits, model::spelling},
+};
+
+/// From `--allow-forward`, `--operator` and `--fleet`.
+#[derive(Clone, Debug, Default)]
+pub struct TunnelConfig {
+    pub grants: Vec<(Service, Grantee)>,
+    pub fleet: Vec<Grantee>,
+}
+
+/// A TCP or UDP port, written `[HOST:]PORT[/udp]`. The host is an IP address, and 127.0.0.1 if it is left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Port {
+    pub addr: SocketAddr,
+    pub is_udp: bool,
+}
+
+/// From `--forward`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ForwardRule {
+    pub(crate) listen: Port,
+    /// It was written without an IP address, and so means loopback in both families.
+    pub(crate) is_localhost: bool,
+    pub(crate) peer: PeerId,
+    pub(crate) port: Port,
+}
+
+/// What a channel leads to at the other peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Service {
+    Port(Port),
+    /// What a program serves: a letter, then letters, digits and `-_.`.
+    Named(String),
+    /// JSON lines, as on the control socket. Written `/control`.
+    Control,
+    /// The metrics, once, as OpenMetrics text. Written `/metrics`.
+    Metrics,
+}
+
+impl TunnelConfig {
+    pub(super) fn new(options: &cli::current::NodeOptions) -> Result<Self, ConfigError> {
+        let mut config = TunnelConfig::default();
+        // Otherwise the options were refused before.
+        if features::HAS_TUNNELS {
+            each("allow-forward", &options.allow_forward, &mut |value| {
+                let (port, peer, dir) = rule_parts(value);
+                if port.is_empty() || dir.is_some() {
+                    return Err(format!("'{value}' is not like '22 from PEER'"));
+                }
+                config.grants.push((Service::Port(port.parse()?), grantee(peer)?));
+                Ok(())
+            })?;
+            each("operator", &options.operator, &mut |value| {
+                config.grants.push((Service::Control, grantee(value)?));
+                grantee(value).map(|operator| config.grants.push((Service::Metrics, operator)))
+            })?;
+            each("fleet", &options.fleet, &mut |value| grantee(value).map(|node| config.fleet.push(node)))?;
+        }
+        Ok(config)
+    }
+}
+
+impl ForwardRule {
+    /// The parts of `LOCAL PEER:PORT`, as slices of it.
+    pub(super) fn parts(value: &str) -> Option<[&str; 3]> {
+        let (local, target) = value.trim().split_once(char::is_whitespace)?;
+        target.split_once(':').map(|(peer, port)| [local, peer.trim(), port])
+    }
+
+    pub(super) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
+        let mut rules: Vec<Self> = Vec::new();
+        if features::FORWARD.is_built {
+            each("forward", values, &mut |value| {
+                let wrong = || format!("'{value}' is not like '2222 PEER:22', with a contact or a peer ID");
+                let [local, peer, port] = Self::parts(value).ok_or_else(wrong)?;
+                let ([listen, port], is_localhost) = Port::ends(local, port)?;
+                if listen.addr.port() == 0 || rules.iter().any(|rule| rule.listen == listen) {
+                    return Err(format!("'{value}' needs a local port of its own"));
+                }
+                rules.push(ForwardRule {
+                    listen,
+                    is_localhost,
+                    peer: spelling::peer(peer).ok_or_else(wrong)?,
+                    port,
+                });
+                Ok(())
+            })?;
+        }
+        Ok(rules)
+    }
+}
+
+impl Port {
+    /// The two ends of a forward, which is for UDP if one of them says so; and whether the local one lacks an IP address.
+    pub(crate) fn ends(local: &str, remote: &str) -> Result<([Port; 2], bool), String> {
+        let ends: [Port; 2] = [local.parse()?, remote.parse()?];
+        let is_udp = ends[0].is_udp || ends[1].is_udp;
+        Ok((ends.map(|end| Port { is_udp, ..end }), !spelling::bare(local).contains(['.', '[', '*'])))
+    }
+}
+
+fn each(
+    option: &'static str,
+    values: &[String],
+    take: &mut dyn FnMut(&str) -> Result<(), String>,
+) -> Result<(), ConfigError> {
+    at_most(option, values.len(), limits::GRANTS)?;
+    values.iter().try_for_each(|value| take(value)).map_err(|why| ConfigError::Grant { option, why })
+}
+
+fn grantee(text: &str) -> Result<Grantee, String> {
+    Grantee::from_str(text).map_err(|e| e.to_string())
+}
+
+impl FromStr for Port {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let word = spelling::keyword(text);
+        let udp = word.strip_suffix("/udp");
+        let addr = spelling::socket(udp.or(word.strip_suffix("/tcp")).unwrap_or(&word));
+        let port = addr.map(|addr| Port { addr, is_udp: udp.is_some() || word.starts_with("udp:") });
+        port.ok_or_else(|| {
+            format!("'{}' is not a port, as 22, 53/udp or 192.168.1.9:80", spelling::shortened(text))
+        })
+    }
+}
+
+impl fmt::Display for Port {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.addr, if self.is_udp { "/udp" } else { "" })
+    }
+}
+
+impl Service {
+    /// A service of a program.
+    ///
+    /// # Errors
+    /// A sentence that quotes the name and says what one consists of.
+    pub fn named(name: &str) -> Result<Self, String> {
+        let is_valid = name.len() <= limits::SERVICE_NAME_BYTES
+            && name.as_bytes().first().is_some_and(u8::is_ascii_alphabetic)
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        let most = limits::SERVICE_NAME_BYTES;
+        match is_valid {
+            true => Ok(Service::Named(name.into())),
+            false => Err(format!(
+                "'{name}' is not the name of a service: up to {most} letters, digits and -_., a letter first"
+            )),
+        }
+    }
+
+    pub fn is_udp(&self) -> bool {
+        matches!(self, Service::Port(port) if port.is_udp)
+    }
+}
+
+impl FromStr for Service {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "/control" => Ok(Service::Control),
+            "/metrics" => Ok(Service::Metrics),
+            _ => text.parse().map(Service::Port).or_else(|_| Service::named(text)),
+        }
+    }
+}
+
+impl fmt::Display for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Service::Port(port) => port.fmt(f),
+            Service::Named(name) => f.write_str(name),
+            Service::Control => f.write_str("/control"),
+            Service::Metrics => f.write_str("/metrics"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_has_one_name_on_the_wire() {
+        let name = |text: &str| text.parse::<Service>().map(|service| service.to_string());
+        for text in ["22", "22/tcp", "localhost:22", "127.0.0.1:22"] {
+            assert_eq!(name(text).as_deref(), Ok("127.0.0.1:22"));
+        }
+        for text in ["[::1]:53/udp", "/control", "cpu.temp"] {
+            assert_eq!(name(text).as_deref(), Ok(text));
+        }
+        for text in ["", "65536", "22/sctp", "nas:80", "/other", "a b"] {
+            assert!(name(text).is_err_and(|why| why.contains(&format!("'{text}'"))), "{text}");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! The state directory belongs to the node that holds the lock of the key in it.
+
+pub(crate) mod token_rights;
+
+use std::{fs, time::Duration};
+
+use libp2p::identity::Keypair;
+
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        features, files,
+        identity::{self, IdentityError},
+        store::{self, InUse},
+    },
+    engine::settings::current::{Config, IdentitySource, Kept},
+};
+
+/// Why a node has no key.
+pub(crate) enum NoKey {
+    File(IdentityError),
+    /// Another node holds the lock of this file.
+    InUse(String),
+}
+
+/// Returns the node's key and its lock, which keeps a second node from using the same identity and files: each of them would lose
+/// half of its peers to the other. `patience`: how long another node may take to release the lock.
+///
+/// A node that has to do with a temporary identity gets no files, since they belong to another one.
+pub(crate) fn open_directory(
+    config: &mut Config,
+    patience: Duration,
+) -> Result<(Keypair, Option<fs::File>), NoKey> {
+    let (path, is_named) = match &config.identity {
+        IdentitySource::Seed(seed) => {
+            log::warn!(
+                "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
+            );
+            config.kept.iter().for_each(|kept| token_rights::settle(kept, config.web.is_some()));
+            return Ok((identity::from_seed(*seed), None));
+        }
+        IdentitySource::Temporary => {
+            report_temporary(
+                "no home directory: using a temporary identity (--identity sets a permanent one)".into(),
+            );
+            return Ok((identity::generate(), None));
+        }
+        IdentitySource::File(path) => (path, true),
+        IdentitySource::State(path) => (path, false),
+    };
+    match identity::load_or_create(path, identity::generate).map(|key| (key, store::lock(path, patience))) {
+        Ok((key, Ok(lock))) => {
+            files::remove_leftovers(path);
+            if let Some(kept) = &config.kept {
+                remove_leftovers(kept);
+                token_rights::settle(kept, config.web.is_some());
+            }
+            return Ok((key, lock));
+        }
+        Ok((_, Err(InUse))) if is_named => return Err(NoKey::InUse(path.display().to_string())),
+        Ok((_, Err(InUse))) => report_temporary(format!(
+            "another warren uses '{}', perhaps a command such as 'warren ssh'; this one uses a temporary identity without \
+             your contacts and rooms (start it again when the other has ended, or give it its own --state-dir)",
+            path.display()
+        )),
+        // A machine whose disk is full or read-only can still take part in rooms.
+        Err(e @ (IdentityError::Read(..) | IdentityError::Write(..)))
+            if !is_named && !config.needs_key_file =>
+        {
+            report_temporary(format!("{e}; using a temporary identity"));
+        }
+        Err(e) => return Err(NoKey::File(e)),
+    }
+    config.kept = None;
+    Ok((identity::generate(), None))
+}
+
+fn report_temporary(why: String) {
+    faults!(Kind::Identity).begin(&"temporary key", why);
+}
+
+fn remove_leftovers(kept: &Kept) {
+    kept.all().into_iter().for_each(|path| files::remove_leftovers(path));
+    files::remove_leftovers(&store::with_suffix(&kept.private_rooms, ".names"));
+    if features::PAIRING.is_built {
+        files::remove_leftovers(&kept.contacts());
+    }
+}

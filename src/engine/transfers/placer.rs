@@ -1,0 +1,206 @@
+//! Gives each entry of an archive a place of its own on the receiver's disk. All functions block.
+//!
+//! A disk may refuse a name, as FAT does `12:00`, or take it for another one, as `Notes` for `NOTES`. Such an entry gets a
+//! *substitute*, as `12_00~5f3a9c1d`. That follows from the name and the transfer alone, so it is found again after a crash.
+//!
+//! Each name of a path is opened relative to the one before it, and none may be a link. So nothing is made outside the folder.
+
+use std::{
+    fs::File,
+    hash::{BuildHasher, RandomState},
+    io,
+};
+
+use rustix::{
+    fs::{AtFlags, Dir, FileType, Mode, OFlags},
+    io::Errno,
+};
+
+use super::wire::{self, malformed};
+use crate::base::{
+    files::{archive::open_in, name, os_text},
+    hash::sha256,
+    limits,
+};
+
+#[derive(Default)]
+pub(super) struct Placer {
+    /// The token of the transfer. It keeps substitutes apart from those of an earlier transfer that are in the folder.
+    token: u64,
+    is_bundle: bool,
+    /// Some entry may have a substitute. Until then, none is looked for.
+    pub(super) has_substitutes: bool,
+    /// For folders along the current path in which a name was taken: the path, and the sorted hashes of the names in it.
+    listings: Vec<(Vec<u8>, Vec<u64>)>,
+    hasher: RandomState,
+}
+
+/// Whether an entry is on the disk already.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Made {
+    No,
+    Perhaps,
+    Yes,
+}
+
+/// An open file or folder.
+pub(super) struct Place {
+    pub(super) file: File,
+    parent: File,
+    pub(super) name: Vec<u8>,
+    /// The name is a substitute that the user has to be told of.
+    pub(super) is_renamed: bool,
+}
+
+impl Placer {
+    pub(super) fn new(token: u64, is_bundle: bool) -> Self {
+        Placer { token, is_bundle, ..Self::default() }
+    }
+
+    /// Opens or makes the file or folder for a path of the archive.
+    pub(super) fn open(
+        &mut self,
+        root: &File,
+        path: &[u8],
+        is_folder: bool,
+        made: Made,
+    ) -> io::Result<Place> {
+        let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
+        let is_bad = |name: &&[u8]| matches!(*name, b"" | b"." | b"..") || name.contains(&0);
+        let is_valid = names.len() <= limits::FOLDER_DEPTH && !names.iter().any(is_bad);
+        let (&wanted, folders) = names.split_last().filter(|_| is_valid).ok_or_else(malformed)?;
+        let mut parent = root.try_clone()?;
+        for (depth, name) in folders.iter().enumerate() {
+            let substitute = self.find_substitute(&parent, name, depth);
+            parent = match open_in(&parent, substitute.as_deref().unwrap_or(name), OFlags::DIRECTORY) {
+                // Unlike a missing disk, a folder that the archive lacks does not come back.
+                Err(Errno::NOENT) => return Err(malformed()),
+                result => result?,
+            };
+        }
+        let (depth, folder) = (folders.len(), &path[..path.len() - wanted.len()]);
+        let existing =
+            |name: &[u8]| open_in(&parent, name, if is_folder { OFlags::DIRECTORY } else { OFlags::WRONLY });
+        let substitute = if made == Made::No { None } else { self.find_substitute(&parent, wanted, depth) };
+        let (file, name) = match substitute {
+            Some(name) => (existing(&name)?, name),
+            None => match create(&parent, wanted, is_folder) {
+                Err(Errno::EXIST) if type_of(&parent, wanted) == Some(FileType::Symlink) => {
+                    return Err(malformed());
+                }
+                Err(Errno::EXIST)
+                    if made == Made::Yes
+                        || made == Made::Perhaps && self.is_listed(&parent, folder, wanted)? =>
+                {
+                    (existing(wanted)?, wanted.into())
+                }
+                Err(e) if is_about_name(e) => self.create_substitute(&parent, wanted, depth, is_folder)?,
+                file => (file?, wanted.into()),
+            },
+        };
+        Ok(Place { file, parent, is_renamed: name != wanted && !self.is_bundled(depth), name })
+    }
+
+    /// Whether a folder has a name in exactly this spelling. If a taken name is not listed, it belongs to another entry.
+    fn is_listed(&mut self, folder: &File, path: &[u8], name: &[u8]) -> io::Result<bool> {
+        self.listings.retain(|(listed, _)| path.starts_with(listed));
+        // One listing is enough: the question is about what an earlier run has made.
+        if self.listings.last().is_none_or(|(listed, _)| listed != path) {
+            let mut hashes = Vec::new();
+            for entry in Dir::read_from(folder)? {
+                hashes.try_reserve(1)?;
+                hashes.push(self.hasher.hash_one(entry?.file_name().to_bytes()));
+            }
+            hashes.sort_unstable();
+            self.listings.push((path.into(), hashes));
+        }
+        let hash = self.hasher.hash_one(name);
+        Ok(self.listings.last().is_some_and(|(_, hashes)| hashes.binary_search(&hash).is_ok()))
+    }
+
+    /// The next [`Made::Perhaps`] is about a file that this run may have made.
+    pub(super) fn forget_listings(&mut self) {
+        self.listings.clear();
+    }
+
+    fn find_substitute(&self, parent: &File, name: &[u8], depth: usize) -> Option<Vec<u8>> {
+        let substitutes = self.has_substitutes.then(|| self.substitutes(name, depth))?;
+        substitutes.into_iter().find(|name| type_of(parent, name).is_some())
+    }
+
+    fn create_substitute(
+        &mut self,
+        parent: &File,
+        name: &[u8],
+        depth: usize,
+        is_folder: bool,
+    ) -> io::Result<(File, Vec<u8>)> {
+        self.has_substitutes = true;
+        let [safe, plain] = self.substitutes(name, depth);
+        match create(parent, &safe, is_folder) {
+            Err(e) if e != Errno::EXIST && is_about_name(e) => {
+                Ok((create(parent, &plain, is_folder)?, plain))
+            }
+            file => Ok((file?, safe)),
+        }
+    }
+
+    /// The one that is closer to the name comes first.
+    fn substitutes(&self, name: &[u8], depth: usize) -> [Vec<u8>; 2] {
+        let text = os_text::with_mark(name, "%");
+        if let Some((number, rest)) = text.split_once(' ').filter(|_| self.is_bundled(depth)) {
+            let safe = name::safe(rest);
+            return [&safe, &name::plain(&safe)].map(|name| format!("{number} {name}").into());
+        }
+        let tag = wire::number(&sha256([&self.token.to_be_bytes(), name].concat())[..4]);
+        let safe = name::safe(text.trim_end_matches(['.', ' ']));
+        [&safe, &name::plain(&safe)].map(|name| {
+            let (stem, extension) = name::split(name);
+            format!("{stem}~{tag:08x}{extension}").into()
+        })
+    }
+
+    /// A file of a bundle is unique by its number, and gets a safe name in the end on any disk, as a single file does.
+    fn is_bundled(&self, depth: usize) -> bool {
+        self.is_bundle && depth == 0
+    }
+}
+
+impl Place {
+    pub(super) fn remove_file(self) -> io::Result<()> {
+        // NFS and FUSE would keep an open file under a hidden name.
+        drop(self.file);
+        Ok(rustix::fs::unlinkat(&self.parent, self.name, AtFlags::empty())?)
+    }
+}
+
+/// Whether another name may work. File systems do not agree on the error for one that they refuse.
+pub(super) fn is_about_name(error: Errno) -> bool {
+    [Errno::EXIST, Errno::INVAL, Errno::ILSEQ, Errno::NAMETOOLONG, Errno::NOENT, Errno::PERM, Errno::ACCESS]
+        .contains(&error)
+}
+
+/// Makes a new file or folder.
+fn create(parent: &File, name: &[u8], is_folder: bool) -> Result<File, Errno> {
+    // FAT drops the dots at the end of a name without an error, and the rest may be the name of a later entry.
+    let trimmed =
+        &name[..name.iter().rposition(|byte| !b". ".contains(byte)).map_or(name.len(), |at| at + 1)];
+    let may_be_trimmed = trimmed != name && type_of(parent, trimmed).is_none();
+    let file = if is_folder {
+        rustix::fs::mkdirat(parent, name, Mode::RWXU)?;
+        open_in(parent, name, OFlags::DIRECTORY)?
+    } else {
+        open_in(parent, name, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)?
+    };
+    if may_be_trimmed && type_of(parent, trimmed).is_some() {
+        drop(file);
+        rustix::fs::unlinkat(parent, name, if is_folder { AtFlags::REMOVEDIR } else { AtFlags::empty() })?;
+        return Err(Errno::INVAL);
+    }
+    Ok(file)
+}
+
+fn type_of(parent: &File, name: &[u8]) -> Option<FileType> {
+    let about = rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
+    Some(FileType::from_raw_mode(about.st_mode))
+}

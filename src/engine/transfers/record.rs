@@ -1,0 +1,244 @@
+//! What a node remembers of a transfer. Each slot of the list has one small file, which is written when a transfer begins, is
+//! accepted, and ends. Progress is not in it: the incomplete file has that.
+
+use std::{
+    fs::{self, File},
+    os::unix::ffi::OsStrExt,
+    path::PathBuf,
+    sync::Arc,
+};
+
+use libp2p::Stream;
+
+use super::wire::OfferStatus;
+use crate::{
+    base::{
+        faults::{self, faults},
+        files::{
+            self, durable, os_text,
+            traits::{Kind, Traits},
+        },
+        limits,
+        store::{self, StateFile},
+    },
+    engine::api::current::{Transfer, TransferState as State, obstacle},
+};
+
+/// The cause to which faces get the cure.
+pub(super) const NOT_ALLOWED: &str = "the peer takes no files from this node, or has muted it";
+
+#[derive(Clone)]
+pub(crate) struct Record {
+    pub(super) transfer: Transfer,
+    /// Names the transfer between the two peers.
+    pub(super) token: u64,
+    /// When the file to send was last modified, in nanoseconds. With another time it is another file. Of a folder, its
+    /// fingerprint.
+    pub(super) modified: u64,
+    pub(super) traits: Traits,
+    /// What is left out of a folder to send, in words.
+    pub(super) skipped: String,
+    /// The [list](super::listing) of a folder to send, if it is only in memory.
+    pub(super) list: Option<Arc<File>>,
+    /// The receiver has asked for pieces.
+    pub(super) has_begun: bool,
+    /// Where this is saved, as [`os_text`] like the path of the transfer. Empty: the node has no state directory.
+    pub(super) file: String,
+}
+
+impl Record {
+    /// Reads a record as it is after a restart. `None`: there is none that this node can read. If the file is still there then,
+    /// it must be left alone.
+    pub(super) fn load(file: String) -> Option<Self> {
+        let path = os_text::decode(&file);
+        let (stored, bytes) = StateFile::open(Some(&path), 8 * limits::FILE_PATH_BYTES as u64);
+        let Some(mut record) = Self::decode(&bytes?, &file) else {
+            stored.set_damaged();
+            // If this fails, the file stays.
+            let _ = store::set_aside(&path);
+            return None;
+        };
+        files::remove_leftovers(&path);
+        let Transfer { state, is_inbound, size, .. } = record.transfer;
+        if state == State::Running || is_inbound && record.has_arrived() && !record.is_in_place() {
+            record.set(State::Waiting, "");
+        } else if record.has_arrived() {
+            record.transfer.offset = size;
+        }
+        Some(record)
+    }
+
+    /// Whether the node, which has saved the record of a complete file, also got as far as giving that its name on the disk.
+    fn is_in_place(&self) -> bool {
+        let path = os_text::decode(&self.transfer.path);
+        // On FAT, a power cut between the rename and the sync leaves an empty entry.
+        let is_whole = || match self.traits.kind.is_archive() {
+            true => {
+                fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_some_and(|entry| entry.is_ok()))
+            }
+            false => fs::metadata(&path).is_ok_and(|about| about.len() == self.transfer.size),
+        };
+        let settle =
+            || File::open(&path).and_then(|file| durable::settle(&file, &path)).map(|()| self.clean());
+        // The hashes are removed after the sync.
+        !self.beside("part").exists() && (!self.beside("hashes").exists() || is_whole() && settle().is_ok())
+    }
+
+    /// Fields end with NUL, which no path has.
+    fn decode(bytes: &[u8], file: &str) -> Option<Self> {
+        let mut fields = bytes.split(|byte| *byte == 0).map(|field| os_text::with_mark(field, os_text::MARK));
+        let mut numbers = [0; 6];
+        for number in &mut numbers {
+            *number = fields.next()?.parse().ok()?;
+        }
+        let [number, size, is_inbound, token, modified, has_begun] = numbers;
+        let (peer, word) = (fields.next()?.parse().ok()?, fields.next()?);
+        let state = State::ALL.into_iter().find(|state| state.word() == word)?;
+        let (name, path, cause) = (fields.next()?, fields.next()?, fields.next()?);
+        // A field is whole if something is behind it. The records of 0.2 end here.
+        let (mut traits, mut skipped) = (Traits::default(), String::new());
+        if let word @ [_, ..] = fields.next()?.as_bytes() {
+            traits.kind = Kind::ALL.into_iter().find(|kind| kind.word().as_bytes() == word)?;
+            (traits.modified, skipped) = (fields.next()?.parse().ok(), fields.next()?);
+            fields.next()?;
+        }
+        let is_inbound = is_inbound == 1;
+        let transfer =
+            Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
+        Some(Record {
+            transfer,
+            token,
+            modified,
+            traits,
+            skipped,
+            list: None,
+            has_begun: has_begun == 1,
+            file: file.into(),
+        })
+    }
+
+    /// Blocks, so it is for the transfer's own thread. After a failure the transfer goes on, but does not outlast a restart:
+    /// that is logged, and returned for whoever began it.
+    pub(super) fn save(&self) -> Option<String> {
+        let Transfer { number, peer, is_inbound, name, size, state, path, cause, .. } = &self.transfer;
+        let mut bytes = Vec::new();
+        for number in [*number, *size, (*is_inbound).into(), self.token, self.modified, self.has_begun.into()]
+        {
+            bytes.extend(format!("{number}\0").bytes());
+        }
+        let time = self.traits.modified.map(|time| time.to_string()).unwrap_or_default();
+        for field in [
+            &*peer.to_string(),
+            state.word(),
+            name,
+            path,
+            cause,
+            self.traits.kind.word(),
+            &time,
+            &self.skipped,
+        ] {
+            bytes.extend(os_text::decode(field).as_os_str().as_bytes().iter().chain(&[0]));
+        }
+        if self.file.is_empty() {
+            return None;
+        }
+        let (faults, name) = (faults!(faults::Kind::NotCached), os_text::shown(&self.file));
+        let written = files::write_atomically(&os_text::decode(&self.file), &bytes);
+        let e = written.inspect(|()| faults.end(&name)).err()?;
+        let why = format!("cannot save the transfer in '{name}', so a restart forgets it: {e}");
+        faults.occur(&name, why.clone());
+        Some(why)
+    }
+
+    /// Removes the files that the node made for a transfer that has ended. Blocks.
+    pub(super) fn clean(&self) {
+        // They may never have been made.
+        let remove = |path: PathBuf| drop(fs::remove_file(path));
+        match (self.transfer.is_inbound, self.transfer.path.is_empty()) {
+            (true, false) => {
+                if self.traits.kind.is_archive() {
+                    let _ = fs::remove_dir_all(self.beside("part"));
+                }
+                remove(self.beside("part"));
+                if fs::remove_file(self.beside("hashes")).is_ok() {
+                    // If a power cut brings them back, the next start only looks at the received file once more.
+                    let _ = durable::sync_path(&os_text::decode(self.dir()));
+                }
+            }
+            (false, true) => remove(self.source()),
+            (false, false) => self.list_path().into_iter().for_each(remove),
+            (true, true) => {}
+        }
+    }
+
+    /// The path of the file to send.
+    pub(super) fn source(&self) -> PathBuf {
+        match &*self.transfer.path {
+            "" => os_text::decode(format!("{}.upload", self.file)),
+            path => os_text::decode(path),
+        }
+    }
+
+    /// Where the list of a folder to send is saved.
+    pub(super) fn list_path(&self) -> Option<PathBuf> {
+        (!self.file.is_empty()).then(|| os_text::decode(format!("{}.list", self.file)))
+    }
+
+    /// The directory of the file to receive.
+    pub(super) fn dir(&self) -> &str {
+        self.transfer.path.rsplit_once('/').unwrap_or_default().0
+    }
+
+    /// The path of a hidden file in it. No received file has such a name.
+    pub(super) fn beside(&self, kind: &str) -> PathBuf {
+        os_text::decode(format!("{}/.warren-{}-{}.{kind}", self.dir(), self.transfer.number, self.token))
+    }
+
+    pub(super) fn set(&mut self, state: State, cause: &str) {
+        self.transfer.state = state;
+        self.transfer.cause = cause.into();
+        if self.has_arrived() {
+            self.transfer.offset = self.transfer.size;
+        }
+        if state.has_ended() {
+            self.list = None;
+        }
+    }
+
+    pub(super) fn set_partial(&mut self, exceptions: &str) {
+        self.set(State::Failed, &[obstacle::PARTIAL, exceptions].concat());
+    }
+
+    /// Whether it is on the receiver's disk, perhaps with exceptions.
+    pub(super) fn has_arrived(&self) -> bool {
+        self.transfer.state == State::Done || self.transfer.exceptions().is_some()
+    }
+
+    /// Tells the sender how the transfer has ended.
+    pub(super) fn give_verdict(&self, stream: Stream) {
+        match (self.transfer.state, self.transfer.exceptions()) {
+            (_, Some(exceptions)) => OfferStatus::Partial.end_with(exceptions, stream),
+            (State::Done, _) => OfferStatus::Done.end(stream),
+            (State::Cancelled, _) => OfferStatus::Cancelled.end(stream),
+            _ => OfferStatus::Failed.end(stream),
+        }
+    }
+
+    /// The receiver has replied with something else than a valid request for pieces.
+    pub(super) fn on_verdict(&mut self, verdict: OfferStatus, exceptions: &str) {
+        let (state, cause) = match verdict {
+            OfferStatus::Done => (State::Done, ""),
+            OfferStatus::Partial => return self.set_partial(exceptions),
+            OfferStatus::Cancelled => (State::Cancelled, "by the peer"),
+            // What has arrived is not given up for a mistake in the receiver's configuration.
+            OfferStatus::NotAllowed => {
+                (if self.has_begun { State::Waiting } else { State::Failed }, NOT_ALLOWED)
+            }
+            OfferStatus::TooLarge => (State::Failed, obstacle::TOO_LARGE),
+            OfferStatus::Busy => (State::Waiting, "the peer has too many transfers"),
+            OfferStatus::Failed => (State::Failed, "the peer cannot store the file"),
+            OfferStatus::Send => (State::Failed, "the peer sent a malformed message"),
+        };
+        self.set(state, cause);
+    }
+}

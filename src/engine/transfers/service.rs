@@ -1,0 +1,539 @@
+//! The transfers of a node: commands, offers of peers, and the threads that they share.
+
+mod slot;
+
+use std::{io, path::Path, task::Poll, time::Instant};
+
+use async_channel::{Receiver, Sender};
+use libp2p::{PeerId, Stream};
+use smol::future;
+
+use self::slot::{Lane, Slot, StreamProgress, Wait};
+use super::{
+    part,
+    record::{NOT_ALLOWED, Record},
+    wire::{Offer, OfferStatus, Version},
+    worker::{Job, Report, Worker},
+};
+use crate::{
+    base::{
+        features,
+        files::{archive, name, os_text, traits::Kind},
+        flat::FlatMap,
+        limits,
+        on_thread::on_thread,
+        rate_limit::{self, Bucket, Rate},
+        store,
+    },
+    engine::{
+        api::{
+            self,
+            current::{
+                Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails,
+                obstacle, reply,
+            },
+        },
+        directory::Directory,
+        rooms::Rooms,
+        settings::{FileRule, Grantee},
+    },
+    net::{
+        CircuitLimit,
+        protocols::{Protocol, StreamEvent, Streams},
+    },
+};
+
+const NO_STATE: &str = "this node has no state directory for the file; start it with --state-dir";
+
+const OFFERS: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::FILE_OFFER_INTERVAL };
+
+pub(crate) struct Transfers {
+    protocols: [(Protocol<()>, Version); 3],
+    streams: Streams,
+    event_bus: EventBus,
+    rules: Vec<FileRule>,
+    /// The directories of the records and of received files. `None`: the node has no state directory.
+    dirs: Option<[String; 2]>,
+    /// At most [`limits::TRANSFERS`]. A slot keeps its index and its file.
+    slots: Vec<Slot>,
+    /// The numbers of files that this node could neither read nor set aside. No slot gets one of them.
+    spared: Vec<usize>,
+    /// Streams of named peers whose offers are being read.
+    callers: Vec<(PeerId, Wait)>,
+    /// For new offers that need acceptance.
+    paces: FlatMap<PeerId, Bucket>,
+    reporter: Sender<Box<Report>>,
+    reports: Receiver<Box<Report>>,
+    /// Changes that faces were told of.
+    changes: u64,
+}
+
+/// What [`Transfers::next`] has waited for.
+pub(crate) enum Event {
+    Inbound(PeerId, Box<Stream>, Version),
+    Offer(PeerId, Box<(Stream, Offer)>, Version),
+    Report(Box<Report>),
+    /// A slot has changed by itself.
+    Changed,
+}
+
+type Asker = Sender<Result<Answer, Refusal>>;
+
+impl Transfers {
+    /// Reads the saved transfers. They go on after [`Self::configure`].
+    /// `dirs`: for the list of transfers, and for received files.
+    pub(crate) fn new(dirs: Option<[&Path; 2]>, streams: &Streams, event_bus: &EventBus) -> Self {
+        let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
+        let (mut slots, mut spared) = (Vec::new(), Vec::new());
+        if let Some([dir, _]) = &dirs
+            && os_text::decode(dir).exists()
+        {
+            for number in 0..limits::TRANSFERS {
+                let file = format!("{dir}/{number}");
+                let Some(record) = Record::load(file.clone()) else {
+                    if store::exists(&os_text::decode(&file)) {
+                        spared.push(number);
+                    }
+                    continue;
+                };
+                let mut slot = Slot::new(record);
+                if slot.state() == State::Preparing {
+                    slot.end(State::Failed, "a broken upload");
+                }
+                slot.shown = Some(slot.state());
+                slots.push(slot);
+            }
+        }
+        let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
+        Transfers {
+            protocols: Version::ALL
+                .map(|version| (Protocol::new(streams, version.protocol(), 1, false), version)),
+            streams: streams.clone(),
+            event_bus: event_bus.clone(),
+            rules: Vec::new(),
+            dirs,
+            slots,
+            spared,
+            callers: Vec::new(),
+            paces: FlatMap::default(),
+            reporter,
+            reports,
+            changes: 0,
+        }
+    }
+
+    /// Applies the rules, also to running transfers, and reports their directories that cannot be written.
+    pub(crate) fn configure(&mut self, rules: &[FileRule], rooms: &Rooms) {
+        self.rules = rules.to_vec();
+        for (protocol, _) in &mut self.protocols {
+            protocol.offer(features::PAIRING.is_built || !rules.is_empty());
+        }
+        for (index, rule) in rules.iter().enumerate() {
+            if let Some(dir) = &rule.dir
+                && rules[..index].iter().all(|earlier| earlier.dir != rule.dir)
+                && let Err(e) = part::check_writable(dir)
+            {
+                let dir = os_text::shown(dir);
+                let problem = format!(
+                    "no files can be received in '{dir}': {e}; let the node's user write there (under systemd also \
+                     by ReadWritePaths=), or name another directory"
+                );
+                log::warn!("{problem}");
+                self.event_bus.emit(api::current::Event::Problem(problem));
+            }
+        }
+        self.advance(rooms);
+    }
+
+    /// Reports the offers of earlier runs that wait to be accepted.
+    pub(crate) fn repeat_offers(&mut self, rooms: &Rooms) {
+        let is_waiting = |slot: &&mut Slot| slot.record.transfer.is_inbound && slot.state() == State::Offered;
+        self.slots.iter_mut().filter(is_waiting).for_each(|slot| slot.shown = None);
+        self.advance(rooms);
+    }
+
+    /// Ends the transfers from these peers that have begun without acceptance, and now would need it. `is_all`: also all
+    /// others from and to them.
+    pub(crate) fn cancel(&mut self, grantee: &Grantee, is_all: bool, rooms: &Rooms) {
+        for slot in &mut self.slots {
+            let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
+            let is_automatic =
+                rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
+            let has_lost_right = is_inbound && state != State::Offered && !is_automatic;
+            if (is_all || has_lost_right) && rooms.includes(grantee, &peer) {
+                slot.end(State::Cancelled, "");
+            }
+        }
+        self.advance(rooms);
+    }
+
+    pub(crate) async fn next(&mut self) -> Event {
+        let Self { protocols: [one, two, three], slots, callers, reports, .. } = self;
+        let step = future::poll_fn(|cx| {
+            for slot in &mut *slots {
+                if let Some(Poll::Ready(step)) = slot.wait.as_mut().map(|wait| wait.as_mut().poll(cx)) {
+                    slot.wait = None;
+                    slot.on_step(step);
+                    return Poll::Ready(Event::Changed);
+                }
+            }
+            for index in (0..callers.len()).rev() {
+                if let Poll::Ready(step) = callers[index].1.as_mut().poll(cx)
+                    && let ((peer, _), Some(Ok(StreamProgress::OfferRead(stream, version, offer)))) =
+                        (callers.swap_remove(index), step)
+                {
+                    return Poll::Ready(Event::Offer(peer, Box::new((stream, offer)), version));
+                }
+            }
+            Poll::Pending
+        });
+        // This struct holds a sender itself, and the protocol has no tasks.
+        let report = async { reports.recv().await.map_or(Event::Changed, Event::Report) };
+        let inbound = async |(protocol, version): &mut (Protocol<()>, Version)| match protocol.next().await {
+            StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream, *version),
+            StreamEvent::Done(()) => Event::Changed,
+        };
+        let inbound = future::or(inbound(three), future::or(inbound(two), inbound(one)));
+        future::or(report, future::or(step, inbound)).await
+    }
+
+    pub(crate) fn on_event(&mut self, event: Event, rooms: &Rooms) {
+        match event {
+            Event::Inbound(peer, stream, version) => return self.on_inbound(peer, *stream, version, rooms),
+            Event::Offer(peer, read, version) => match self.on_offer(peer, read.1, rooms) {
+                Ok(slot) => {
+                    // The sender has given up the earlier stream, whose end may not have shown here.
+                    slot.cut();
+                    slot.job = Some(Job::Carry(read.0, version));
+                }
+                Err(verdict) => verdict.end(read.0),
+            },
+            Event::Report(report) => {
+                let slot = &mut self.slots[report.slot];
+                if report.is_last {
+                    slot.worker = None;
+                } else if slot.state() == State::Running {
+                    slot.has_progress = true;
+                }
+                if let Some(record) = report.record {
+                    slot.on_report(record);
+                }
+            }
+            Event::Changed => {}
+        }
+        self.advance(rooms);
+    }
+
+    /// Nothing is read from a peer that may not offer, and nothing is kept for it.
+    fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, version: Version, rooms: &Rooms) {
+        let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
+        if rule(&self.rules, &peer, 0, rooms).is_none() {
+            log::debug!("refused a file from {peer}, which --allow-files does not name");
+            OfferStatus::NotAllowed.end(stream);
+        } else if own >= limits::TRANSFERS_PER_PEER || self.callers.len() >= limits::TRANSFERS_OPEN {
+            OfferStatus::Busy.end(stream);
+        } else {
+            let read = async move {
+                Offer::read(&mut stream, version)
+                    .await
+                    .map(|offer| StreamProgress::OfferRead(stream, version, offer))
+            };
+            self.callers.push((peer, slot::wait(limits::TRANSFER_STALL, Box::pin(read))));
+        }
+    }
+
+    /// Finds the transfer of an offer, or adds it.
+    fn on_offer(&mut self, peer: PeerId, offer: Offer, rooms: &Rooms) -> Result<&mut Slot, OfferStatus> {
+        let is_meant = |Slot { record: Record { transfer, token, .. }, .. }: &Slot| {
+            let is_same_file =
+                *token == offer.token && transfer.size == offer.size && transfer.name == offer.name;
+            transfer.is_inbound && transfer.peer == peer && is_same_file
+        };
+        let known = self.slots.iter().position(is_meant);
+        if offer.is_withdrawn {
+            if let Some(index) = known {
+                self.slots[index].end(State::Cancelled, "by the peer");
+            }
+            return Err(OfferStatus::Cancelled);
+        }
+        if let Some(index) = known {
+            return Ok(&mut self.slots[index]);
+        }
+        if rooms.is_silenced(&peer) {
+            return Err(OfferStatus::NotAllowed);
+        }
+        let (dir, is_automatic) = rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
+        let dir = dir.or(self.dirs.as_ref().map(|[_, files]| files));
+        let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
+        let (state, cause) = match (dir, is_automatic) {
+            (None, _) => (State::Failed, NO_STATE),
+            (_, true) => (State::Waiting, ""),
+            (_, false) => (State::Offered, ""),
+        };
+        let pace = match state {
+            State::Waiting => None,
+            _ => Some(OFFERS.take(self.paces.get(&peer).copied(), Instant::now()).ok_or(OfferStatus::Busy)?),
+        };
+        let index = self.add(peer, true, offer, path).ok_or(OfferStatus::Busy)?;
+        if let Some(bucket) = pace {
+            rate_limit::store(&mut self.paces, limits::TRANSFERS, peer, bucket);
+        }
+        let slot = &mut self.slots[index];
+        slot.record.set(state, cause);
+        slot.is_unsaved = true;
+        Ok(slot)
+    }
+
+    /// Returns the index of the slot. `None`: too many transfers are open.
+    fn add(&mut self, peer: PeerId, is_inbound: bool, offer: Offer, path: String) -> Option<usize> {
+        let is_of_peer = |slot: &&Slot| slot.record.transfer.is_inbound && slot.record.transfer.peer == peer;
+        let has_many = self.slots.iter().filter(is_of_peer).count() >= limits::TRANSFERS_LISTED_PER_PEER;
+        let (mut open, mut with_peer, mut number, mut free) = (0, 0, 1, None);
+        for (index, slot) in self.slots.iter().enumerate() {
+            let transfer = &slot.record.transfer;
+            number = transfer.number.saturating_add(1).max(number);
+            if !transfer.state.has_ended() && transfer.is_inbound == is_inbound {
+                open += 1;
+                with_peer += usize::from(transfer.peer == peer);
+            }
+            let is_spared = has_many && !is_of_peer(&slot);
+            let age = (is_spared, slot.changed, transfer.number);
+            if slot.is_free() && free.is_none_or(|(_, oldest)| age < oldest) {
+                free = Some((index, age));
+            }
+        }
+        if open >= limits::TRANSFERS_OPEN || with_peer >= limits::TRANSFERS_PER_PEER {
+            return None;
+        }
+        let has_room = self.slots.len() + self.spared.len() < limits::TRANSFERS;
+        let index = if has_room { self.slots.len() } else { free?.0 };
+        let Offer { token, size, name, traits, .. } = offer;
+        let (traits, skipped) = (traits.unwrap_or_default(), String::new());
+        let (state, cause, file) = (State::Preparing, String::new(), self.file_of(index).unwrap_or_default());
+        let transfer =
+            Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
+        let slot = Slot::new(Record {
+            transfer,
+            token,
+            modified: 0,
+            traits,
+            skipped,
+            list: None,
+            has_begun: false,
+            file,
+        });
+        match self.slots.get_mut(index) {
+            Some(old) => *old = slot,
+            None => self.slots.push(slot),
+        }
+        Some(index)
+    }
+
+    /// The file for the record of a slot. A new slot gets the first one that no other has.
+    fn file_of(&self, index: usize) -> Option<String> {
+        let [dir, _] = self.dirs.as_ref()?;
+        let is_unused = |file: &String| self.slots.iter().all(|slot| slot.record.file != *file);
+        match self.slots.get(index) {
+            Some(slot) => Some(slot.record.file.clone()),
+            None => (0..limits::TRANSFERS)
+                .filter(|number| !self.spared.contains(number))
+                .map(|number| format!("{dir}/{number}"))
+                .find(is_unused),
+        }
+    }
+
+    /// Answers at once, or when the file to send has been examined or written.
+    pub(crate) fn on_command(
+        &mut self,
+        command: FileCommand,
+        details: UploadDetails,
+        asker: Asker,
+        directory: &mut Directory<'_>,
+    ) {
+        let rooms = directory.rooms;
+        match self.run(command, details, directory) {
+            Ok(Some(slot)) if slot.state() == State::Preparing => slot.asker = Some(asker),
+            Ok(Some(slot)) => reply(&asker, Ok(Answer::Transfers(vec![shown(slot, rooms)]))),
+            Ok(None) => {
+                let mut all: Vec<Transfer> = Vec::new();
+                for slot in &self.slots {
+                    let earlier =
+                        all.iter().filter(|other| other.number < slot.record.transfer.number).count();
+                    all.insert(earlier, shown(slot, rooms));
+                }
+                reply(&asker, Ok(Answer::Transfers(all)));
+            }
+            Err(refusal) => reply(&asker, Err(refusal)),
+        }
+        self.advance(rooms);
+    }
+
+    /// Returns the transfer that a command is about; `None` for all.
+    fn run(
+        &mut self,
+        command: FileCommand,
+        details: UploadDetails,
+        directory: &mut Directory<'_>,
+    ) -> Result<Option<&mut Slot>, Refusal> {
+        let refuse = |why: &str| Refusal::File(why.into());
+        let (peer, name, size, path) = match command {
+            FileCommand::List => return Ok(None),
+            FileCommand::Accept(number) | FileCommand::Cancel(number) | FileCommand::Upload(number, _) => {
+                let slot = self.slots.iter_mut().find(|slot| slot.record.transfer.number == number);
+                let done = slot
+                    .ok_or("is not in the list of files")
+                    .and_then(|slot| slot.on_command(command, details.has_more));
+                return done.map(Some).map_err(|why| Refusal::File(format!("transfer {number} {why}")));
+            }
+            FileCommand::SendCopy { .. } if self.dirs.is_none() => return Err(refuse(NO_STATE)),
+            FileCommand::SendCopy { peer, name, size } => {
+                (peer, name, if details.has_more { 0 } else { size }, String::new())
+            }
+            FileCommand::Send { peer, path } => {
+                let path = absolute(&os_text::decode(path))
+                    .ok_or_else(|| refuse("the path is too long, or has a NUL"))?;
+                let name = archive::name_of(&path);
+                if name.is_empty() {
+                    return Err(Refusal::File(format!("cannot send '{path}': name a file or folder in it")));
+                }
+                (peer, name, 0, path)
+            }
+        };
+        let (name, traits) = (name::safe(&name), Some(details.traits));
+        let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name, traits };
+        let index = self.add(directory.address(&peer)?, false, offer, path);
+        let index = index.ok_or_else(|| refuse(obstacle::TOO_MANY))?;
+        let slot = &mut self.slots[index];
+        (slot.job, slot.is_growing) = (Some(Job::Prepare(Vec::new(), details.has_more)), details.has_more);
+        Ok(Some(slot))
+    }
+
+    /// Starts what each transfer needs next, and informs the faces.
+    fn advance(&mut self, rooms: &Rooms) {
+        for index in 0..self.slots.len() {
+            let slot = &mut self.slots[index];
+            let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
+            if is_inbound && !state.has_ended() && rule(&self.rules, &peer, size, rooms).is_none() {
+                slot.cut();
+                if let Some(Job::Carry(stream, _)) = slot.job.take() {
+                    OfferStatus::NotAllowed.end(stream);
+                }
+            }
+            if let Some(lane) = slot.advance(&self.streams)
+                && let Err(e) = self.start(index, lane)
+            {
+                self.slots[index].end(State::Failed, &format!("cannot start a thread: {e}"));
+            }
+            self.show(index, rooms);
+        }
+    }
+
+    /// Starts the next job of a slot, if its lane has room.
+    fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
+        let is_in_lane = |slot: &&Slot| slot.worker.as_ref().is_some_and(|(other, _)| *other == lane);
+        if self.slots.iter().filter(is_in_lane).count() >= limits::TRANSFER_THREADS {
+            return Ok(());
+        }
+        let slot = &mut self.slots[index];
+        let job = slot.job.take_if(|_| !slot.is_unsaved).unwrap_or(Job::Save);
+        let (stopper, stop) = async_channel::bounded(1);
+        let (record, reports) = (slot.record.clone(), self.reporter.clone());
+        let worker = Worker { slot: index, record, reports, stop, next_report: Instant::now() };
+        on_thread(move || worker.run(job))?;
+        (slot.worker, slot.is_unsaved) = (Some((lane, stopper)), false);
+        Ok(())
+    }
+
+    /// Answers the client that waits for a slot, and publishes what has changed.
+    fn show(&mut self, index: usize, rooms: &Rooms) {
+        let slot = &mut self.slots[index];
+        let state = slot.state();
+        let is_prepared = state != State::Preparing || slot.job.is_none() && slot.worker.is_none();
+        if let Some(asker) = slot.asker.take_if(|_| is_prepared) {
+            let transfer = shown(slot, rooms);
+            if state == State::Failed {
+                reply(&asker, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
+                // Other clients need not learn of a mistyped path.
+                slot.shown.get_or_insert(state);
+            } else {
+                reply(&asker, Ok(Answer::Transfers(vec![transfer])));
+            }
+        }
+        let is_progress = std::mem::take(&mut slot.has_progress);
+        if is_prepared && (slot.shown.replace(state) != Some(state) || is_progress) {
+            self.changes += 1;
+            slot.changed = self.changes;
+            let transfer = Box::new(shown(slot, rooms));
+            if !is_progress {
+                log::info!(
+                    "file '{}' with {}: {} {}",
+                    transfer.name,
+                    transfer.peer,
+                    state.word(),
+                    transfer.cause
+                );
+            }
+            self.event_bus.emit(api::current::Event::Transfer { transfer, is_progress });
+        }
+    }
+}
+
+/// The directory of the first rule that lets a peer send so many bytes, and whether it needs no acceptance. A contact or a
+/// member of a private room may offer any file, unless a rule names it and so limits the size, or `--allow-files` lists who may.
+fn rule<'a>(
+    rules: &'a [FileRule],
+    peer: &PeerId,
+    size: u64,
+    rooms: &Rooms,
+) -> Option<(Option<&'a String>, bool)> {
+    let mut is_named = false;
+    for rule in rules.iter().filter(|rule| rooms.includes(&rule.from, peer)) {
+        if size <= rule.most_bytes {
+            return Some((rule.dir.as_ref(), rule.is_automatic));
+        }
+        is_named = true;
+    }
+    let is_member = || rooms.order().iter().any(|room| rooms.includes(&Grantee::Room(room.clone()), peer));
+    let is_known = features::PAIRING.is_built && (rooms.contact_name(peer).is_some() || is_member());
+    let has_list = rules.iter().any(|rule| !rule.is_automatic);
+    (is_known && !is_named && !has_list && size <= limits::FILE_BYTES).then_some((None, false))
+}
+
+fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
+    let mut transfer = slot.record.transfer.clone();
+    transfer.nick = rooms.name_of(&transfer.peer);
+    if transfer.cause == NOT_ALLOWED {
+        let local = rooms.local();
+        transfer.cause +=
+            &format!("; on that machine, type 'warren allow {local} files', or configure --allow-files");
+    }
+    let mut note = |text: &str| {
+        if !text.is_empty() {
+            transfer.cause += if transfer.cause.is_empty() { "" } else { "; " };
+            transfer.cause += text;
+        }
+    };
+    note(match (slot.state(), slot.record.traits.kind) {
+        (State::Offered, Kind::Folder) => "a folder",
+        (State::Offered, Kind::Bundle) => "several files",
+        _ => "",
+    });
+    note(&slot.record.skipped);
+    let (count, unit) = match slot.lease.as_ref().map(|lease| lease.circuit_limit()).unwrap_or_default() {
+        CircuitLimit::Ample => return transfer,
+        CircuitLimit::Bytes(bytes) => (bytes, "bytes"),
+        CircuitLimit::Seconds(seconds) => (seconds.into(), "s"),
+    };
+    note(&format!(
+        "it is slow because the relay cuts each connection after {count} {unit}; 'warren relay' is faster"
+    ));
+    transfer
+}
+
+/// A path that means the same after a restart in another directory.
+fn absolute(path: &Path) -> Option<String> {
+    let path = std::env::current_dir().unwrap_or_default().join(path);
+    let bytes = path.as_os_str().as_encoded_bytes();
+    ((1..=limits::FILE_PATH_BYTES).contains(&bytes.len()) && !bytes.contains(&0))
+        .then(|| os_text::encode(&path))
+}

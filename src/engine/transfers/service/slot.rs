@@ -1,0 +1,331 @@
+//! One transfer in the list of a node: what it waits for, and which job it needs next.
+
+use std::{io, pin::Pin, sync::Arc, time::Duration};
+
+use async_channel::Sender;
+use futures::AsyncWriteExt;
+use libp2p::Stream;
+
+use super::Asker;
+use crate::{
+    base::{backoff::Backoff, delay::Delay, files::traits::Kind, limits, timeout::timeout},
+    engine::{
+        api::current::{FileCommand, Transfer, TransferState as State, obstacle},
+        transfers::{
+            record::Record,
+            wire::{Offer, OfferStatus, Reply, Version},
+            worker::Job,
+        },
+    },
+    net::protocols::{Lease, Streams},
+};
+
+/// Between offers of one file.
+const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limits::TRANSFER_RETRY_MOST };
+
+/// The error of an offer that needs version 2 of the protocol, to a peer that has only version 1.
+const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
+
+pub(super) struct Slot {
+    pub(super) record: Record,
+    /// The record on disk is older.
+    pub(super) is_unsaved: bool,
+    /// The state that faces know.
+    pub(super) shown: Option<State>,
+    /// Faces do not know its offset.
+    pub(super) has_progress: bool,
+    /// When it last changed, as a count of changes: the slot that has rested longest is used again.
+    pub(super) changed: u64,
+    /// It waits for a thread. An inbound stream also waits for acceptance.
+    pub(super) job: Option<Job>,
+    /// The job that runs. Closing the channel cuts its stream.
+    pub(super) worker: Option<(Lane, Sender<()>)>,
+    /// The client that waits for a [`Job::Prepare`].
+    pub(super) asker: Option<Asker>,
+    pub(super) wait: Option<Wait>,
+    /// It is an upload whose size is not known yet.
+    pub(super) is_growing: bool,
+    pub(super) lease: Option<Arc<Lease>>,
+    /// Before the next offer.
+    pause: Duration,
+    /// The offset that the receiver last asked for.
+    confirmed: u64,
+}
+
+/// Jobs of one lane share [`limits::TRANSFER_THREADS`], so that none waits for a job of another kind.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    Disk,
+    Inbound,
+    Outbound,
+}
+
+/// Waits for a peer without a thread. `None`: the time is over.
+pub(super) type Wait = Pin<Box<dyn Future<Output = Option<io::Result<StreamProgress>>> + Send>>;
+
+/// What has happened on a stream.
+pub(crate) enum StreamProgress {
+    OfferRead(Stream, Version, Offer),
+    OfferWritten(Stream, Version),
+    ReplyRead(Stream, Version, Reply),
+}
+
+pub(super) fn wait(
+    time: Duration,
+    step: Pin<Box<dyn Future<Output = io::Result<StreamProgress>> + Send>>,
+) -> Wait {
+    Box::pin(timeout(time, step))
+}
+
+impl Slot {
+    pub(super) fn new(record: Record) -> Self {
+        Slot {
+            record,
+            is_unsaved: false,
+            shown: None,
+            has_progress: false,
+            changed: 0,
+            job: None,
+            worker: None,
+            asker: None,
+            wait: None,
+            is_growing: false,
+            lease: None,
+            pause: Duration::ZERO,
+            confirmed: 0,
+        }
+    }
+
+    pub(super) fn state(&self) -> State {
+        self.record.transfer.state
+    }
+
+    /// Whether another transfer may have this slot.
+    pub(super) fn is_free(&self) -> bool {
+        self.state().has_ended() && self.worker.is_none() && !self.is_unsaved
+    }
+
+    /// Ends the transfer, unless it has ended.
+    pub(super) fn end(&mut self, state: State, cause: &str) {
+        if !self.state().has_ended() {
+            self.record.set(state, cause);
+            self.on_ended();
+        }
+    }
+
+    /// This node has ended the transfer. A receiver that misses the withdrawal gives up after its own patience.
+    fn on_ended(&mut self) {
+        self.cut();
+        self.is_unsaved = true;
+        let is_withdrawn = !self.record.transfer.is_inbound && !self.record.has_arrived();
+        self.wait = self.lease.take().filter(|_| is_withdrawn).map(|lease| self.withdraw(lease));
+    }
+
+    /// Has the worker give up its stream.
+    pub(super) fn cut(&self) {
+        if let Some((_, stop)) = &self.worker {
+            stop.close();
+        }
+    }
+
+    /// Runs a command about this transfer. An error completes the sentence "transfer 3 ...".
+    pub(super) fn on_command(
+        &mut self,
+        command: FileCommand,
+        has_more: bool,
+    ) -> Result<&mut Self, &'static str> {
+        let Transfer { state, is_inbound, size, offset, .. } = self.record.transfer;
+        match command {
+            _ if state.has_ended() => return Err("has ended"),
+            FileCommand::Accept(_) if is_inbound && state == State::Offered => {
+                self.record.set(State::Waiting, "");
+                self.is_unsaved = true;
+            }
+            FileCommand::Accept(_) => return Err("is no offer that waits for acceptance here"),
+            FileCommand::Upload(_, bytes) => {
+                if state != State::Preparing {
+                    return Err("is no upload in progress");
+                }
+                if self.asker.is_some() || !self.is_growing && bytes.len() as u64 > size - offset {
+                    // Later bytes would be in the wrong place.
+                    self.end(State::Failed, "a broken upload");
+                    return Err("has failed: wait for each answer, and upload no more than the size");
+                }
+                if self.is_growing {
+                    (self.record.transfer.size, self.is_growing) = (offset + bytes.len() as u64, has_more);
+                }
+                self.job = Some(Job::Prepare(bytes, self.is_growing));
+            }
+            _ => self.end(State::Cancelled, ""),
+        }
+        Ok(self)
+    }
+
+    /// A worker reports its copy of the record.
+    pub(super) fn on_report(&mut self, record: Record) {
+        // A file that was complete before it was cancelled is there.
+        if !self.state().has_ended() || record.has_arrived() {
+            self.record = record;
+            if self.state().has_ended() {
+                self.on_ended();
+            }
+        }
+    }
+
+    /// [`Self::wait`] has ended.
+    pub(super) fn on_step(&mut self, step: Option<io::Result<StreamProgress>>) {
+        match step {
+            _ if self.state().has_ended() => {}
+            None => self.end(State::Failed, "it has waited too long"),
+            Some(Ok(StreamProgress::OfferWritten(mut stream, version))) => {
+                if !self.record.has_begun {
+                    self.record.set(State::Offered, "");
+                }
+                let read = async move {
+                    let reply = Reply::read(&mut stream).await?;
+                    Ok(StreamProgress::ReplyRead(stream, version, reply))
+                };
+                self.wait = Some(wait(limits::TRANSFER_PATIENCE, Box::pin(read)));
+            }
+            Some(Ok(StreamProgress::ReplyRead(stream, version, reply))) => {
+                self.on_reply(stream, version, &reply)
+            }
+            Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => {
+                self.on_verdict(OfferStatus::NotAllowed, "")
+            }
+            Some(Err(e)) if e.kind() == TOO_OLD => {
+                self.lease = None;
+                self.end(State::Failed, obstacle::TOO_OLD);
+            }
+            Some(_) => self.record.transfer.state = State::Waiting,
+        }
+    }
+
+    fn on_reply(&mut self, stream: Stream, version: Version, reply: &Reply) {
+        let (verdict, offset, size) = (reply.verdict, reply.offset, self.record.transfer.size);
+        if verdict != OfferStatus::Send || offset > size {
+            return self.on_verdict(verdict, &reply.exceptions);
+        }
+        if std::mem::replace(&mut self.confirmed, offset) < offset || !self.record.has_begun {
+            // The next cut may be a relay's limit, and no reason to wait.
+            self.pause = Duration::ZERO;
+            self.lease.iter().for_each(|lease| lease.on_progress());
+        }
+        self.record.transfer.offset = offset;
+        self.is_unsaved |= !std::mem::replace(&mut self.record.has_begun, true);
+        self.job = Some(Job::Carry(stream, version));
+    }
+
+    fn on_verdict(&mut self, verdict: OfferStatus, exceptions: &str) {
+        self.record.on_verdict(verdict, exceptions);
+        if self.state().has_ended() {
+            // The receiver needs no withdrawal.
+            self.lease = None;
+            self.on_ended();
+        }
+    }
+
+    /// Does what needs no thread, and returns the lane of the next job if there is one.
+    pub(super) fn advance(&mut self, streams: &Streams) -> Option<Lane> {
+        let Transfer { peer, state, is_inbound, .. } = self.record.transfer;
+        if self.worker.is_some() {
+            return None;
+        }
+        if self.is_unsaved {
+            return Some(Lane::Disk);
+        }
+        if state.has_ended() {
+            if let (Some(Job::Carry(stream, _)), true) = (self.job.take(), is_inbound) {
+                self.record.give_verdict(stream);
+            }
+            return None;
+        }
+        // The sender dials; the receiver only keeps the connection from being pruned.
+        let lease = || Arc::new(if is_inbound { streams.keep(peer) } else { streams.lease(peer) });
+        let lease = (state != State::Preparing).then(|| self.lease.get_or_insert_with(lease).clone());
+        let lane = match &self.job {
+            Some(Job::Carry(..)) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
+            Some(Job::Carry(..)) => Some(Lane::Outbound),
+            Some(_) => Some(Lane::Disk),
+            None => None,
+        };
+        if lane.is_some() {
+            self.wait = None;
+        } else if self.wait.is_none() {
+            self.wait = Some(match lease {
+                Some(lease) if !is_inbound => self.offer(lease),
+                // For the sender, or for acceptance.
+                Some(_) => wait(limits::TRANSFER_PATIENCE, Box::pin(std::future::pending())),
+                // For the next bytes of an upload.
+                None => wait(limits::TRANSFER_STALL, Box::pin(std::future::pending())),
+            });
+        }
+        lane
+    }
+
+    /// Offers the file after the pause.
+    fn offer(&mut self, lease: Arc<Lease>) -> Wait {
+        let (offer, pause) = (self.as_offer(), RETRY.advance(&mut self.pause));
+        let write = async move {
+            let (stream, version) = send(&lease, &offer, pause).await?;
+            Ok(StreamProgress::OfferWritten(stream, version))
+        };
+        wait(limits::TRANSFER_PATIENCE, Box::pin(write))
+    }
+
+    /// Withdraws the offer, again and again until the receiver has read that or the time is over.
+    fn withdraw(&self, lease: Arc<Lease>) -> Wait {
+        let withdrawal = self.as_offer();
+        let write = async move {
+            let mut pause = Duration::ZERO;
+            loop {
+                let sent = match send(&lease, &withdrawal, pause).await {
+                    Err(e) if matches!(e.kind(), io::ErrorKind::Unsupported | TOO_OLD) => return Err(e),
+                    sent => sent,
+                };
+                if let Ok((mut stream, version)) = sent
+                    && let Ok(reply) = Reply::read(&mut stream).await
+                    && reply.verdict != OfferStatus::Busy
+                {
+                    return Ok(StreamProgress::ReplyRead(stream, version, reply));
+                }
+                pause = RETRY.after(pause);
+            }
+        };
+        wait(limits::TRANSFER_STALL, Box::pin(write))
+    }
+
+    fn as_offer(&self) -> Offer {
+        let Record { transfer: Transfer { state, size, name, .. }, token, traits, .. } = &self.record;
+        Offer {
+            is_withdrawn: state.has_ended(),
+            token: *token,
+            size: *size,
+            name: name.clone(),
+            traits: Some(*traits),
+        }
+    }
+}
+
+/// Writes an offer to a new stream, after a pause.
+async fn send(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<(Stream, Version)> {
+    Delay::new(pause).await;
+    let kind = offer.traits.unwrap_or_default().kind;
+    let mut version = if kind == Kind::Folder { Version::Three } else { Version::Two };
+    let mut stream = loop {
+        version = match (lease.open(version.protocol()).await, version) {
+            (Err(e), Version::Three) if e.kind() == io::ErrorKind::Unsupported => Version::Two,
+            (Err(e), Version::Two) if e.kind() == io::ErrorKind::Unsupported => Version::One,
+            (stream, _) => break stream?,
+        };
+    };
+    let offer = match version {
+        Version::One if kind.is_archive() => return Err(TOO_OLD.into()),
+        Version::One => Offer { traits: None, name: offer.name.clone(), ..*offer }.encode(),
+        _ => offer.encode(),
+    };
+    // A receiver that refuses does not read the offer. Its reply says so, and any other error shows there, too.
+    let _ = stream.write_all(&offer).await;
+    let _ = stream.flush().await;
+    Ok((stream, version))
+}

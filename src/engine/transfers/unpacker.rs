@@ -1,0 +1,216 @@
+//! Makes the files of an [archive](crate::base::files::archive) as its bytes arrive. All functions block.
+
+use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt};
+
+use rustix::fs::{Advice, Mode, Timespec, Timestamps};
+
+use super::{
+    placer::{Made, Place, Placer},
+    wire::{malformed, number},
+};
+use crate::base::{
+    files::{
+        archive::{Entry, FIXED_BYTES, Head},
+        exceptions::{Exceptions, Reason},
+        packer::Mark,
+        traits::{Kind, Traits},
+    },
+    limits,
+};
+
+#[derive(Default)]
+pub(super) struct Unpacker {
+    /// What has arrived of the current entry before its contents.
+    pub(super) head: Vec<u8>,
+    /// Bytes of its contents that are written.
+    pub(super) written: u64,
+    /// Why its file is dropped when all of it has passed.
+    pub(super) spoiled: Option<Reason>,
+    /// Those of the entries before it.
+    pub(super) exceptions: Exceptions,
+    /// An earlier run may have made the next files already.
+    pub(super) is_repeating: bool,
+    pub(super) placer: Placer,
+    place: Option<Place>,
+}
+
+impl Unpacker {
+    /// Writes a piece, and drops the files that the sender has marked in it.
+    pub(super) fn write_piece(
+        &mut self,
+        root: &File,
+        group: u32,
+        piece: &[u8],
+        marks: &[Mark],
+    ) -> io::Result<()> {
+        let mut done = 0;
+        for &(at, reason) in marks {
+            self.write(root, group, piece.get(done..at).filter(|_| at < piece.len()).ok_or_else(malformed)?)?;
+            (self.spoiled, done) = (Some(reason), at);
+        }
+        self.write(root, group, &piece[done..])
+    }
+
+    /// `group`: as for [`apply`].
+    pub(super) fn write(&mut self, root: &File, group: u32, mut bytes: &[u8]) -> io::Result<()> {
+        loop {
+            let length = FIXED_BYTES + self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
+            if length > FIXED_BYTES + limits::FILE_PATH_BYTES {
+                return Err(malformed());
+            }
+            if self.head.len() < length {
+                let (part, rest) = bytes.split_at(bytes.len().min(length - self.head.len()));
+                if part.is_empty() {
+                    return Ok(());
+                }
+                self.head.extend_from_slice(part);
+                bytes = rest;
+                continue;
+            }
+            let Head { entry, size, path } =
+                Head::read(&mut &*self.head).ok().flatten().ok_or_else(malformed)?;
+            let left = size.checked_sub(self.written).ok_or_else(malformed)?;
+            let (part, rest) = bytes.split_at(left.min(bytes.len() as u64) as usize);
+            match entry {
+                Entry::Present(traits) if !traits.kind.is_archive() => {
+                    let place = self.add_to_file(root, &path, part)?;
+                    if self.written < size {
+                        self.place = Some(place);
+                        return Ok(());
+                    }
+                    self.end_file(place, &path, traits, group)?;
+                }
+                _ if size > 0 || self.spoiled.is_some() => return Err(malformed()),
+                Entry::Present(Traits { kind: Kind::Bundle, .. }) => return Err(malformed()),
+                // Until its second entry, a folder has to keep the bit by which it hands down its group.
+                Entry::Present(Traits { modified: None, .. }) => {
+                    if !self.is_repeating {
+                        // An archive of another program may name a folder more than once.
+                        self.placer.forget_listings();
+                    }
+                    let place = self.placer.open(root, &path, true, Made::Perhaps)?;
+                    self.note_name(&place, &path);
+                }
+                Entry::Present(traits) => {
+                    apply(&self.placer.open(root, &path, true, Made::Yes)?.file, traits, group)
+                }
+                Entry::LeftOut(reason) => self.exceptions.on_left_out(&path, reason),
+                Entry::TakenBack(reason) => {
+                    self.placer.forget_listings();
+                    self.placer.open(root, &path, false, Made::Perhaps)?.remove_file()?;
+                    self.exceptions.on_left_out(&path, reason);
+                }
+            }
+            self.head.clear();
+            (self.written, bytes) = (0, rest);
+        }
+    }
+
+    /// Writes the next bytes of the current file, unless it is spoiled.
+    fn add_to_file(&mut self, root: &File, path: &[u8], bytes: &[u8]) -> io::Result<Place> {
+        let made = if self.is_repeating { Made::Perhaps } else { Made::No };
+        let place = self.place.take().map_or_else(|| self.placer.open(root, path, false, made), Ok)?;
+        if self.is_repeating && place.file.metadata()?.len() < self.written {
+            self.spoiled.get_or_insert(Reason::Lost);
+        }
+        if self.spoiled.is_none() {
+            match write_behind(&place.file, bytes, self.written) {
+                // A file on FAT has less than 4 GiB.
+                Err(e) if e.kind() == io::ErrorKind::FileTooLarge => self.spoiled = Some(Reason::TooLarge),
+                result => result?,
+            }
+        }
+        self.written += bytes.len() as u64;
+        Ok(place)
+    }
+
+    fn end_file(&mut self, place: Place, path: &[u8], traits: Traits, group: u32) -> io::Result<()> {
+        if let Some(reason) = self.spoiled.take() {
+            self.exceptions.on_left_out(path, reason);
+            return place.remove_file();
+        }
+        apply(&place.file, traits, group);
+        self.note_name(&place, path);
+        Ok(())
+    }
+
+    fn note_name(&mut self, place: &Place, path: &[u8]) {
+        if place.is_renamed {
+            self.exceptions.on_renamed(path, &place.name);
+        }
+    }
+}
+
+/// Gives a received file or folder its time and its mode. `group`: the bits of a mode that its group may have.
+pub(super) fn apply(file: &File, traits: Traits, group: u32) {
+    let most = if traits.kind == Kind::File { 0o660 } else { 0o770 };
+    // FAT has no modes, and the contents matter more.
+    let _ = rustix::fs::fchmod(file, Mode::from_raw_mode((0o700 | group) & most));
+    if let Some(time) = traits.modified {
+        let time =
+            Timespec { tv_sec: time.div_euclid(1_000_000_000), tv_nsec: time.rem_euclid(1_000_000_000) as _ };
+        let _ = rustix::fs::futimens(file, &Timestamps { last_access: time, last_modification: time });
+    }
+}
+
+/// Writes bytes. The disk begins with a whole piece at once, so that the next sync does not hold up the stream.
+pub(super) fn write_behind(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    file.write_all_at(bytes, offset)?;
+    if bytes.len() == limits::PIECE_BYTES {
+        // It is only advice.
+        let _ = rustix::fs::fadvise(file, offset, NonZeroU64::new(bytes.len() as u64), Advice::DontNeed);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, io::Read};
+
+    use super::*;
+    use crate::base::files::{TestDir, packer::Packer};
+
+    /// The archive of a folder whose only file is changed by `change` while it is read.
+    fn archive(change: fn(&File)) -> Vec<u8> {
+        let dir = TestDir::new();
+        let file = File::create(dir.0.join("log")).expect("made");
+        file.write_all_at(&[7; 1000], 0).expect("written");
+        let (mut packer, mut bytes) = (Packer::folder(dir.0.clone()).expect("a folder"), vec![0; 500]);
+        packer.read_exact(&mut bytes).expect("packed");
+        change(&file);
+        packer.read_to_end(&mut bytes).expect("packed");
+        bytes
+    }
+
+    #[test]
+    fn a_file_that_changes_while_it_is_copied_is_taken_back() {
+        let (dir, mut unpacker) = (TestDir::new(), Unpacker::default());
+        let bytes = archive(|file| file.set_len(600).expect("cut"));
+        unpacker.write(&File::open(&dir.0).expect("there"), 0, &bytes).expect("valid");
+        assert_eq!(unpacker.exceptions.to_string(), "'log' is left out (it has changed)");
+        assert_eq!(fs::read_dir(&dir.0).expect("there").count(), 0);
+    }
+
+    #[test]
+    fn a_file_whose_beginning_is_gone_at_a_resumption_is_left_out() {
+        let (dir, mut unpacker, bytes) = (TestDir::new(), Unpacker::default(), archive(|_| {}));
+        let root = File::open(&dir.0).expect("there");
+        unpacker.write(&root, 0, &bytes[..500]).expect("valid");
+        (unpacker.place, unpacker.is_repeating) = (None, true);
+        fs::remove_file(dir.0.join("log")).expect("there");
+        unpacker.write(&root, 0, &bytes[500..]).expect("valid");
+        assert_eq!(unpacker.exceptions.to_string(), "'log' is left out (its beginning was lost)");
+        assert_eq!(fs::read_dir(&dir.0).expect("there").count(), 0);
+    }
+
+    #[test]
+    fn marks_outside_the_piece_or_out_of_order_are_refused() {
+        let bytes = archive(|_| {});
+        for (marks, is_valid) in [([0, 900], true), ([900, 0], false), ([0, bytes.len()], false)] {
+            let (dir, marks) = (TestDir::new(), marks.map(|at| (at, Reason::Changed)));
+            let result =
+                Unpacker::default().write_piece(&File::open(&dir.0).expect("there"), 0, &bytes, &marks);
+            assert_eq!(result.is_ok(), is_valid, "{marks:?}");
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! The protocol `/warren/file`, first in its version 2.0.0. Numbers are big-endian.
+//!
+//! ```text
+//! sender    offer   kind (1: 0 offers, 1 withdraws)  token (8)  size (8)  length of the name (1)  name (UTF-8)
+//!                   type (1: file, executable, folder, bundle)  modified (8: nanoseconds since 1970)
+//! receiver  reply   verdict (1)  offset (8)              as soon as the offer is accepted or refused
+//! sender    pieces  SHA-256 (32)  data (256 KiB; the last one has the rest)        after `Send`, from the offset on
+//! receiver  reply                                        when the file is on its disk
+//! ```
+//!
+//! The sender chooses the token. It is the same in each offer of one transfer. The data of a folder or a bundle is an
+//! [archive](crate::base::files::archive). The offset may be inside a piece: then the hash is that of the whole piece, and the data is
+//! its rest.
+//!
+//! The verdict `Partial` has a length in place of the offset, and so much text follows, which names the exceptions of a folder.
+//! warren 0.3 takes it for `Failed`.
+//!
+//! Folders prefer `/warren/file/3.0.0`, in which a preface stands before each piece. Its [marks](Mark) name the files that have
+//! changed or vanished since the offer. A blank piece has only zeros, and its data is not sent. Offsets and pieces are the same
+//! as in 2.0.0, so a transfer can resume in either version.
+//!
+//! ```text
+//! preface   blank (1: 0 or 1)  number of marks (2)  and for each mark: index in the piece (4)  reason (1)
+//! ```
+//!
+//! In `/warren/file/1.0.0`, an offer ends with the name, and an offset is between two pieces.
+
+use std::io;
+
+use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt};
+use libp2p::{Stream, StreamProtocol};
+
+use crate::base::{
+    files::{
+        exceptions::{Reason, printable},
+        name,
+        packer::Mark,
+        traits::Traits,
+    },
+    limits,
+};
+
+pub(super) const HASH_BYTES: usize = 32;
+pub(super) const PIECE: u64 = limits::PIECE_BYTES as u64;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Version {
+    One,
+    Two,
+    Three,
+}
+
+pub(crate) struct Offer {
+    pub(super) is_withdrawn: bool,
+    pub(super) token: u64,
+    pub(super) size: u64,
+    /// A result of [`name::safe`].
+    pub(super) name: String,
+    /// `None` in version 1.
+    pub(super) traits: Option<Traits>,
+}
+
+/// What the receiver says. It quotes no error, so the sender learns no path outside its own folder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OfferStatus {
+    Send = 0,
+    Done = 1,
+    Cancelled = 2,
+    NotAllowed = 3,
+    TooLarge = 4,
+    /// Too many transfers are open: offer again later.
+    Busy = 5,
+    /// Also stands for verdicts that this version does not know.
+    Failed = 6,
+    /// The folder is on the disk, with exceptions.
+    Partial = 7,
+}
+
+pub(crate) struct Reply {
+    pub(super) verdict: OfferStatus,
+    pub(super) offset: u64,
+    /// Empty unless the verdict is [`OfferStatus::Partial`].
+    pub(super) exceptions: String,
+}
+
+/// What stands before a piece in version 3.
+#[derive(Default)]
+pub(super) struct Preface {
+    pub(super) is_blank: bool,
+    pub(super) marks: Vec<Mark>,
+}
+
+impl Version {
+    pub(super) const ALL: [Self; 3] = [Self::One, Self::Two, Self::Three];
+
+    pub(super) fn protocol(self) -> StreamProtocol {
+        StreamProtocol::new(["/warren/file/1.0.0", "/warren/file/2.0.0", "/warren/file/3.0.0"][self as usize])
+    }
+}
+
+impl Offer {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let (kind, length) = ([self.is_withdrawn.into()], [self.name.len() as u8]);
+        let traits = self.traits.map(Traits::encode);
+        let traits = traits.as_ref().map_or(&[][..], |traits| traits);
+        [
+            &kind[..],
+            &self.token.to_be_bytes(),
+            &self.size.to_be_bytes(),
+            &length,
+            self.name.as_bytes(),
+            traits,
+        ]
+        .concat()
+    }
+
+    pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin), version: Version) -> io::Result<Self> {
+        let mut head = [0; 18];
+        stream.read_exact(&mut head).await?;
+        let [kind @ (0 | 1), .., length] = head else { return Err(io::ErrorKind::InvalidData.into()) };
+        let mut rest = vec![0; usize::from(length) + if version == Version::One { 0 } else { 9 }];
+        stream.read_exact(&mut rest).await?;
+        let (name, traits) = rest.split_at(length.into());
+        let traits =
+            traits.first_chunk().map(|traits| Traits::decode(*traits).ok_or(io::ErrorKind::InvalidData));
+        let (name, traits) = (name::safe(&String::from_utf8_lossy(name)), traits.transpose()?);
+        Ok(Offer {
+            is_withdrawn: kind == 1,
+            token: number(&head[1..9]),
+            size: number(&head[9..17]),
+            name,
+            traits,
+        })
+    }
+}
+
+impl OfferStatus {
+    pub(super) fn encode(self, offset: u64) -> [u8; 9] {
+        let mut reply = [self as u8; 9];
+        reply[1..].copy_from_slice(&offset.to_be_bytes());
+        reply
+    }
+
+    /// Ends a stream with this verdict, and waits for nothing: a sender that misses it offers again.
+    pub(super) fn end(self, stream: Stream) {
+        self.end_with("", stream);
+    }
+
+    /// The same with the text of [`Self::Partial`].
+    pub(super) fn end_with(self, text: &str, mut stream: Stream) {
+        stream.write_all(&[&self.encode(text.len() as u64), text.as_bytes()].concat()).now_or_never();
+        stream.close().now_or_never();
+    }
+}
+
+impl Reply {
+    pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
+        use OfferStatus::*;
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).await?;
+        let known = [Send, Done, Cancelled, NotAllowed, TooLarge, Busy, Failed, Partial];
+        let (verdict, offset) =
+            (known.get(usize::from(head[0])).copied().unwrap_or(Failed), number(&head[1..]));
+        // The count of further exceptions follows the named ones.
+        let most = 2 * limits::EXCEPTIONS_BYTES;
+        let mut text = vec![0; if verdict == Partial { offset.min(most as u64) as usize } else { 0 }];
+        stream.read_exact(&mut text).await?;
+        let mut exceptions = printable(&text);
+        exceptions.truncate(exceptions.floor_char_boundary(most));
+        Ok(Reply { verdict, offset, exceptions })
+    }
+}
+
+impl Preface {
+    /// An entry has at least 20 bytes and at most one mark, so the number of marks in a piece fits.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![self.is_blank.into()];
+        bytes.extend((self.marks.len() as u16).to_be_bytes());
+        for &(at, reason) in &self.marks {
+            bytes.extend((at as u32).to_be_bytes());
+            bytes.push(reason as u8);
+        }
+        bytes
+    }
+
+    pub(super) fn read(stream: &mut impl io::Read) -> io::Result<Self> {
+        let (mut head, mut mark, mut marks) = ([0; 3], [0; 5], Vec::new());
+        stream.read_exact(&mut head)?;
+        for _ in 0..number(&head[1..]) {
+            stream.read_exact(&mut mark)?;
+            marks.push((number(&mark[..4]) as usize, Reason::decode(mark[4]).ok_or_else(malformed)?));
+        }
+        Ok(Preface { is_blank: head[0] == 1, marks })
+    }
+}
+
+pub(super) fn malformed() -> io::Error {
+    io::Error::other("the peer sent a malformed folder")
+}
+
+pub(super) fn number(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// The part of a buffer that has the hash and the data of the piece at `offset`, in a file of `size` bytes.
+pub(super) fn piece(buffer: &mut [u8], offset: u64, size: u64) -> &mut [u8] {
+    &mut buffer[..HASH_BYTES + (size - offset).min(PIECE) as usize]
+}

@@ -1,0 +1,369 @@
+//! The jobs that block: each runs on a thread of its own, so that neither a slow disk nor hashing delays the node. A transfer has
+//! one job at a time, so its files have one writer.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read, Write},
+    os::unix::fs::FileExt,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use async_channel::{Receiver, Sender};
+use futures::{AsyncRead, AsyncWrite, io::AllowStdIo};
+use libp2p::Stream;
+use rustix::io::Errno;
+use smol::future;
+
+use super::{
+    listing,
+    part::{self, PartialFile},
+    record::Record,
+    wire::{self, HASH_BYTES, OfferStatus, PIECE, Preface, Reply, Version},
+};
+use crate::{
+    base::{
+        files::{
+            self,
+            archive::changed,
+            exceptions::Exceptions,
+            packer::Packer,
+            traits::{Kind, Traits},
+        },
+        hash::sha256,
+        limits,
+        timeout::io_timeout,
+    },
+    engine::api::current::{Transfer, TransferState as State, obstacle},
+};
+
+pub(super) enum Job {
+    /// Save the record.
+    Save,
+    /// Append these bytes to an upload, and examine the file to send when it is complete. `true`: it is not, whatever its size.
+    Prepare(Vec<u8>, bool),
+    /// Send or receive pieces.
+    Carry(Stream, Version),
+}
+
+/// What a worker reports about the transfer in a slot.
+pub(crate) struct Report {
+    pub(super) slot: usize,
+    /// `None`: the job does not change it.
+    pub(super) record: Option<Record>,
+    /// The job has ended.
+    pub(super) is_last: bool,
+}
+
+pub(super) struct Worker {
+    pub(super) slot: usize,
+    pub(super) record: Record,
+    pub(super) reports: Sender<Box<Report>>,
+    /// Closes when the stream is not wanted any more.
+    pub(super) stop: Receiver<()>,
+    pub(super) next_report: Instant,
+}
+
+/// Why a job ends early.
+pub(super) enum Fault {
+    /// Another stream resumes the transfer.
+    Cut(io::Error),
+    /// The transfer fails, unless it [can wait](Worker::can_wait).
+    Disk(io::Error),
+}
+
+impl From<io::Error> for Fault {
+    fn from(error: io::Error) -> Self {
+        Fault::Disk(error)
+    }
+}
+
+impl Worker {
+    pub(super) fn run(mut self, job: Job) {
+        let result = match job {
+            Job::Save => {
+                if self.record.transfer.state.has_ended() {
+                    self.record.clean();
+                }
+                self.record.save();
+                return self.report(None, true);
+            }
+            Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(Fault::Disk),
+            Job::Carry(mut stream, version) => {
+                crate::net::unread::bulk::mark_bulk(&mut stream);
+                let mut stream = Blocking { stream, stop: self.stop.clone() };
+                let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
+                if self.record.transfer.is_inbound {
+                    self.receive(&mut stream, buffer, version)
+                        .map(|()| self.record.give_verdict(stream.stream))
+                } else {
+                    self.send(&mut stream, buffer, version)
+                }
+            }
+        };
+        match result {
+            Ok(()) => {}
+            Err(Fault::Cut(e)) => self.record.set(State::Waiting, &format!("interrupted: {e}")),
+            Err(Fault::Disk(e)) => {
+                let state = if self.can_wait(&e) { State::Waiting } else { State::Failed };
+                self.record.set(state, &format!("'{}': {e}", self.record.source().display()))
+            }
+        }
+        self.report(Some(&self.record), true);
+    }
+
+    /// Whether an error may pass, and a failure would throw away pieces that have arrived.
+    fn can_wait(&self, error: &io::Error) -> bool {
+        const PASSING: [Errno; 7] =
+            [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
+        let record = &self.record;
+        let has_pieces = if record.transfer.is_inbound {
+            let kept = if record.traits.kind.is_archive() { "hashes" } else { "part" };
+            fs::metadata(record.beside(kept)).is_ok_and(|part| part.len() > 0)
+        } else {
+            record.has_begun && record.transfer.offset > 0
+        };
+        has_pieces && Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
+    }
+
+    fn prepare(&mut self, bytes: &[u8], has_more: bool) -> io::Result<()> {
+        let record = &mut self.record;
+        let source = record.source();
+        if record.transfer.path.is_empty() {
+            if record.transfer.offset == 0 {
+                // This makes the directory, and has the upload removed after a crash.
+                record.save();
+            }
+            let (file, transfer) = (part::create(&source)?, &mut record.transfer);
+            part::check_space(&file, transfer.size - transfer.offset)?;
+            file.write_all_at(bytes, transfer.offset)?;
+            transfer.offset += bytes.len() as u64;
+            if has_more || transfer.offset < transfer.size {
+                return Ok(());
+            }
+            file.set_len(transfer.size)?;
+            files::durable::settle(&file, &source)?;
+        } else {
+            record.traits = Traits::of(&fs::metadata(&source)?);
+        }
+        let mut notes = Vec::new();
+        (record.transfer.size, record.modified) = if is_folder(record) {
+            let summary = listing::make(record)?;
+            if !summary.exceptions.is_empty() {
+                notes.push(format!("{}{}", obstacle::OFFERED_PARTLY, summary.exceptions));
+            }
+            (summary.size, summary.fingerprint)
+        } else {
+            let file = files::open(&source)?;
+            let version = version(&file)?;
+            // Files in /proc claim to be empty.
+            if file.read_at(&mut [0], version.0)? > 0 {
+                return Err(changed());
+            }
+            version
+        };
+        record.transfer.offset = 0;
+        record.set(State::Waiting, "");
+        notes.extend(record.save());
+        record.transfer.cause = notes.join("; ");
+        Ok(())
+    }
+
+    fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8], version: Version) -> Result<(), Fault> {
+        let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
+        let (mut source, mut offset) = (Source::open(&mut self.record, version)?, sent / PIECE * PIECE);
+        if let Source::Folder(packer) = &mut source {
+            packer.advance(offset, &mut [])?;
+        }
+        while sent < size {
+            self.progress(sent);
+            let piece = wire::piece(buffer, offset, size);
+            source.read(&mut piece[HASH_BYTES..], offset, (size, modified))?;
+            let mut preface = Preface::default();
+            if let Source::Folder(packer) = &mut source {
+                check_exceptions(&packer.exceptions, version)?;
+                preface.marks = std::mem::take(&mut packer.marks);
+                preface.is_blank =
+                    !preface.marks.is_empty() && piece[HASH_BYTES..].iter().all(|byte| *byte == 0);
+            }
+            if version == Version::Three {
+                stream.write_all(&preface.encode()).map_err(Fault::Cut)?;
+            }
+            let (hash, length) = (sha256(&piece[HASH_BYTES..]), piece.len() - HASH_BYTES);
+            // The hash replaces the end of what the receiver has.
+            let rest = &mut piece[(sent - offset) as usize..];
+            rest[..HASH_BYTES].copy_from_slice(&hash);
+            stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(Fault::Cut)?;
+            offset += length as u64;
+            sent = offset;
+        }
+        stream.flush().map_err(Fault::Cut)?;
+        let reply = future::block_on(Reply::read(&mut AllowStdIo::new(stream))).map_err(Fault::Cut)?;
+        self.record.on_verdict(reply.verdict, &reply.exceptions);
+        Ok(())
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        stream: &mut (impl Read + Write),
+        buffer: &mut [u8],
+        version: Version,
+    ) -> Result<(), Fault> {
+        let mut part = PartialFile::open(&self.record, buffer)?;
+        if version == Version::One {
+            part.begun = 0;
+        }
+        let result = self.receive_pieces(stream, buffer, &mut part, version);
+        if let Err(Fault::Cut(_)) = result {
+            // A relay may cut each connection before a piece is whole.
+            part.sync(&buffer[HASH_BYTES..][..part.begun])?;
+        }
+        result?;
+        part.finish(&mut self.record)?;
+        self.record.clean();
+        Ok(())
+    }
+
+    fn receive_pieces(
+        &mut self,
+        stream: &mut (impl Read + Write),
+        buffer: &mut [u8],
+        part: &mut PartialFile,
+        version: Version,
+    ) -> Result<(), Fault> {
+        let (size, reply) =
+            (self.record.transfer.size, OfferStatus::Send.encode(part.offset + part.begun as u64));
+        stream.write_all(&reply).and_then(|()| stream.flush()).map_err(Fault::Cut)?;
+        while part.offset < size {
+            self.progress(part.offset + part.begun as u64);
+            let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
+            let preface = match version {
+                Version::Three => Preface::read(stream).map_err(Fault::Cut)?,
+                _ => Preface::default(),
+            };
+            stream.read_exact(hash).map_err(Fault::Cut)?;
+            if preface.is_blank {
+                data.fill(0);
+                part.begun = data.len();
+            }
+            while part.begun < data.len() {
+                // The end of the stream is an error.
+                part.begun += stream.read(&mut data[part.begun..]).map_err(Fault::Cut)?;
+            }
+            if *hash != sha256(&*data) {
+                part.begun = 0;
+                return Err(Fault::Cut(io::Error::other("a piece does not match its hash")));
+            }
+            part.append(hash, data, &preface.marks)?;
+        }
+        Ok(())
+    }
+
+    fn progress(&mut self, offset: u64) {
+        self.record.transfer.offset = offset;
+        let now = Instant::now();
+        if now >= self.next_report {
+            self.next_report = now + limits::TRANSFER_REPORT;
+            self.record.set(State::Running, "");
+            self.report(Some(&self.record), false);
+        }
+    }
+
+    fn report(&self, record: Option<&Record>, is_last: bool) {
+        // The node may have ended.
+        let _ = self.reports.send_blocking(Box::new(Report {
+            slot: self.slot,
+            record: record.cloned(),
+            is_last,
+        }));
+    }
+}
+
+/// What is sent.
+enum Source {
+    File(File),
+    Folder(Box<Packer>),
+}
+
+impl Source {
+    fn open(record: &mut Record, version: Version) -> io::Result<Self> {
+        if !is_folder(record) {
+            return files::open(&record.source()).map(Source::File);
+        }
+        let (packer, exceptions) = listing::open(record)?;
+        check_exceptions(&exceptions, version).map(|()| Source::Folder(Box::new(packer)))
+    }
+
+    /// Reads the next piece. The size and the time are checked after that, so the receiver never completes a mix of two versions.
+    fn read(&mut self, data: &mut [u8], offset: u64, (size, modified): (u64, u64)) -> io::Result<()> {
+        match self {
+            Source::File(file) => {
+                let read = file.read_exact_at(data, offset);
+                if version(file)? == (size, modified) { read } else { Err(changed()) }
+            }
+            Source::Folder(packer) => packer.read_exact(data),
+        }
+    }
+}
+
+/// Whether the node has to pack what it sends. An upload is an archive already.
+fn is_folder(record: &Record) -> bool {
+    record.traits.kind == Kind::Folder && !record.transfer.path.is_empty()
+}
+
+/// Fails if there are any, and the receiver cannot be told of them: it would keep zeros in place of a file.
+fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()> {
+    if exceptions.is_empty() || version == Version::Three {
+        return Ok(());
+    }
+    let named = &exceptions.named;
+    Err(io::Error::other(format!(
+        "{named}, and the peer's warren takes only whole folders; upgrade it, or send the folder again"
+    )))
+}
+
+/// The size of a file, and when it was last modified.
+fn version(file: &File) -> io::Result<(u64, u64)> {
+    let about = file.metadata()?;
+    Ok((about.len(), Traits::of(&about).modified.unwrap_or_default().cast_unsigned()))
+}
+
+/// A stream for a thread. The node's thread drives its connection.
+struct Blocking {
+    stream: Stream,
+    stop: Receiver<()>,
+}
+
+type Operation<'a> = &'a mut dyn FnMut(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<usize>>;
+
+impl Blocking {
+    fn wait(&mut self, operation: Operation<'_>) -> io::Result<usize> {
+        let stopped = async {
+            // Nothing is ever sent.
+            let _ = self.stop.recv().await;
+            Err(io::ErrorKind::ConnectionAborted.into())
+        };
+        let done = future::poll_fn(|cx| operation(Pin::new(&mut self.stream), cx));
+        match future::block_on(io_timeout(limits::TRANSFER_STALL, future::or(stopped, done))) {
+            Ok(0) => Err(io::ErrorKind::ConnectionReset.into()),
+            result => result,
+        }
+    }
+}
+
+impl Read for Blocking {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.wait(&mut |stream, cx| stream.poll_read(cx, buffer))
+    }
+}
+
+impl Write for Blocking {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.wait(&mut |stream, cx| stream.poll_write(cx, bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.wait(&mut |stream, cx| stream.poll_flush(cx).map_ok(|()| 1)).map(drop)
+    }
+}

@@ -1,0 +1,341 @@
+//! The task of one tunnel: moves bytes between its link, its session and the sockets of its channels.
+
+use std::{
+    net::Ipv4Addr,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use futures::{StreamExt, channel::mpsc};
+use libp2p::{PeerId, Stream};
+
+use super::{
+    endpoint::{TunnelEnd, Way, twin},
+    link::{Link, LinkError, Opener},
+    session::{Session, Standing},
+};
+use crate::{
+    base::{delay::Delay, features, limits},
+    engine::{
+        api::current::{Calls, Reason},
+        ports,
+        settings::Service,
+    },
+    net::{
+        protocols::Lease,
+        transport::{Carrier, Carriers},
+    },
+};
+
+/// A service that the peer may use, the face that serves it unless it is a port, and whether 127.0.0.1 includes ::1.
+pub(super) type Right = (Service, Option<Arc<dyn Calls>>, bool);
+
+/// From the node to a tunnel. The tunnel ends when the node closes the queue.
+pub(super) enum TunnelInput {
+    /// At the initiator.
+    Open(Service, Box<TunnelEnd>),
+    /// At the other end: the initiator's next stream.
+    Stream(Box<Stream>),
+    /// At the other end: the stream for copies, which follows that one.
+    Express(Box<Stream>),
+    /// At the other end: all that the initiator may use from now on.
+    Rights(Vec<Right>),
+}
+
+pub(super) struct Tunnel {
+    peer: PeerId,
+    inputs: mpsc::Receiver<TunnelInput>,
+    lease: Lease,
+    session: Session<TunnelEnd>,
+    link: Option<Link>,
+    /// For datagrams outside the link.
+    carrier: Option<Carrier>,
+    /// Only at the initiator.
+    opener: Option<Opener>,
+    rights: Vec<Right>,
+    /// The bytes that all tunnels hold, and the part of this one.
+    memory: (Arc<AtomicUsize>, usize),
+    /// For reads. Empty while the tunnel is idle.
+    buffer: Vec<u8>,
+    /// When data last moved, or a channel began or ended.
+    active: Instant,
+    /// Since when there is no link.
+    down: Option<Instant>,
+    /// The tunnel is over, and waits until then for its peer to receive that.
+    ending: Option<Instant>,
+    timer: Delay,
+}
+
+impl Tunnel {
+    pub(super) fn new(
+        peer: PeerId,
+        is_initiator: bool,
+        lease: Lease,
+        inputs: mpsc::Receiver<TunnelInput>,
+        memory: Arc<AtomicUsize>,
+        carriers: Option<&Arc<Carriers>>,
+    ) -> Self {
+        let now = Instant::now();
+        // The system's random numbers: those of `fastrand` follow from the time since the boot.
+        let random = PeerId::random().to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
+        let mut session = Session::new(is_initiator, random);
+        session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, limits::TUNNEL_PLACES));
+        Tunnel {
+            carrier: carriers.map(|carriers| Carrier::new(carriers, peer, session.tags().0)),
+            peer,
+            inputs,
+            lease,
+            session,
+            link: None,
+            opener: is_initiator.then(Opener::default),
+            rights: Vec::new(),
+            memory: (memory, 0),
+            buffer: Vec::new(),
+            active: now,
+            down: Some(now),
+            ending: None,
+            timer: Delay::never(),
+        }
+    }
+
+    /// Does what can be done now, and returns when something is due.
+    fn step(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<Option<Instant>, Reason> {
+        let inputs = self.poll_inputs(now, cx);
+        if let Some(Poll::Ready(stream)) =
+            self.opener.as_mut().map(|opener| opener.poll(&self.lease, now, cx))
+        {
+            self.attach(stream?);
+        }
+        // What came before the end is still delivered, as far as the sockets take it.
+        let read = self.poll_read(cx);
+        self.poll_carrier(now, cx);
+        let channels = self.poll_channels(now, cx);
+        inputs.and(read)?;
+        let trim = Some(self.active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
+        if trim.is_none() {
+            self.session.trim();
+            self.buffer = Vec::new();
+        }
+        self.poll_write(cx)?;
+        let is_up = self.link.as_ref().is_some_and(Link::is_up);
+        self.down = if is_up { None } else { self.down.or(Some(now)) };
+        let is_unused = self.opener.is_some() && self.session.channels.is_empty();
+        let end = self.down.or(is_unused.then_some(self.active)).map(|since| since + limits::TUNNEL_PATIENCE);
+        if end.is_some_and(|end| end <= now) {
+            return Err(Reason::TimedOut);
+        }
+        let retry = self.opener.as_ref().and_then(|opener| opener.pause);
+        Ok([channels, trim, end, retry].into_iter().flatten().min())
+    }
+
+    fn poll_inputs(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<(), Reason> {
+        while let Poll::Ready(input) = self.inputs.poll_next_unpin(cx) {
+            match input.ok_or(Reason::Lost)? {
+                TunnelInput::Open(service, endpoint) => {
+                    // Prometheus asks for a node that is off again and again, and no user waits for it.
+                    if self.link.is_none() && service != Service::Metrics {
+                        self.lease.hurry();
+                    }
+                    self.active = now;
+                    self.session.open(service.to_string(), *endpoint);
+                }
+                TunnelInput::Stream(stream) => self.attach(*stream),
+                TunnelInput::Express(stream) => {
+                    if let Some(link) = &mut self.link {
+                        link.set_express(*stream);
+                    }
+                }
+                TunnelInput::Rights(rights) => {
+                    for (channel, _) in &mut self.session.channels {
+                        if find(&rights, &channel.service).is_none() {
+                            channel.abort(Reason::Denied, &mut self.session.log);
+                        }
+                    }
+                    self.rights = rights;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn attach(&mut self, stream: Stream) {
+        log::debug!("the tunnel with {} has a new stream", self.peer);
+        let link = self.link.insert(Link::new(stream, self.session.hello()));
+        link.opening = self.opener.as_ref().and_then(|opener| opener.express(&self.lease));
+    }
+
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {
+        let written = self.link.as_mut().map(|link| link.poll_write(&mut self.session.log, cx));
+        self.on_link(written, cx)
+    }
+
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {
+        if self.buffer.is_empty() {
+            self.buffer = vec![0; limits::TUNNEL_READ_BYTES];
+        }
+        let read = self.link.as_mut().map(|link| link.poll_read(&mut self.session, &mut self.buffer, cx));
+        self.on_link(read, cx)
+    }
+
+    /// Drops a link that has failed.
+    fn on_link(
+        &mut self,
+        result: Option<Poll<Result<(), LinkError>>>,
+        cx: &Context<'_>,
+    ) -> Result<(), Reason> {
+        let Some(Poll::Ready(Err(error))) = result else { return Ok(()) };
+        self.link = None;
+        if let Some(opener) = &mut self.opener {
+            opener.has_failed = true;
+            cx.waker().wake_by_ref();
+        }
+        match error {
+            LinkError::Broken => Ok(()),
+            LinkError::Fatal(reason) => Err(reason),
+        }
+    }
+
+    /// Delivers some of the datagrams that have come outside the link.
+    fn poll_carrier(&mut self, now: Instant, cx: &mut Context<'_>) {
+        let Some(carrier) = self.carrier.as_ref().filter(|_| features::FORWARD.is_built) else { return };
+        for _ in 0..4 * limits::TUNNEL_CALLS {
+            let Some(bytes) = carrier.receive(cx) else { return };
+            if let Some((id, datagram)) = bytes.split_first_chunk()
+                && let Some((channel, Some(endpoint))) =
+                    self.session.channels.iter_mut().rfind(|(channel, _)| channel.id.to_be_bytes() == *id)
+            {
+                endpoint.on_datagram(channel, datagram, now, cx);
+            }
+        }
+        cx.waker().wake_by_ref();
+    }
+
+    /// Connects new channels, moves data, and removes those that are over. Returns the earliest deadline of the others.
+    fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
+        let ((is_crowded, mut due), tag) = (self.session.admit(now), self.session.tags().1);
+        let is_up = self.link.as_ref().is_some_and(Link::is_up);
+        let Self {
+            peer,
+            session: Session { channels, log, .. },
+            rights,
+            buffer,
+            active,
+            memory,
+            carrier,
+            ..
+        } = self;
+        let free = limits::TUNNEL_BYTES.saturating_sub(memory.0.load(Ordering::Relaxed));
+        log.set_free(free);
+        let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
+        let route =
+            carrier.as_mut().zip(tag.filter(|_| has_flows)).and_then(|(carrier, tag)| carrier.route(tag, cx));
+        let mut way = Way { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
+        let (mut used, before, count) = (0, log.len(), channels.len());
+        channels.retain_mut(|(channel, endpoint)| {
+            if endpoint.is_none() {
+                // Extra channels leave some memory and some files to the first ones of each service.
+                let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
+                let connected = match find(rights, &channel.service).filter(|_| channel.reset.is_none()) {
+                    Some(_) if free == 0 || channel.standing == Standing::Extra && is_scarce() => {
+                        Err(Reason::Busy)
+                    }
+                    Some((service, calls, has_twin)) => {
+                        TunnelEnd::of_service(*peer, service, calls.as_deref(), *has_twin, now)
+                    }
+                    None => Err(Reason::Denied),
+                };
+                log::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
+                *endpoint = connected.map_err(|reason| channel.abort(reason, log)).ok();
+            }
+            let Some(endpoint) = endpoint else { return false };
+            if let Err(reason) = endpoint.poll((channel, log), &mut way, now, cx) {
+                channel.abort(reason, log);
+            }
+            let is_queued = is_up && channel.is_waiting();
+            let deadline = endpoint.deadline(channel, is_queued, is_crowded, now);
+            if deadline.is_some_and(|deadline| deadline <= now) {
+                channel.abort(if is_queued { Reason::Busy } else { Reason::TimedOut }, log);
+            } else if endpoint.active + limits::TUNNEL_TRIM <= now {
+                channel.trim(log);
+            }
+            if channel.is_over() {
+                channel.reset.into_iter().for_each(|reason| endpoint.close(*peer, reason));
+                *active = now;
+                return false;
+            }
+            *active = endpoint.active.max(*active);
+            used += channel.memory().max(channel.least) + endpoint.memory();
+            due = due.into_iter().chain(deadline).min();
+            true
+        });
+        if is_crowded && channels.len() < count {
+            cx.waker().wake_by_ref();
+        }
+        // The first channel may have filled the log, so they take turns at being the first.
+        if log.len() > before && !channels.is_empty() {
+            let first = channels.remove(0);
+            channels.push(first);
+        }
+        self.set_memory(used + self.session.log.len());
+        due
+    }
+
+    fn set_memory(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.memory.1, bytes);
+        self.memory.0.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+    }
+
+    fn end(&mut self, reason: Reason, now: Instant, cx: &mut Context<'_>) {
+        log::debug!("the tunnel with {} ends: {reason:?}", self.peer);
+        self.inputs.close();
+        // Takes the channels that wait in the queue, and then reports that it is closed.
+        let _ = self.poll_inputs(now, cx);
+        while let Some((_, endpoint)) = self.session.channels.pop() {
+            endpoint.inspect(|endpoint| endpoint.close(self.peer, reason));
+        }
+        self.set_memory(0);
+        self.session.log.end();
+        self.ending = Some(now + limits::STREAM_PATIENCE);
+    }
+}
+
+impl Future for Tunnel {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let (now, mut due) = (Instant::now(), None);
+        if self.ending.is_none() {
+            match self.step(now, cx) {
+                Ok(next) => due = next,
+                Err(reason) => self.end(reason, now, cx),
+            }
+        }
+        if let Some(end) = self.ending {
+            // The peer drops the stream when it has read the end.
+            if self.poll_read(cx).and(self.poll_write(cx)).is_err() || self.link.is_none() || end <= now {
+                return Poll::Ready(());
+            }
+            due = Some(end);
+        }
+        self.timer.set(due);
+        if Pin::new(&mut self.timer).poll(cx).is_ready() {
+            cx.waker().wake_by_ref();
+        }
+        Poll::Pending
+    }
+}
+
+fn find<'a>(rights: &'a [Right], name: &str) -> Option<&'a Right> {
+    let service: Service = name.parse().ok()?;
+    let granted = |service: &Service| rights.iter().find(|(granted, ..)| granted == service);
+    granted(&service).or_else(|| match &service {
+        // A port without an address means loopback. The channel leads to the address that is granted.
+        Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => granted(&Service::Port(twin(port))),
+        _ => None,
+    })
+}

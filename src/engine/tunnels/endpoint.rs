@@ -1,0 +1,354 @@
+//! The socket of a channel.
+
+mod datagrams;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+
+use std::{
+    io::{self, Read},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown},
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+
+use async_channel::Sender;
+use libp2p::PeerId;
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
+
+use self::datagrams::Flow;
+use super::session::{Channel, Log};
+use crate::{
+    base::{features, limits},
+    engine::{
+        api::current::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal},
+        settings::{Port, Service},
+    },
+    net::transport::{Route, readiness::PolledSocket},
+};
+
+/// Where the answer to a command goes.
+pub(super) type Reply = Sender<Result<Answer, Refusal>>;
+
+/// This node as the one that opens a channel.
+#[derive(Clone, Copy)]
+pub(super) struct Initiator {
+    /// For the command that a refusal names.
+    pub(super) local: PeerId,
+    /// How long the channel may take to open.
+    pub(super) patience: Duration,
+}
+
+/// What the channels of a tunnel share in one turn of its task.
+pub(super) struct Way<'a> {
+    /// For reads.
+    pub(super) buffer: &'a mut [u8],
+    /// For datagrams outside the stream, and whether it was full when the turn began.
+    pub(super) route: Option<Route<'a>>,
+    pub(super) was_full: bool,
+}
+
+pub(super) struct TunnelEnd {
+    socket: PolledSocket,
+    service: Service,
+    /// At the initiator: the face that opened the channel.
+    reply: Option<Reply>,
+    initiator: Option<Initiator>,
+    failure: Option<Arc<Failure>>,
+    /// Until the channel is accepted.
+    greeting: Option<String>,
+    /// The face hears of a cut by a second answer, since it has neither a greeting nor a `failure`.
+    tells_cut: bool,
+    /// The socket takes no more data. It may still have an answer to read.
+    is_broken: bool,
+    /// A write has reported a reset, which reads no longer do.
+    is_reset: bool,
+    is_shut_down: bool,
+    /// The port on ::1, while that on 127.0.0.1 has not answered; or the other way round for UDP.
+    other_loopback: Option<Port>,
+    flow: Flow,
+    /// When data last moved.
+    pub(super) active: Instant,
+}
+
+impl TunnelEnd {
+    /// At the initiator.
+    pub(super) fn of_face(
+        open: OpenChannel,
+        failure: Option<Arc<Failure>>,
+        (reply, initiator): (Reply, Initiator),
+        now: Instant,
+    ) -> io::Result<Self> {
+        Ok(TunnelEnd {
+            reply: Some(reply),
+            initiator: Some(initiator),
+            tells_cut: open.greeting.is_empty() && failure.is_none(),
+            greeting: Some(open.greeting),
+            ..Self::new(open.socket, open.service, failure, now)?
+        })
+    }
+
+    /// At the other end: connects to a port, or hands a call to the face that serves it. `has_twin`: ::1 may answer for
+    /// 127.0.0.1.
+    pub(super) fn of_service(
+        peer: PeerId,
+        service: &Service,
+        calls: Option<&dyn Calls>,
+        has_twin: bool,
+        now: Instant,
+    ) -> Result<Self, Reason> {
+        let mut other_loopback = None;
+        let (socket, failure) = match (service, calls) {
+            (Service::Port(port), _) => {
+                other_loopback =
+                    Some(twin(port)).filter(|_| has_twin && port.addr.ip() == Ipv4Addr::LOCALHOST);
+                let connected = connect(port).or_else(|e| connect(&other_loopback.take().ok_or(e)?));
+                (connected.map_err(|_| Reason::Refused)?, None)
+            }
+            (_, Some(calls)) if calls.is_open() => {
+                let (ours, socket) =
+                    Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
+                (ours, calls.offer(Call { peer, service: service.clone(), socket })?)
+            }
+            _ => return Err(Reason::Denied),
+        };
+        let end = Self::new(Arc::new(socket), service.clone(), failure, now).map_err(|_| Reason::Busy)?;
+        Ok(TunnelEnd { other_loopback, ..end })
+    }
+
+    fn new(
+        socket: Arc<Socket>,
+        service: Service,
+        failure: Option<Arc<Failure>>,
+        now: Instant,
+    ) -> io::Result<Self> {
+        Ok(TunnelEnd {
+            socket: watch(socket)?,
+            service,
+            reply: None,
+            initiator: None,
+            failure,
+            greeting: None,
+            tells_cut: false,
+            is_broken: false,
+            is_reset: false,
+            other_loopback: None,
+            is_shut_down: false,
+            flow: Flow::default(),
+            active: now,
+        })
+    }
+
+    /// When the channel ends unless something happens. `is_queued`: it waits for a place at a peer that is there, which the
+    /// client of a port does for as long as it likes. `is_crowded`: some channel does.
+    pub(super) fn deadline(
+        &mut self,
+        channel: &Channel,
+        is_queued: bool,
+        is_crowded: bool,
+        now: Instant,
+    ) -> Option<Instant> {
+        if is_queued && matches!(self.service, Service::Port(_)) {
+            self.active = now;
+        }
+        let time = match (channel.is_accepted, self.is_udp()) {
+            (false, _) => self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience),
+            (true, true) => self.idle_time(channel, is_crowded),
+            (true, false) => channel.is_lingering().then_some(limits::TUNNEL_PATIENCE)?,
+        };
+        Some(self.active + time)
+    }
+
+    pub(super) fn is_udp(&self) -> bool {
+        features::FORWARD.is_built && self.service.is_udp()
+    }
+
+    /// Moves some data in both directions, and sets `active` if there was any.
+    ///
+    /// # Errors
+    /// The channel is to be reset.
+    pub(super) fn poll(
+        &mut self,
+        (channel, log): (&mut Channel, &mut Log),
+        way: &mut Way<'_>,
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Reason> {
+        if !self.poll_accepted(channel, log, cx)? {
+            return Ok(());
+        }
+        if !way.was_full {
+            self.flow.beyond = 0;
+        }
+        for _ in 0..limits::TUNNEL_CALLS {
+            let (written, read) = match self.is_udp() {
+                true => {
+                    (self.write_datagram(channel, log, cx), self.read_datagram((channel, log), way, now, cx)?)
+                }
+                false => (self.write(channel, log, cx), self.read(channel, log, way.buffer, cx)?),
+            };
+            if written.is_pending() && read.is_pending() {
+                return if self.is_broken && channel.has_sent_all { Err(Reason::Lost) } else { Ok(()) };
+            }
+            self.active = now;
+        }
+        cx.waker().wake_by_ref();
+        Ok(())
+    }
+
+    /// The channel has ended. A face that still waits learns why.
+    pub(super) fn close(&self, peer: PeerId, reason: Reason) {
+        if let Some(failure) = &self.failure {
+            failure.set(Some(reason).filter(|_| !self.is_shut_down));
+        }
+        if let (Some(reply), Some(Initiator { local, .. })) = (&self.reply, &self.initiator)
+            && (self.greeting.is_some() || self.tells_cut)
+        {
+            // The face may not wait any more.
+            let _ = reply.force_send(Err(refusal(local, peer, &self.service, reason)));
+        }
+    }
+
+    /// Nothing listens at this loopback address. Returns whether the socket is now one for the other.
+    fn try_other_loopback(&mut self) -> bool {
+        let Some(port) = self.other_loopback.take() else { return false };
+        let Ok(socket) = connect(&port).and_then(|socket| watch(Arc::new(socket))) else { return false };
+        (self.socket, self.other_loopback) = (socket, port.is_udp.then(|| twin(&port)));
+        true
+    }
+
+    /// Accepts the channel when the socket is connected, or tells the face that the other end has.
+    fn poll_accepted(
+        &mut self,
+        channel: &mut Channel,
+        log: &mut Log,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, Reason> {
+        let socket = self.socket.get_ref();
+        match (&self.reply, channel.is_accepted) {
+            (_, false) if channel.reset.is_some() => return Err(Reason::Lost),
+            (Some(reply), false) if reply.is_closed() => return Err(Reason::Lost),
+            (Some(reply), true) => {
+                let Some(greeting) = self.greeting.take() else { return Ok(true) };
+                // The face may not wait any more.
+                let _ = reply.try_send(Ok(Answer::Done));
+                // A client that waits for the greeting has read what came before it, so there is room.
+                if !greeting.is_empty() && socket.send(greeting.as_bytes()).ok() != Some(greeting.len()) {
+                    return Err(Reason::Lost);
+                }
+            }
+            (None, false) => match self.socket.poll_write(cx, |socket| check_connected(socket)) {
+                Poll::Ready(Ok(_)) => channel.accept(log),
+                Poll::Ready(Err(_)) if self.try_other_loopback() => cx.waker().wake_by_ref(),
+                Poll::Ready(Err(_)) => return Err(Reason::Refused),
+                Poll::Pending => {}
+            },
+            _ => {}
+        }
+        Ok(channel.is_accepted)
+    }
+
+    fn write(&mut self, channel: &mut Channel, log: &mut Log, cx: &mut Context<'_>) -> Poll<()> {
+        let unread = channel.unread();
+        let has_data = !unread.is_empty();
+        if has_data {
+            let written = ready!(self.socket.poll_write(cx, |socket| socket.send(unread)));
+            self.is_broken |= written.is_err();
+            self.is_reset |= written.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::BrokenPipe);
+            channel.consume(written.unwrap_or(unread.len()), log);
+        }
+        // At once, since the channel may be over now.
+        if channel.unread().is_empty()
+            && channel.has_received_all
+            && !std::mem::replace(&mut self.is_shut_down, true)
+        {
+            // The next read reports a socket that has failed.
+            let _ = self.socket.get_ref().set_linger(None);
+            let _ = self.socket.get_ref().shutdown(Shutdown::Write);
+        }
+        if has_data { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    fn read(
+        &mut self,
+        channel: &mut Channel,
+        log: &mut Log,
+        buffer: &mut [u8],
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), Reason>> {
+        let room = channel.room(log).min(buffer.len());
+        if room == 0 {
+            return Poll::Pending;
+        }
+        match ready!(self.socket.poll_read(cx, |socket| socket.as_ref().read(&mut buffer[..room]))) {
+            Ok(0) if self.is_reset => return Poll::Ready(Err(Reason::Lost)),
+            Ok(0) => channel.finish(log),
+            Ok(length) => channel.send(&buffer[..length], log),
+            Err(_) => return Poll::Ready(Err(Reason::Lost)),
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Why a channel was not opened, and what to do.
+pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: Reason) -> Refusal {
+    let why = match (reason, service) {
+        (Reason::Denied, Service::Named(name)) => &format!(
+            "not allowed or not served; that machine needs 'warren serve {name} --from {local} -- COMMAND'"
+        ),
+        (Reason::Denied, Service::Port(port)) => {
+            let port = port.to_string();
+            let port = port.strip_prefix("127.0.0.1:").unwrap_or(&port);
+            // A shell would take the brackets of an IPv6 address for a pattern.
+            let word = if port.starts_with('[') { &format!("\"{port}\"") } else { port };
+            &format!(
+                "not allowed; on that machine, type 'warren allow {local} {word}', or configure allow-forward"
+            )
+        }
+        (Reason::Denied, _) => &format!(
+            "not allowed; on that machine, type 'warren allow {local} operator', or configure operator"
+        ),
+        (Reason::Refused, _) => "nothing listens there",
+        (Reason::Busy, _) => "too many connections; try again later",
+        (Reason::TimedOut, _) => {
+            "no answer; it is off, has removed this contact, or is out of reach: that takes a common room or relay, \
+            or for contacts --mainline at both ends"
+        }
+        (Reason::Unsupported, _) => "its warren is too old, or was built without this",
+        (Reason::Lost, _) => "the connection was lost",
+    };
+    Refusal::Tunnel(format!("'{service}' at {peer}: {why}"))
+}
+
+fn watch(socket: Arc<Socket>) -> io::Result<PolledSocket> {
+    // The sender has waited to fill its segments already, if it wanted to. Other sockets than TCP's refuse this.
+    let _ = socket.set_tcp_nodelay(true);
+    // Until the peer has finished, a close is a reset, also that by the kernel for a node that was killed.
+    let _ = socket.set_linger(Some(Duration::ZERO));
+    PolledSocket::new(socket)
+}
+
+/// The same port on the loopback address of the other IP family.
+pub(super) fn twin(port: &Port) -> Port {
+    let ip: IpAddr =
+        if port.addr.is_ipv4() { Ipv6Addr::LOCALHOST.into() } else { Ipv4Addr::LOCALHOST.into() };
+    Port { addr: (ip, port.addr.port()).into(), ..*port }
+}
+
+/// Begins to connect.
+fn connect(port: &Port) -> io::Result<Socket> {
+    let kind = if port.is_udp { Type::DGRAM } else { Type::STREAM };
+    let socket = Socket::new(Domain::for_address(port.addr), kind.nonblocking(), None)?;
+    match socket.connect(&port.addr.into()) {
+        Err(e) if Errno::from_io_error(&e) != Some(Errno::INPROGRESS) => Err(e),
+        _ => Ok(socket),
+    }
+}
+
+fn check_connected(socket: &Socket) -> io::Result<usize> {
+    match socket.peer_addr() {
+        Ok(_) => Ok(0),
+        Err(_) => Err(socket.take_error()?.unwrap_or(io::ErrorKind::WouldBlock.into())),
+    }
+}

@@ -1,0 +1,162 @@
+//! The socket of a channel to a UDP port.
+//!
+//! A datagram travels by QUIC behind the channel's number if it can. Otherwise it travels in the channel's byte stream, behind its
+//! length as two bytes, big-endian. What the line does not take soon is dropped: its sender has counted it as lost anyway.
+
+use std::{
+    io::{self, Read},
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+
+use async_channel::Sender;
+use rustix::net::RecvFlags;
+
+use super::{TunnelEnd, Way};
+use crate::{
+    base::limits,
+    engine::{
+        api::current::Reason,
+        settings::Service,
+        tunnels::session::{Channel, Log, Standing},
+    },
+};
+
+#[derive(Default)]
+pub(super) struct Flow {
+    /// The received part of a datagram, and the part of one that waits for credit.
+    arriving: Vec<u8>,
+    leaving: Vec<u8>,
+    /// Since when datagrams wait in the socket.
+    behind: Option<Instant>,
+    /// How many were sent although the route is full.
+    pub(super) beyond: u8,
+    /// The latest datagram was the peer's.
+    is_answered: bool,
+}
+
+impl TunnelEnd {
+    pub(in crate::engine::tunnels) fn memory(&self) -> usize {
+        self.flow.arriving.len() + self.flow.leaving.len()
+    }
+
+    /// A datagram has come outside the stream. It may have overtaken the frame that accepts its channel.
+    pub(in crate::engine::tunnels) fn on_datagram(
+        &mut self,
+        channel: &Channel,
+        datagram: &[u8],
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) {
+        if self.is_udp() && channel.reset.is_none() && self.deliver(datagram, cx).is_ready() {
+            self.active = now;
+        }
+    }
+
+    /// How long the flow lasts without a datagram.
+    pub(super) fn idle_time(&self, channel: &Channel, is_crowded: bool) -> Duration {
+        match (&self.service, is_crowded && channel.standing == Standing::Extra) {
+            (_, true) if self.flow.is_answered => limits::UDP_ANSWERED,
+            (_, true) => limits::UDP_UNANSWERED,
+            (Service::Port(port), _) if port.addr.port() == 53 => limits::DNS_FLOW_IDLE,
+            _ => limits::UDP_FLOW_IDLE,
+        }
+    }
+
+    pub(super) fn write_datagram(
+        &mut self,
+        channel: &mut Channel,
+        log: &mut Log,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        let length = self.flow.arriving.first_chunk().map_or(0, |length| u16::from_be_bytes(*length));
+        let missing = 2 + usize::from(length) - self.flow.arriving.len();
+        if missing == 0 {
+            let datagram = std::mem::take(&mut self.flow.arriving);
+            let sent = self.deliver(&datagram[2..], cx);
+            if sent.is_pending() {
+                self.flow.arriving = datagram;
+            }
+            return sent;
+        }
+        let part = missing.min(channel.unread().len());
+        if part == 0 {
+            return Poll::Pending;
+        }
+        self.flow.arriving.extend_from_slice(&channel.unread()[..part]);
+        channel.consume(part, log);
+        Poll::Ready(())
+    }
+
+    /// Sends a datagram of the peer. An error loses it, as UDP may.
+    fn deliver(&mut self, datagram: &[u8], cx: &mut Context<'_>) -> Poll<()> {
+        let sent = ready!(self.socket.poll_write(cx, |socket| socket.send(datagram)));
+        self.flow.is_answered = true;
+        // On loopback, ICMP reports a closed port at once.
+        if self.other_loopback.is_some()
+            && (sent.is_err() || !matches!(self.socket.get_ref().take_error(), Ok(None)))
+            && self.try_other_loopback()
+        {
+            let _ = self.socket.get_ref().send(datagram);
+        }
+        Poll::Ready(())
+    }
+
+    pub(super) fn read_datagram(
+        &mut self,
+        (channel, log): (&mut Channel, &mut Log),
+        way: &mut Way<'_>,
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), Reason>> {
+        let (room, flow) = (channel.room(log), &mut self.flow);
+        if room > 0 && !flow.leaving.is_empty() {
+            let (sent, rest) = flow.leaving.split_at(room.min(flow.leaving.len()));
+            channel.send(sent, log);
+            flow.leaving = rest.to_vec();
+            return Poll::Ready(Ok(()));
+        }
+        if flow.behind.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
+            // A socket holds some hundred.
+            (0..limits::PORT_SENDERS)
+                .take_while(|_| self.socket.get_ref().as_ref().read(&mut [0]).is_ok())
+                .count();
+        }
+        let is_blocked = !flow.leaving.is_empty()
+            || channel.reset.is_some()
+            || way
+                .route
+                .as_ref()
+                .map_or(room == 0, |route| route.is_full && flow.beyond >= limits::UDP_ALLOWANCE);
+        let (flags, buffer) =
+            if is_blocked { (RecvFlags::PEEK, &mut [][..]) } else { (RecvFlags::empty(), &mut *way.buffer) };
+        let length =
+            match self.socket.poll_read(cx, |socket| Ok(rustix::net::recv(socket, &mut *buffer, flags)?.0)) {
+                Poll::Ready(Ok(length)) => length,
+                // ICMP has reported that nothing listens. That may change.
+                Poll::Ready(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
+                    return Poll::Ready(Ok(()));
+                }
+                Poll::Pending if !self.reply.as_ref().is_some_and(Sender::is_closed) => {
+                    flow.behind = None;
+                    return Poll::Pending;
+                }
+                _ => return Poll::Ready(Err(Reason::Lost)),
+            };
+        if is_blocked {
+            flow.behind.get_or_insert(now);
+            return Poll::Pending;
+        }
+        let datagram = &way.buffer[..length];
+        flow.is_answered = false;
+        flow.beyond += u8::from(way.route.as_ref().is_some_and(|route| route.is_full));
+        if !way
+            .route
+            .as_mut()
+            .is_some_and(|route| route.send(&[&channel.id.to_be_bytes(), datagram].concat(), cx))
+        {
+            flow.leaving = [&(length as u16).to_be_bytes(), datagram].concat();
+        }
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,92 @@
+//! The ports that the configuration forwards.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use super::endpoint::Reply;
+use crate::{
+    base::{
+        delay::Delay,
+        faults::{Kind, faults},
+        limits,
+    },
+    engine::{
+        api::current::OpenChannel,
+        ports::{self, Listener},
+        settings::{ForwardRule, Service},
+    },
+};
+
+pub(super) struct Forward {
+    rule: ForwardRule,
+    /// None while the port cannot be bound.
+    listeners: Vec<Listener>,
+    /// When to try that.
+    retry: Delay,
+    /// When a failure was last logged.
+    reported: Option<Instant>,
+}
+
+impl Forward {
+    /// A rule that stays keeps its port. TCP connections outlast their rule.
+    pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule]) {
+        all.extract_if(.., |forward| !rules.contains(&forward.rule)).for_each(|gone| gone.set_fault(None));
+        for rule in rules {
+            if all.iter().all(|forward| forward.rule != *rule) {
+                let retry = Delay::at(Instant::now());
+                let mut forward = Forward { rule: *rule, listeners: Vec::new(), retry, reported: None };
+                forward.bind();
+                all.push(forward);
+            }
+        }
+    }
+
+    /// Ready with the channel that a new client needs, and where its answers go.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<(OpenChannel, Reply)> {
+        while self.listeners.is_empty() && Pin::new(&mut self.retry).poll(cx).is_ready() {
+            self.bind();
+        }
+        while let Poll::Ready(next) = Listener::poll_all(&mut self.listeners, cx) {
+            match next {
+                Ok(open) => {
+                    let (reply, answers) = async_channel::bounded(1);
+                    Listener::add(&mut self.listeners, answers);
+                    return Poll::Ready((open, reply));
+                }
+                Err(refusal) => self.report(&refusal),
+            }
+        }
+        Poll::Pending
+    }
+
+    /// The address may come later, and another program may release the port.
+    fn bind(&mut self) {
+        let ForwardRule { mut listen, is_localhost, peer, port } = self.rule;
+        let sockets = ports::bind(&mut listen, is_localhost);
+        match sockets.and_then(|sockets| Listener::all(sockets, peer, &Service::Port(port))) {
+            Ok(listeners) => {
+                log::info!("forwarding {listen} to {port} at {peer}");
+                (self.listeners, self.reported) = (listeners, None);
+                self.set_fault(None);
+            }
+            Err(refusal) => self.set_fault(Some(refusal.to_string())),
+        }
+        self.retry = Delay::new(limits::NAMED_RETRY_FIRST);
+    }
+
+    /// `why`: the port cannot be bound.
+    fn set_fault(&self, why: Option<String>) {
+        let option = format!("--forward {}", self.rule.listen);
+        faults!(Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
+    }
+
+    fn report(&mut self, why: &dyn std::fmt::Display) {
+        if self.reported.is_none_or(|at| at.elapsed() >= limits::FORWARD_REPORT) {
+            log::warn!("--forward {}: {why}", self.rule.listen);
+            self.reported = Some(Instant::now());
+        }
+    }
+}

@@ -1,0 +1,356 @@
+//! The tunnels of a node, and the rights of peers.
+
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::Poll,
+    time::Instant,
+};
+
+use futures::{AsyncReadExt, AsyncWriteExt, channel::mpsc};
+use libp2p::{PeerId, Stream};
+use smol::future::or;
+
+use super::{
+    driver::{Right, Tunnel, TunnelInput},
+    endpoint::{Initiator, Reply, TunnelEnd, refusal},
+    forwards::Forward,
+    link::{EXPRESS, PROTOCOL},
+    session::REFUSAL,
+};
+use crate::{
+    base::{features, limits, timeout::io_timeout},
+    engine::{
+        api::current::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand},
+        directory::Directory,
+        rooms::Rooms,
+        settings::{ForwardRule, Grantee, Service, TunnelConfig},
+    },
+    net::{
+        protocols::{Caller, Protocol, StreamEvent, Streams},
+        transport::{Carriers, Side},
+    },
+};
+
+pub(crate) struct Tunnels {
+    initiator: Initiator,
+    config: TunnelConfig,
+    /// Those of its grants that are for 127.0.0.1 alone.
+    ipv4_grants: Vec<(Service, Grantee)>,
+    streams: Streams,
+    protocol: Protocol<()>,
+    express: Protocol<()>,
+    tunnels: Vec<Running>,
+    served: Vec<Served>,
+    forwards: Vec<Forward>,
+    carriers: Option<Arc<Carriers>>,
+    /// The bytes that the tunnels hold.
+    memory: Arc<AtomicUsize>,
+    /// When to look at the members of private rooms again.
+    review: Option<Instant>,
+}
+
+/// The node's handle of a tunnel. Dropping it ends the tunnel.
+struct Running {
+    peer: PeerId,
+    is_initiator: bool,
+    inputs: mpsc::Sender<TunnelInput>,
+}
+
+/// A service of a face.
+struct Served {
+    service: Service,
+    from: Vec<Grantee>,
+    calls: Arc<dyn Calls>,
+}
+
+impl Tunnels {
+    pub(crate) fn new(config: &TunnelConfig, local: PeerId, streams: &Streams, side: Option<&Side>) -> Self {
+        Tunnels {
+            initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
+            config: config.clone(),
+            ipv4_grants: Vec::new(),
+            streams: streams.clone(),
+            protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
+            express: Protocol::new(streams, EXPRESS, 1, true),
+            tunnels: Vec::new(),
+            served: Vec::new(),
+            forwards: Vec::new(),
+            carriers: side.map(Side::carriers).filter(|_| features::FORWARD.is_built),
+            memory: Arc::default(),
+            review: None,
+        }
+    }
+
+    /// A right that the operator has withdrawn ends at once, also for open channels.
+    pub(crate) fn set_config(
+        &mut self,
+        config: &TunnelConfig,
+        ipv4_grants: Vec<(Service, Grantee)>,
+        rooms: &Rooms,
+    ) {
+        (self.config, self.ipv4_grants) = (config.clone(), ipv4_grants);
+        self.review(rooms);
+    }
+
+    pub(crate) fn set_forwards(&mut self, rules: &[ForwardRule]) {
+        if features::FORWARD.is_built {
+            Forward::configure(&mut self.forwards, rules);
+        }
+    }
+
+    /// Whether the operator has granted something to this peer or room.
+    pub(crate) fn names(&self, grantee: &Grantee) -> bool {
+        self.config.grants.iter().any(|(_, named)| named == grantee)
+            || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
+    }
+
+    pub(crate) fn on_command(
+        &mut self,
+        command: TunnelCommand,
+        reply: &Reply,
+        directory: &mut Directory<'_>,
+    ) {
+        let rooms = directory.rooms;
+        let result = match command {
+            TunnelCommand::Open(open) => return self.open(open, None, reply),
+            TunnelCommand::Serve { service, from, calls } => {
+                self.serve(service, from, Arc::new(calls), rooms)
+            }
+            TunnelCommand::Resolve(name) => {
+                directory.address(&name).map(|peer| Answer::Peer(peer, rooms.name_of(&peer)))
+            }
+            TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms),
+        };
+        // The face may not wait any more.
+        let _ = reply.try_send(result);
+    }
+
+    /// Serves the forwards of the configuration, and waits for a stream of a peer, which is for [`Self::on_stream`].
+    pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
+        loop {
+            let Self { forwards, protocol, express, .. } = self;
+            let forward = poll_fn(|cx| {
+                for forward in forwards.iter_mut().filter(|_| features::FORWARD.is_built) {
+                    if let Poll::Ready(open) = forward.poll(cx) {
+                        return Poll::Ready(Err(open));
+                    }
+                }
+                Poll::Pending
+            });
+            // These futures have to live while they wait, or nothing wakes them.
+            let streams =
+                or(async { Ok((protocol.next().await, false)) }, async { Ok((express.next().await, true)) });
+            match or(streams, forward).await {
+                Ok((StreamEvent::Inbound(caller, stream), false)) => return (caller, stream),
+                // Only a peer with a right has a tunnel, and that does without the stream if its queue is full.
+                Ok((StreamEvent::Inbound(Caller { peer, .. }, stream), true)) => {
+                    if let Some(tunnel) =
+                        self.tunnels.iter_mut().find(|it| it.peer == peer && !it.is_initiator)
+                    {
+                        let _ = tunnel.inputs.try_send(TunnelInput::Express(stream));
+                    }
+                }
+                Ok((StreamEvent::Done(()), _)) => {}
+                Err((open, reply)) => {
+                    self.open(open, None, &reply);
+                    smol::future::yield_now().await;
+                }
+            }
+        }
+    }
+
+    /// A peer without any right has no tunnel, and nothing that it sends is looked at.
+    pub(crate) fn on_stream(&mut self, caller: Caller, mut stream: Box<Stream>, rooms: &Rooms) {
+        let rights = self.rights(&caller.peer, rooms);
+        if !rights.is_empty() {
+            // If there are too many tunnels, the peer tries again.
+            self.send(caller.peer, false, TunnelInput::Rights(rights));
+            self.send(caller.peer, false, TunnelInput::Stream(stream));
+            return;
+        }
+        log::debug!("{} has no right to a tunnel", caller.peer);
+        let refuse = async move {
+            stream.write_all(&REFUSAL).await?;
+            stream.flush().await?;
+            // A reset could overtake the refusal, so this waits for the end behind the peer's hello.
+            stream.read_exact(&mut [0; REFUSAL.len() + 1]).await
+        };
+        self.protocol.serve(caller, async { drop(io_timeout(limits::STREAM_PATIENCE, refuse).await) }, ());
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.review
+    }
+
+    /// Any event of the node may have changed the members of a private room, so a review follows it.
+    pub(crate) fn poll(&mut self, rooms: &Rooms, now: Instant) {
+        if self.review.take_if(|due| *due <= now).is_some() {
+            self.review(rooms);
+        } else if self.tunnels.iter().any(|tunnel| !tunnel.is_initiator) {
+            self.review.get_or_insert(now + limits::TUNNEL_REVIEW);
+        }
+    }
+
+    /// Ends the tunnels to and from a peer, and the rights that faces have given to it.
+    pub(crate) fn forget(&mut self, peer: PeerId) {
+        self.tunnels.retain(|tunnel| tunnel.peer != peer);
+        for served in &mut self.served {
+            served.from.retain(|grantee| *grantee != Grantee::Peer(peer));
+        }
+    }
+
+    /// Whether a missing peer is sought in the mainline DHT, for which a new channel has to wait longer.
+    pub(crate) fn set_seeking(&mut self, is_seeking: bool) {
+        self.initiator.patience = if is_seeking { limits::TUNNEL_SEEK } else { limits::TUNNEL_OPEN };
+    }
+
+    /// Ends all tunnels.
+    pub(crate) fn end(&mut self) {
+        self.tunnels.clear();
+        self.forwards.clear();
+    }
+
+    /// See [`TunnelCommand::Open`].
+    pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
+        let (peer, service) = (open.peer, open.service.clone());
+        let is_begun = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES
+            && TunnelEnd::of_face(open, failure, (reply.clone(), self.initiator), Instant::now()).is_ok_and(
+                |endpoint| {
+                    self.send(peer, true, TunnelInput::Open(service.clone(), Box::new(endpoint))).is_some()
+                },
+            );
+        if !is_begun {
+            // The face may not wait any more.
+            let _ = reply.try_send(Err(refusal(&self.initiator.local, peer, &service, Reason::Busy)));
+        }
+    }
+
+    /// See [`TunnelCommand::Serve`].
+    pub(crate) fn serve(
+        &mut self,
+        service: Service,
+        from: Vec<Grantee>,
+        calls: Arc<dyn Calls>,
+        rooms: &Rooms,
+    ) -> Result<Answer, Refusal> {
+        self.served.retain(|served| served.calls.is_used());
+        if self.face(&service).is_some() {
+            return Err(Refusal::Tunnel(format!("'{service}' is served here already; choose another name")));
+        }
+        for grantee in &from {
+            if let Grantee::Room(room) = grantee
+                && !rooms.is_private(room)
+            {
+                return Err(Refusal::NotPrivate(room.clone()));
+            }
+        }
+        self.served.push(Served { service, from, calls });
+        self.review(rooms);
+        Ok(Answer::Done)
+    }
+
+    /// The face that takes the calls of a service now.
+    fn face(&self, service: &Service) -> Option<&Arc<dyn Calls>> {
+        let mut open = self.served.iter().filter(|served| served.calls.is_open());
+        open.find(|served| served.service == *service).map(|served| &served.calls)
+    }
+
+    fn fleet(&self, or_members: bool, rooms: &Rooms) -> Result<Answer, Refusal> {
+        let mut nodes = vec![(self.initiator.local, Some(rooms.nick().clone()))];
+        let mut add = |peer: &PeerId| {
+            if nodes.iter().all(|(known, _)| known != peer) {
+                nodes.push((*peer, rooms.name_of(peer)));
+            }
+        };
+        match &*self.config.fleet {
+            [] if or_members => {
+                rooms.iter().for_each(|(_, members)| members.iter().for_each(|(peer, _)| add(peer)))
+            }
+            [] => {
+                return Err(Refusal::Tunnel(
+                    "this would go to all members of all rooms; name your nodes with --fleet".into(),
+                ));
+            }
+            named => named.iter().for_each(|grantee| rooms.peers_of(grantee).iter().for_each(&mut add)),
+        }
+        // Any peer can make up members. Of named nodes, those beyond the limit are reported.
+        if self.config.fleet.is_empty() {
+            nodes.truncate(1 + limits::FLEET_NODES);
+        }
+        Ok(Answer::Fleet(nodes))
+    }
+
+    fn rights(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Right> {
+        let mut rights = Vec::new();
+        let mut grant = |service: &Service, grantee: &Grantee, face: Option<&Arc<dyn Calls>>| {
+            if rooms.includes(grantee, peer) {
+                let count = |grants: &[(Service, Grantee)]| {
+                    grants
+                        .iter()
+                        .filter(|(granted, to)| granted == service && rooms.includes(to, peer))
+                        .count()
+                };
+                rights.push((
+                    service.clone(),
+                    face.cloned(),
+                    count(&self.config.grants) > count(&self.ipv4_grants),
+                ));
+            }
+        };
+        self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee, self.face(service)));
+        // The latest first: a face that only finishes its channels may have a successor, with other grantees.
+        for Served { service, from, calls } in
+            self.served.iter().rev().filter(|served| served.calls.is_used())
+        {
+            from.iter().for_each(|grantee| grant(service, grantee, Some(calls)));
+        }
+        rights
+    }
+
+    /// Gives each peer's tunnel its rights, and ends it if there are none.
+    fn review(&mut self, rooms: &Rooms) {
+        let mut tunnels = std::mem::take(&mut self.tunnels);
+        tunnels.retain_mut(|tunnel| {
+            if tunnel.is_initiator {
+                return true;
+            }
+            let rights = self.rights(&tunnel.peer, rooms);
+            let has_any = !rights.is_empty();
+            tunnel.inputs.try_send(TunnelInput::Rights(rights)).is_ok() && has_any
+        });
+        self.tunnels = tunnels;
+    }
+
+    /// Begins the tunnel if there is none. `None`: a limit is reached.
+    fn send(&mut self, peer: PeerId, is_initiator: bool, input: TunnelInput) -> Option<()> {
+        self.tunnels.retain(|tunnel| !tunnel.inputs.is_closed());
+        let mut others = 0;
+        for tunnel in self.tunnels.iter_mut().filter(|tunnel| tunnel.is_initiator == is_initiator) {
+            if tunnel.peer == peer {
+                return tunnel.inputs.try_send(input).ok();
+            }
+            others += 1;
+        }
+        let is_fleet = matches!(input, TunnelInput::Open(Service::Control | Service::Metrics, _));
+        if others >= if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS } {
+            return None;
+        }
+        let (mut inputs, receiver) = mpsc::channel(2 * limits::TUNNEL_PLACES);
+        inputs.try_send(input).ok()?;
+        let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
+        self.streams.spawn(Tunnel::new(
+            peer,
+            is_initiator,
+            lease,
+            receiver,
+            self.memory.clone(),
+            self.carriers.as_ref(),
+        ));
+        self.tunnels.push(Running { peer, is_initiator, inputs });
+        Some(())
+    }
+}

@@ -1,0 +1,97 @@
+//! The protocol `/warren/tunnel/express/1.0.0`, by which keystrokes overtake the bulk data of other channels. Pure.
+//!
+//! In one ordered stream, each byte waits for all before it, and for the repair of each lost packet. So the data of a channel
+//! that sends little is also copied to a second stream, which the initiator opens beside each first one. The receiver takes
+//! whichever arrives first. Nothing depends on a copy: it may be left out, and a peer need not know this protocol.
+//!
+//! ```text
+//! copy    tunnel: 4    the last four bytes of both sessions, XORed
+//!         channel: 4
+//!         offset: 4    bytes of the channel before these
+//!         length: 4    so many follow, at most 2,048
+//! ```
+
+use super::{Channel, Log, Session, find, number};
+use crate::base::limits;
+
+const HEADER_BYTES: usize = 16;
+
+/// A channel is sparse while it has less than one in so many of the tunnel's bytes.
+const SPARSE_PART: usize = 16;
+
+/// What a channel needs for copies. Counts of bytes wrap.
+#[derive(Default)]
+pub(super) struct Progress {
+    sent: u32,
+    /// The end of the log after the channel's latest data.
+    position: u32,
+    /// The bytes that it had then sent beyond its part.
+    excess: usize,
+    /// By either stream.
+    received: u32,
+    /// How many of those the first stream has yet to bring.
+    ahead: usize,
+}
+
+impl Progress {
+    fn excess(&self, log: &Log) -> usize {
+        self.excess.saturating_sub(log.position().wrapping_sub(self.position) as usize / SPARSE_PART)
+    }
+
+    pub(super) fn is_sparse(&self, log: &Log) -> bool {
+        self.excess(log) < limits::TUNNEL_SPARSE_BYTES
+    }
+
+    /// Returns those bytes of the first stream that no copy has brought.
+    pub(super) fn on_data<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
+        let (known, new) = bytes.split_at(self.ahead.min(bytes.len()));
+        self.ahead -= known.len();
+        self.received = self.received.wrapping_add(new.len() as u32);
+        new
+    }
+}
+
+impl Channel {
+    /// The bytes are about to enter the log. They are copied if there may be something to overtake.
+    pub(super) fn copy(&mut self, bytes: &[u8], log: &mut Log) {
+        let progress = &mut self.progress;
+        if progress.is_sparse(log)
+            && bytes.len() <= limits::TUNNEL_COPY_BYTES
+            && log.len() >= limits::TUNNEL_SPARSE_BYTES
+            && log.copies.len() < limits::TUNNEL_WINDOW
+        {
+            for number in [log.tunnel, self.id, progress.sent, bytes.len() as u32] {
+                log.copies.extend_from_slice(&number.to_be_bytes());
+            }
+            log.copies.extend_from_slice(bytes);
+        }
+        progress.excess = (progress.excess(log) + bytes.len()).min(4 * limits::TUNNEL_SPARSE_BYTES);
+        progress.position = log.position().wrapping_add(bytes.len() as u32);
+        progress.sent = progress.sent.wrapping_add(bytes.len() as u32);
+    }
+}
+
+impl<E> Session<E> {
+    /// Takes the whole copies from the front of `bytes`. `false`: the stream violates the protocol.
+    pub(in crate::engine::tunnels) fn receive_copies(&mut self, bytes: &mut Vec<u8>) -> bool {
+        let mut rest = &bytes[..];
+        while let Some((header, body)) = rest.split_first_chunk::<HEADER_BYTES>() {
+            let length = number(&header[12..]) as usize;
+            if number(header) != self.log.tunnel || length > limits::TUNNEL_COPY_BYTES {
+                return false;
+            }
+            let Some((data, others)) = body.split_at_checked(length) else { break };
+            rest = others;
+            if let Some(channel) = find(&mut self.channels, number(&header[4..]))
+                && channel.is_accepted
+                && channel.progress.received == number(&header[8..])
+                && channel.take(data).is_ok()
+            {
+                channel.progress.received = channel.progress.received.wrapping_add(length as u32);
+                channel.progress.ahead += length;
+            }
+        }
+        bytes.drain(..bytes.len() - rest.len());
+        true
+    }
+}

@@ -1,8 +1,0 @@
-//! Replaces the examination in a build without STUN.
-
-use super::NatReport;
-use crate::config::NatConfig;
-
-pub fn run(_: &NatConfig) -> Result<NatReport, String> {
-    Err("this warren was built without STUN".into())
-}

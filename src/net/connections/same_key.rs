@@ -1,0 +1,121 @@
+//! Two running nodes with the same key: a copied state directory, or a cloned memory card.
+//!
+//! They have one peer ID, so peers take them for one node with two connections, and send messages to one of them only. The
+//! two never meet, since neither can dial its own peer ID. Only a peer of both can notice: a connection still works while
+//! another one leads to another run of the program. It tells both ends, by `/warren/same-key/1.0.0`:
+//!
+//! ```text
+//!   peer of both                          each of the two
+//!     1: the address of the other one ──▶
+//! ```
+
+use std::{io, time::Instant};
+
+use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol, swarm::ConnectionId};
+
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        limits,
+        timeout::timeout,
+    },
+    net::protocols::{Protocol, StreamEvent, Streams, frame},
+};
+
+const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/same-key/1.0.0");
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Report {
+    #[prost(bytes = "vec", required, tag = "1")]
+    addr: Vec<u8>,
+}
+
+/// A report that a peer sent, and the address in it.
+type Received = Option<(PeerId, Multiaddr)>;
+
+pub type Event = StreamEvent<Received>;
+
+pub struct SameKey {
+    protocol: Protocol<Received>,
+    /// Peers that were reported in the log, the latest last.
+    known: heapless::Deque<PeerId, { limits::SAME_KEY_PEERS }>,
+    /// When a peer last reported that another node has the key of this one.
+    warned: Option<Instant>,
+}
+
+impl SameKey {
+    pub fn new(streams: &Streams) -> Self {
+        let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
+        SameKey { protocol, known: heapless::Deque::new(), warned: None }
+    }
+
+    /// Two working connections of a peer lead to two runs of its program.
+    pub fn on_found(&mut self, peer: PeerId, ends: [(ConnectionId, &Multiaddr); 2]) {
+        let [(one, first), (other, second)] = ends;
+        if !self.known.iter().any(|known| *known == peer) {
+            log::warn!(
+                "two running nodes have the same key, and so the peer ID {peer}: one is at {first}, one at {second}. Each \
+                 misses messages. Give one of them a key of its own: stop it, remove its identity.key, start it again"
+            );
+            if self.known.is_full() {
+                self.known.pop_front();
+            }
+            // There is room now.
+            let _ = self.known.push_back(peer);
+        }
+        self.report(peer, one, second);
+        self.report(peer, other, first);
+    }
+
+    fn report(&mut self, peer: PeerId, connection: ConnectionId, other: &Multiaddr) {
+        if !self.protocol.has_room() {
+            return;
+        }
+        let (stream, report) = (self.protocol.open_on(peer, connection), Report { addr: other.to_vec() });
+        self.protocol.spawn(async move {
+            let sent = async {
+                let mut stream = stream.await?;
+                frame::write(&mut stream, &report).await?;
+                futures::AsyncWriteExt::close(&mut stream).await
+            };
+            // An older node does not support it.
+            if let Some(Err(e)) = timeout(limits::CHECK_TIMEOUT, sent).await {
+                log::debug!("{peer} cannot be told that another node has its key: {e}");
+            }
+            None
+        });
+    }
+
+    /// Waits for the next event, which is for [`Self::on_event`].
+    pub async fn next(&mut self) -> Event {
+        self.protocol.next().await
+    }
+
+    pub fn on_event(&mut self, event: Event) {
+        // Any peer can send reports, so only one counts while its fault stands.
+        let is_warned = self.warned.is_some_and(|warned| warned.elapsed() < limits::FAULT_LAPSE);
+        match event {
+            StreamEvent::Inbound(caller, stream) if !is_warned => {
+                let receive = async move {
+                    let report = timeout(limits::CHECK_TIMEOUT, read(*stream)).await?.ok()?;
+                    Some((caller.peer, Multiaddr::try_from(report.addr).ok()?))
+                };
+                self.protocol.serve(caller, receive, None);
+            }
+            StreamEvent::Done(Some((from, addr))) if !is_warned => {
+                self.warned = Some(Instant::now());
+                let message = format!(
+                    "another running node has the same key as this one, and so the same peer ID: {from} sees it at {addr}. \
+                     Each of the two misses messages. Give one a key of its own: stop it, remove its identity.key, start it \
+                     again"
+                );
+                faults!(Kind::Identity).occur(&"shared key", message);
+            }
+            _ => {}
+        }
+    }
+}
+
+async fn read(mut stream: Stream) -> io::Result<Report> {
+    frame::read(&mut stream, limits::ADDRESS_BYTES + 8).await
+}

@@ -1,0 +1,330 @@
+//! The connection table: each connected peer, with its connections and what it reports about itself.
+
+use std::{
+    cmp::Reverse,
+    collections::HashMap,
+    net::{IpAddr, Ipv4Addr},
+    time::{Duration, Instant},
+};
+
+use heapless::LinearMap;
+use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
+
+use super::pruning::{Link, PeerValue};
+use crate::{
+    base::{features, flat::FlatSet, limits, model::Nick},
+    engine::api::PeerInfo,
+    net::{CircuitLimit, address::Host, is_for_browsers, scope},
+};
+
+/// The prefix of a warren's agent version.
+pub(crate) const AGENT: &str = "warren/";
+
+/// All connections, by peer. [`crate::base::limits::CONNECTIONS`] limits their number.
+#[derive(Default)]
+pub struct ConnectionTable {
+    pub(crate) peers: HashMap<PeerId, ConnectedPeer>,
+    /// Dials that a face requested: it receives an error if they fail.
+    pub(crate) asked: LinearMap<ConnectionId, Multiaddr, { limits::PENDING_OUTBOUND as usize }>,
+    pub(crate) surplus: Option<Surplus>,
+}
+
+/// A peer has more connections than it needs, and this node has to close them.
+pub(crate) struct Surplus {
+    /// When to check whether they can be closed.
+    pub(crate) due: Instant,
+    /// The numbers of messages sent and shown at the latest check.
+    pub(crate) messages: Option<(u32, u32)>,
+}
+
+/// A connected peer.
+pub(crate) struct ConnectedPeer {
+    pub(crate) connections: LinearMap<ConnectionId, Connection, { limits::CONNECTIONS_PER_PEER as usize }>,
+    pub(crate) inbound: bool,
+    pub(crate) since: Instant,
+    /// When the latest of its connections was established.
+    pub(crate) latest: Instant,
+    /// The peer remembers its rooms, so what was lost on a connection arrives later.
+    pub(crate) recalls: bool,
+    /// The peer offers circuits.
+    pub(crate) is_relay: bool,
+    /// What it has announced about them.
+    pub(crate) circuit_limit: Option<CircuitLimit>,
+    /// The address of the latest successful dial.
+    pub(crate) dialled: Option<Multiaddr>,
+    /// A face requested this connection.
+    pub(crate) is_wanted: bool,
+    pub(crate) rtt: Option<Duration>,
+    pub(crate) agent: Option<String>,
+}
+
+/// One of the connections to a peer.
+pub(crate) struct Connection {
+    pub(crate) addr: Multiaddr,
+    /// The number of the run of the program at the other end, if that is a warren and has identified itself.
+    pub(crate) boot_id: Option<u32>,
+    /// The peer has identified itself over it. A connection that serves a single purpose, such as the dial-back of
+    /// AutoNAT, carries no messages, so it is no reason to doubt others, nor is its end.
+    pub(crate) is_identified: bool,
+    /// It has worked since there was a reason to doubt it, such as a newer connection.
+    pub(crate) is_alive: bool,
+    /// It is dead, or makes way for a connection of another network.
+    pub(crate) is_closing: bool,
+}
+
+/// The number in the agent version of a warren that changes with each start.
+pub(crate) fn boot_id(agent: &str) -> Option<u32> {
+    let (_, number) = agent.strip_prefix(AGENT)?.rsplit_once(' ')?;
+    u32::from_str_radix(number, 16).ok()
+}
+
+impl ConnectionTable {
+    pub fn is_empty(&self) -> bool {
+        self.peers.is_empty()
+    }
+
+    /// Connected peers.
+    pub fn len(&self) -> usize {
+        self.peers.len()
+    }
+
+    pub fn has(&self, peer: &PeerId) -> bool {
+        self.peers.contains_key(peer)
+    }
+
+    /// Whether a peer is connected, and only through relays.
+    pub fn is_relayed(&self, peer: &PeerId) -> bool {
+        self.peers.get(peer).is_some_and(ConnectedPeer::is_relayed)
+    }
+
+    /// An address of its relayed connections, if it is connected only through relays.
+    pub fn relayed_at(&self, peer: &PeerId) -> Option<&Multiaddr> {
+        self.peers.get(peer).filter(|link| link.is_relayed())?.addresses().next()
+    }
+
+    /// The addresses of the connections of selected peers.
+    pub fn addresses(
+        &self,
+        is_selected: impl Fn(&PeerId) -> bool,
+    ) -> impl Iterator<Item = (PeerId, &Multiaddr)> {
+        let selected = self.peers.iter().filter(move |(peer, _)| is_selected(peer));
+        selected.flat_map(|(peer, link)| link.addresses().map(|addr| (*peer, addr)))
+    }
+
+    /// The IP addresses of the direct connections of selected peers.
+    pub fn ips(&self, is_selected: impl Fn(&PeerId) -> bool) -> impl Iterator<Item = (PeerId, IpAddr)> {
+        self.addresses(is_selected).filter_map(|(peer, addr)| Some((peer, scope::ip_of(addr)?)))
+    }
+
+    /// The IP address at which a peer is connected; through a relay, that of the relay. Unspecified if it is not connected any more.
+    pub fn ip_of(&self, peer: &PeerId) -> IpAddr {
+        let addrs = || self.peers.get(peer).into_iter().flat_map(ConnectedPeer::addresses);
+        let relay = || addrs().find_map(|addr| Host::read(&mut addr.iter()));
+        let direct = addrs().find_map(scope::ip_of);
+        direct.or_else(|| Some(relay()?.ip.to_canonical())).unwrap_or(Ipv4Addr::UNSPECIFIED.into())
+    }
+
+    /// All connections, by peer: whether the peer dialled the first one, and their addresses.
+    pub fn connections(&self) -> impl Iterator<Item = (bool, impl Iterator<Item = &Multiaddr>)> {
+        self.peers.values().map(|link| (link.inbound, link.addresses()))
+    }
+
+    /// All connected peers, for faces. `nick`: the nickname that a peer uses.
+    pub fn infos(&self, nick: impl Fn(&PeerId) -> Option<Nick>) -> Vec<PeerInfo> {
+        let info = |(peer, entry): (&PeerId, &ConnectedPeer)| PeerInfo {
+            peer: *peer,
+            nick: nick(peer),
+            addrs: entry.addresses().cloned().collect(),
+            inbound: entry.inbound,
+            is_relayed: entry.is_relayed(),
+            rtt: entry.rtt,
+            agent: entry.agent.clone(),
+        };
+        let mut infos: Vec<_> = self.peers.iter().map(info).collect();
+        infos.sort_by_key(|info| info.peer);
+        infos
+    }
+
+    /// Whether a peer has identified itself over a connection.
+    pub fn is_identified(&self, peer: &PeerId, id: ConnectionId) -> bool {
+        let connection = self.peers.get(peer).and_then(|peer| peer.connections.get(&id));
+        connection.is_some_and(|connection| connection.is_identified)
+    }
+
+    /// The relays through which peers are connected.
+    pub(crate) fn relays_in_use(&self) -> FlatSet<PeerId> {
+        let connections = self.peers.values().flat_map(|peer| peer.connections.values());
+        connections.filter_map(|connection| scope::relay_of(&connection.addr)).collect()
+    }
+
+    /// When the first of its current connections was established.
+    pub fn since(&self, peer: &PeerId) -> Option<Instant> {
+        Some(self.peers.get(peer)?.since)
+    }
+
+    /// The address at which this node dialled a connected peer, if it did.
+    pub fn dialled(&self, peer: &PeerId) -> Option<&Multiaddr> {
+        self.peers.get(peer)?.dialled.as_ref()
+    }
+
+    /// All connected peers, for pruning. `worth` is called with each peer, and whether a face requested it.
+    pub fn links(&self, worth: impl Fn(&PeerId, bool) -> PeerValue) -> Vec<Link> {
+        let link = |(peer, link): (&PeerId, &ConnectedPeer)| Link {
+            peer: *peer,
+            ip: link.addresses().find_map(scope::ip_of),
+            hop: link.addresses().find_map(scope::next_hop),
+            count: link.connections.values().filter(|connection| !connection.is_closing).count(),
+            is_inbound: link.inbound,
+            since: link.since,
+            worth: worth(peer, link.is_wanted),
+        };
+        self.peers.iter().map(link).collect()
+    }
+
+    /// Connections that are given up, and not closed yet.
+    pub fn closing(&self) -> usize {
+        let connections = self.peers.values().flat_map(|peer| peer.connections.values());
+        connections.filter(|connection| connection.is_closing).count()
+    }
+
+    /// When to check for connections that can be closed.
+    pub fn next_due(&self) -> Option<Instant> {
+        self.surplus.as_ref().map(|surplus| surplus.due)
+    }
+}
+
+impl ConnectedPeer {
+    pub(crate) fn new(inbound: bool, now: Instant) -> Self {
+        ConnectedPeer {
+            connections: LinearMap::new(),
+            inbound,
+            since: now,
+            latest: now,
+            recalls: false,
+            is_relay: false,
+            circuit_limit: None,
+            dialled: None,
+            is_wanted: false,
+            rtt: None,
+            agent: None,
+        }
+    }
+
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &Multiaddr> {
+        self.connections.values().map(|connection| &connection.addr)
+    }
+
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.addresses().all(scope::is_circuit)
+    }
+
+    /// Whether one of its connections leads through no relay.
+    pub(crate) fn is_direct(&self, id: ConnectionId) -> bool {
+        self.connections.get(&id).is_some_and(|connection| !scope::is_circuit(&connection.addr))
+    }
+
+    /// Whether it need not answer pings: a browser stops the scripts of a hidden page. The transport still detects a dead
+    /// link, and a second connection shows that the page is awake.
+    pub(crate) fn may_sleep(&self) -> bool {
+        features::HAS_BROWSERS
+            && self.inbound
+            && self.connections.len() == 1
+            && self.addresses().all(is_for_browsers)
+    }
+
+    /// Whether each connection works, as far as that is known.
+    pub(crate) fn is_checked(&self) -> bool {
+        self.connections.values().all(|connection| connection.is_alive)
+    }
+
+    /// Two working connections that lead to different runs of the peer's program: two nodes have its key.
+    pub(crate) fn two_programs(&self) -> Option<[(ConnectionId, &Multiaddr); 2]> {
+        let alive = self.connections.iter().filter(|(_, connection)| connection.is_alive);
+        let mut known =
+            alive.filter_map(|(id, connection)| Some((connection.boot_id?, *id, &connection.addr)));
+        let (first, id, addr) = known.next()?;
+        let (_, other, other_addr) = known.find(|(boot_id, ..)| *boot_id != first)?;
+        Some([(id, addr), (other, other_addr)])
+    }
+
+    /// The connection that [`Self::surplus`] would keep, of those over which the peer has identified itself.
+    pub(crate) fn best(&self) -> Option<ConnectionId> {
+        let usable = self.connections.iter().filter(|(_, connection)| connection.is_identified);
+        usable.min_by_key(|(id, connection)| (rank(&connection.addr), Reverse(**id))).map(|(id, _)| *id)
+    }
+
+    /// All connections but the best: direct ones go before those through relays, QUIC before TCP (one lost packet holds
+    /// up one stream, and the connection survives a change of address), and a younger one before an older, which may have
+    /// died unnoticed. If two nodes have the peer's key, each keeps one: it would connect again at once.
+    pub(crate) fn surplus(&self) -> Vec<ConnectionId> {
+        let ranked = |(id, connection): (&ConnectionId, &Connection)| {
+            (rank(&connection.addr), Reverse(*id), connection.boot_id)
+        };
+        let mut ranked: Vec<_> = self.connections.iter().map(ranked).collect();
+        ranked.sort();
+        let mut kept: Vec<Option<u32>> = Vec::new();
+        ranked.retain(|(.., boot_id)| {
+            let is_same = |other: &Option<u32>| other.is_none() || boot_id.is_none() || other == boot_id;
+            let is_surplus = kept.iter().any(is_same);
+            if !is_surplus {
+                kept.push(*boot_id);
+            }
+            is_surplus
+        });
+        ranked.into_iter().map(|(_, Reverse(id), _)| id).collect()
+    }
+}
+
+/// The better path is the lesser one.
+fn rank(addr: &Multiaddr) -> (bool, bool) {
+    (scope::is_circuit(addr), !scope::is_quic(addr))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const QUIC: &str = "/ip4/203.0.113.1/udp/1/quic-v1";
+    const TCP: &str = "/ip4/203.0.113.1/tcp/1";
+
+    /// A peer with connections at these addresses, the oldest first: the run of its program, and whether each works.
+    fn peer(connections: &[(&str, Option<u32>, bool)]) -> ConnectedPeer {
+        let mut peer = ConnectedPeer::new(false, Instant::now());
+        for (id, (addr, boot_id, is_alive)) in connections.iter().enumerate() {
+            let addr = addr.parse().expect("valid");
+            let (boot_id, is_alive) = (*boot_id, *is_alive);
+            let connection = Connection { addr, boot_id, is_identified: true, is_alive, is_closing: false };
+            assert!(peer.connections.insert(ConnectionId::new_unchecked(id), connection).is_ok());
+        }
+        peer
+    }
+
+    #[test]
+    fn the_best_connection_is_kept_once_all_are_checked() {
+        let both = peer(&[(QUIC, Some(1), true), (TCP, Some(1), true), (TCP, None, true)]);
+        assert_eq!(both.surplus(), [2, 1].map(ConnectionId::new_unchecked));
+        assert!(both.is_checked());
+        assert!(
+            !peer(&[(QUIC, Some(1), false), (TCP, Some(1), true)]).is_checked(),
+            "the better one may be dead"
+        );
+    }
+
+    #[test]
+    fn two_nodes_with_one_key_keep_a_connection_each() {
+        let two = peer(&[(TCP, Some(1), true), (TCP, Some(2), true), (TCP, Some(2), true)]);
+        assert_eq!(two.surplus(), [ConnectionId::new_unchecked(1)]);
+        assert!(two.two_programs().is_some());
+        assert!(
+            peer(&[(TCP, Some(1), false), (TCP, Some(2), true)]).two_programs().is_none(),
+            "it has restarted"
+        );
+        assert!(peer(&[(TCP, Some(1), true), (QUIC, None, true)]).two_programs().is_none());
+    }
+
+    #[test]
+    fn the_number_of_a_run_is_in_the_agent_version() {
+        assert_eq!(boot_id("warren/0.1.0 0000002a"), Some(42));
+        assert_eq!([boot_id("warren/0.1.0"), boot_id("other/1 0000002a")], [None; 2]);
+    }
+}

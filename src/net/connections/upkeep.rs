@@ -1,0 +1,258 @@
+//! What each connection does by itself: libp2p's [identify] and [ping].
+//!
+//! - A peer is asked who it is at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is told of a change in this
+//!   node's protocols or in the addresses at which it listens.
+//! - Peers learn only the best addresses of this node: rust-libp2p does not read a message that is longer than
+//!   [`limits::IDENTIFY_BYTES`], and then knows neither its protocols nor its addresses.
+//! - A browser is pinged only at first, since a hidden page does not answer.
+//!
+//! [identify]: https://github.com/libp2p/specs/blob/master/identify/README.md
+//! [ping]: https://github.com/libp2p/specs/blob/master/ping/ping.md
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+mod handler;
+mod info;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use libp2p::{
+    Multiaddr, PeerId,
+    core::{Endpoint, transport::PortUse},
+    identity::PublicKey,
+    multiaddr::Protocol,
+    ping::Failure,
+    swarm::{ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, NotifyHandler, ToSwarm},
+};
+
+use self::handler::{Handler, Push};
+pub(super) use self::handler::{PING, ping};
+use super::browsers::BrowserAddresses;
+use crate::{
+    base::{features, limits, mutex::Mutex},
+    net::{
+        Introduction, is_for_browsers, own_addresses::OwnAddresses, protocols::preferred::Preferred,
+        scope::Networks, transport::handshakes::Handshakes,
+    },
+};
+
+pub(crate) struct Behaviour {
+    own: OwnAddresses,
+    pub(crate) browsers: BrowserAddresses,
+    /// The fields of this node's message that never change.
+    name: Vec<u8>,
+    shared: Shared,
+    connections: Preferred,
+    handshakes: Handshakes,
+    events: VecDeque<Event>,
+    /// Addresses that peers may reach this node at, to tell the swarm.
+    candidates: Vec<Multiaddr>,
+    /// The peers that are yet to be told of new addresses.
+    uninformed: Vec<PeerId>,
+}
+
+/// What happened on a connection.
+#[derive(Debug)]
+pub(crate) struct Event {
+    pub(crate) peer: PeerId,
+    pub(crate) connection: ConnectionId,
+    pub(crate) news: News,
+}
+
+#[derive(Debug)]
+pub(crate) enum News {
+    Identified(Introduction),
+    /// With the round-trip time. The first of several failures in a row is left out.
+    Pinged(Result<Duration, Failure>),
+    /// The peer sees this node at another address. The swarm learns that as candidates for an external address.
+    Observed(Multiaddr),
+}
+
+/// What the connections need of the behaviour.
+type Shared = Arc<Mutex<Facts>>;
+
+#[derive(Default)]
+struct Facts {
+    /// The fields of this node's message that are the same on each connection.
+    message: Vec<u8>,
+    /// They decide which of a peer's addresses come first.
+    networks: Networks,
+}
+
+impl Behaviour {
+    pub(crate) fn new(key: &PublicKey, agent: &str, handshakes: Handshakes) -> Self {
+        let mut behaviour = Behaviour {
+            own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
+            browsers: BrowserAddresses::default(),
+            name: info::name(key, agent),
+            shared: Shared::default(),
+            connections: Preferred::default(),
+            handshakes,
+            events: VecDeque::new(),
+            candidates: Vec::new(),
+            uninformed: Vec::new(),
+        };
+        behaviour.on_addresses(false);
+        behaviour
+    }
+
+    /// The networks of this machine.
+    pub(crate) fn set_networks(&mut self, networks: Networks) {
+        self.shared.lock().networks = networks;
+    }
+
+    /// `suffix`: what follows `/quic-v1` in this node's addresses of WebTransport. Peers learn of a change at once.
+    pub(crate) fn set_webtransport(&mut self, suffix: Option<Multiaddr>) {
+        if self.browsers.webtransport != suffix {
+            self.browsers.webtransport = suffix;
+            self.on_addresses(false);
+        }
+    }
+
+    /// This node's addresses may have changed. `has_moved`: so have those at which it listens.
+    fn on_addresses(&mut self, mut has_moved: bool) {
+        if features::HAS_BROWSERS {
+            self.browsers.update(&self.own, &mut |_| has_moved = true);
+        }
+        let mut message = self.name.clone();
+        self.own.iter().chain(&self.browsers.own).for_each(|addr| info::add_address(&mut message, addr));
+        self.shared.lock().message = message;
+        if has_moved {
+            self.uninformed = self.connections.peers().copied().collect();
+        }
+    }
+
+    /// A peer sees this node at an address. If its port is none at which this node listens, then either a NAT or a dial
+    /// has chosen it, and the candidates have the listeners' ports.
+    fn on_observed(&mut self, observed: Multiaddr) {
+        let listeners = || self.own.listeners().chain(&self.browsers.own);
+        let mut candidates = Vec::new();
+        if port(&observed).is_some() && listeners().any(|listener| port(listener) == port(&observed)) {
+            if self.own.is_external(&observed) {
+                return;
+            }
+        } else if let Some(kind) = is_tcp(&observed) {
+            for listener in listeners().filter(|listener| is_tcp(listener) == Some(kind)) {
+                let candidate = listener.replace(0, |_| observed.iter().next());
+                candidates.extend(candidate.filter(|candidate| !candidates.contains(candidate)));
+            }
+        }
+        if candidates.is_empty() {
+            candidates.push(observed);
+        }
+        // NAT traversal works with the addresses of TCP and QUIC.
+        candidates.retain(|candidate| !is_for_browsers(candidate));
+        self.candidates.append(&mut candidates);
+    }
+}
+
+fn port(addr: &Multiaddr) -> Option<(bool, u16)> {
+    addr.iter().find_map(|part| match part {
+        Protocol::Tcp(port) => Some((true, port)),
+        Protocol::Udp(port) => Some((false, port)),
+        _ => None,
+    })
+}
+
+/// Whether an address begins as one of TCP, or is one of QUIC. `None`: neither.
+fn is_tcp(addr: &Multiaddr) -> Option<bool> {
+    let mut parts = addr.iter().skip(1);
+    match parts.next()? {
+        Protocol::Tcp(_) => Some(true),
+        Protocol::Udp(_) if matches!(parts.next()?, Protocol::QuicV1) => {
+            parts.all(|part| matches!(part, Protocol::P2p(_))).then_some(false)
+        }
+        _ => None,
+    }
+}
+
+impl NetworkBehaviour for Behaviour {
+    type ConnectionHandler = Handler;
+    type ToSwarm = Event;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: PeerId,
+        _: &Multiaddr,
+        remote: &Multiaddr,
+    ) -> Result<Handler, ConnectionDenied> {
+        let is_browser = features::HAS_BROWSERS && self.handshakes.is_browser(remote);
+        let interval = if is_browser { limits::BROWSER_PING_INTERVAL } else { limits::PING_INTERVAL };
+        Ok(Handler::new(self.shared.clone(), peer, remote.clone(), interval))
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: PeerId,
+        addr: &Multiaddr,
+        _: Endpoint,
+        _: PortUse,
+    ) -> Result<Handler, ConnectionDenied> {
+        let mut remote = addr.clone();
+        if matches!(remote.iter().last(), Some(Protocol::P2p(_))) {
+            remote.pop();
+        }
+        Ok(Handler::new(self.shared.clone(), peer, remote, limits::PING_INTERVAL))
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        self.connections.on_swarm_event(&event);
+        match event {
+            FromSwarm::ConnectionClosed(closed)
+                if features::HAS_BROWSERS && closed.remaining_established == 0 =>
+            {
+                self.browsers.forget(&closed.peer_id);
+            }
+            FromSwarm::NewListenAddr(_)
+            | FromSwarm::ExpiredListenAddr(_)
+            | FromSwarm::ExternalAddrConfirmed(_)
+            | FromSwarm::ExternalAddrExpired(_) => {
+                let (was_complete, mut has_moved) = (self.own.is_complete(), false);
+                self.own.on_swarm_event(event, |told| {
+                    has_moved |=
+                        matches!(told, FromSwarm::NewListenAddr(_) | FromSwarm::ExpiredListenAddr(_));
+                });
+                self.on_addresses(has_moved);
+                if was_complete && !self.own.is_complete() {
+                    let count = self.own.iter().count();
+                    log::info!("this node has many addresses: peers learn the {count} best of them");
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, news: News) {
+        match news {
+            News::Observed(addr) => return self.on_observed(addr),
+            News::Identified(_) => self.connections.on_identified(&peer, connection),
+            News::Pinged(_) => {}
+        }
+        self.events.push_back(Event { peer, connection, news });
+    }
+
+    fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<Event, Push>> {
+        if let Some(event) = self.events.pop_front() {
+            return Poll::Ready(ToSwarm::GenerateEvent(event));
+        }
+        if let Some(addr) = self.candidates.pop() {
+            return Poll::Ready(ToSwarm::NewExternalAddrCandidate(addr));
+        }
+        while let Some(peer_id) = self.uninformed.pop() {
+            if let Some(id) = self.connections.get(&peer_id) {
+                let handler = NotifyHandler::One(id);
+                return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: Push });
+            }
+        }
+        Poll::Pending
+    }
+}

@@ -1,0 +1,12 @@
+//! Peer discovery: mDNS, the DHTs, and the addresses that peers report.
+
+pub(crate) mod hearsay;
+pub(crate) mod kademlia;
+#[cfg(feature = "mainline")]
+pub(crate) mod mainline;
+#[cfg(feature = "mdns")]
+pub(crate) mod mdns;
+
+#[cfg(all(feature = "mainline", any(test, feature = "fuzzing")))]
+#[doc(hidden)]
+pub use self::mainline::fuzzing::answers as mainline_answers;

@@ -1,0 +1,169 @@
+//! The core of the client: passes work and answers to the [`Search`] of their slot. Pure.
+
+use std::{collections::VecDeque, net::SocketAddr, time::Instant};
+
+use libp2p::identity::Keypair;
+
+use super::{
+    Event, Seen, Slot,
+    contacts::{Contacts, Send},
+    krpc::Answer,
+    node_id::{self, Id},
+    search::{Search, Stage},
+    votes::Votes,
+};
+use crate::base::limits;
+
+pub(super) struct Client {
+    pub(super) contacts: Contacts,
+    /// The caller takes them after each step.
+    pub(super) events: VecDeque<Event>,
+    /// Names of hosts are being resolved, so a lookup without nodes waits.
+    pub(super) expects_hosts: bool,
+    /// In the order in which their latest work was asked for.
+    searches: Vec<Search>,
+    /// Of IPv4 and IPv6.
+    votes: [Votes; 2],
+    /// Since when there has been work, and no answer.
+    unanswered: Option<Instant>,
+}
+
+impl Client {
+    /// `secret`: random bytes.
+    pub(super) fn new(secret: Id) -> Self {
+        Client {
+            contacts: Contacts::new(secret),
+            events: VecDeque::new(),
+            expects_hosts: false,
+            searches: Vec::new(),
+            votes: Default::default(),
+            unanswered: None,
+        }
+    }
+
+    pub(super) fn add_hosts(&mut self, addrs: &[SocketAddr]) {
+        let hosts = &mut self.contacts.hosts;
+        for addr in addrs {
+            hosts.retain(|other| other != addr);
+            if hosts.len() == limits::MAINLINE_HOSTS {
+                hosts.remove(0);
+            }
+            hosts.push(*addr);
+            self.searches.iter_mut().for_each(|search| search.add(None, *addr, usize::MAX));
+        }
+    }
+
+    pub(super) fn get(&mut self, slot: &Slot, now: Instant) {
+        match self.search(slot, now) {
+            Some(search) => search.get(now),
+            None => self.events.push_back(Event::Done { nodes: 0 }),
+        }
+    }
+
+    pub(super) fn put(&mut self, signer: &Keypair, salt: &[u8], value: &[u8], now: Instant) {
+        let slot = Slot::of(signer, salt);
+        match self.search(&slot, now) {
+            Some(search) => search.put(signer, value),
+            None => self.events.push_back(Event::Done { nodes: 0 }),
+        }
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.searches.clear();
+        self.events.clear();
+        self.contacts.stop();
+        (self.votes, self.unanswered) = Default::default();
+    }
+
+    pub(super) fn seen(&self, is_ipv6: bool) -> Option<Seen> {
+        self.votes[usize::from(is_ipv6)].seen
+    }
+
+    pub(super) fn is_silent(&self, now: Instant) -> bool {
+        self.unanswered.is_some_and(|since| now >= since + limits::MAINLINE_SILENCE)
+    }
+
+    /// Returns whether it is the answer to a query. Anything else changes nothing.
+    pub(super) fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> bool {
+        let Some(answer) = Answer::parse(bytes) else { return false };
+        let Some(query) = self.contacts.pending(answer.transaction, from) else { return false };
+        if let Some(search) = self.searches.iter_mut().find(|search| search.target == query.target) {
+            if answer.item.is_some_and(|item| !search.on_item(item, &mut self.events)) {
+                return false;
+            }
+            search.on_answer(&answer, &self.contacts);
+        }
+        if self.is_silent(now) {
+            self.contacts.forgive();
+        }
+        self.unanswered = None;
+        self.contacts.on_answer(&query, answer.id, bytes.len(), now);
+        // One answer of a host starts all lookups.
+        let is_host = self.contacts.hosts.contains(&from);
+        for (id, addr) in answer.nodes {
+            if self.contacts.is_usable(addr) && node_id::marked(id) != id {
+                for search in
+                    self.searches.iter_mut().filter(|search| is_host || search.target == query.target)
+                {
+                    search.add(Some(id), addr, limits::MAINLINE_CANDIDATES);
+                }
+            }
+        }
+        let family = usize::from(from.is_ipv6());
+        if let Some(seen) = answer.seen
+            && seen.is_ipv6() == from.is_ipv6()
+            && self.contacts.is_usable(seen)
+            && self.votes[family].add(self.contacts.machine(from.ip()), seen, now)
+        {
+            self.contacts.own[family] = Some(seen.ip());
+            self.events.push_back(Event::Seen);
+        }
+        true
+    }
+
+    /// Sends what is due, and ends what is done. Returns when to call it again, unless something happens before.
+    pub(super) fn step(&mut self, now: Instant, send: Send<'_>) -> Option<Instant> {
+        let lost = self.contacts.expire(now);
+        let mut lookups = self.searches.iter().filter(|search| search.stage == Stage::Lookup).count();
+        let mut is_busy = false;
+        for search in &mut self.searches {
+            // This ends, because a search has few stages and tries.
+            loop {
+                if search.stage == Stage::Queued && lookups < limits::MAINLINE_LOOKUPS {
+                    lookups += 1;
+                    search.look_up(&self.contacts, now);
+                }
+                if !search.step(&mut self.contacts, self.expects_hosts, now, send) {
+                    break;
+                }
+                lookups -= usize::from(search.stage == Stage::Lookup);
+                search.advance(&mut self.events, now);
+            }
+            is_busy |= search.stage != Stage::Idle;
+        }
+        if is_busy { Some(now + limits::MAINLINE_TICK) } else { lost }
+    }
+
+    /// The search for new work. `None`: there is too much.
+    fn search(&mut self, slot: &Slot, now: Instant) -> Option<&mut Search> {
+        let target = slot.target();
+        let search = match self.searches.iter().position(|search| search.target == target) {
+            Some(at) if self.searches[at].stage != Stage::Idle => return Some(&mut self.searches[at]),
+            Some(at) => self.searches.remove(at),
+            None => Search::new(slot.clone(), now),
+        };
+        // Work that waits does not displace what is remembered.
+        let mut idle = self.searches.iter().filter(|search| search.stage == Stage::Idle).count();
+        self.searches.retain(|search| {
+            let is_dropped = search.stage == Stage::Idle && idle >= limits::MAINLINE_SLOTS;
+            idle -= usize::from(is_dropped);
+            !is_dropped
+        });
+        if self.searches.len() - idle >= limits::MAINLINE_BUSY_SLOTS {
+            return None;
+        }
+        self.unanswered.get_or_insert(now);
+        self.searches.push(search);
+        self.searches.last_mut()
+    }
+}

@@ -1,0 +1,105 @@
+//! The IDs of messages that were received, so that each is handled once.
+
+use std::{
+    collections::{HashSet, VecDeque},
+    time::Instant,
+};
+
+use crate::base::limits;
+
+/// Two sets that take turns: IDs enter the first one, and when it is full or old, the second one is forgotten and the
+/// first one takes its place. So memory has a limit, and nothing is sorted by age.
+pub(super) struct Seen {
+    recent: HashSet<u64>,
+    older: HashSet<u64>,
+    /// When `recent` was empty.
+    since: Instant,
+}
+
+impl Seen {
+    pub(super) fn new(now: Instant) -> Self {
+        Seen { recent: HashSet::new(), older: HashSet::new(), since: now }
+    }
+
+    /// Remembers an ID. Returns whether it is new.
+    pub(super) fn insert(&mut self, id: u64, now: Instant) -> bool {
+        if self.contains(id) {
+            return false;
+        }
+        if self.recent.len() >= limits::SEEN_IDS || now >= self.since + limits::SEEN_TIME {
+            self.older = std::mem::take(&mut self.recent);
+            self.since = now;
+        }
+        self.recent.insert(id)
+    }
+
+    pub(super) fn remove(&mut self, id: u64) {
+        self.recent.remove(&id);
+        self.older.remove(&id);
+    }
+
+    pub(super) fn contains(&self, id: u64) -> bool {
+        self.recent.contains(&id) || self.older.contains(&id)
+    }
+}
+
+/// The latest few of many IDs.
+#[derive(Default)]
+pub(super) struct Latest(VecDeque<u64>);
+
+impl Latest {
+    /// Remembers an ID. Returns whether it is new.
+    pub(super) fn insert(&mut self, id: u64) -> bool {
+        if self.contains(id) {
+            return false;
+        }
+        if self.0.len() >= limits::PEER_IDS {
+            self.0.pop_front();
+        }
+        self.0.push_back(id);
+        true
+    }
+
+    pub(super) fn contains(&self, id: u64) -> bool {
+        self.0.contains(&id)
+    }
+
+    /// Returns whether the ID was there.
+    pub(super) fn remove(&mut self, id: u64) -> bool {
+        let at = self.0.iter().position(|other| *other == id);
+        at.and_then(|at| self.0.remove(at)).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn an_id_is_new_once_within_the_time() {
+        let start = Instant::now();
+        let mut seen = Seen::new(start);
+        assert!(seen.insert(1, start) && !seen.insert(1, start));
+        let later = start + limits::SEEN_TIME;
+        assert!(seen.insert(2, later) && !seen.insert(1, later), "the older set still has it");
+        assert!(seen.insert(3, later + limits::SEEN_TIME));
+        assert!(seen.insert(1, later + limits::SEEN_TIME + Duration::from_millis(1)), "forgotten by now");
+    }
+
+    #[test]
+    fn memory_has_a_limit() {
+        let now = Instant::now();
+        let (mut seen, mut latest) = (Seen::new(now), Latest::default());
+        for id in 0..5 * limits::SEEN_IDS as u64 {
+            assert!(seen.insert(id, now) && latest.insert(id));
+            assert!(seen.recent.len() + seen.older.len() <= 2 * limits::SEEN_IDS);
+            assert!(latest.0.len() <= limits::PEER_IDS);
+        }
+        assert!(
+            !seen.insert(4 * limits::SEEN_IDS as u64, now),
+            "the latest ones are remembered in a flood, too"
+        );
+    }
+}

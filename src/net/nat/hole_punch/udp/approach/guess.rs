@@ -1,0 +1,57 @@
+//! Port guessing by two peers that begin seconds apart, in either order.
+//!
+//! The peer with random ports sends openers from its sockets, and real probes in later rounds. The other one probes in
+//! two rounds, each time other ports. Whichever of them sends second finds the mappings of the first.
+
+use std::time::Instant;
+
+use futures::FutureExt;
+use smol::future;
+
+use super::Approach;
+use crate::{
+    base::{limits, timeout::timeout},
+    net::nat::hole_punch::udp::{Error, Part, Plan, Punched, UdpPunch, open, plan::plan, probe},
+};
+
+impl UdpPunch {
+    /// Begins a guess, if there is a plan and the budgets allow it now. It ends when the result is dropped.
+    pub(super) fn guess(
+        &mut self,
+        approach: &Approach,
+        hops: u8,
+        now: Instant,
+    ) -> Option<async_channel::Sender<()>> {
+        let (peer, token, own, other) = (approach.peer, approach.token, approach.own?, approach.other?);
+        let draw = move || plan(own, other, fastrand::u64(..));
+        let Plan { kind, part } = draw().filter(|plan| !matches!(plan.part, Part::Search { .. }))?;
+        let datagrams = self.take_datagrams(peer, now)?;
+        let mappings = match part {
+            Part::Open { sockets, .. } => sockets.min(self.budget.allowance(self.nat, now).other),
+            _ => 0,
+        };
+        let (stop, stopped) = async_channel::bounded::<()>(1);
+        log::debug!("punching a path to {peer}");
+        self.protocol.spawn(async move {
+            let guess = async {
+                if let Part::Open { to, .. } = part {
+                    return open(mappings, to, token, Some((hops, limits::GUESS_ROUND))).await;
+                }
+                // What an earlier guess has left may have the same token.
+                while datagrams.recv().now_or_never().flatten().is_some() {}
+                for patience in [limits::GUESS_ROUND, limits::GUESS_PATIENCE] {
+                    if let Some(Plan { part: Part::Probe { ip, ports }, .. }) = draw()
+                        && let Some(path) = timeout(patience, probe(ip, &ports, token, &datagrams)).await
+                    {
+                        return path;
+                    }
+                }
+                Err(Error::Missed)
+            };
+            let stopped = timeout(limits::GUESS_PATIENCE, stopped.recv()).map(|_| Err(Error::Missed));
+            let path = future::or(guess, stopped).await;
+            Punched { peer, kind: Some(kind), path, mappings, searched: None, datagrams }
+        });
+        Some(stop)
+    }
+}

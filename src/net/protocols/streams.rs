@@ -1,0 +1,318 @@
+//! Opens and accepts the streams of protocols that need no connection handler of their own.
+//!
+//! A stream is opened on the [`preferred`](super::preferred) connection of a peer, or on a given one. Inbound streams wait in
+//! [`Slots`] until their subsystem accepts them, so that no peer occupies all of these.
+
+use std::{
+    collections::VecDeque,
+    convert::Infallible,
+    future::{Ready, ready},
+    io,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use futures::{
+    StreamExt,
+    channel::{mpsc, oneshot},
+};
+use libp2p::{
+    InboundUpgrade, Multiaddr, PeerId, Stream, StreamProtocol,
+    core::{Endpoint, UpgradeInfo, transport::PortUse, upgrade::ReadyUpgrade},
+    swarm::{
+        ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, FromSwarm,
+        NetworkBehaviour, NotifyHandler, StreamUpgradeError, SubstreamProtocol, ToSwarm,
+        behaviour::ConnectionClosed,
+        handler::{ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound},
+    },
+};
+
+use super::{
+    place::Place,
+    preferred::Preferred,
+    slots::{Caller, Slots},
+};
+use crate::{
+    base::{flat::FlatSet, limits, mutex::Mutex},
+    net::scope::Networks,
+};
+
+/// Where the result of a request goes.
+type Reply = oneshot::Sender<io::Result<Stream>>;
+
+/// A request for a stream.
+#[derive(Debug)]
+pub(crate) struct OpenStream {
+    name: StreamProtocol,
+    reply: Reply,
+}
+
+/// The connection that a stream is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum StreamTarget {
+    Peer(PeerId),
+    Connection(PeerId, ConnectionId),
+}
+
+/// Requests streams, and offers protocols.
+#[derive(Clone)]
+pub(crate) struct Control {
+    requests: mpsc::Sender<(StreamTarget, OpenStream)>,
+    offers: Offers,
+}
+
+/// The protocols that this node offers, each with its inbound streams that wait.
+type Offers = Arc<Mutex<Offered>>;
+
+#[derive(Default)]
+struct Offered {
+    protocols: Vec<OfferedProtocol>,
+    /// The networks of this machine: peers in them are exempt from shares.
+    networks: Networks,
+    /// Connected peers that the operator named, which are exempt, too.
+    named: FlatSet<PeerId>,
+}
+
+struct OfferedProtocol {
+    name: StreamProtocol,
+    waiting: Slots<Stream>,
+    /// Says that a stream waits.
+    signal: Waker,
+}
+
+impl Offered {
+    fn find(&mut self, name: &StreamProtocol) -> Option<&mut OfferedProtocol> {
+        self.protocols.iter_mut().find(|offer| offer.name == *name)
+    }
+}
+
+impl Control {
+    /// # Errors
+    /// [`io::ErrorKind::NotConnected`]; [`io::ErrorKind::Unsupported`] if the peer does not support the protocol.
+    pub(super) async fn open(mut self, target: StreamTarget, name: StreamProtocol) -> io::Result<Stream> {
+        let (reply, result) = oneshot::channel();
+        // A cloned sender always has room for one more.
+        self.requests.try_send((target, OpenStream { name, reply })).map_err(io::Error::other)?;
+        result.await.unwrap_or(Err(io::ErrorKind::NotConnected.into()))
+    }
+
+    /// Offers a protocol until [`Self::withdraw`]. `signal` is woken when [`Self::accept`] has a stream. `share`: the
+    /// streams of one peer that may wait.
+    pub(super) fn offer(&self, name: StreamProtocol, signal: Waker, share: usize) {
+        self.withdraw(&name);
+        let mut waiting = Slots::new(limits::INBOUND_STREAMS * share / limits::STREAMS_PER_PEER);
+        waiting.share = share;
+        let offer = OfferedProtocol { name, waiting, signal };
+        self.offers.lock().protocols.push(offer);
+    }
+
+    pub(super) fn withdraw(&self, name: &StreamProtocol) {
+        self.offers.lock().protocols.retain(|offer| offer.name != *name);
+    }
+
+    /// The next inbound stream of an offered protocol.
+    pub(super) fn accept(&self, name: &StreamProtocol) -> Option<(Caller, Stream)> {
+        self.offers.lock().find(name)?.waiting.pop()
+    }
+}
+
+/// The part in the swarm.
+pub(crate) struct Behaviour {
+    requests: mpsc::Receiver<(StreamTarget, OpenStream)>,
+    control: Control,
+    connections: Preferred,
+}
+
+impl Default for Behaviour {
+    fn default() -> Self {
+        let (sender, requests) = mpsc::channel(0);
+        let control = Control { requests: sender, offers: Offers::default() };
+        Behaviour { requests, control, connections: Preferred::default() }
+    }
+}
+
+impl Behaviour {
+    pub(crate) fn control(&self) -> Control {
+        self.control.clone()
+    }
+
+    /// A peer identified itself over this connection.
+    pub(crate) fn on_identified(&mut self, peer: &PeerId, connection: ConnectionId) {
+        self.connections.on_identified(peer, connection);
+    }
+
+    /// The operator named this connected peer.
+    pub(crate) fn on_named(&mut self, peer: PeerId) {
+        self.control.offers.lock().named.insert(peer);
+    }
+
+    /// The networks of this machine.
+    pub(crate) fn set_networks(&mut self, networks: Networks) {
+        self.control.offers.lock().networks = networks;
+    }
+
+    fn find(&self, target: StreamTarget) -> Option<(PeerId, ConnectionId)> {
+        match target {
+            StreamTarget::Peer(peer) => Some((peer, self.connections.get(&peer)?)),
+            StreamTarget::Connection(peer, id) => self.connections.has(&peer, id).then_some((peer, id)),
+        }
+    }
+}
+
+impl NetworkBehaviour for Behaviour {
+    type ConnectionHandler = Handler;
+    type ToSwarm = Infallible;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: PeerId,
+        local: &Multiaddr,
+        remote: &Multiaddr,
+    ) -> Result<Handler, ConnectionDenied> {
+        Ok(Handler::new(peer, Place::new(local, remote), self.control.offers.clone()))
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: PeerId,
+        addr: &Multiaddr,
+        _: Endpoint,
+        _: PortUse,
+    ) -> Result<Handler, ConnectionDenied> {
+        Ok(Handler::new(peer, Place::new(addr, addr), self.control.offers.clone()))
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        self.connections.on_swarm_event(&event);
+        if let FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, remaining_established: 0, .. }) = event
+        {
+            self.control.offers.lock().named.remove(&peer_id);
+        }
+    }
+
+    fn on_connection_handler_event(&mut self, _: PeerId, _: ConnectionId, event: Infallible) {
+        match event {}
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Infallible, OpenStream>> {
+        while let Poll::Ready(Some((target, request))) = self.requests.poll_next_unpin(cx) {
+            // Otherwise the request is dropped, which its caller notices.
+            if let Some((peer_id, id)) = self.find(target) {
+                let handler = NotifyHandler::One(id);
+                return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: request });
+            }
+        }
+        Poll::Pending
+    }
+}
+
+/// The part in each connection.
+pub(crate) struct Handler {
+    peer: PeerId,
+    place: Place,
+    offers: Offers,
+    requests: VecDeque<OpenStream>,
+}
+
+impl Handler {
+    fn new(peer: PeerId, place: Place, offers: Offers) -> Self {
+        Handler { peer, place, offers, requests: VecDeque::new() }
+    }
+
+    fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
+        let mut offers = self.offers.lock();
+        let origin = self.place.origin(&offers.networks).filter(|_| !offers.named.contains(&self.peer));
+        let caller = Caller { peer: self.peer, origin };
+        // If the protocol is not offered any more, or its streams are not accepted as fast as they come, the peer notices
+        // that this one is dropped.
+        let Some(offer) = offers.find(name) else { return };
+        match offer.waiting.take(caller, stream, limits::STREAM_PATIENCE, Instant::now()) {
+            Some(_) => offer.signal.wake_by_ref(),
+            None => log::debug!("refused a stream of {name} from {}", self.peer),
+        }
+    }
+}
+
+impl ConnectionHandler for Handler {
+    type FromBehaviour = OpenStream;
+    type ToBehaviour = Infallible;
+    type InboundProtocol = OfferedNames;
+    type OutboundProtocol = ReadyUpgrade<StreamProtocol>;
+    type InboundOpenInfo = ();
+    type OutboundOpenInfo = Reply;
+
+    fn listen_protocol(&self) -> SubstreamProtocol<OfferedNames> {
+        let names = self.offers.lock().protocols.iter().map(|offer| offer.name.clone()).collect();
+        SubstreamProtocol::new(OfferedNames(names), ())
+    }
+
+    fn poll(
+        &mut self,
+        _: &mut Context<'_>,
+    ) -> Poll<ConnectionHandlerEvent<ReadyUpgrade<StreamProtocol>, Reply, Infallible>> {
+        if let Some(OpenStream { name, reply }) = self.requests.pop_front() {
+            let protocol = SubstreamProtocol::new(ReadyUpgrade::new(name), reply);
+            return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
+        }
+        Poll::Pending
+    }
+
+    fn on_behaviour_event(&mut self, request: OpenStream) {
+        if !request.reply.is_canceled() {
+            self.requests.push_back(request);
+        }
+    }
+
+    fn on_connection_event(
+        &mut self,
+        event: ConnectionEvent<OfferedNames, ReadyUpgrade<StreamProtocol>, (), Reply>,
+    ) {
+        match event {
+            ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
+                protocol: (stream, name),
+                ..
+            }) => self.on_inbound(stream, &name),
+            // The caller may not wait any more, here and below.
+            ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound { protocol, info }) => {
+                let _ = info.send(Ok(protocol));
+            }
+            ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
+                let error = match error {
+                    StreamUpgradeError::Timeout => io::ErrorKind::TimedOut.into(),
+                    StreamUpgradeError::NegotiationFailed => {
+                        io::Error::new(io::ErrorKind::Unsupported, "the peer does not support this protocol")
+                    }
+                    StreamUpgradeError::Io(e) => e,
+                    StreamUpgradeError::Apply(e) => match e {},
+                };
+                let _ = info.send(Err(error));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Negotiates one of the offered protocols.
+pub(crate) struct OfferedNames(Vec<StreamProtocol>);
+
+impl UpgradeInfo for OfferedNames {
+    type Info = StreamProtocol;
+    type InfoIter = std::vec::IntoIter<StreamProtocol>;
+
+    fn protocol_info(&self) -> Self::InfoIter {
+        self.0.clone().into_iter()
+    }
+}
+
+impl InboundUpgrade<Stream> for OfferedNames {
+    type Output = (Stream, StreamProtocol);
+    type Error = Infallible;
+    type Future = Ready<Result<Self::Output, Infallible>>;
+
+    fn upgrade_inbound(self, stream: Stream, name: StreamProtocol) -> Self::Future {
+        ready(Ok((stream, name)))
+    }
+}

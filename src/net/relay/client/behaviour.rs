@@ -1,0 +1,503 @@
+//! The part in the swarm's behaviour: connections to relays, and reservations there.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    pin::Pin,
+    task::{Context, Poll, Waker},
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt, channel::mpsc};
+use heapless::LinearMap;
+use libp2p::{
+    Multiaddr, PeerId,
+    core::{
+        Endpoint,
+        transport::{ListenerId, PortUse},
+    },
+    multiaddr::Protocol,
+    swarm::{
+        ConnectionClosed, ConnectionDenied, ConnectionId, DialError, DialFailure, FromSwarm, ListenOpts,
+        ListenerClosed, ListenerError, NetworkBehaviour, NotifyHandler, THandler, THandlerInEvent,
+        THandlerOutEvent, ToSwarm,
+        behaviour::ConnectionEstablished,
+        dial_opts::{DialOpts, PeerCondition},
+    },
+};
+
+use super::{
+    Error, ListenerEvent, Relay, TransportRequest,
+    handler::{Handler, HandlerCommand, HandlerEvent, HopRequest},
+    wire,
+};
+use crate::{
+    base::{delay::Delay, limits, metrics::DialOutcome, task::wake},
+    net::{
+        CircuitLimit,
+        named_hosts::HostError,
+        relay::reservations::{ReservationAction, Reservations},
+        resolved::ResolvedNames,
+        scope,
+    },
+};
+
+/// Makes reservations and circuits at relays. Needs its [`Transport`](super::Transport) in the same swarm.
+pub struct Behaviour {
+    local: PeerId,
+    requests: mpsc::Receiver<TransportRequest>,
+    /// Direct connections by peer. Requests use the first one: that over which the peer last identified itself as a relay, or the
+    /// oldest. Some later ones serve a single purpose.
+    pub(super) connections: HashMap<PeerId, Vec<ConnectionId>>,
+    /// Relays that are being dialled: the dial, and the requests that wait for it. Boxed, since a full table has 4 kB.
+    dialing: Box<LinearMap<PeerId, (ConnectionId, Vec<HopRequest>), { limits::PENDING_OUTBOUND as usize }>>,
+    listeners: LinearMap<ListenerId, RelayListener, { limits::CIRCUIT_LISTENERS }>,
+    reservations: Reservations,
+    resolved: ResolvedNames,
+    /// What each connected relay has last announced.
+    pub(crate) announced: Vec<(PeerId, CircuitLimit)>,
+    actions: VecDeque<Action>,
+    /// Fires when a reservation is to be made or renewed.
+    timer: Delay,
+    waker: Option<Waker>,
+}
+
+type Action = ToSwarm<Event, HandlerCommand>;
+
+/// A listener at a relay, with a reservation or a request for one.
+struct RelayListener {
+    relay: Relay,
+    /// The connection of the reservation, or of the request for it.
+    connection: Option<ConnectionId>,
+    /// The relay made the reservation, over this connection.
+    is_reserved: bool,
+    /// The node's addresses at the relay, once they are published.
+    published: Vec<Multiaddr>,
+    to: mpsc::Sender<ListenerEvent>,
+}
+
+#[derive(Debug)]
+pub enum Event {
+    /// Peers can reach this node through the relay now.
+    Reserved { relay: PeerId, lifetime: Option<Duration> },
+}
+
+impl Behaviour {
+    pub(super) fn new(local: PeerId, requests: mpsc::Receiver<TransportRequest>) -> Self {
+        Behaviour {
+            local,
+            requests,
+            connections: HashMap::new(),
+            dialing: Box::default(),
+            listeners: LinearMap::new(),
+            reservations: Reservations::default(),
+            resolved: ResolvedNames::default(),
+            announced: Vec::new(),
+            actions: VecDeque::new(),
+            timer: Delay::never(),
+            waker: None,
+        }
+    }
+
+    /// For the transport that resolves the names of relays.
+    pub(crate) fn resolved_names(&self) -> ResolvedNames {
+        self.resolved.clone()
+    }
+
+    /// The known relays, and those at which this node has a reservation.
+    pub fn reservations(&self) -> &Reservations {
+        &self.reservations
+    }
+
+    /// The operator names these relays, in place of the earlier ones.
+    pub fn set_named(&mut self, relays: impl IntoIterator<Item = (PeerId, Multiaddr)>) {
+        let closed = self.reservations.set_named(relays, Instant::now());
+        self.actions.extend(closed.into_iter().map(|id| ToSwarm::RemoveListener { id }));
+        wake(&mut self.waker);
+    }
+
+    /// A peer identified itself as a relay over this connection, and can be dialled at `addr`.
+    pub fn on_relay(&mut self, peer: PeerId, connection: ConnectionId, addr: Multiaddr) {
+        if let Some(ids) = self.connections.get_mut(&peer)
+            && let Some(at) = ids.iter().position(|id| *id == connection)
+        {
+            ids[..=at].rotate_right(1);
+        }
+        self.reservations.on_relay_found(peer, addr, Instant::now());
+        wake(&mut self.waker);
+    }
+
+    /// See [`Reservations::set_for_members`].
+    pub(crate) fn set_for_members(&mut self, relay: &PeerId, is_for_members: bool) {
+        self.reservations.set_for_members(relay, is_for_members);
+    }
+
+    /// A dial of this peer has failed, for whatever it was.
+    pub fn on_dial_error(&mut self, peer: &PeerId, cause: &dyn Fn() -> HostError, now: Instant) {
+        self.reservations.on_error(peer, cause, now);
+    }
+
+    /// How many reservations to keep.
+    pub fn want(&mut self, count: usize) {
+        if self.reservations.set_wanted(count) {
+            wake(&mut self.waker);
+        }
+    }
+
+    /// Makes, renews and releases the reservations that are due.
+    fn poll_reservations(&mut self, now: Instant) {
+        while let Some(action) = self.reservations.poll(now) {
+            match action {
+                ReservationAction::Reserve(peer, addr) => {
+                    // If it fails, the swarm reports the error of this listener.
+                    let opts = ListenOpts::new(addr.with(Protocol::P2pCircuit));
+                    self.reservations.on_requested(&peer, opts.listener_id());
+                    self.actions.push_back(ToSwarm::ListenOn { opts });
+                }
+                ReservationAction::Renew(listener) => self.renew(listener),
+                ReservationAction::Close(id) => self.actions.push_back(ToSwarm::RemoveListener { id }),
+            }
+        }
+    }
+
+    pub(super) fn renew(&mut self, listener: ListenerId) {
+        if let Some(entry) = self.listeners.get(&listener) {
+            let relay = entry.relay.clone();
+            self.request(&relay, HopRequest::Reserve(listener));
+        }
+    }
+
+    /// A listener could not start, or has closed.
+    fn listener_closed(&mut self, listener: ListenerId) {
+        self.remove_listener(listener);
+        if let Some((relay, delay)) =
+            self.reservations.on_listener_closed(listener, Instant::now(), fastrand::f64())
+        {
+            // The operator wants to know of a relay that is not there.
+            let is_named = self.reservations.is_named(&relay);
+            let level = if is_named { log::Level::Warn } else { log::Level::Info };
+            let delay = delay.as_secs_f64();
+            log::log!(level, "no reservation at the relay {relay}, next request in {delay:.0} s");
+        }
+    }
+
+    fn request(&mut self, relay: &Relay, request: HopRequest) {
+        let first = self.connections.get(&relay.peer).and_then(|ids| ids.first().copied());
+        let connection = match request {
+            HopRequest::Connect(..) => first,
+            HopRequest::Reserve(listener) => {
+                let Some(entry) = self.listeners.get_mut(&listener) else { return };
+                entry.connection = entry.connection.or(first);
+                entry.connection
+            }
+        };
+        if let Some(connection) = connection {
+            self.notify_handler(relay.peer, connection, HandlerCommand::Request(request));
+        } else if let Some((_, requests)) = self.dialing.get_mut(&relay.peer) {
+            requests.push(request);
+        } else {
+            // Dial even if another dial of this peer is under way, which may take long to fail, or if the peer is
+            // connected through a circuit, over which there are no circuits.
+            let opts = DialOpts::peer_id(relay.peer).addresses(vec![relay.addr.clone()]);
+            let opts = opts.condition(PeerCondition::Always).build();
+            match self.dialing.insert(relay.peer, (opts.connection_id(), vec![request])) {
+                Ok(_) => self.actions.push_back(ToSwarm::Dial { opts }),
+                // The swarm would refuse one more.
+                Err((_, (_, requests))) => self.fail_requests(requests, "too many dials are under way"),
+            }
+        }
+    }
+
+    fn notify_handler(&mut self, peer_id: PeerId, connection: ConnectionId, command: HandlerCommand) {
+        let handler = NotifyHandler::One(connection);
+        self.actions.push_back(ToSwarm::NotifyHandler { peer_id, handler, event: command });
+    }
+
+    /// Sends the same command to all direct connections with a peer.
+    fn notify_handlers(&mut self, peer: PeerId, command: impl Fn() -> HandlerCommand) {
+        for connection in self.connections.get(&peer).cloned().unwrap_or_default() {
+            self.notify_handler(peer, connection, command());
+        }
+    }
+
+    fn on_request(&mut self, request: TransportRequest) {
+        match request {
+            TransportRequest::Dial { relay, peer, reply } => {
+                self.request(&relay, HopRequest::Connect(peer, reply))
+            }
+            // The listener was closed in the meantime, and nothing would remove its entry again.
+            TransportRequest::Listen { to, .. } if to.is_closed() => {}
+            TransportRequest::Listen { listener, relay, to } => {
+                let entry = RelayListener {
+                    relay: relay.clone(),
+                    connection: None,
+                    is_reserved: false,
+                    published: Vec::new(),
+                    to,
+                };
+                // A full table drops the sender, which closes the listener.
+                if self.listeners.insert(listener, entry).is_ok() {
+                    self.request(&relay, HopRequest::Reserve(listener));
+                }
+            }
+        }
+    }
+
+    fn on_handler_event(&mut self, relay: PeerId, connection: ConnectionId, event: HandlerEvent) {
+        if let HandlerEvent::Connected(limit)
+        | HandlerEvent::Circuit { limit, .. }
+        | HandlerEvent::Reservation(_, Ok(wire::ReservationInfo { limit, .. })) = event
+        {
+            self.announced.retain(|(other, _)| *other != relay && self.connections.contains_key(other));
+            self.announced.push((relay, limit));
+        }
+        match event {
+            HandlerEvent::CircuitFailed | HandlerEvent::Connected(_) => {}
+            HandlerEvent::Circuit { peer, stream, .. } => {
+                let at = |entry: &&mut RelayListener| entry.relay.peer == relay && entry.is_reserved;
+                if let Some(entry) = self.listeners.values_mut().find(at) {
+                    let local_addr = entry.relay.circuit();
+                    // A full queue drops the stream, which the peer notices.
+                    let _ = entry.to.try_send(ListenerEvent::Circuit { local_addr, peer, stream });
+                }
+            }
+            HandlerEvent::Reservation(listener, Ok(info)) => {
+                self.on_reserved(relay, connection, listener, info)
+            }
+            HandlerEvent::Reservation(listener, Err(error)) => {
+                let Some(entry) = self.listeners.get_mut(&listener) else { return };
+                if entry.connection != Some(connection) {
+                    return;
+                }
+                if entry.is_reserved {
+                    log::info!("the relay {relay} does not renew the reservation: {error}");
+                    return self.reservations.on_renewal_failed(listener, Instant::now());
+                }
+                let cause = || HostError::new(DialOutcome::Denied, &error);
+                self.reservations.on_error(&relay, &cause, Instant::now());
+                // A cloned sender always has room for one more.
+                let _ = entry.to.clone().try_send(ListenerEvent::Refused(error));
+                self.remove_listener(listener);
+            }
+        }
+    }
+
+    fn on_reserved(
+        &mut self,
+        peer: PeerId,
+        connection: ConnectionId,
+        listener: ListenerId,
+        info: wire::ReservationInfo,
+    ) {
+        let entry = self.listeners.get_mut(&listener).filter(|entry| entry.connection == Some(connection));
+        let Some(entry) = entry else {
+            // The reservation is not needed any more.
+            let is_used = self.listeners.values().any(|entry| entry.connection == Some(connection));
+            if !is_used {
+                self.notify_handler(peer, connection, HandlerCommand::Release);
+            }
+            return;
+        };
+        let is_renewal = std::mem::replace(&mut entry.is_reserved, true);
+        self.notify_handlers(peer, || HandlerCommand::AcceptCircuits);
+        let Some(entry) = self.listeners.get_mut(&listener) else { return };
+        // The name may lead elsewhere at a renewal.
+        let resolved = self.resolved.get(&entry.relay.addr, peer);
+        let wanted = external(&entry.relay, resolved, &info.addrs, self.local);
+        if entry.published.is_empty() {
+            let addrs = addresses(&entry.relay, info.addrs);
+            let _ = entry.to.clone().try_send(ListenerEvent::Reserved(addrs));
+        }
+        if entry.published != wanted {
+            for addr in std::mem::replace(&mut entry.published, wanted) {
+                self.actions.push_back(ToSwarm::ExternalAddrExpired(addr));
+            }
+            for addr in &entry.published {
+                self.actions.push_back(ToSwarm::ExternalAddrConfirmed(addr.clone()));
+            }
+        }
+        let lifetime = info.lifetime;
+        self.reservations.on_accepted(&peer, lifetime, Instant::now());
+        if !is_renewal {
+            log::info!("peers can reach this node through the relay {peer}");
+            self.actions.push_back(ToSwarm::GenerateEvent(Event::Reserved { relay: peer, lifetime }));
+        }
+    }
+
+    /// Removes a listener. It closes when its sender is dropped.
+    fn remove_listener(&mut self, listener: ListenerId) {
+        let Some(entry) = self.listeners.remove(&listener) else { return };
+        for addr in entry.published {
+            self.actions.push_back(ToSwarm::ExternalAddrExpired(addr));
+        }
+        self.notify_handlers(entry.relay.peer, || HandlerCommand::Release);
+    }
+
+    fn on_connected(&mut self, peer: PeerId, connection: ConnectionId) {
+        self.connections.entry(peer).or_default().push(connection);
+        if self.listeners.values().any(|entry| entry.relay.peer == peer && entry.is_reserved) {
+            self.notify_handler(peer, connection, HandlerCommand::AcceptCircuits);
+        }
+        let (_, requests) = self.dialing.remove(&peer).unwrap_or((connection, Vec::new()));
+        for request in requests {
+            if let HopRequest::Reserve(listener) = request
+                && let Some(entry) = self.listeners.get_mut(&listener)
+            {
+                entry.connection = Some(connection);
+            }
+            self.notify_handler(peer, connection, HandlerCommand::Request(request));
+        }
+    }
+
+    /// A reservation is lost with its connection. If there is another connection to the relay, request a new one there.
+    fn on_connection_closed(&mut self, peer: PeerId, connection: ConnectionId) {
+        let Some(ids) = self.connections.get_mut(&peer) else { return };
+        ids.retain(|id| *id != connection);
+        let other = ids.first().copied();
+        if ids.is_empty() {
+            self.connections.remove(&peer);
+        }
+        let found = self.listeners.iter().filter(|(_, entry)| entry.connection == Some(connection));
+        let lost: Vec<ListenerId> = found.map(|(listener, _)| *listener).collect();
+        for listener in lost {
+            let Some(entry) = self.listeners.get_mut(&listener) else { continue };
+            (entry.connection, entry.is_reserved) = (other, false);
+            match other {
+                Some(other) => {
+                    self.notify_handler(peer, other, HandlerCommand::Request(HopRequest::Reserve(listener)))
+                }
+                None => self.remove_listener(listener),
+            }
+        }
+    }
+
+    fn on_dial_failure(&mut self, connection: ConnectionId, why: &DialError) {
+        let found = self.dialing.iter().find(|(_, (dial, _))| *dial == connection);
+        if let Some((_, requests)) = found.map(|(peer, _)| *peer).and_then(|peer| self.dialing.remove(&peer))
+        {
+            self.fail_requests(requests, &why.to_string());
+        }
+    }
+
+    /// The relay cannot be reached: its requests fail.
+    fn fail_requests(&mut self, requests: Vec<HopRequest>, why: &str) {
+        for request in requests {
+            let error = Error::Unreachable(why.into());
+            match request {
+                // The dial may have been cancelled.
+                HopRequest::Connect(_, reply) => drop(reply.send(Err(error))),
+                HopRequest::Reserve(listener) => {
+                    if let Some(entry) = self.listeners.get_mut(&listener) {
+                        let _ = entry.to.try_send(ListenerEvent::Refused(error));
+                    }
+                    self.remove_listener(listener);
+                }
+            }
+        }
+    }
+}
+
+/// The addresses at which peers reach `local` through a relay. Peers dial no name that others report, and a relay behind a NAT
+/// reports no public address, so `resolved` counts, too: unless it is private and would displace a public one.
+fn external(
+    relay: &Relay,
+    resolved: Option<Multiaddr>,
+    reported: &[Multiaddr],
+    local: PeerId,
+) -> Vec<Multiaddr> {
+    let is_public = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
+    let resolved = resolved.filter(|addr| is_public(addr) || !reported.iter().any(is_public));
+    let relays = resolved.into_iter().chain([relay.addr.clone()]);
+    relays.map(|addr| addr.with(Protocol::P2pCircuit).with(Protocol::P2p(local))).collect()
+}
+
+/// The addresses that a relay reports, each as one to listen at; the known address if it reports none.
+pub(super) fn addresses(relay: &Relay, reported: Vec<Multiaddr>) -> Vec<Multiaddr> {
+    let mut addrs: Vec<Multiaddr> = Vec::new();
+    for addr in reported {
+        let Ok(addr) = addr.with_p2p(relay.peer) else { continue };
+        let circuit = addr.with(Protocol::P2pCircuit);
+        if super::parse(&circuit).is_some_and(|parsed| parsed.is_ok()) && !addrs.contains(&circuit) {
+            addrs.push(circuit);
+        }
+    }
+    if addrs.is_empty() {
+        addrs.push(relay.circuit());
+    }
+    addrs
+}
+
+impl NetworkBehaviour for Behaviour {
+    type ConnectionHandler = Handler;
+    type ToSwarm = Event;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        _: ConnectionId,
+        _: PeerId,
+        _: &Multiaddr,
+        _: &Multiaddr,
+    ) -> Result<THandler<Self>, ConnectionDenied> {
+        Ok(Handler::new())
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _: ConnectionId,
+        _: PeerId,
+        _: &Multiaddr,
+        _: Endpoint,
+        _: PortUse,
+    ) -> Result<THandler<Self>, ConnectionDenied> {
+        Ok(Handler::new())
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        match event {
+            FromSwarm::ConnectionEstablished(ConnectionEstablished {
+                peer_id,
+                connection_id,
+                endpoint,
+                ..
+            }) if !endpoint.is_relayed() => self.on_connected(peer_id, connection_id),
+            FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, .. }) => {
+                self.on_connection_closed(peer_id, connection_id);
+            }
+            FromSwarm::DialFailure(DialFailure { connection_id, error, .. }) => {
+                self.on_dial_failure(connection_id, error);
+            }
+            FromSwarm::ListenerClosed(ListenerClosed { listener_id, .. })
+            | FromSwarm::ListenerError(ListenerError { listener_id, .. }) => {
+                self.listener_closed(listener_id);
+            }
+            _ => return,
+        }
+        wake(&mut self.waker);
+    }
+
+    fn on_connection_handler_event(
+        &mut self,
+        peer: PeerId,
+        connection: ConnectionId,
+        event: THandlerOutEvent<Self>,
+    ) {
+        self.on_handler_event(peer, connection, event);
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
+        loop {
+            if let Some(action) = self.actions.pop_front() {
+                return Poll::Ready(action);
+            }
+            if let Poll::Ready(Some(request)) = self.requests.poll_next_unpin(cx) {
+                self.on_request(request);
+                continue;
+            }
+            self.poll_reservations(Instant::now());
+            self.timer.set(self.reservations.next_timeout());
+            if self.actions.is_empty() && Pin::new(&mut self.timer).poll(cx).is_pending() {
+                self.waker = Some(cx.waker().clone());
+                return Poll::Pending;
+            }
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! What the operator of a relay sets.
+
+use std::time::Duration;
+
+use crate::base::limits;
+
+/// Limits on what a relay gives to its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RelayLimits {
+    /// Reservations at once, one per peer.
+    pub reservations: usize,
+    /// Circuits at once.
+    pub circuits: usize,
+    /// Circuits from one peer, and the same number to one peer.
+    pub circuits_per_peer: usize,
+    /// Longest duration of a circuit. [`limits::RELAY_CIRCUIT_MINUTES_MOST`] means no limit.
+    pub circuit_time: Duration,
+    /// Bytes through one circuit in each direction. [`limits::RELAY_CIRCUIT_MIB_MOST`] means no limit.
+    pub circuit_bytes: u64,
+    /// Bytes through the circuits of one network in an hour, after which they are slow.
+    pub network_bytes: u64,
+}
+
+impl Default for RelayLimits {
+    fn default() -> Self {
+        Self {
+            reservations: limits::RELAY_RESERVATIONS as usize,
+            circuits: limits::RELAY_CIRCUITS as usize,
+            circuits_per_peer: limits::RELAY_CIRCUITS_PER_PEER as usize,
+            circuit_time: Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES * 60),
+            circuit_bytes: limits::RELAY_CIRCUIT_MIB << 20,
+            network_bytes: limits::RELAY_NETWORK_MIB << 20,
+        }
+    }
+}
+
+impl RelayLimits {
+    /// Those of a node that relays for the members of its private rooms.
+    pub(crate) const FOR_MEMBERS: Self = Self {
+        reservations: limits::MEMBER_RESERVATIONS,
+        circuits: limits::MEMBER_CIRCUITS,
+        circuits_per_peer: limits::MEMBER_CIRCUITS_PER_PEER,
+        circuit_time: Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES * 60),
+        circuit_bytes: limits::RELAY_CIRCUIT_MIB << 20,
+        // Each peer with a circuit has the standing of a member.
+        network_bytes: (limits::MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
+    };
+
+    /// The duration after which a circuit is cut, if any.
+    pub(crate) fn time_limit(&self) -> Option<Duration> {
+        Some(self.circuit_time).filter(|time| time.as_secs() < limits::RELAY_CIRCUIT_MINUTES_MOST * 60)
+    }
+
+    /// The bytes in one direction after which a circuit is cut, if any.
+    pub(crate) fn byte_limit(&self) -> Option<u64> {
+        Some(self.circuit_bytes).filter(|bytes| *bytes < limits::RELAY_CIRCUIT_MIB_MOST << 20)
+    }
+
+    /// Connections that a relay may have at once: those of any node, one per reservation, and one per circuit.
+    pub fn connections(&self) -> u32 {
+        limits::CONNECTIONS.saturating_add((self.reservations + self.circuits) as u32)
+    }
+}

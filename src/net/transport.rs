@@ -1,0 +1,209 @@
+//! TCP, QUIC and DNS for any libp2p swarm, without tokio.
+//!
+//! These are the transports of a warren node. They run on [`async_io`], and so under smol or any other executor.
+//!
+//! - [`tcp::Transport`] and [`quic::Transport`] take the places of `libp2p-tcp` and `libp2p-quic`.
+//! - [`dns::Transport`] resolves names before another transport dials.
+//! - [`beside`] returns TCP with Noise and yamux, and QUIC, ready for a swarm.
+//!
+//! Depend on the same version of `libp2p` as this crate does. `examples/swarm.rs` is a whole program.
+//!
+//! ```
+//! use futures::StreamExt;
+//! use libp2p::{Swarm, Transport as _, identity::Keypair, ping, swarm};
+//! use warren::transport::{self, TransportSet, dns};
+//!
+//! # smol::block_on(async {
+//! let key = Keypair::generate_ed25519();
+//! let (direct, driver) = transport::beside(&key, TransportSet::All)?;
+//! smol::spawn(driver).detach();
+//! let transport = dns::Transport::new(direct, dns::Config::default()).boxed();
+//! let config = swarm::Config::with_executor(|task| smol::spawn(task).detach());
+//! let mut swarm = Swarm::new(transport, ping::Behaviour::default(), key.public().to_peer_id(), config);
+//! swarm.listen_on("/ip4/127.0.0.1/udp/0/quic-v1".parse()?)?;
+//! println!("{:?}", swarm.select_next_some().await);
+//! # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
+//! ```
+
+#[cfg_attr(not(feature = "dns"), path = "transport/inert/dns.rs")]
+pub mod dns;
+pub(crate) mod egress;
+pub(crate) mod handshakes;
+mod interfaces;
+mod listeners;
+pub(crate) mod nat64;
+pub(crate) mod netlink;
+mod noise;
+#[cfg(feature = "quic")]
+pub mod quic;
+#[cfg(feature = "quic")]
+mod quic_preference;
+pub(crate) mod readiness;
+mod stack;
+pub mod tcp;
+pub(crate) mod traffic;
+mod upgrade;
+mod waiting;
+#[cfg_attr(not(feature = "web"), path = "transport/inert/websocket.rs")]
+pub(crate) mod websocket;
+#[cfg_attr(not(feature = "quic"), path = "transport/inert/with_quic.rs")]
+mod with_quic;
+#[doc(hidden)]
+pub mod yamux;
+
+#[doc(hidden)]
+pub use self::{
+    netlink::local_networks,
+    with_quic::{Datagrams, WebTransport},
+};
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use libp2p::{
+    PeerId, Transport as _,
+    core::{
+        muxing::{StreamMuxerBox, SubstreamBox},
+        transport::Boxed,
+    },
+    identity::Keypair,
+};
+
+pub(crate) use self::with_quic::{Carrier, Carriers, Chain, Route, ServerConfig};
+use self::{
+    handshakes::Handshakes,
+    stack::{Making, Stack},
+};
+use crate::{
+    base::{features, limits, rate_limit::Rate},
+    net::{relay::client as circuit, unread::Budget},
+};
+
+/// A transport that is ready for a swarm: every connection is authenticated and multiplexed.
+pub type Authenticated = Boxed<(PeerId, StreamMuxerBox)>;
+
+/// Any byte stream, such as one without security. It is boxed, and by the type of the swarm's streams, so that what reads
+/// and writes it is in the program once.
+pub(crate) type Unsecured = SubstreamBox;
+
+/// Streams that a peer opens on one connection.
+const STREAM_PACE: Rate = Rate { burst: limits::STREAM_BURST, interval: limits::STREAM_INTERVAL };
+
+/// The transports to use, of those that this build has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TransportSet {
+    /// All; dials prefer QUIC.
+    #[default]
+    All,
+    Tcp,
+    Quic,
+}
+
+impl TransportSet {
+    pub fn has_tcp(self) -> bool {
+        matches!(self, TransportSet::All | TransportSet::Tcp)
+    }
+
+    pub fn has_quic(self) -> bool {
+        features::QUIC.is_built && self != TransportSet::Tcp
+    }
+}
+
+/// Why no transport could be built.
+#[derive(Debug, thiserror::Error)]
+pub enum BuildError {
+    #[error("cannot prepare Noise: this node's key does not sign, or the system has no random numbers")]
+    Noise(libp2p::noise::Error),
+    #[error(transparent)]
+    Quic(#[from] with_quic::Error),
+}
+
+impl From<libp2p::noise::Error> for BuildError {
+    fn from(error: libp2p::noise::Error) -> Self {
+        BuildError::Noise(error)
+    }
+}
+
+/// A transport, and what has to run beside it.
+#[doc(hidden)]
+pub struct Built {
+    pub transport: Authenticated,
+    /// Sends and receives for QUIC; has to run as a task beside the swarm.
+    pub driver: BoxFuture<'static, ()>,
+    /// The relay client's behaviour, which belongs into the swarm's. Without it there are no circuits.
+    pub circuits: circuit::Behaviour,
+    /// What the sockets of QUIC receive beside QUIC, if there are any.
+    pub side: Option<Side>,
+    /// For admission.
+    pub(crate) handshakes: Handshakes,
+    pub(crate) traffic: traffic::Traffic,
+    /// Limits the bytes that this node has not read.
+    pub(crate) budget: Arc<Budget>,
+}
+
+/// What else the sockets of QUIC serve: the datagrams of STUN and of UDP hole punching, and WebTransport.
+#[doc(hidden)]
+pub struct Side {
+    stun: Datagrams,
+    punch: Datagrams,
+    pub webtransport: Option<Arc<WebTransport>>,
+}
+
+impl Side {
+    /// The sockets, for a protocol that registers for its datagrams later.
+    pub(crate) fn sockets(&self) -> Datagrams {
+        self.stun.clone()
+    }
+
+    /// For the datagrams of forwarded UDP ports.
+    pub(crate) fn carriers(&self) -> Arc<Carriers> {
+        self.stun.carriers()
+    }
+
+    pub fn split(side: Option<Side>) -> (Option<Datagrams>, Option<Datagrams>) {
+        side.map(|side| (side.stun, side.punch)).unzip()
+    }
+}
+
+/// TCP with Noise XX and yamux, QUIC, and circuits through relays. Names are resolved before dialling where this build
+/// can do that.
+#[doc(hidden)]
+pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
+    let (relayed, circuits) = circuit::new(key.public().to_peer_id());
+    let (mut stack, driver, side) = stack(key, transports, Some(relayed), limits::UNREAD_BYTES)?;
+    let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
+    let (handshakes, budget) = (stack.handshakes.clone(), Arc::clone(&stack.budget));
+    let transport = with_quic::prefer(dns::Transport::system(stack, circuits.resolved_names())).boxed();
+    Ok(Built { transport, driver, circuits, side, handshakes, traffic, budget })
+}
+
+/// Direct connections by TCP and QUIC for any swarm, or for dials beside that of a node, and a driver that has to run until the transport is
+/// dropped. A dial with [`PortUse::New`](libp2p::core::transport::PortUse::New) comes from a port of its own. Names are
+/// not resolved.
+pub fn beside(
+    key: &Keypair,
+    transports: TransportSet,
+) -> Result<(Authenticated, BoxFuture<'static, ()>), BuildError> {
+    stack(key, transports, None, limits::UNREAD_BYTES_BESIDE)
+        .map(|(stack, driver, _)| (stack.boxed(), driver))
+}
+
+/// QUIC, circuits and TCP, in that order. `unread`: the bytes that their connections may hold together.
+fn stack(
+    key: &Keypair,
+    transports: TransportSet,
+    relayed: Option<circuit::Transport>,
+    unread: usize,
+) -> Result<(Stack, BoxFuture<'static, ()>, Option<Side>), BuildError> {
+    let mut stack = Stack::new(noise::Config::new(key)?, Budget::new(unread));
+    let (driver, side) = with_quic::add(&mut stack, key, transports)?;
+    if let Some(relayed) = relayed {
+        stack.add(relayed, Making::stream);
+    }
+    if transports.has_tcp() {
+        let mut tcp = tcp::Transport::new(tcp::Config::default());
+        tcp.set_handshakes(stack.handshakes.clone());
+        websocket::add(&mut stack, tcp);
+    }
+    Ok((stack, driver, side))
+}

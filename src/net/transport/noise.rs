@@ -1,0 +1,80 @@
+//! Secures a byte stream with libp2p's Noise. Whether the authenticated peer is the one that was dialled is for the swarm
+//! to decide.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    io,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures::{AsyncRead, AsyncWrite};
+pub(super) use libp2p::noise::Config;
+use libp2p::{
+    PeerId,
+    core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade},
+    noise::Error,
+};
+
+use super::Unsecured;
+use crate::base::limits;
+
+pub(super) const PROTOCOL: &str = "/noise";
+
+/// Authenticates the peer, and returns it with the encrypted stream.
+///
+/// # Errors
+/// [`io::ErrorKind::InvalidData`] if the peer does not follow the protocol or prove its key; otherwise those of `io`.
+pub(super) async fn secure(
+    io: Unsecured,
+    config: &Config,
+    is_initiator: bool,
+) -> io::Result<(PeerId, Unsecured)> {
+    let io = Yielding { io, reads: 0 };
+    let handshake = match is_initiator {
+        true => config.clone().upgrade_outbound(io, PROTOCOL),
+        false => config.clone().upgrade_inbound(io, PROTOCOL),
+    };
+    match handshake.await {
+        Ok((peer, stream)) => Ok((peer, Unsecured::new(stream))),
+        Err(Error::Io(error)) => Err(error),
+        Err(error) => Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+    }
+}
+
+/// A stream that lets other tasks run between reads. libp2p's Noise reads until a message has content, so a peer that
+/// sends only empty messages could otherwise keep the node's thread to itself.
+struct Yielding {
+    io: Unsecured,
+    /// Reads since the last one that had to wait.
+    reads: usize,
+}
+
+impl AsyncRead for Yielding {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        let read = if self.reads < limits::NOISE_READS {
+            Pin::new(&mut self.io).poll_read(cx, buf)
+        } else {
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        };
+        self.reads = if read.is_ready() { self.reads + 1 } else { 0 };
+        read
+    }
+}
+
+impl AsyncWrite for Yielding {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_close(cx)
+    }
+}

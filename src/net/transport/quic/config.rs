@@ -1,0 +1,239 @@
+//! The configuration of quinn-proto: every value that differs from its defaults, and why.
+
+use std::{
+    fmt,
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
+
+use libp2p::{PeerId, identity::Keypair};
+use quinn_proto::{
+    ClientConfig, ConnectionIdGenerator, EndpointConfig, HashedConnectionIdGenerator, IdleTimeout,
+    ServerConfig, TimeSource, TransportConfig, VarInt,
+    crypto::rustls::{QuicClientConfig, QuicServerConfig},
+};
+use ring::{hkdf, hmac};
+
+use super::{Error, WebTransport, congestion::Factory, tls, webtransport};
+use crate::{
+    base::{features, limits, mutex::Mutex, random},
+    net::{transport::handshakes::Handshakes, unread::Budget},
+};
+
+/// What all sockets of a transport share: the node's identity, and the limits of a connection.
+pub(super) struct Setup {
+    pub(super) keys: Keys,
+    credentials: tls::Credentials,
+    /// For connections that we dial.
+    transport: Arc<TransportConfig>,
+    server: Arc<ServerConfig>,
+    congestion: Arc<Factory>,
+    pub(super) handshakes: Handshakes,
+    /// Limits the bytes that this node has not read.
+    pub(super) budget: Arc<Budget>,
+}
+
+impl Setup {
+    pub(super) fn new(key: &Keypair, budget: Arc<Budget>) -> Result<Self, Error> {
+        Ok(Setup { budget, ..Setup::with_keys(key, Keys::new(key)?)? })
+    }
+
+    pub(super) fn with_keys(key: &Keypair, keys: Keys) -> Result<Self, Error> {
+        let credentials = tls::Credentials::new(key).map_err(Error::tls)?;
+        let congestion = Arc::default();
+        let transport = Arc::new(transport_config(limits::QUIC_KEEP_ALIVE, &congestion));
+        let server = Arc::new(server_config(
+            credentials.server_config().map_err(Error::tls)?,
+            &keys,
+            &congestion,
+            false,
+        )?);
+        let (handshakes, budget) = (Handshakes::default(), Budget::new(limits::UNREAD_BYTES));
+        Ok(Setup { keys, credentials, transport, server, congestion, handshakes, budget })
+    }
+
+    pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
+        let mut tls = self.credentials.server_config_with(true).map_err(Error::tls)?;
+        let server = Arc::new(WebTransport::new(key, self.handshakes.clone(), tls.cert_resolver));
+        tls.cert_resolver = server.clone();
+        tls.alpn_protocols.push(webtransport::ALPN.to_vec());
+        self.server = Arc::new(server_config(tls, &self.keys, &self.congestion, true)?);
+        Ok(server)
+    }
+
+    pub(super) fn server(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.server)
+    }
+
+    /// For a dial of `expected`, or of any peer.
+    pub(super) fn client(&self, expected: Option<PeerId>) -> Result<ClientConfig, Error> {
+        let tls = self.credentials.client_config(expected).map_err(Error::tls)?;
+        let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).map_err(Error::tls)?));
+        config.transport_config(Arc::clone(&self.transport));
+        Ok(config)
+    }
+}
+
+impl fmt::Debug for Setup {
+    /// Without the keys.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Setup").field("transport", &self.transport).finish_non_exhaustive()
+    }
+}
+
+fn transport_config(keep_alive: Duration, congestion: &Arc<Factory>) -> TransportConfig {
+    let mut config = TransportConfig::default();
+    config
+        .max_concurrent_bidi_streams(limits::QUIC_STREAMS.into())
+        // libp2p uses no unidirectional streams. Datagrams are for forwarded UDP ports.
+        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        .datagram_receive_buffer_size(features::FORWARD.is_built.then_some(limits::CARRIER_PACKET_BYTES))
+        .datagram_send_buffer_size(limits::CARRIER_QUEUE_BYTES)
+        .stream_receive_window(limits::QUIC_BULK_STREAM_WINDOW.into())
+        .receive_window(limits::QUIC_WINDOW.into())
+        .send_window(limits::QUIC_SEND_WINDOW)
+        .congestion_controller_factory(congestion.clone())
+        .crypto_buffer_size(limits::QUIC_CRYPTO_BUFFER)
+        .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(millis(limits::QUIC_IDLE)))))
+        .keep_alive_interval(Some(keep_alive));
+    // Defaults that are kept: an initial round-trip time of 333 ms (RFC 9002, section 6.2.2), MTU discovery up
+    // to 1452 bytes, no ACK frequency extension (gossip is small messages, which should be acknowledged soon).
+    config
+}
+
+fn server_config(
+    tls: rustls::ServerConfig,
+    keys: &Keys,
+    congestion: &Arc<Factory>,
+    has_http3: bool,
+) -> Result<ServerConfig, Error> {
+    let crypto = Arc::new(QuicServerConfig::try_from(tls).map_err(Error::tls)?);
+    let token_key = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&keys.token);
+    let mut config = ServerConfig::new(crypto, Arc::new(token_key));
+    let mut transport = transport_config(limits::QUIC_KEEP_ALIVE_ACCEPTED, congestion);
+    transport.receive_window(limits::QUIC_WINDOW_ACCEPTED.into());
+    if has_http3 {
+        // The parameters are chosen before the ALPN is known.
+        transport
+            .max_concurrent_uni_streams(limits::WEBTRANSPORT_UNI_STREAMS.into())
+            .datagram_receive_buffer_size(Some(
+                limits::WEBTRANSPORT_DATAGRAM_BYTES.max(limits::CARRIER_PACKET_BYTES),
+            ))
+            .max_idle_timeout(Some(VarInt::from_u32(millis(limits::WEBTRANSPORT_IDLE)).into()));
+    }
+    let time_source: Arc<TokenClock> = Arc::clone(&keys.token_clock);
+    config
+        .transport_config(Arc::new(transport))
+        .migration(true)
+        .time_source(time_source)
+        // The core decides about each handshake at once, so neither handshakes nor their next packets are queued.
+        .max_incoming(1)
+        .incoming_buffer_size(0)
+        .incoming_buffer_size_total(0);
+    Ok(config)
+}
+
+/// Whole milliseconds of a constant far below the limit of 49 days.
+const fn millis(duration: Duration) -> u32 {
+    duration.as_millis() as u32
+}
+
+/// The secrets of a transport, or of one of its sockets.
+#[derive(Clone)]
+pub(super) struct Keys {
+    /// Signs stateless resets (RFC 9000, section 10.3), and distinguishes our connection IDs from noise. Derived from
+    /// the identity, so that a restarted node resets its former peers' connections before they time out.
+    reset: [u8; 32],
+    /// Encrypts Retry tokens, which are valid for seconds.
+    token: [u8; 32],
+    /// Seed of quinn-proto's random numbers, in tests. They provide the nonces of Retry tokens, so otherwise each
+    /// endpoint asks the system.
+    seed: Option<[u8; 32]>,
+    pub(super) token_clock: Arc<TokenClock>,
+}
+
+impl Keys {
+    fn new(key: &Keypair) -> Result<Self, Error> {
+        let fresh = || random::bytes().map_err(|_| Error::Random);
+        // Not every kind of key supports derivation (RSA does not); then the peers wait for the timeout.
+        let reset = key.derive_secret(b"warren quic stateless reset").map_or_else(fresh, Ok)?;
+        Ok(Keys { reset, token: fresh()?, seed: None, token_clock: Arc::default() })
+    }
+
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(super) fn from_seed(seed: u8) -> Self {
+        let [reset, token, seed] = [0, 1, 2].map(|n| [seed + n; 32]);
+        Keys { reset, token, seed: Some(seed), token_clock: Arc::default() }
+    }
+
+    /// The keys of one socket. If two sockets had the same key, an attacker that sees a connection ID on one could
+    /// reset the connection by sending the ID to the other (RFC 9000, section 21.11).
+    pub(super) fn of_socket(&self, addr: SocketAddr) -> Self {
+        Keys { reset: derive(&self.reset, addr.to_string().as_bytes()), ..self.clone() }
+    }
+
+    pub(super) fn connection_ids(&self) -> HashedConnectionIdGenerator {
+        HashedConnectionIdGenerator::from_key(self.connection_id_key())
+    }
+
+    pub(super) fn endpoint_config(&self) -> Arc<EndpointConfig> {
+        let mut config = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &self.reset)));
+        let key = self.connection_id_key();
+        config
+            .cid_generator(move || -> Box<dyn ConnectionIdGenerator> {
+                Box::new(HashedConnectionIdGenerator::from_key(key))
+            })
+            .rng_seed(self.seed);
+        Arc::new(config)
+    }
+
+    fn connection_id_key(&self) -> u64 {
+        let secret = derive(&self.reset, b"connection ids");
+        secret.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
+    }
+}
+
+/// Derives a secret that reveals nothing about the original one.
+fn derive(secret: &[u8; 32], purpose: &[u8]) -> [u8; 32] {
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), purpose);
+    let mut derived = [0; 32];
+    derived.copy_from_slice(tag.as_ref());
+    derived
+}
+
+/// The clock of Retry tokens: the time since the endpoint's start, set by the core. A router's wall clock jumps by
+/// decades when it is set by NTP, and would make recent tokens look old.
+#[derive(Debug, Default)]
+pub(super) struct TokenClock(Mutex<(Option<Instant>, Duration)>);
+
+impl TokenClock {
+    pub(super) fn set(&self, now: Instant) {
+        let mut clock = self.0.lock();
+        let start = *clock.0.get_or_insert(now);
+        clock.1 = now.saturating_duration_since(start);
+    }
+}
+
+impl TimeSource for TokenClock {
+    fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + self.0.lock().1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quinn_proto::ConnectionIdGenerator;
+
+    use super::*;
+
+    #[test]
+    fn connection_ids_are_valid_after_a_restart_but_not_on_other_sockets() {
+        let key = Keypair::generate_ed25519();
+        let addr = |port| SocketAddr::from(([0, 0, 0, 0], port));
+        let ids = |port| Keys::new(&key).expect("randomness").of_socket(addr(port)).connection_ids();
+        let id = ids(4001).generate_cid();
+        assert!(ids(4001).validate(&id).is_ok());
+        assert!(ids(4002).validate(&id).is_err());
+    }
+}

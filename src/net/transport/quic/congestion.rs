@@ -1,0 +1,258 @@
+//! Congestion control that keeps queues short, stands random loss, and holds its own beside TCP. Pure.
+//!
+//! It decides once in a round trip, by the *least* delay of that round, which jitter and bunched acknowledgements hardly move.
+//!
+//! - **Alone**, it scales the window so that packets wait at most a quarter of the path's own round trip, as FAST TCP does.
+//! - **A queue that stays** although the window shrinks is another flow's, which only a loss will stop. Then it competes
+//!   as Reno does, and after a while yields again to see whether the other flow is still there.
+//! - **Loss** counts, while it is alone, only beyond a rate that a radio link may have: then the buffer is shallow.
+//! - **A small window** is doubled for a moment in each cycle, in case another flow has taken the line. Three flows or more of
+//!   one node on a slow line take that for competition, and fill the queue as TCP would.
+//! - **A dip** of the window, every few seconds, empties the queue and shows the path's own round trip, which may change.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    any::Any,
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
+
+use quinn_proto::{
+    RttEstimator,
+    congestion::{Controller, ControllerFactory},
+};
+
+use crate::base::limits;
+
+/// Bytes of a full packet, about.
+const PACKET: f32 = 1400.0;
+
+/// RFC 9002, section 7.2.
+const FIRST_WINDOW: f32 = 12_000.0;
+
+/// Enough for two acknowledgements in a round trip.
+const LEAST_WINDOW: f32 = 4.5 * PACKET;
+
+/// A slow line, and a fast one that another flow has taken, look the same until this window is tried.
+const TRIAL_WINDOW: f32 = 24.0 * PACKET;
+
+/// The shortest queue that is aimed at, in seconds. Tasks and radios pause for as long.
+const LEAST_QUEUE: f32 = 0.004;
+
+/// On a long path, the aim is this and a twelfth of the round trip.
+const LONG_QUEUE: f32 = 0.007;
+
+/// The part of the bytes that may be lost by chance, and the packets beyond it that mean congestion.
+const RANDOM_LOSS: f32 = 1.0 / 32.0;
+const EXCESS_LOSS: f32 = 6.0 * PACKET;
+
+/// Rounds with a long queue after which it is another flow's.
+const PATIENCE: u8 = 3;
+
+/// The time from one dip to the next, and the least rounds.
+const CYCLE_SECONDS: u32 = 4;
+const CYCLE_ROUNDS: u8 = 12;
+
+/// The state of one path. Windows are bytes, and times are seconds.
+#[derive(Clone)]
+pub(super) struct Congestion {
+    window: f32,
+    /// The window in which the packets were sent that are now acknowledged.
+    earlier: f32,
+    /// The window to compete with. While this flow is alone, it follows `window` slowly.
+    fair: f32,
+    /// Heavy loss has begun above this. It rises, slowly at first.
+    ceiling: f32,
+    /// The window doubles in each round.
+    is_starting: bool,
+    /// The round ends when a packet is acknowledged that was sent after this.
+    round: Instant,
+    acknowledged: f32,
+    least: f32,
+    /// The least round trip since each of the latest dips, the newest first.
+    bases: [f32; 3],
+    /// The most bytes that were acknowledged in a second, lately.
+    rate: f32,
+    /// Where the first cycle began, and the number of the present one.
+    origin: Instant,
+    cycle: u32,
+    /// Unit: rounds.
+    since_dip: u8,
+    /// Rounds in a row with a long queue. From [`PATIENCE`] on, it competes.
+    queued: u8,
+    /// It did so until the latest dip, or its start has ended early since.
+    has_competed: bool,
+    /// Lost bytes beyond [`RANDOM_LOSS`].
+    excess: f32,
+    /// There is a queue, but shorter than the aim: a loss more likely means that the buffer is full.
+    is_shallow: bool,
+    /// Packets that were sent before this do not shrink the window again.
+    shrunk: Instant,
+}
+
+impl Congestion {
+    pub(super) fn new(origin: Instant, now: Instant) -> Self {
+        Congestion {
+            window: FIRST_WINDOW,
+            earlier: FIRST_WINDOW,
+            fair: 0.0,
+            ceiling: f32::MAX,
+            is_starting: true,
+            round: now,
+            acknowledged: 0.0,
+            least: f32::MAX,
+            bases: [f32::MAX; 3],
+            rate: 0.0,
+            origin,
+            cycle: 0,
+            since_dip: 2,
+            queued: 0,
+            has_competed: false,
+            excess: 0.0,
+            is_shallow: false,
+            shrunk: now,
+        }
+    }
+
+    fn on_acknowledged(&mut self, now: Instant, sent: Instant, bytes: f32) {
+        let round_trip = seconds(sent, now);
+        self.least = self.least.min(round_trip);
+        self.bases[0] = self.bases[0].min(round_trip);
+        self.acknowledged += bytes;
+        self.excess = (self.excess - bytes * RANDOM_LOSS).max(0.0);
+        if sent >= self.round {
+            // A window that is not used says nothing about the path, and must not grow.
+            if self.acknowledged >= self.window.min(self.earlier) / 3.0 {
+                self.end_round(now);
+            }
+            (self.round, self.acknowledged, self.least) = (now, 0.0, f32::MAX);
+        }
+    }
+
+    fn end_round(&mut self, now: Instant) {
+        let base = self.bases[0].min(self.bases[1]).min(self.bases[2]);
+        let rate = self.acknowledged / seconds(self.round, now);
+        self.rate = (self.rate * 0.996).max(rate);
+        let packet = PACKET / self.rate;
+        let aim = (base / 4.0).min(base / 12.0 + LONG_QUEUE).max(LEAST_QUEUE).max(3.0 * packet);
+        let queue = self.least - base;
+        let earlier = std::mem::replace(&mut self.earlier, self.window);
+        self.since_dip = self.since_dip.saturating_add(1);
+        if self.since_dip <= 2 {
+            // These rounds show the dip.
+            return;
+        }
+        self.is_shallow = !self.is_starting && queue > aim / 4.0 && queue < aim * 0.9;
+        let slack = if self.window < self.fair * 0.7 { 0.0 } else { aim / 2.0 + packet };
+        // A flow that is alone has the whole rate as long as there is any queue.
+        let is_long = queue > aim + slack.max(2.0 * packet)
+            || self.has_competed && queue > aim / 2.0 && rate < self.rate * 0.6;
+        self.queued = match self.is_competing() {
+            true if queue > aim / 4.0 => PATIENCE,
+            false if is_long => self.queued + 1,
+            _ => 0,
+        };
+        // What is right if the queue is this flow's own.
+        let fitting = self.window.min(rate * (base + aim));
+        let calm = seconds(self.shrunk, now);
+        let window = if self.is_starting && (queue < aim / 2.0 || self.window < TRIAL_WINDOW) {
+            2.0 * self.window
+        } else if std::mem::take(&mut self.is_starting) {
+            // The next round still shows how far the start went beyond this.
+            self.since_dip = 1;
+            // Beside another flow, a start ends early, and the rate falls again as this one yields.
+            self.has_competed = earlier < 3.0 * TRIAL_WINDOW;
+            self.fair = self.fair.max(earlier.min(2.0 * TRIAL_WINDOW));
+            fitting
+        } else if self.is_competing() {
+            // Reno's packet in a round, and CUBIC's growth with the time since the latest loss.
+            self.fair +=
+                (PACKET * (1.0 + (5.0 + 1.5 * calm * calm) * self.least)).min(PACKET + self.fair / 16.0);
+            self.fair
+        } else {
+            let from = if queue < aim / 2.0 { self.window } else { (self.window + earlier) / 2.0 };
+            let window =
+                if is_long { fitting } else { from * ((base + aim) / self.least).min(1.25) + PACKET };
+            self.ceiling += PACKET.max(self.ceiling * calm / 8.0);
+            window.min(self.ceiling)
+        };
+        self.window = window.min(4.0 * self.acknowledged).max(LEAST_WINDOW);
+        self.fair = (self.fair * if self.queued == 0 { 0.99 } else { 1.0 })
+            .max(fitting)
+            .min(limits::BULK_WINDOW as f32);
+        let cycle = now.saturating_duration_since(self.origin).as_secs() as u32 / CYCLE_SECONDS;
+        if std::mem::replace(&mut self.cycle, cycle) != cycle && self.since_dip >= CYCLE_ROUNDS {
+            self.bases = [f32::MAX, self.bases[0], self.bases[1]];
+            (self.since_dip, self.has_competed) = (0, self.is_competing());
+            self.is_starting |=
+                !self.has_competed && self.window < TRIAL_WINDOW && packet > LEAST_QUEUE / 2.0;
+            if self.has_competed {
+                (self.window, self.rate, self.queued) = (fitting.max(LEAST_WINDOW), rate, PATIENCE - 1);
+            }
+        }
+    }
+
+    fn is_competing(&self) -> bool {
+        self.queued >= PATIENCE
+    }
+}
+
+impl Controller for Congestion {
+    fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, _: bool, _: &RttEstimator) {
+        self.on_acknowledged(now, sent, bytes as f32);
+    }
+
+    /// No lost bytes: a router has marked a packet (ECN).
+    fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost: u64) {
+        if is_persistent {
+            *self = Congestion { window: LEAST_WINDOW, ..Congestion::new(self.origin, now) };
+        }
+        if sent <= self.shrunk {
+            return;
+        }
+        self.excess += lost as f32 * if self.is_shallow { 2.0 } else { 1.0 };
+        let is_competing = self.is_competing();
+        if is_competing || lost == 0 || self.excess > EXCESS_LOSS {
+            self.fair *= 0.8;
+            self.window =
+                LEAST_WINDOW.max(if is_competing { self.fair } else { self.window.min(self.earlier) * 0.8 });
+            (self.earlier, self.is_starting) = (self.window, false);
+            (self.ceiling, self.excess, self.shrunk) = (self.window, 0.0, now);
+        }
+    }
+
+    fn on_mtu_update(&mut self, _: u16) {}
+
+    fn window(&self) -> u64 {
+        (if self.since_dip == 0 { LEAST_WINDOW.max(self.window * 0.6) } else { self.window }) as u64
+    }
+
+    fn clone_box(&self) -> Box<dyn Controller> {
+        Box::new(self.clone())
+    }
+
+    fn initial_window(&self) -> u64 {
+        FIRST_WINDOW as u64
+    }
+
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}
+
+/// Makes a [`Congestion`] for each path. All dip and yield together, or they would compete with each other on their common uplink.
+#[derive(Default)]
+pub(super) struct Factory(OnceLock<Instant>);
+
+impl ControllerFactory for Factory {
+    fn build(self: Arc<Self>, now: Instant, _: u16) -> Box<dyn Controller> {
+        Box::new(Congestion::new(*self.0.get_or_init(|| now), now))
+    }
+}
+
+/// Never zero.
+fn seconds(from: Instant, to: Instant) -> f32 {
+    to.saturating_duration_since(from).as_secs_f32().max(1e-6)
+}

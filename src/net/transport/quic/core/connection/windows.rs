@@ -1,0 +1,115 @@
+//! The windows of a connection with bulk streams.
+//!
+//! quinn-proto fixes the window of streams at the handshake, before the peer's rights are known. So that one is large, and
+//! the window of the connection is the bound: small, unless bulk data is read.
+
+use quinn_proto::{Side, StreamId, VarInt, WriteError};
+
+use super::ConnectionState;
+use crate::{
+    base::{flat::FlatSet, limits},
+    net::unread::{Share, bulk::Demand},
+};
+
+#[derive(Default)]
+pub(super) struct Bulk {
+    streams: FlatSet<StreamId>,
+    demand: Demand,
+    /// By how much the receiving window is larger than usual. Unit: bytes.
+    extra: usize,
+    /// A writer is woken when fewer bytes than these are unacknowledged.
+    unacknowledged: u64,
+    /// The stream that wrote the latest piece.
+    writer: Option<StreamId>,
+    /// The bytes that were lost so far, and the sent ones up to which the latest loss may be unrepaired.
+    lost: u64,
+    repaired_at: u64,
+}
+
+impl ConnectionState {
+    pub(in crate::net::transport::quic) fn mark_bulk(&mut self, stream: StreamId) {
+        if self.bulk.streams.insert(stream) {
+            // An error means that this direction has ended already.
+            let _ = self.quic.send_stream(stream).set_priority(-1);
+            self.follow_congestion();
+        }
+    }
+
+    pub(super) fn forget_bulk(&mut self, stream: StreamId) {
+        if self.bulk.streams.remove(&stream) && self.bulk.streams.is_empty() {
+            self.set_extra(0);
+            self.bulk.unacknowledged = limits::QUIC_SEND_WINDOW;
+            self.quic.set_send_window(limits::QUIC_SEND_WINDOW);
+        }
+    }
+
+    /// The most that the peer can make this connection hold. Unit: bytes.
+    pub(super) fn window(&self) -> usize {
+        let is_dialled = self.quic.side() == Side::Client;
+        self.bulk.extra + if is_dialled { limits::QUIC_WINDOW } else { limits::QUIC_WINDOW_ACCEPTED } as usize
+    }
+
+    pub(super) fn on_read(&mut self, stream: StreamId, count: usize) {
+        if count > 0 && self.bulk.streams.contains(&stream) {
+            self.bulk.demand.on_read(count, self.quic.rtt(), self.received);
+            let room = self.share.as_ref().map_or(0, Share::bulk_room);
+            let (extra, usual) = (self.bulk.extra, self.window() - self.bulk.extra);
+            let wanted = self.bulk.demand.window().min(room).saturating_sub(usual);
+            // Each growth costs a frame. What was promised cannot be taken back, so it shrinks as it is used.
+            if wanted < extra || wanted > extra + usual / 4 {
+                self.set_extra(wanted.max(extra.saturating_sub(count)));
+            }
+        }
+    }
+
+    fn set_extra(&mut self, extra: usize) {
+        self.is_dirty |= extra > self.bulk.extra;
+        self.bulk.extra = extra;
+        self.quic.set_receive_window(VarInt::from_u32(self.window() as u32));
+    }
+
+    /// Keeps what is written to bulk streams little more than what is in flight: nothing overtakes within a stream. But
+    /// quinn-proto counts all that follows a lost packet, until that is repaired.
+    pub(super) fn follow_congestion(&mut self) {
+        if self.bulk.streams.is_empty() {
+            return;
+        }
+        let (stats, bulk) = (self.quic.stats(), &mut self.bulk);
+        let (window, sent) = (stats.path.cwnd, stats.udp_tx.bytes);
+        if std::mem::replace(&mut bulk.lost, stats.path.lost_bytes) != bulk.lost {
+            bulk.repaired_at = sent + 2 * window;
+        }
+        let wanted = if sent < bulk.repaired_at { 4 * window } else { window + window / 8 };
+        bulk.unacknowledged = wanted.min(limits::BULK_WINDOW as u64);
+        self.quic.set_send_window(bulk.unacknowledged);
+    }
+
+    /// Bulk streams write in pieces that are worth a wake-up. They leave room for each other's piece, since the writer that
+    /// is woken first would otherwise take all, and much room for other streams and for a few bytes.
+    pub(super) fn write(&mut self, stream: StreamId, mut bytes: &[u8]) -> Result<usize, WriteError> {
+        let Bulk { streams, unacknowledged, writer, .. } = &mut self.bulk;
+        if streams.is_empty() {
+            return self.quic.send_stream(stream).write(bytes);
+        }
+        let count = streams.len() as u64;
+        let piece = limits::BULK_WRITE_BYTES.max(*unacknowledged / 8 / count);
+        let is_bulk = streams.contains(&stream);
+        let is_much = is_bulk && bytes.len() > limits::BULK_FEW_BYTES;
+        let more = match (is_bulk, is_much) {
+            (false, _) => count * piece + limits::QUIC_SEND_WINDOW,
+            (true, false) => (count + 2) * piece,
+            (true, true) if *writer == Some(stream) => piece,
+            (true, true) => count * piece,
+        };
+        if is_much {
+            bytes = &bytes[..bytes.len().min(piece as usize)];
+        }
+        self.quic.set_send_window(*unacknowledged + more);
+        let written = self.quic.send_stream(stream).write(bytes);
+        self.quic.set_send_window(*unacknowledged);
+        if is_much && written.is_ok() {
+            *writer = Some(stream);
+        }
+        written
+    }
+}

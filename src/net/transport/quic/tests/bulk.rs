@@ -1,0 +1,79 @@
+//! Bulk streams between two cores.
+
+use std::{sync::Arc, task::Poll};
+
+use quinn_proto::StreamId;
+
+use super::{super::core::Id, pair::*};
+use crate::{base::limits, net::unread::Share};
+
+/// A client that writes bulk streams as fast as it may, and a server that reads them.
+struct Flood {
+    pair: Pair,
+    client: Id,
+    server: Id,
+    /// Each stream, with the bytes that were written and read.
+    streams: Vec<(StreamId, usize, usize)>,
+}
+
+impl Flood {
+    fn new(streams: usize, has_right: bool) -> Self {
+        let (mut pair, client, server) = Pair::connected(CLEAN, 1);
+        let share = Share::new(Arc::clone(&pair.server.setup.budget));
+        pair.server.core.with(server, |state| state.set_share(share));
+        let open = |_| {
+            let stream = pair.client.open(client);
+            pair.client.core.with(client, |state| state.mark_bulk(stream));
+            assert!(pair.client.write(client, stream, b"x").is_ready());
+            pair.until("the stream", |pair| pair.server.accept(server).is_some());
+            if has_right {
+                pair.server.core.with(server, |state| state.mark_bulk(stream));
+            }
+            (stream, 1, 0)
+        };
+        let streams = (0..streams).map(open).collect();
+        Flood { pair, client, server, streams }
+    }
+
+    fn run(&mut self, round_trips: u32, is_read: bool) {
+        let Flood { pair, client, server, streams } = self;
+        let mut buf = vec![0; 64 * 1024];
+        for _ in 0..round_trips * 10 {
+            pair.pass(DELAY / 5);
+            for (stream, written, read) in streams.iter_mut() {
+                while let Poll::Ready(count) = pair.client.write(*client, *stream, &buf) {
+                    *written += count.expect("an open stream");
+                }
+                while is_read && let Poll::Ready(count) = pair.server.read(*server, *stream, &mut buf) {
+                    *read += count.expect("an open stream");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn the_window_grows_only_for_a_peer_with_a_right() {
+    let usual = limits::QUIC_WINDOW_ACCEPTED as usize;
+    for (has_right, expected) in [(false, usual / 2..=usual), (true, 2 * usual..=limits::BULK_WINDOW)] {
+        let mut flood = Flood::new(1, has_right);
+        flood.run(12, true);
+        flood.run(10, false);
+        let (_, written, read) = flood.streams[0];
+        assert!(expected.contains(&(written - read)), "{}", written - read);
+    }
+}
+
+#[test]
+fn bulk_streams_share_and_another_one_overtakes_them() {
+    let mut flood = Flood::new(3, true);
+    flood.run(5, true);
+    let Flood { mut pair, client, server, streams } = flood;
+    let all: usize = streams.iter().map(|(_, written, _)| written).sum();
+    assert!(streams.iter().all(|(_, written, _)| *written > all / 8), "{streams:?}");
+
+    let (chat, began) = (pair.client.open(client), pair.now);
+    assert!(matches!(pair.client.write(client, chat, &[0; 2000]), Poll::Ready(Ok(2000))));
+    pair.until("the chat", |pair| pair.server.accept(server).is_some());
+    assert!(pair.now - began < 3 * DELAY);
+}
