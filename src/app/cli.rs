@@ -2,7 +2,6 @@
 //! completions. The options of a node are in `cli/table.rs`, and [`crate::engine::settings`] checks their values.
 
 mod completions;
-pub(crate) mod current;
 mod grammar;
 mod help;
 mod line;
@@ -13,10 +12,21 @@ mod spec;
 mod subcommands;
 mod table;
 
+pub(crate) use self::subcommands::Pair;
 pub use self::{
     completions::NoCompletions,
     options::NotBuilt,
     spec::{Mode, Needs},
+};
+pub(crate) use self::{
+    completions::proposals,
+    grammar::{Given, Grammar, Values, subcommand},
+    line::Line,
+    options::node_grammar,
+    parser::{COMMAND_OPTIONS, PROGRAM_OPTIONS},
+    spec::{Spec, Times, operand, switch, value},
+    subcommands::{Ask, Completions, Ctl, Forward, Id, Invite, Nat, Page, Publish, Serve, Ssh, Subscribe},
+    table::NodeOptions,
 };
 
 /// Why parsing did not return a command.
@@ -79,6 +89,13 @@ pub(crate) fn ssh_option_words(word: &str) -> usize {
     let Some(letters) = word.strip_prefix('-') else { return 0 };
     let with_value = letters.bytes().position(|letter| b"BDEFIJLOPQRSWbceilmopw".contains(&letter));
     1 + usize::from(with_value.is_some_and(|at| at + 1 == letters.len()))
+}
+
+/// Parses one line of a configuration file as the options of a subcommand.
+pub(crate) fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
+    let mut values = Values::new();
+    Line::new(line).add(mode, &mut values, &|_| Ok(()))?;
+    Ok(Box::new(NodeOptions::given(mode, &values)))
 }
 
 #[cfg(test)]

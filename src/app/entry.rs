@@ -7,9 +7,9 @@ use argh::CommandInfoWithArgs;
 
 use crate::{
     app::{
-        cli::current::{
-            self as cli, Ask, Completions, Ctl, Exit, Forward, Given, Grammar, Id, Invite, Mode, Nat,
-            NodeOptions, Page, Publish, Serve, Ssh, Subscribe, node_grammar,
+        cli::{
+            self, Ask, Completions, Ctl, Exit, Forward, Given, Grammar, Id, Invite, Mode, Nat, NodeOptions,
+            Page, Publish, Serve, Ssh, Subscribe, node_grammar,
         },
         frontend::{commands, ctl::Spawn},
         program::{self, Fault, clients},

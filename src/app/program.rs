@@ -16,7 +16,7 @@ use smol::{Executor, Task, future};
 use self::named::Named;
 use crate::{
     app::{
-        cli::{self, current::NodeOptions},
+        cli::{self, NodeOptions},
         frontend::{
             control::{Control, ControlError},
             ctl, fleet, json,
@@ -47,14 +47,10 @@ use crate::{
     },
     embed::Host,
     engine::{
-        api::current::{Command, Handle},
+        api::{Command, Handle},
         node::{Node, StartFault},
         ports,
-        settings::{
-            self,
-            current::{Config, ConfigError, IdConfig, IdentitySource, NatConfig},
-            name_notes::NameNotes,
-        },
+        settings::{self, Config, ConfigError, IdConfig, IdentitySource, NatConfig, name_notes::NameNotes},
         state_dir::{NoKey, token_rights},
     },
 };
@@ -160,7 +156,7 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
 }
 
 /// `warren id`.
-pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
+pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
     // It is the identity that `warren run` has.
     if let (true, config @ Some(_)) = (is_usual, settings::user_file()) {
@@ -201,7 +197,7 @@ pub(crate) fn show_id(mut args: cli::current::Id) -> Result<(), Fault> {
 }
 
 /// `warren nat`.
-pub(crate) fn show_nat(args: cli::current::Nat) -> Result<(), Fault> {
+pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
     let config = NatConfig::check(args)?;
     logs::set(LogConfig::default());
     on_thread::start_reactor().map_err(Fault::Threads)?;
@@ -214,7 +210,7 @@ pub(crate) fn show_nat(args: cli::current::Nat) -> Result<(), Fault> {
 }
 
 /// `warren completions`.
-pub(crate) fn show_completions(args: cli::current::Completions) -> Result<(), Fault> {
+pub(crate) fn show_completions(args: cli::Completions) -> Result<(), Fault> {
     print(args.script()?).map_err(Fault::Stdio)
 }
 

@@ -234,7 +234,7 @@ pub mod face {
 
 pub mod features {
     pub use crate::base::features::{
-        AUTONAT, COMPLETIONS, CONTROL, DNS, EDITOR, FLEET, FOREIGN_KEYS, FORWARD, Feature, HAS_BROWSERS,
+        ALL, AUTONAT, COMPLETIONS, CONTROL, DNS, EDITOR, FLEET, FOREIGN_KEYS, FORWARD, Feature, HAS_BROWSERS,
         HAS_LEASES, HAS_TUNNELS, HISTORY, KAD, MAIL, MDNS, METRICS, MODERATION, MQTT, PORTMAP, PRIVATE, QR,
         QUIC, RELAY_SERVER, REQUESTS, STUN, TRANSFERS, WEB, WEBSOCKET, WEBTRANSPORT,
     };
@@ -323,7 +323,7 @@ pub mod nat {
 
     pub mod portmap {
         #[cfg(feature = "portmap")]
-        pub use crate::net::nat::portmap::{Config, Method, PortMapper, Protocol, RequestedMapping};
+        pub use crate::net::nat::portmap::{Config, Method, PortMapper, Protocol, RequestedMapping, probe};
         pub use crate::net::nat::portmap::{Event, PortMapping};
 
         pub mod probe {

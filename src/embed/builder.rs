@@ -11,11 +11,11 @@ use libp2p::identity::{KeyType, Keypair};
 
 use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
 use crate::{
-    app::cli::current::NodeOptions,
+    app::cli::NodeOptions,
     base::{features, files, identity, limits, on_thread},
     engine::{
         node::Node,
-        settings::current::{Config, IdentitySource},
+        settings::{Config, IdentitySource},
     },
     net::transport::egress,
 };

@@ -6,7 +6,7 @@ use smol::future::Boxed;
 
 use crate::{
     base::model::{Content, Pattern, Room},
-    engine::api::current::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
+    engine::api::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
 };
 
 /// The answer to a command. The command is given when this is first polled.

@@ -14,7 +14,7 @@ use smol::future::Boxed;
 use super::{Error, ErrorKind, Result, Warren, subscription::time};
 use crate::{
     base::model::{MessageId, Nick, PeerName},
-    engine::api::current::{Answer, Command, Direct, Event, EventReader, MailCommand, MailState, Refusal},
+    engine::api::{Answer, Command, Direct, Event, EventReader, MailCommand, MailState, Refusal},
 };
 
 /// A text that a peer has sent to this node only. The node has checked its signature.

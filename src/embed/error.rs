@@ -8,7 +8,7 @@ use crate::{
         features::Feature,
         model::{Invitation, MuteError},
     },
-    engine::{api::current::Refusal, settings::ConfigError, state_dir::NoKey},
+    engine::{api::Refusal, settings::ConfigError, state_dir::NoKey},
 };
 
 /// The result of a call, with [`Error`] by default.

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use libp2p::{Multiaddr, PeerId};
 
 use super::{Peer, Warren};
-use crate::engine::api::current::{self as api, EventReader, Item};
+use crate::engine::api::{self, EventReader, Item};
 
 /// The events of a node, from [`Warren::events`]. It is also a [`futures::Stream`].
 #[must_use = "dropping it ends the events"]

@@ -17,7 +17,7 @@ use crate::{
     engine::{
         api::Handle,
         node::{Node, StartFault},
-        settings::current::Config,
+        settings::Config,
         state_dir::{self, NoKey},
     },
 };

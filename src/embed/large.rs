@@ -8,7 +8,7 @@ use crate::{
         limits,
         model::{self, Content},
     },
-    engine::api::current::Handle,
+    engine::api::Handle,
 };
 
 /// The message with its whole value, or the gap that it leaves.

@@ -20,7 +20,7 @@ use crate::{
         limits,
         model::{self, Content, Data, PeerName, Role},
     },
-    engine::api::current::{Answer, Command, Refusal},
+    engine::api::{Answer, Command, Refusal},
 };
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not

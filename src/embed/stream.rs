@@ -19,7 +19,7 @@ use super::{Error, ErrorKind, Result, Room, Warren};
 use crate::{
     base::{delay::Delay, limits, mutex::Mutex},
     engine::{
-        api::current::{Answer, Call, Calls, Command, Failure, OpenChannel, Reason, Refusal},
+        api::{Answer, Call, Calls, Command, Failure, OpenChannel, Reason, Refusal},
         settings::{Grantee, Service},
     },
 };

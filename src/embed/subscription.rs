@@ -18,7 +18,7 @@ use crate::{
         model::{self, Content, Data, Nick, Pattern, Timestamp, cursor},
         mutex::Mutex,
     },
-    engine::api::current::{self as api, Answer, Command, Event, EventReader, Item},
+    engine::api::{self, Answer, Command, Event, EventReader, Item},
 };
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is

@@ -15,7 +15,7 @@ use crate::{
         model::{self, Nick},
     },
     engine::{
-        api::current::{Answer, Command, Handle},
+        api::{Answer, Command, Handle},
         settings::AddressError,
     },
     net::scope,

@@ -2,11 +2,13 @@
 //! Faces depend on this module and on nothing else of the node.
 
 pub(crate) mod advice;
+mod answer;
 mod attachments;
 mod body;
 mod broker;
+mod command;
 mod contacts;
-pub(crate) mod current;
+mod event;
 pub(crate) mod event_bus;
 pub(crate) mod feed;
 mod mail;
@@ -14,17 +16,16 @@ mod mainline;
 mod paging;
 mod pairing;
 mod part;
+mod refusal;
 mod requests;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
 pub(crate) mod snapshot;
+mod status;
 pub(crate) mod transfers;
 mod tunnels;
 mod values;
 
-use std::time::Duration;
-
 use async_channel::{Receiver, Sender};
-use libp2p::{Multiaddr, PeerId};
 
 pub use self::{
     advice::{Forwarding, Picture},
@@ -35,152 +36,32 @@ pub use self::{
     transfers::{FileCommand, Transfer, TransferState},
     tunnels::{Call, OpenChannel, TunnelCommand},
 };
-use crate::{
-    base::{
-        faults::FaultList,
-        limits,
-        model::{Content, Nick, Pattern, Room},
-    },
-    net::{
-        named_hosts::NamedHost,
-        nat::{report::Reachability, uplink_report::UplinkInfo},
-    },
+pub(crate) use self::{
+    answer::Answer,
+    command::{Command, Start},
+    event::Event,
+    refusal::Refusal,
 };
-
-/// Which messages from before a face wants.
-#[derive(Clone, Debug)]
-pub enum Earlier {
-    /// Chat.
-    Conversation,
-    /// Data under these subjects.
-    Data(Pattern),
-    /// The last value of each of these subjects, if it is retained.
-    Last(Pattern),
-}
-
-impl Earlier {
-    pub fn includes(&self, content: &Content) -> bool {
-        match (self, content.data()) {
-            (Earlier::Conversation, data) => data.is_none(),
-            (Earlier::Data(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
-            // An empty one deletes the last.
-            (Earlier::Last(pattern), Some(data)) => {
-                !data.bytes.is_empty() && pattern.matches(data.subject.as_str())
-            }
-            (_, None) => false,
-        }
-    }
-}
-
-/// A connected peer.
-#[derive(Clone, Debug)]
-pub struct PeerInfo {
-    /// Its peer ID.
-    pub peer: PeerId,
-    /// The last nickname that it used in any room.
-    pub nick: Option<Nick>,
-    /// The address of each connection.
-    pub addrs: Vec<Multiaddr>,
-    /// Whether the peer dialled this node.
-    pub inbound: bool,
-    /// Whether all connections are relayed.
-    pub is_relayed: bool,
-    /// The latest round-trip time.
-    pub rtt: Option<Duration>,
-    /// The agent version that it reports by identify.
-    pub agent: Option<String>,
-}
-
-/// A room that the node is in.
-#[derive(Clone, Debug)]
-pub struct RoomInfo {
-    /// Its name.
-    pub room: Room,
-    /// Only invited peers read it.
-    pub is_private: bool,
-    /// The other members, with their nicknames.
-    pub members: Vec<(PeerId, Option<Nick>)>,
-    /// Peers in the gossipsub mesh of the room.
-    pub mesh: usize,
-}
-
-/// The identity and the addresses of the node.
-#[derive(Clone, Debug)]
-pub struct WhoAmI {
-    /// Its peer ID.
-    pub peer: PeerId,
-    /// Its nickname.
-    pub nick: Nick,
-    /// The addresses that it listens on.
-    pub listening: Vec<Multiaddr>,
-    /// Its external addresses, as peers observe them or the operator gives them.
-    pub external: Vec<Multiaddr>,
-    /// Where browsers can dial it, then where they can dial its relays; each ends with `/p2p/PEER`.
-    pub browsers: Vec<Multiaddr>,
-    /// Why it does not offer WebTransport, although it has that.
-    pub no_webtransport: Option<&'static str>,
-    /// Its rooms. A message without a room goes to the first.
-    pub rooms: Vec<Room>,
-}
-
-/// What reaches this node and what does not, and the one thing to do about it.
-#[derive(Clone, Debug)]
-pub struct Diagnosis {
-    /// The bootstrap peers, relays and STUN servers that the operator named.
-    pub named: Vec<NamedHost>,
-    /// The best first.
-    pub uplinks: Vec<UplinkInfo>,
-    pub verdict: Reachability,
-    /// Other members of all rooms.
-    pub members: usize,
-    /// In one sentence.
-    pub advice: String,
-}
-
-/// Counters since the start. They have 32 bits, which every target can count in, and wrap around.
-#[derive(Clone, Debug, Default)]
-pub struct Stats {
-    /// Messages of this node that gossipsub accepted.
-    pub sent: u32,
-    /// Messages that were delivered to the faces.
-    pub delivered: u32,
-    /// Duplicates that gossipsub had forgotten and the replay filter found.
-    pub duplicate: u32,
-    /// Messages older than the replay window.
-    pub stale: u32,
-    /// Messages with an invalid signature.
-    pub forged: u32,
-    /// Messages that are not an envelope (in plain rooms: not UTF-8).
-    pub malformed: u32,
-    /// Messages longer than an envelope may be.
-    pub oversized: u32,
-    /// Messages of an unknown version or kind.
-    pub unknown: u32,
-    /// Valid messages of authors that the operator denies or slows down.
-    pub ignored: u32,
-    /// Messages of this node that gossipsub dropped because a peer was too slow.
-    pub dropped: u32,
-    /// Dials that ended in a connection.
-    pub dials: u32,
-    /// Dials that failed.
-    pub dial_failures: u32,
-    /// Inbound connections that failed before they were established.
-    pub inbound_failures: u32,
-    /// Connections now.
-    pub connections: u32,
-    /// Peers in the address book now.
-    pub known: u32,
-    /// Peers in the routing table of the DHT now.
-    pub routes: u32,
-    /// Bytes of memory that the history of all rooms takes now.
-    pub history_bytes: u32,
-    /// Reservations that this relay holds now.
-    pub reservations: u32,
-    /// Circuits through this relay now.
-    pub circuits: u32,
-    /// The time since the start.
-    pub uptime: Duration,
-}
+pub(crate) use self::{
+    attachments::Chore,
+    body::{Body, BodyCommand, Pieces},
+    broker::WholeEnvelope,
+    contacts::{ContactCommand, Holder},
+    event_bus::Item,
+    mainline::MainlineStatus,
+    paging::Paging,
+    pairing::{PairOutcome, PairWish},
+    part::{Part, Upload},
+    requests::{Line, Request},
+    transfers::{UploadDetails, obstacle},
+    tunnels::{Calls, Failure, Reason},
+    values::line_id,
+};
+pub use self::{
+    command::Earlier,
+    status::{Diagnosis, PeerInfo, RoomInfo, Stats, WhoAmI},
+};
+use crate::base::{faults::FaultList, features, limits, model::Room};
 
 /// A face's handle of the node. Cheap to clone; a clone is another client.
 #[derive(Clone)]
@@ -269,4 +150,85 @@ impl Handle {
     pub fn subscribe_limited(&self, bytes: usize) -> EventReader {
         self.event_bus.subscribe(bytes, self.requests.client())
     }
+}
+
+impl Handle {
+    /// The handle of an operator on another machine, as its clones are.
+    pub(crate) fn for_operator(self) -> Self {
+        Handle { is_operator: true, ..self }
+    }
+
+    /// The handle of a page that may pair and grant rights, if `may_grant` or if it could before.
+    pub(crate) fn granting(self, may_grant: bool) -> Self {
+        Handle { may_grant: self.may_grant || may_grant && !self.is_limited, ..self }
+    }
+
+    /// Readers that subscribe from now on do without [`Event::History`], or not, until their client says otherwise.
+    pub(crate) fn set_live_default(&self, is_live: bool) {
+        self.event_bus.set_live_default(is_live);
+    }
+
+    /// Subscribes another client, whose handle is returned, to the events that `wants` selects. It gets messages only by
+    /// following their room.
+    pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (Handle, EventReader) {
+        let client = self.clone();
+        let events =
+            self.event_bus.subscribe_to(limits::CONTROL_EVENT_BYTES, client.requests.client(), Some(wants));
+        (client, events)
+    }
+
+    /// Ends the events of those of them that follow a room.
+    pub(crate) fn end_followers(&self, room: &Room) {
+        self.event_bus.end_followers(room);
+    }
+
+    /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
+    /// paces a publisher.
+    pub(crate) async fn request(&self, command: Command) -> Result<Answer, Refusal> {
+        let answer = self.enqueue(command).await?;
+        answer.recv().await.unwrap_or(Err(Refusal::Ended))
+    }
+
+    /// Sends a command and returns the receiver of its answer, so that a face can send the next command earlier.
+    /// Answers arrive in the order of the commands.
+    pub(crate) fn enqueue(
+        &self,
+        command: Command,
+    ) -> impl Future<Output = Result<Receiver<Result<Answer, Refusal>>, Refusal>> {
+        self.enqueue_as(command, false)
+    }
+
+    /// The same for a face whose users may be on other machines: see [`Request::is_remote`].
+    pub(crate) async fn enqueue_as(
+        &self,
+        command: Command,
+        is_remote: bool,
+    ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
+        let (answer, receiver) = async_channel::bounded(1);
+        if features::MAINLINE.is_built && self.is_operator && matches!(command, Command::Mainline(_)) {
+            let why = "operators cannot turn the mainline DHT on or off; do that on the node's machine";
+            // The channel is new, so it has room.
+            let _ = answer.try_send(Err(Refusal::Mainline(why)));
+            return Ok(receiver);
+        }
+        let command = match features::HAS_LARGE && command.is_large() {
+            false => command,
+            true => match self.prepare(command, is_remote).await {
+                Ok(command) => command,
+                Err(refusal) => {
+                    // The channel is new, so it has room.
+                    let _ = answer.try_send(Err(refusal));
+                    return Ok(receiver);
+                }
+            },
+        };
+        let is_remote = is_remote && !(self.may_grant && command.grants());
+        self.requests.send(command, answer, is_remote).await?;
+        Ok(receiver)
+    }
+}
+
+/// Answers a command. Its client may be gone, and that is fine.
+pub(crate) fn reply(to: &Sender<Result<Answer, Refusal>>, result: Result<Answer, Refusal>) {
+    let _ = to.try_send(result);
 }

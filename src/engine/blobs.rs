@@ -36,7 +36,7 @@ use crate::{
         store::Retry,
     },
     engine::{
-        api::current::{Answer, Body, Refusal, reply},
+        api::{Answer, Body, Refusal, reply},
         rooms::{Reference, Rooms},
     },
     net::{

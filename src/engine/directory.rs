@@ -25,7 +25,7 @@ use crate::{
         features,
         model::{MuteError, Nick, PeerName, PeerNameError, Room},
     },
-    engine::{api::current::Refusal, rooms::Rooms},
+    engine::{api::Refusal, rooms::Rooms},
 };
 
 /// All that a node knows of the names of peers.

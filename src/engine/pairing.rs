@@ -29,7 +29,7 @@ use crate::{
         random,
         timeout::io_timeout,
     },
-    engine::api::current::{PairOutcome, PairWish, Refusal},
+    engine::api::{PairOutcome, PairWish, Refusal},
     net::protocols::{Protocol, StreamEvent, Streams},
 };
 

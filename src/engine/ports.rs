@@ -22,7 +22,7 @@ use self::udp::{Origin, UdpPort};
 use crate::{
     base::{delay::Delay, limits},
     engine::{
-        api::current::{Answer, OpenChannel, Refusal},
+        api::{Answer, OpenChannel, Refusal},
         settings::{Port, Service},
     },
     net::transport::readiness::PolledSocket,

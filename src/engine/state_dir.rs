@@ -13,7 +13,7 @@ use crate::{
         identity::{self, IdentityError},
         store::{self, InUse},
     },
-    engine::settings::current::{Config, IdentitySource, Kept},
+    engine::settings::{Config, IdentitySource, Kept},
 };
 
 /// Why a node has no key.

@@ -1,4 +1,4 @@
-use super::current::*;
+use super::*;
 use crate::base::features;
 
 #[test]

@@ -20,9 +20,9 @@ use super::{
     privacy,
 };
 use crate::{
-    app::cli::current::{Grammar, Spec, Values},
+    app::cli::{Grammar, Spec, Values},
     base::model::{Content, Room, is_fragment},
-    engine::api::current::{Answer, Command, Handle, Refusal},
+    engine::api::{Answer, Command, Handle, Refusal},
 };
 
 /// A parsed line of a program, with what its answer repeats.

@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     base::{features, files, limits, store, timeout::timeout},
-    engine::api::current::{Command, Handle},
+    engine::api::{Command, Handle},
 };
 
 /// A listening control socket. Dropping it removes its file.

@@ -52,7 +52,7 @@ use super::{
     qr,
 };
 use crate::{
-    app::cli::current::Invite,
+    app::cli::Invite,
     base::{
         features,
         model::{InvitationError, NameError, PeerNameError, Role, Room, spelling},

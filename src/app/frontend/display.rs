@@ -386,7 +386,7 @@ mod tests {
         },
         base::metrics::DialOutcome,
         engine::{
-            api::current::{Answer, Diagnosis, MainlineStatus, Stats, WhoAmI},
+            api::{Answer, Diagnosis, MainlineStatus, Stats, WhoAmI},
             settings::OptionChanges,
         },
         net::{

@@ -8,7 +8,7 @@ use super::{control, metrics};
 use crate::{
     base::{features, limits},
     engine::{
-        api::current::{Call, Command, Handle, TunnelCommand},
+        api::{Call, Command, Handle, TunnelCommand},
         settings::Service,
     },
 };
@@ -49,7 +49,7 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 /// In 0.2, `--operator` gave no access to files. Contacts and `warren allow` came later, together with that access.
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
     use crate::engine::{
-        api::current::{Answer, ContactCommand},
+        api::{Answer, ContactCommand},
         settings::{Grantee, contacts::Right},
     };
 

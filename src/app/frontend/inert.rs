@@ -7,7 +7,7 @@ use smol::Executor;
 
 use crate::engine::{
     api::Handle,
-    settings::{MqttConfig, MqttFiles, current::Config},
+    settings::{Config, MqttConfig, MqttFiles},
 };
 
 /// No value has this type.

@@ -34,9 +34,7 @@ use crate::{
         features,
         model::{Content, Invitation, Message, Nick, Reach, Role, Room},
     },
-    engine::api::current::{
-        Answer, Diagnosis, Event, MainlineStatus, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
-    },
+    engine::api::{Answer, Diagnosis, Event, MainlineStatus, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI},
     net::{
         named_hosts::NamedHost,
         nat::{

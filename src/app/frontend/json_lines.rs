@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     base::{features, limits, text_input::NOT_TEXT},
-    engine::api::current::{Answer, Command, Event, EventReader, Handle, Item, Refusal},
+    engine::api::{Answer, Command, Event, EventReader, Handle, Item, Refusal},
 };
 
 /// An answer to write, in the order of the commands.

@@ -17,7 +17,7 @@ pub use self::fleet::serve_operator;
 use super::http::{HttpServer, Outcome, Request, Response};
 use crate::{
     base::{features, limits, timeout::timeout},
-    engine::api::current::{Answer, Command, Handle, Snapshot},
+    engine::api::{Answer, Command, Handle, Snapshot},
 };
 
 /// The listening server.

@@ -4,7 +4,7 @@ use tinyjson::JsonValue;
 
 use crate::{
     base::model::Room,
-    engine::api::current::{Answer, Event, Handle, Refusal},
+    engine::api::{Answer, Event, Handle, Refusal},
 };
 
 /// `lines`: the event in JSON.

@@ -38,7 +38,7 @@ use crate::{
         features, limits,
         model::{Invitation, Room},
     },
-    engine::api::current::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal},
+    engine::api::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal},
 };
 
 /// What a command changes on the screen.

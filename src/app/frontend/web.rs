@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     base::{base64, features, limits, task},
-    engine::api::current::{Answer, Command, Handle},
+    engine::api::{Answer, Command, Handle},
     net::transport,
 };
 

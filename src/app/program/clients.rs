@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::current as cli,
+        cli,
         frontend::{
             control::{self, Control},
             ctl::{self, CtlError, OwnNode},
@@ -29,7 +29,7 @@ use crate::{
     engine::{
         api::Handle,
         ports,
-        settings::current::{Config, IdentitySource, MainlineConfig, user_file},
+        settings::{Config, IdentitySource, MainlineConfig, user_file},
         state_dir::NoKey,
     },
 };

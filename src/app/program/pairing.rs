@@ -12,14 +12,14 @@ use smol::future;
 use super::{Fault, configure, node};
 use crate::{
     app::{
-        cli::current::{NodeOptions, Pair},
+        cli::{NodeOptions, Pair},
         frontend::{
             control,
             ctl::{self, CtlError},
         },
     },
     base::on_thread::on_thread,
-    engine::settings::current::IdentitySource,
+    engine::settings::IdentitySource,
 };
 
 /// `trim` gives freed memory back to the system.

@@ -19,7 +19,7 @@ use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 use crate::{
     app::frontend::ctl::Spawn,
     base::{files, limits, mutex::Mutex, store},
-    engine::settings::current::{Config, IdentitySource},
+    engine::settings::{Config, IdentitySource},
 };
 
 /// Makes `warren forward` the shared node. Its standard input and output are a socket of the command that starts it.

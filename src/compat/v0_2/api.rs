@@ -11,8 +11,8 @@ use crate::{
     },
     engine::{
         api::{
-            Diagnosis, Direct, Earlier, FileCommand, MailCommand, MailEvent, PeerInfo, RoomInfo, Stats,
-            Transfer, TunnelCommand, WhoAmI, current,
+            self as live, Diagnosis, Direct, Earlier, FileCommand, MailCommand, MailEvent, PeerInfo,
+            RoomInfo, Stats, Transfer, TunnelCommand, WhoAmI,
         },
         settings::OptionChanges,
     },
@@ -232,7 +232,7 @@ pub struct Request {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        current::Refusal::from(self.clone()).fmt(f)
+        live::Refusal::from(self.clone()).fmt(f)
     }
 }
 
@@ -240,7 +240,7 @@ impl fmt::Display for Refusal {
 pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too old for this command";
 
 twins! {
-    enum Command, current::Command {
+    enum Command, live::Command {
         Send { room, content }, Join(a), Accept(a), Invite { room, role }, Revoke { room, keepers },
         Remove { room, peer }, Leave(a), Visit(a; None, false), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
@@ -250,7 +250,7 @@ twins! {
 }
 
 twins! {
-    enum Answer, current::Answer {
+    enum Answer, live::Answer {
         Done, Sent { room, id }, Peers(a; Vec::new()), Rooms(a; Vec::new()), History(a, b), WhoAmI(a), Transfers(a),
         Stats(a; [0; 2], Vec::new(), None),
         Status(a, b, c; [0; 2], None, Vec::new(), None, Vec::new()), Nat(a), Invitation(a; false, false),
@@ -262,7 +262,7 @@ twins! {
 
 // `NotAdmitted` displays its text unchanged, so the sentence of a later refusal arrives.
 twins! {
-    enum Refusal, current::Refusal {
+    enum Refusal, live::Refusal {
         NoPeers(a), NotInRoom(a), NoRoom, TooManyRooms, TooLong(a), EmptyText, TextOnly, Dial { addr, why },
         NotConnected(a), PeerName(a), Itself(a), Tunnel(a), Mute(a), Mail(a), File(a), Publish(a), Reload(a),
         NameTaken(a), NotPrivate(a), Closed(a), NotAdmitted(a), NotOwner(a), GrantsRights(a), Expired(a),
@@ -272,7 +272,7 @@ twins! {
 }
 
 twins! {
-    enum Event, current::Event {
+    enum Event, live::Event {
         Started(a), Listening(a), ListeningStopped(a), PeerConnected { peer, addr, inbound, is_relayed },
         PathChanged { peer, addr, is_relayed }, PeerDisconnected { peer, cause }, RoomFounded(a),
         RoomOpened(a), MemberJoined { room, peer, nick }, MemberRenamed { room, peer, nick },

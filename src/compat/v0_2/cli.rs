@@ -18,7 +18,7 @@ pub use self::{
     pubsub::{Invite, Page, Publish, Subscribe},
     tunnels::{Ask, Forward, Serve, Ssh},
 };
-use crate::app::cli::{Exit, Mode, Needs, NotBuilt, current};
+use crate::app::cli::{self as live, Exit, Mode, Needs, NotBuilt};
 
 /// Rooms between machines behind home routers, without a server.
 #[derive(ArgsInfo, FromArgs, Debug)]
@@ -129,7 +129,7 @@ pub struct NodeOptions {
 
 /// Parses the whole command line, without the program's name.
 pub fn parse(args: &[String]) -> Result<Warren, Exit> {
-    let mut args = current::split(args);
+    let mut args = live::split(args);
     if args.first().is_some_and(|word| word == "ctl") {
         // argh takes the options of `ctl` only before its subcommand.
         let end = args.iter().position(|word| word == "--").unwrap_or(args.len());
@@ -149,7 +149,7 @@ pub fn parse(args: &[String]) -> Result<Warren, Exit> {
 
 /// Parses one line of a configuration file as the options of a subcommand.
 pub fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
-    without_loss(&*current::parse_line(mode, line)?)
+    without_loss(&*live::parse_line(mode, line)?)
 }
 
 impl NodeOptions {
@@ -160,28 +160,28 @@ impl NodeOptions {
 
     /// Puts `later` options over these. The values of an option that may be repeated add up.
     pub fn merge(&mut self, later: &Self) {
-        let mut all = self.to_current();
-        all.merge(&later.to_current());
+        let mut all = self.to_live();
+        all.merge(&later.to_live());
         *self = all.into();
     }
 
     /// Returns the names of the options that differ from `before`, and need this to have an effect.
     pub fn differences(&self, before: &Self, needs: Needs) -> Vec<String> {
-        self.to_current().differences(&before.to_current(), needs)
+        self.to_live().differences(&before.to_live(), needs)
     }
 
     /// Refuses the first given option that this build cannot serve.
     pub fn check_built(&self) -> Result<(), NotBuilt> {
-        self.to_current().check_built()
+        self.to_live().check_built()
     }
 
-    fn to_current(&self) -> current::NodeOptions {
+    fn to_live(&self) -> live::NodeOptions {
         self.clone().into()
     }
 }
 
 impl<const IS_RELAY: bool> NodeCommand<IS_RELAY> {
-    const GRAMMAR: current::Grammar = current::node_grammar(if IS_RELAY { Mode::Relay } else { Mode::Run });
+    const GRAMMAR: live::Grammar = live::node_grammar(if IS_RELAY { Mode::Relay } else { Mode::Run });
 }
 
 impl<const IS_RELAY: bool> SubCommand for NodeCommand<IS_RELAY> {
@@ -191,7 +191,7 @@ impl<const IS_RELAY: bool> SubCommand for NodeCommand<IS_RELAY> {
 
 impl<const IS_RELAY: bool> FromArgs for NodeCommand<IS_RELAY> {
     fn from_args(_: &[&str], args: &[&str]) -> Result<Self, EarlyExit> {
-        match current::NodeOptions::parse(Self::GRAMMAR.mode, args) {
+        match live::NodeOptions::parse(Self::GRAMMAR.mode, args) {
             Ok(options) => Ok(Self(without_loss(&options)?)),
             Err(Exit::Help(output)) => Err(EarlyExit { output, status: Ok(()) }),
             Err(Exit::Usage(mut output)) => {
@@ -210,9 +210,9 @@ impl<const IS_RELAY: bool> ArgsInfo for NodeCommand<IS_RELAY> {
 }
 
 /// Refuses a later option as 0.2 did. To drop it would leave the user in the belief that it has an effect.
-fn without_loss(given: &current::NodeOptions) -> Result<Box<NodeOptions>, String> {
+fn without_loss(given: &live::NodeOptions) -> Result<Box<NodeOptions>, String> {
     let options = NodeOptions::from(given.clone());
-    let lost = [Needs::Start, Needs::Reload].map(|needs| given.differences(&options.to_current(), needs));
+    let lost = [Needs::Start, Needs::Reload].map(|needs| given.differences(&options.to_live(), needs));
     match lost.concat().first() {
         Some(name) => Err(format!("Unrecognized argument: --{name}")),
         None => Ok(Box::new(options)),
@@ -220,7 +220,7 @@ fn without_loss(given: &current::NodeOptions) -> Result<Box<NodeOptions>, String
 }
 
 twins! {
-    struct NodeOptions, current::NodeOptions {
+    struct NodeOptions, live::NodeOptions {
         mode, port, room, nick, bootstrap, web, no_stdin, state_dir, config, check, max_reservations,
         max_circuits, max_circuits_per_peer, circuit_minutes, circuit_mib, network_mib, room_file, keep,
         keep_bytes, history, mailbox, mailbox_for, no_typing, plain, allow, deny, author_rate, allow_files,

@@ -11,8 +11,8 @@ use crate::{
         model::{Keep, Nick, Room, Secret},
     },
     engine::settings::{
-        ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdConfig, IdentitySource, Kept,
-        MailConfig, MqttConfig, NatConfig, TunnelConfig, current,
+        self as live, ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdConfig,
+        IdentitySource, Kept, MailConfig, MqttConfig, NatConfig, TunnelConfig,
     },
     net::{relay::RelayLimits, scope::Prefix, server_name::ServerName, transport::TransportSet},
 };
@@ -107,10 +107,10 @@ pub struct Config {
 impl Config {
     /// Checks the options of a command line, and those of the configuration file that it names.
     pub fn new(given: NodeOptions) -> Result<Self, ConfigError> {
-        current::Config::new(given.into()).map(Self::from)
+        live::Config::new(given.into()).map(Self::from)
     }
 
-    pub(super) fn to_current(&self) -> current::Config {
+    pub(super) fn to_live(&self) -> live::Config {
         self.clone().into()
     }
 }
@@ -129,7 +129,7 @@ impl ConfigSource {
 }
 
 twins! {
-    struct Config, current::Config {
+    struct Config, live::Config {
         listen, is_listen_named, transports, bootstrap, stun_servers, relays, external, rooms, secrets, nick,
         lan, dht, portmap, no_discovery, allow, deny, author_rate, mail, file_rules, tunnels, is_relay,
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,

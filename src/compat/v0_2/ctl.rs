@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use super::cli::{Ask, Ctl, CtlCommand, Forward, Invite, Page, Publish, Serve, Ssh, Subscribe};
 use crate::{
     app::{
-        cli::{Exit, current},
+        cli::{self as live, Exit},
         frontend::{
             commands,
             ctl::{self, CtlError, OwnNode, Spawn},
@@ -27,9 +27,9 @@ pub fn run(args: Ctl) -> Result<(), CtlError> {
     let (name, words) = words(command);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let grammar = commands::grammars(false).into_iter().find(|grammar| grammar.name == name);
-    match grammar.unwrap_or(current::subcommand(name)).parse(&words) {
+    match grammar.unwrap_or(live::subcommand(name)).parse(&words) {
         Ok(given) => {
-            ctl::run_command(&current::Ctl { control, json, peer, all, timeout }, name, &given.own, |_| {
+            ctl::run_command(&live::Ctl { control, json, peer, all, timeout }, name, &given.own, |_| {
                 Err("none runs; start one with 'warren run'".into())
             })
         }

@@ -8,7 +8,7 @@ use smol::future;
 use super::api::{Answer, Command, Event, Item, LATER_COMMAND, Refusal, Request};
 use crate::{
     base::model::{Data, Message},
-    engine::api::{EventBus, EventReader, Handle, Requests, current},
+    engine::api::{self as live, EventBus, EventReader, Handle, Requests},
 };
 
 impl Handle {
@@ -89,10 +89,10 @@ pub(super) fn convert<A, R>(result: Result<impl Into<A>, impl Into<R>>) -> Resul
 }
 
 /// The result of a command for a program of 0.2, which knows no large values.
-fn answer(mut result: Result<current::Answer, current::Refusal>) -> Result<Answer, Refusal> {
+fn answer(mut result: Result<live::Answer, live::Refusal>) -> Result<Answer, Refusal> {
     match &mut result {
-        Ok(current::Answer::History(_, messages)) => messages.retain(|message| !is_large(message)),
-        Err(current::Refusal::TooLarge { size, .. }) => return Err(Refusal::TooLong(*size)),
+        Ok(live::Answer::History(_, messages)) => messages.retain(|message| !is_large(message)),
+        Err(live::Refusal::TooLarge { size, .. }) => return Err(Refusal::TooLong(*size)),
         _ => {}
     }
     convert(result)
@@ -103,12 +103,12 @@ fn is_large(message: &Message) -> bool {
 }
 
 /// `None`: 0.2 has no such event.
-fn item(item: current::Item) -> Option<Item> {
+fn item(item: live::Item) -> Option<Item> {
     match item {
-        current::Item::Event(event) => match Arc::unwrap_or_clone(event) {
-            current::Event::Gap { count, .. } => Some(Item::Missed(count as usize)),
-            current::Event::Data(message) if is_large(&message) => Some(Item::Missed(1)),
-            current::Event::History(mut messages) if messages.iter().any(is_large) => {
+        live::Item::Event(event) => match Arc::unwrap_or_clone(event) {
+            live::Event::Gap { count, .. } => Some(Item::Missed(count as usize)),
+            live::Event::Data(message) if is_large(&message) => Some(Item::Missed(1)),
+            live::Event::History(mut messages) if messages.iter().any(is_large) => {
                 messages.retain(|message| !is_large(message));
                 Some(if messages.is_empty() {
                     Item::Missed(1)
@@ -118,16 +118,16 @@ fn item(item: current::Item) -> Option<Item> {
             }
             event => Option::from(event).map(Arc::new).map(Item::Event),
         },
-        current::Item::Missed(count) => Some(Item::Missed(count)),
+        live::Item::Missed(count) => Some(Item::Missed(count)),
     }
 }
 
 /// `None`: 0.2 has no such command, and it is refused.
-fn request(request: current::Request) -> Option<Request> {
-    let current::Request { command, answer: asker, client, is_remote, .. } = request;
+fn request(request: live::Request) -> Option<Request> {
+    let live::Request { command, answer: asker, client, is_remote, .. } = request;
     let Some(command) = command.into() else {
         // The client may be gone.
-        let _ = asker.try_send(Err(current::Refusal::NotAdmitted(LATER_COMMAND.into())));
+        let _ = asker.try_send(Err(live::Refusal::NotAdmitted(LATER_COMMAND.into())));
         return None;
     };
     let (answer, answers) = async_channel::bounded(1);

@@ -36,7 +36,7 @@ impl Node {
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartError> {
         crate::base::faults::FaultList::default().make_current();
-        Ok(Self::from_config(&config.to_current(), key, executor)?)
+        Ok(Self::from_config(&config.to_live(), key, executor)?)
     }
 }
 

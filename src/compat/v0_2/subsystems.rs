@@ -47,14 +47,14 @@ use crate::{
 impl AccessLists {
     /// As the configuration says.
     pub fn new(config: &Config) -> Self {
-        settings::access(&config.to_current())
+        settings::access(&config.to_live())
     }
 }
 
 impl Store {
     /// Fills the book from its file, and returns the peers to dial.
     pub fn open(config: &Config, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
-        Self::load(settings::connections(&config.to_current()).book_file, book, now)
+        Self::load(settings::connections(&config.to_live()).book_file, book, now)
     }
 }
 
@@ -67,7 +67,7 @@ impl Connections {
         streams: &Streams,
         now: Instant,
     ) -> Self {
-        Self::from_settings(settings::connections(&config.to_current()), local, bootstrap, streams, now)
+        Self::from_settings(settings::connections(&config.to_live()), local, bootstrap, streams, now)
     }
 
     /// Identify has received information from a peer, over this connection.
@@ -92,14 +92,14 @@ pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneV
 impl Traversal {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_current()), key, side, streams)
+        Self::from_settings(&settings::nat(&config.to_live()), key, side, streams)
     }
 }
 
 impl AutoNat {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_current()), key, streams)
+        Self::from_settings(&settings::nat(&config.to_live()), key, streams)
     }
 
     /// A peer may be a server.
@@ -116,14 +116,14 @@ fn introduction(info: &identify::Info) -> Introduction {
 impl PortMapping {
     /// As the configuration says.
     pub fn new(config: &Config, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_current()), None, streams)
+        Self::from_settings(&settings::nat(&config.to_live()), None, streams)
     }
 }
 
 impl StunService {
     /// As the configuration says.
     pub fn new(config: &Config, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_current()), datagrams, streams)
+        Self::from_settings(&settings::nat(&config.to_live()), datagrams, streams)
     }
 
     /// Handles an event of [`Self::next`].
@@ -140,33 +140,33 @@ impl StunService {
 
     /// Applies a configuration that was read again.
     pub fn set_named_servers(&mut self, config: &Config) {
-        self.reconfigure(&settings::nat(&config.to_current()));
+        self.reconfigure(&settings::nat(&config.to_live()));
     }
 }
 
 impl Uplinks {
     /// As the configuration says.
     pub fn of_node(config: &Config) -> Option<Self> {
-        Self::from_settings(&settings::nat(&config.to_current()))
+        Self::from_settings(&settings::nat(&config.to_live()))
     }
 
     /// Applies a configuration that was read again.
     pub fn set_named(&mut self, config: &Config) {
-        self.reconfigure(&settings::nat(&config.to_current()));
+        self.reconfigure(&settings::nat(&config.to_live()));
     }
 }
 
 impl PersistentClock {
     /// As the configuration says.
     pub fn new(config: &Config) -> Self {
-        Self::from_settings(&settings::rooms(&config.to_current()))
+        Self::from_settings(&settings::rooms(&config.to_live()))
     }
 }
 
 impl PrivateRooms {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
-        Self::from_settings(&settings::rooms(&config.to_current()), key, streams)
+        Self::from_settings(&settings::rooms(&config.to_live()), key, streams)
     }
 
     /// Takes the secret of an invitation, and returns the name that its room has here.
@@ -199,7 +199,7 @@ impl Rooms {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, nick: Nick, streams: &Streams, event_bus: EventBus) -> Self {
         Self::from_settings(
-            &settings::rooms(&config.to_current()),
+            &settings::rooms(&config.to_live()),
             key,
             nick,
             streams,
@@ -210,7 +210,7 @@ impl Rooms {
 
     /// Applies a configuration that was read again.
     pub fn set_authors(&mut self, config: &Config) {
-        self.configure_authors(&settings::rooms(&config.to_current()));
+        self.configure_authors(&settings::rooms(&config.to_live()));
     }
 
     /// Joins a room.

@@ -10,10 +10,7 @@ use std::{
 use futures::future::BoxFuture;
 use smol::future;
 
-use super::{
-    Handle,
-    current::{Answer, Body, Command, Earlier, FileCommand, Refusal, TransferState, UploadDetails},
-};
+use super::{Answer, Body, Command, Earlier, FileCommand, Handle, Refusal, TransferState, UploadDetails};
 use crate::base::{
     features,
     files::{self, archive, durable, name, os_text},
@@ -68,7 +65,7 @@ impl Handle {
                         before: None,
                         limit: usize::MAX,
                         wanted,
-                        page: super::current::Paging { has_attachments: true, is_exact: true },
+                        page: super::Paging { has_attachments: true, is_exact: true },
                     };
                     let Answer::History(room, all) = self.ask_node(list).await? else {
                         return Err(Refusal::Ended);

@@ -9,10 +9,7 @@ use std::{fmt, fs::File, io, os::unix::fs::FileExt, sync::Arc};
 use futures::future::BoxFuture;
 use smol::future;
 
-use super::{
-    Handle,
-    current::{Answer, Command, Refusal},
-};
+use super::{Answer, Command, Handle, Refusal};
 use crate::base::{
     features,
     hash::sha256,
@@ -263,7 +260,7 @@ impl Pieces {
 mod cipher {
     use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 
-    use crate::{base::features, engine::api::current::Refusal};
+    use crate::{base::features, engine::api::Refusal};
 
     pub(super) fn key() -> Result<[u8; 32], Refusal> {
         if !features::PRIVATE.is_built {

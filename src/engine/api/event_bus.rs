@@ -11,8 +11,8 @@ use std::{
 };
 
 use super::{
+    Event, MailEvent,
     broker::{Hold, WholeEnvelope},
-    current::{Event, MailEvent},
     feed::{Delivery, Feed, event_of},
 };
 use crate::base::{

@@ -6,10 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{
-    current::{Event, WholeEnvelope},
-    event_bus::Queue,
-};
+use super::{Event, WholeEnvelope, event_bus::Queue};
 use crate::base::model::{
     Message, MessageId, Room, Timestamp,
     cursor::{Author, Cursor, Position, author_of},

@@ -11,7 +11,7 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 
-use super::current::{Answer, Command, Refusal};
+use super::{Answer, Command, Refusal};
 use crate::base::model::{Content, Room};
 
 /// A command with the channel for its answer.

@@ -13,7 +13,7 @@ use crate::{
         limits,
         model::{Room, Timestamp, cursor::Author, large::BodyId},
     },
-    engine::{api::current::Pieces, rooms::Claim},
+    engine::{api::Pieces, rooms::Claim},
 };
 
 pub(super) struct Shelf {

@@ -31,7 +31,7 @@ use crate::{
         },
         store,
     },
-    engine::api::current::Pieces,
+    engine::api::Pieces,
 };
 
 const MAGIC: &[u8] = b"warren body 1\n";

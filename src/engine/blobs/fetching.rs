@@ -20,7 +20,7 @@ use crate::{
         model::{Room, cursor::author_of},
         timeout::io_timeout,
     },
-    engine::api::current::{Pieces, Refusal},
+    engine::api::{Pieces, Refusal},
     net::{protocols::Lease, unread::bulk::mark_bulk},
 };
 

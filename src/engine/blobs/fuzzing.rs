@@ -8,7 +8,7 @@ use crate::{
         limits,
         model::large::{BodyId, Large},
     },
-    engine::api::current::Pieces,
+    engine::api::Pieces,
     net::{fuzzing::script, gossip::message_id},
 };
 

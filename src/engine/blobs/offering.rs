@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     base::{limits, model::Room},
-    engine::api::current::{Refusal, reply},
+    engine::api::{Refusal, reply},
 };
 
 /// A client that waits until a neighbour has each of its bodies.

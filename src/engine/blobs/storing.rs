@@ -16,7 +16,7 @@ use crate::{
         model::{Room, Timestamp, cursor::author_of, large::BodyId},
         store::Retry,
     },
-    engine::api::current::{Answer, Body, Pieces, Refusal, reply},
+    engine::api::{Answer, Body, Pieces, Refusal, reply},
 };
 
 /// The body of a client that waits for room.

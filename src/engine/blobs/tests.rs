@@ -15,7 +15,7 @@ use super::{
 use crate::{
     base::model::{Content, Data, large::Large},
     engine::{
-        api::current::Pieces,
+        api::Pieces,
         rooms::{Claim, envelope, history::Pass},
     },
     tests::duplex,

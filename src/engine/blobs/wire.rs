@@ -36,7 +36,7 @@ use crate::{
         },
         timeout::io_timeout,
     },
-    engine::{api::current::Pieces, rooms::history::Pass},
+    engine::{api::Pieces, rooms::history::Pass},
 };
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/body/1.0.0");

@@ -25,7 +25,7 @@ use crate::{
         rate_limit::{Bucket, Rate},
     },
     engine::{
-        api::current::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
+        api::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
         directory::{Directory, Seen, SeenPeer},
         peering::Connections,
         rooms::{

@@ -16,7 +16,7 @@ use crate::{
         store::StateFile,
     },
     engine::{
-        api::current::{Answer, Refusal},
+        api::{Answer, Refusal},
         settings::{
             Grantee, Kept,
             contacts::{self, Contact, ContactList, Right},

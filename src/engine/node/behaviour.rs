@@ -12,7 +12,7 @@ use libp2p::{
 use crate::net::discovery::mdns;
 use crate::{
     base::{features, limits},
-    engine::settings::current::Config,
+    engine::settings::Config,
     net::{
         connections::{admission::Admission, table::AGENT, upkeep},
         gossip,

@@ -11,10 +11,10 @@ use crate::{
         model::{Content, Room},
     },
     engine::{
-        api::current::{Answer, Body, BodyCommand, Refusal, Request, reply},
+        api::{Answer, Body, BodyCommand, Refusal, Request, reply},
         blobs::{Bodies, Event, View},
         rooms::RoomEvent,
-        settings::current::Config,
+        settings::Config,
     },
     net::{gossip, protocols::Streams},
 };

@@ -6,7 +6,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::Node;
 use crate::{
     base::{features, model::Room},
-    engine::api::current::{Answer, Refusal, reply},
+    engine::api::{Answer, Refusal, reply},
     net::{nat::report::Reachability, scope},
 };
 

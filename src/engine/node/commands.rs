@@ -11,7 +11,7 @@ use super::Node;
 use crate::{
     base::{accounts::Account, features, limits},
     engine::{
-        api::current::{Answer, Command, Refusal, Request, reply},
+        api::{Answer, Command, Refusal, Request, reply},
         directory::Directory,
         settings,
     },

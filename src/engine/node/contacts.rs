@@ -9,7 +9,7 @@ use super::Node;
 use crate::{
     base::{features, limits},
     engine::{
-        api::current::{Answer, ContactCommand, Holder, Refusal, reply},
+        api::{Answer, ContactCommand, Holder, Refusal, reply},
         settings::{
             FileRule, Grantee, Service,
             contacts::{self, Right},

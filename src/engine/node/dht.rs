@@ -14,7 +14,7 @@ use crate::{
     base::{limits, model::Room, timeout::io_timeout},
     engine::{
         rendezvous::{DhtQuery, Rendezvous, RoomKey},
-        settings::{DhtNetwork, current::Config},
+        settings::{Config, DhtNetwork},
     },
     net::{
         Introduction,

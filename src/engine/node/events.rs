@@ -19,7 +19,7 @@ use crate::{
         metrics::{DialOutcome, Metrics},
     },
     engine::{
-        api::current::Event,
+        api::Event,
         directory::Directory,
         peering::{Change, Established, Network},
         rooms,

@@ -15,9 +15,9 @@ use crate::{
         },
     },
     engine::{
-        api::current::{Event, MainlineStatus},
+        api::{Event, MainlineStatus},
         meeting::{Meeting, Place, Reach, Trouble, Want, Wish, open_secret},
-        settings::{DEFAULT_ROOM, current::Config},
+        settings::{Config, DEFAULT_ROOM},
     },
     net::{
         address::{Endpoint, quic_multiaddr},

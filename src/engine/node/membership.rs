@@ -10,10 +10,10 @@ use crate::{
         model::{Invitation, Role, Room},
     },
     engine::{
-        api::current::{Answer, Command, Event, Refusal, reply},
+        api::{Answer, Command, Event, Refusal, reply},
         directory::Directory,
         rooms::Stored,
-        settings::current::Config,
+        settings::Config,
     },
     net::{peer_of, scope::is_circuit},
 };

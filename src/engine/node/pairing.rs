@@ -12,7 +12,7 @@ use crate::{
         model::{Invitation, Nick, Role, Room},
     },
     engine::{
-        api::current::{Answer, Command, Event, PairOutcome, PairWish, Refusal, reply},
+        api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, reply},
         pairing::{self, Open, Partner},
         rooms::Stored,
         settings::{Grantee, contacts::Right},

@@ -15,8 +15,8 @@ use crate::{
         on_thread::on_thread,
     },
     engine::{
-        api::current::{Answer, Refusal, reply},
-        settings::current::{Config, ConfigError, ConfigSource, OptionChanges},
+        api::{Answer, Refusal, reply},
+        settings::{Config, ConfigError, ConfigSource, OptionChanges},
     },
 };
 

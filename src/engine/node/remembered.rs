@@ -20,7 +20,7 @@ use crate::{
         model::{Nick, Room},
         store::StateFile,
     },
-    engine::settings::current::Config,
+    engine::settings::Config,
 };
 
 const HEADER: &str = "warren remembered 1";

@@ -4,8 +4,8 @@ use super::Node;
 use crate::{
     base::features,
     engine::{
-        api::current::{Command, FileCommand, Refusal},
-        settings::current::Grantee,
+        api::{Command, FileCommand, Refusal},
+        settings::Grantee,
     },
 };
 

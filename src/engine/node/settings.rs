@@ -3,7 +3,7 @@
 use crate::{
     engine::{
         rooms,
-        settings::current::{Config, IdentitySource},
+        settings::{Config, IdentitySource},
     },
     net::{
         connections::{self, access::AccessLists},

@@ -12,7 +12,7 @@ use smol::future;
 use super::{Node, Task};
 use crate::{
     base::{delay::Delay, features, limits},
-    engine::api::current::{Answer, Event, Refusal, Request, reply},
+    engine::api::{Answer, Event, Refusal, Request, reply},
 };
 
 impl Node {

@@ -14,10 +14,7 @@ use super::{Node, behaviour::BehaviourEvent, reload};
 use crate::{
     base::accounts::Account,
     engine::{
-        api::{
-            self,
-            current::{Request, SnapshotRequest},
-        },
+        api::{self, Request, SnapshotRequest},
         direct,
         pairing::Pairing,
         peering, rooms, transfers,

@@ -55,7 +55,7 @@ use crate::{
         metrics::Metrics,
         model::{Nick, Room},
     },
-    engine::api::current::{Event, EventBus, Refusal, Stats},
+    engine::api::{Event, EventBus, Refusal, Stats},
     net::{
         gossip::{self, Router, TopicId},
         protocols::{StreamEvent, Streams},

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::{ConfigError, check, rooms};
 use crate::{
-    app::cli::current::{Line, NodeOptions, Values},
+    app::cli::{Line, NodeOptions, Values},
     base::{
         features, limits,
         model::Invitation,

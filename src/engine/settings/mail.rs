@@ -23,7 +23,7 @@ pub struct MailConfig {
 }
 
 impl MailConfig {
-    pub(super) fn new(options: &cli::current::NodeOptions) -> Result<Self, ConfigError> {
+    pub(super) fn new(options: &cli::NodeOptions) -> Result<Self, ConfigError> {
         // Its options were refused before.
         if !features::MAIL.is_built {
             return Ok(MailConfig::default());

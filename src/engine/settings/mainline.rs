@@ -2,7 +2,7 @@
 
 use super::{ConfigError, at_most};
 use crate::{
-    app::cli::current::NodeOptions,
+    app::cli::NodeOptions,
     base::{features, limits, model::spelling},
     net::server_name::ServerName,
 };

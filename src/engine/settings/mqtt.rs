@@ -47,10 +47,8 @@ impl std::fmt::Debug for MqttUser {
     }
 }
 
-pub(super) fn check(
-    options: &cli::current::NodeOptions,
-) -> Result<(Option<MqttConfig>, MqttFiles), ConfigError> {
-    let cli::current::NodeOptions { mqtt, mqtt_room, mqtt_users, mqtt_public, .. } = options;
+pub(super) fn check(options: &cli::NodeOptions) -> Result<(Option<MqttConfig>, MqttFiles), ConfigError> {
+    let cli::NodeOptions { mqtt, mqtt_room, mqtt_users, mqtt_public, .. } = options;
     if !features::MQTT.is_built {
         return Ok(Default::default());
     }

@@ -8,8 +8,7 @@ use std::{
 };
 
 use super::{
-    ControlSocket,
-    current::Config,
+    Config, ControlSocket,
     state::{home_state_dir, usual_state_dir},
 };
 use crate::base::{base64, hash::sha256, store};

@@ -3,15 +3,14 @@
 use libp2p::PeerId;
 
 use super::{
-    ConfigError, ForwardRule, Kept, TunnelConfig, access,
+    Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
     contacts::{self, ContactList},
-    current::Config,
     file_rule,
     grantee::rule_parts,
     identity_source,
 };
 use crate::{
-    app::cli::current::NodeOptions,
+    app::cli::NodeOptions,
     base::{limits, model::spelling, store},
 };
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ConfigError, check_node, current::Config, number};
+use super::{Config, ConfigError, check_node, number};
 use crate::{
     app::cli,
     base::{limits, model::spelling},
@@ -12,7 +12,7 @@ use crate::{
 /// The default port of `warren relay`, as of most libp2p programs.
 pub const RELAY_PORT: u16 = spelling::PEER_PORT;
 
-pub(super) fn check_relay(options: cli::current::NodeOptions) -> Result<Config, ConfigError> {
+pub(super) fn check_relay(options: cli::NodeOptions) -> Result<Config, ConfigError> {
     if options.port.is_some() && !options.listen.is_empty() {
         return Err(ConfigError::Conflict("port", "listen"));
     }
@@ -29,7 +29,7 @@ pub(super) fn check_relay(options: cli::current::NodeOptions) -> Result<Config, 
     Ok(Config { relay_limits, ..config })
 }
 
-fn relay_limits(options: &cli::current::NodeOptions) -> Result<RelayLimits, ConfigError> {
+fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
     let given = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
         let Some(value) = value else { return Ok(default) };
         // The name of an option has its unit, and the value may have another one.

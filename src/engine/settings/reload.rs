@@ -2,13 +2,9 @@
 
 use std::fs;
 
-use super::{
-    Grantee, Service,
-    current::{Config, ConfigError},
-    grantee::rule_parts,
-};
+use super::{Config, ConfigError, Grantee, Service, grantee::rule_parts};
 use crate::{
-    app::cli::current::{Needs, NodeOptions},
+    app::cli::{Needs, NodeOptions},
     base::features,
 };
 

@@ -1,7 +1,7 @@
 //! Options in ordinary spellings give the configuration of the clean ones.
 
-use super::current::Config;
-use crate::app::cli::{Mode, current::NodeOptions};
+use super::Config;
+use crate::app::cli::{Mode, NodeOptions};
 
 const PEER: &str = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
 
@@ -69,4 +69,21 @@ fn an_ambiguous_value_is_quoted_with_what_to_write() {
         let error = read(option, value).expect_err(value);
         assert!(error.contains(&format!("'{value}'")) && error.contains(advice), "{error}");
     }
+}
+
+#[test]
+fn the_public_stun_servers_have_one_name() {
+    let stun_server = ["public", "public:1"].map(String::from).to_vec();
+    let config = Config::new(NodeOptions { stun_server, ..NodeOptions::default() }).expect("valid");
+    let names: Vec<_> = config.stun_servers.iter().map(ToString::to_string).collect();
+    assert_eq!(names, ["stun.l.google.com:19302", "global.stun.twilio.com:3478", "public:1"]);
+}
+
+/// 0.2 prints `warren:den` as the invitation of a node without an address, and a private one that is cut short looks
+/// the same. Neither must lead to a public room that has the whole value as its name.
+#[test]
+fn a_room_whose_name_begins_like_an_invitation_is_named_by_an_invitation() {
+    let room = ["warren:den", "warren:warren:x"].map(String::from).to_vec();
+    let config = Config::new(NodeOptions { room, ..NodeOptions::default() }).expect("valid");
+    assert_eq!(config.rooms.iter().map(Room::as_str).collect::<Vec<_>>(), ["den", "warren:x"]);
 }

@@ -47,7 +47,7 @@ pub enum Service {
 }
 
 impl TunnelConfig {
-    pub(super) fn new(options: &cli::current::NodeOptions) -> Result<Self, ConfigError> {
+    pub(super) fn new(options: &cli::NodeOptions) -> Result<Self, ConfigError> {
         let mut config = TunnelConfig::default();
         // Otherwise the options were refused before.
         if features::HAS_TUNNELS {

@@ -21,7 +21,7 @@ use crate::{
         limits,
         store::{self, StateFile},
     },
-    engine::api::current::{Transfer, TransferState as State, obstacle},
+    engine::api::{Transfer, TransferState as State, obstacle},
 };
 
 /// The cause to which faces get the cure.

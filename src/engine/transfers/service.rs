@@ -27,11 +27,8 @@ use crate::{
     },
     engine::{
         api::{
-            self,
-            current::{
-                Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails,
-                obstacle, reply,
-            },
+            self, Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails,
+            obstacle, reply,
         },
         directory::Directory,
         rooms::Rooms,
@@ -139,7 +136,7 @@ impl Transfers {
                      by ReadWritePaths=), or name another directory"
                 );
                 log::warn!("{problem}");
-                self.event_bus.emit(api::current::Event::Problem(problem));
+                self.event_bus.emit(api::Event::Problem(problem));
             }
         }
         self.advance(rooms);
@@ -473,7 +470,7 @@ impl Transfers {
                     transfer.cause
                 );
             }
-            self.event_bus.emit(api::current::Event::Transfer { transfer, is_progress });
+            self.event_bus.emit(api::Event::Transfer { transfer, is_progress });
         }
     }
 }

@@ -35,7 +35,7 @@ use crate::{
         limits,
         timeout::io_timeout,
     },
-    engine::api::current::{Transfer, TransferState as State, obstacle},
+    engine::api::{Transfer, TransferState as State, obstacle},
 };
 
 pub(super) enum Job {

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     base::{delay::Delay, features, limits},
     engine::{
-        api::current::{Calls, Reason},
+        api::{Calls, Reason},
         ports,
         settings::Service,
     },

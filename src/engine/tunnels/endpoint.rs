@@ -22,7 +22,7 @@ use super::session::{Channel, Log};
 use crate::{
     base::{features, limits},
     engine::{
-        api::current::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal},
+        api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal},
         settings::{Port, Service},
     },
     net::transport::{Route, readiness::PolledSocket},

@@ -14,7 +14,7 @@ use crate::{
         limits,
     },
     engine::{
-        api::current::OpenChannel,
+        api::OpenChannel,
         ports::{self, Listener},
         settings::{ForwardRule, Service},
     },

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     base::limits,
-    engine::api::current::Reason,
+    engine::api::Reason,
     net::{protocols::Lease, unread::bulk::mark_bulk},
 };
 

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     base::{features, limits, timeout::io_timeout},
     engine::{
-        api::current::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand},
+        api::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand},
         directory::Directory,
         rooms::Rooms,
         settings::{ForwardRule, Grantee, Service, TunnelConfig},

@@ -35,7 +35,7 @@ use std::collections::VecDeque;
 
 pub(super) use self::places::Standing;
 use self::{express::Progress, places::Places};
-use crate::{base::limits, engine::api::current::Reason};
+use crate::{base::limits, engine::api::Reason};
 
 const DATA: u8 = 0;
 const OPEN: u8 = 1;

@@ -77,10 +77,10 @@ impl AccessLists {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{app::cli, engine::settings::current::Config};
+    use crate::{app::cli, engine::settings::Config};
 
     fn access(options: &[(&str, String)]) -> AccessLists {
-        let mut run = cli::current::NodeOptions::default();
+        let mut run = cli::NodeOptions::default();
         for (name, value) in options {
             let list = match *name {
                 "allow" => &mut run.allow,

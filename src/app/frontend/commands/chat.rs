@@ -2,7 +2,7 @@
 
 use super::{Asked, Order, Row, TABLE};
 use crate::app::{
-    cli::current::{Spec, Times},
+    cli::{Spec, Times},
     frontend::{
         display::View,
         json::{BadLine, Object, quote},

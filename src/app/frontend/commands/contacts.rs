@@ -3,7 +3,7 @@
 use super::row::{Row, command, operand, switch, variant_of};
 use crate::{
     app::{
-        cli::current::{Spec, Times},
+        cli::{Spec, Times},
         frontend::{
             display::View,
             json::{BadLine, Fields, Reading, quote},
@@ -11,7 +11,7 @@ use crate::{
         },
     },
     engine::{
-        api::current::{Command, ContactCommand},
+        api::{Command, ContactCommand},
         settings::contacts::{self, Right},
     },
 };

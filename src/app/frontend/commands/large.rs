@@ -6,7 +6,7 @@ use crate::{
         base64,
         model::{Data, large::Large},
     },
-    engine::api::current::{Chore, Command, Part, Upload},
+    engine::api::{Chore, Command, Part, Upload},
 };
 
 pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Asked, named};
 use crate::{
     app::{
-        cli::current::Pair,
+        cli::Pair,
         frontend::{
             display::View,
             json::{BadLine, Fields, Object, Reading, quote},
@@ -13,7 +13,7 @@ use crate::{
     },
     base::{limits, model::spelling},
     engine::{
-        api::current::{Command, PairWish},
+        api::{Command, PairWish},
         settings::contacts,
     },
 };

@@ -2,14 +2,14 @@
 
 use crate::{
     app::{
-        cli::current::{self as cli, Grammar, Spec},
+        cli::{self, Grammar, Spec},
         frontend::{
             display::View,
             json::{BadLine, Fields},
         },
     },
     base::features::{CONTROL, Feature},
-    engine::api::current::Command,
+    engine::api::Command,
 };
 
 /// Makes the node's command of the fields of its JSON.

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::current::{Spec, Times},
+        cli::{Spec, Times},
         frontend::{
             display,
             json::{BadLine, Fields, Reading},
@@ -18,7 +18,7 @@ use crate::{
         limits,
         model::{Content, Role},
     },
-    engine::api::current::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails},
+    engine::api::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails},
 };
 
 const PEER: Spec = operand("peer", "contact, nickname or peer ID").fills("nick");

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::engine::api::current::{EventBus, FileCommand, MailCommand};
+use crate::engine::api::{EventBus, FileCommand, MailCommand};
 
 fn typed(line: &str) -> Result<Command, String> {
     chat::parse(line, Some("den")).map(|order| order.command).map_err(|bad| bad.message)

@@ -15,7 +15,7 @@ use crate::{
     app::frontend::json::{self, BadLine, Upgrade},
     base::{features, limits, model::PeerName},
     engine::{
-        api::current::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
+        api::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
         settings::{Grantee, Port, Service},
     },

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::current::Ctl,
+        cli::Ctl,
         frontend::{
             commands::Asked,
             display,
@@ -27,7 +27,7 @@ use crate::{
         standard_streams::waiting,
         timeout::timeout,
     },
-    engine::{api::current::Command, settings::Service},
+    engine::{api::Command, settings::Service},
 };
 
 /// Runs a node with the user's identity and contacts until the command ends, and returns the client's end of a control

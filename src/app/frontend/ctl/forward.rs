@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::current::{Forward, Ssh, ssh_option_words},
+        cli::{Forward, Ssh, ssh_option_words},
         frontend::json::{Object, Reading, Upgrade},
     },
     base::{

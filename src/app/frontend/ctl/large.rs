@@ -38,10 +38,10 @@ pub(super) fn send(client: &mut ControlClient, room: &Room, data: &Data) -> Resu
 
 /// The command for a file, with a path that the node finds from its own directory.
 pub(super) fn for_node(
-    chore: &crate::engine::api::current::Chore,
+    chore: &crate::engine::api::Chore,
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
-    use crate::{base::files::os_text, engine::api::current::Chore};
+    use crate::{base::files::os_text, engine::api::Chore};
     let (call, room, path) = match chore {
         Chore::Attach { room, path } => (Object::command("attach"), room, path),
         Chore::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::current::{Ctl, Values},
+        cli::{Ctl, Values},
         frontend::{
             commands::{self, Asked, Order, Row},
             display,
@@ -28,7 +28,7 @@ use crate::{
         model::Room,
         standard_streams::{print_error, waiting},
     },
-    engine::api::current::Command,
+    engine::api::Command,
 };
 
 /// A command line of `warren ctl`.

@@ -3,7 +3,7 @@
 use super::{CtlError, connect, invitation, print};
 use crate::{
     app::{
-        cli::current::Page,
+        cli::Page,
         frontend::{
             json::{Object, Reading},
             peer_page::PeerPage,

@@ -9,7 +9,7 @@ use std::{
 use super::{CtlError, address, client::ControlClient, existing_sockets, mainline, print};
 use crate::{
     app::{
-        cli::current::Pair,
+        cli::Pair,
         frontend::{
             commands,
             json::{Object, Reading},

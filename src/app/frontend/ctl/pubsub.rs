@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::current::Publish,
+        cli::Publish,
         frontend::json::{self, Object, Reading},
     },
     base::{

@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::current::{Ask, Serve},
+        cli::{Ask, Serve},
         frontend::{control::passing, json::Upgrade},
     },
     base::{

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::{current::Line, path::expanded},
+        cli::{Line, path::expanded},
         frontend::json::{Object, Reading},
     },
     base::{

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::current::Subscribe,
+        cli::Subscribe,
         frontend::{
             display,
             json::{self, Object, Reading},
@@ -32,7 +32,7 @@ use crate::{
         signals::Signals,
         standard_streams::{Waiting, print_error, waiting, write},
     },
-    engine::{api::current::Start, settings},
+    engine::{api::Start, settings},
 };
 
 /// Prints the messages of a room.

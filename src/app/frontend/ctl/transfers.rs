@@ -39,7 +39,7 @@ use crate::{
         model::PeerName,
         standard_streams::print_error,
     },
-    engine::api::current::obstacle,
+    engine::api::obstacle,
 };
 
 /// Offers files, and waits until the peer has them. One that fails does not hold up the others.

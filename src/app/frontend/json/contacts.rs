@@ -1,7 +1,7 @@
 //! The part of the schema that is about contacts and rights.
 
 use super::{object::Object, value::string};
-use crate::engine::{api::current::Holder, settings::Grantee};
+use crate::engine::{api::Holder, settings::Grantee};
 
 pub(super) fn holder(holder: &Holder) -> String {
     let object = match &holder.grantee {

@@ -17,7 +17,7 @@ use crate::{
         },
     },
     engine::{
-        api::current::{Command, Earlier, Paging, Start},
+        api::{Command, Earlier, Paging, Start},
         settings::{AddressError, Grantee, Port, Service},
     },
 };

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::{Object, content, hex, large, nicknamed};
 use crate::{
     base::model::{Content, Data, Message, cursor::Position},
-    engine::api::current::Event,
+    engine::api::Event,
 };
 
 /// The event of a follower that takes the lines of an envelope together. `None`: it has no message.

@@ -1,7 +1,7 @@
 //! Messages to one peer in JSON.
 
 use super::{Object, hex, nicknamed};
-use crate::engine::api::current::{Direct, MailEvent};
+use crate::engine::api::{Direct, MailEvent};
 
 pub(super) fn event(event: &MailEvent) -> String {
     match event {

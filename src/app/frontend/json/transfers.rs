@@ -6,7 +6,7 @@ use crate::{
         features,
         files::traits::{Kind, Traits},
     },
-    engine::api::current::{Transfer, UploadDetails},
+    engine::api::{Transfer, UploadDetails},
 };
 
 impl Fields {

@@ -21,7 +21,7 @@ use crate::{
         stdio::Line,
     },
     base::{base64, features, limits},
-    engine::api::current::{Answer, Body, Command, Handle, Part, Refusal, Upload},
+    engine::api::{Answer, Body, Command, Handle, Part, Refusal, Upload},
 };
 
 #[derive(Default)]
@@ -136,7 +136,7 @@ mod tests {
     use crate::{
         app::frontend::json_lines::{Carrier, Sink, run},
         base::model::large::Large,
-        engine::api::current::{BodyCommand, Event, EventBus},
+        engine::api::{BodyCommand, Event, EventBus},
     };
 
     struct Input(Receiver<String>);

@@ -17,7 +17,7 @@ use crate::{
         features,
         model::Room,
     },
-    engine::api::{RoomSnapshot, Snapshot, current::MainlineStatus},
+    engine::api::{MainlineStatus, RoomSnapshot, Snapshot},
     net::named_hosts::{HostState, NamedHost},
 };
 

@@ -15,7 +15,7 @@ use crate::{
     },
     base::{limits, timeout::timeout},
     engine::{
-        api::current::{Answer, Command, Handle, OpenChannel, TunnelCommand},
+        api::{Answer, Command, Handle, OpenChannel, TunnelCommand},
         settings::Service,
     },
 };

@@ -146,7 +146,7 @@ fn value(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> f64 {
 #[cfg(feature = "mainline")]
 #[test]
 fn the_mainline_dht_has_metrics_while_it_is_on() {
-    use crate::engine::api::current::MainlineStatus;
+    use crate::engine::api::MainlineStatus;
 
     let page = |status| {
         encode::encode(snapshot(&[]), Vec::new(), status, Vec::new(), process::Usage::default())

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     base::{limits, model::Message},
-    engine::{api::current::WholeEnvelope, rooms::series::Value, settings::MqttUser},
+    engine::{api::WholeEnvelope, rooms::series::Value, settings::MqttUser},
 };
 
 pub(super) struct Broker {

@@ -14,7 +14,7 @@ use crate::{
         limits,
         model::{Data, Room, large::Large},
     },
-    engine::api::current::{Body, BodyCommand, Command, Handle, Refusal},
+    engine::api::{Body, BodyCommand, Command, Handle, Refusal},
 };
 
 /// How the broker reaches the node's bodies. Its requests wait neither for each other nor for envelopes.

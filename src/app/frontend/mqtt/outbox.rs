@@ -7,7 +7,7 @@ use crate::{
         model::{Data, large::reference_in},
     },
     engine::{
-        api::current::Body,
+        api::Body,
         rooms::series::{HEADER_BYTES, Position},
     },
 };

@@ -20,7 +20,7 @@ use crate::{
         },
     },
     embed::{Reply, RoomClient},
-    engine::api::current::{Answer, Event, EventReader, Handle, Item, Refusal, Start},
+    engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, Start},
 };
 
 pub(super) struct RoomLink {

@@ -11,7 +11,7 @@ use libp2p::identity::Keypair;
 use super::{broker::Broker, room::RoomLink};
 use crate::{
     base::{features, files, limits, store::StateFile},
-    engine::{rooms::private::sealed, settings::current::Config},
+    engine::{rooms::private::sealed, settings::Config},
 };
 
 const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";

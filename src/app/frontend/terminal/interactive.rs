@@ -31,7 +31,7 @@ use crate::{
         features, limits, logs,
         model::{Nick, Room},
     },
-    engine::api::current::{
+    engine::api::{
         Command, Event, EventReader, Handle, Item, MailCommand, MailEvent, Transfer, TransferState,
     },
 };

@@ -8,7 +8,7 @@ use crate::{
         features,
         model::{Collector, Content, Invitation, InvitationError, Room, is_filler},
     },
-    engine::api::current::Command,
+    engine::api::Command,
 };
 
 /// A parsed line.

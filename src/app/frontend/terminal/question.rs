@@ -11,7 +11,7 @@ use crate::{
         mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
     },
     base::features,
-    engine::api::current::{Answer, Command, Handle},
+    engine::api::{Answer, Command, Handle},
 };
 
 #[derive(Default)]

@@ -15,7 +15,7 @@ use crate::{
         features, limits,
         model::{Message, Nick},
     },
-    engine::api::current::{Answer, Event, MailEvent, Transfer, TransferState},
+    engine::api::{Answer, Event, MailEvent, Transfer, TransferState},
 };
 
 /// Formats an event; `None` if it is not shown.
@@ -96,7 +96,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     })
 }
 
-fn paired(outcome: &crate::engine::api::current::PairOutcome) -> String {
+fn paired(outcome: &crate::engine::api::PairOutcome) -> String {
     let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
     let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));
     let mark = if outcome.contact.is_some() { '*' } else { '!' };
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
     use crate::{
         base::model::{Content, Message},
-        engine::api::current::{EventBus, Handle},
+        engine::api::{EventBus, Handle},
     };
 
     #[test]

@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn no_string_of_the_scripts_is_changed() {
         for (path, ..) in super::super::FILES.iter().filter(|(path, ..)| path.ends_with(".js")) {
-            let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/face/web/page");
+            let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/app/frontend/web/page");
             let script = std::fs::read_to_string(format!("{folder}{path}")).expect("a served file");
             let mut is_in_template = false;
             for line in script.split_inclusive('\n') {

@@ -27,7 +27,7 @@ use crate::{
         stdio::Line,
     },
     base::{delay::Delay, limits, mutex::Mutex, timeout::timeout},
-    engine::api::current::{Command, Handle},
+    engine::api::{Command, Handle},
 };
 
 /// Serves one client until it disconnects or the node ends. Then `slot` is free again.

@@ -2,7 +2,7 @@
 
 use argh::{ArgsInfo, FromArgs};
 
-use crate::app::cli::{NoCompletions, current};
+use crate::app::cli::{self as live, NoCompletions};
 
 /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
 #[derive(ArgsInfo, FromArgs, Clone, Debug, Default)]
@@ -77,18 +77,18 @@ impl Completions {
     /// # Errors
     /// There is none.
     pub fn script(&self) -> Result<&'static str, NoCompletions> {
-        current::Completions::from(self.clone()).script()
+        live::Completions::from(self.clone()).script()
     }
 }
 
 twins! {
-    struct Nat, current::Nat { stun_server, relay, udp_port, no_portmap, json }
+    struct Nat, live::Nat { stun_server, relay, udp_port, no_portmap, json }
 }
 
 twins! {
-    struct Id, current::Id { identity, key_type, identity_out, secret_key_seed, state_dir, json, short }
+    struct Id, live::Id { identity, key_type, identity_out, secret_key_seed, state_dir, json, short }
 }
 
 twins! {
-    struct Completions, current::Completions { shell }
+    struct Completions, live::Completions { shell }
 }

@@ -2,7 +2,7 @@
 
 use argh::{ArgsInfo, FromArgs};
 
-use crate::app::cli::current;
+use crate::app::cli as live;
 
 /// Send messages to a room: the given text, or else each line of standard input that is not empty. With a subject, as
 /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
@@ -154,22 +154,22 @@ pub struct Page {
 }
 
 twins! {
-    struct Publish, current::Publish {
+    struct Publish, live::Publish {
         room, retain, file, wait, keep_going, json, bootstrap, identity, control, words;
         escape: false, mainline: false, mainline_node: Vec::new()
     }
 }
 
 twins! {
-    struct Invite, current::Invite { private, owner, keeper, revoke, control, room }
+    struct Invite, live::Invite { private, owner, keeper, revoke, control, room }
 }
 
 twins! {
-    struct Page, current::Page { private, control, room }
+    struct Page, live::Page { private, control, room }
 }
 
 twins! {
-    struct Subscribe, current::Subscribe {
+    struct Subscribe, live::Subscribe {
         room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
         cursor: None, escape: false, mainline: false, mainline_node: Vec::new()
     }

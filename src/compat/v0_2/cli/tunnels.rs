@@ -2,7 +2,7 @@
 
 use argh::{ArgsInfo, FromArgs};
 
-use crate::app::cli::current;
+use crate::app::cli as live;
 
 /// Forward a local port to a port of a peer, as 'warren forward 2222 PEER:22', until interrupted. That peer needs
 /// 'allow-forward 22 from' this node's peer ID. If no node runs on this machine, this command runs one.
@@ -101,17 +101,17 @@ pub struct Ask {
 }
 
 twins! {
-    struct Forward, current::Forward { stdio, bootstrap, control, ports; mainline: false, mainline_node: Vec::new() }
+    struct Forward, live::Forward { stdio, bootstrap, control, ports; mainline: false, mainline_node: Vec::new() }
 }
 
 twins! {
-    struct Ssh, current::Ssh { bootstrap, control, peer; mainline: false, mainline_node: Vec::new() }
+    struct Ssh, live::Ssh { bootstrap, control, peer; mainline: false, mainline_node: Vec::new() }
 }
 
 twins! {
-    struct Serve, current::Serve { from, jobs, timeout, control, name, command }
+    struct Serve, live::Serve { from, jobs, timeout, control, name, command }
 }
 
 twins! {
-    struct Ask, current::Ask { timeout, bootstrap, control, peer, name; mainline: false, mainline_node: Vec::new() }
+    struct Ask, live::Ask { timeout, bootstrap, control, peer, name; mainline: false, mainline_node: Vec::new() }
 }

@@ -7,7 +7,7 @@ use libp2p::{PeerId, Swarm};
 use super::{Node, behaviour::Behaviour};
 use crate::{
     base::model::Room,
-    engine::settings::current::Config,
+    engine::settings::Config,
     net::{Introduction, protocols::Streams, scope::Networks},
 };
 

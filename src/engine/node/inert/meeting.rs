@@ -6,7 +6,7 @@ use libp2p::identity::Keypair;
 
 use super::Node;
 use crate::{
-    engine::{api::current::MainlineStatus, meeting::Meeting, settings::current::Config},
+    engine::{api::MainlineStatus, meeting::Meeting, settings::Config},
     net::transport::Side,
 };
 

@@ -51,7 +51,7 @@ use crate::{
         store::StateFile,
     },
     engine::{
-        api::current::Refusal,
+        api::Refusal,
         rooms::{
             Settings,
             envelope::{self, OpenError},

@@ -15,7 +15,7 @@ use crate::{
         model::{Room, Timestamp, post::Post, spans::Span},
     },
     engine::{
-        api::current::{Refusal, reply},
+        api::{Refusal, reply},
         rooms::history::{exchange::Ended, schedule::Sweep},
     },
     net::gossip::Router,

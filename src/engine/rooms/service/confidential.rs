@@ -18,7 +18,7 @@ use crate::{
         store::StateFile,
     },
     engine::{
-        api::current::{Answer, Event, Refusal, Stats},
+        api::{Answer, Event, Refusal, Stats},
         rooms::{
             history::Key,
             members::Announcer,

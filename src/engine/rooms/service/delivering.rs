@@ -14,7 +14,7 @@ use crate::{
         },
     },
     engine::{
-        api::{current::Event, feed::Delivery},
+        api::{Event, feed::Delivery},
         rooms::{
             history::schedule::Sweep,
             order::{Neighbours, Question},

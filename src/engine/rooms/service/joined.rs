@@ -12,7 +12,7 @@ use crate::{
         model::{Room, Timestamp, cursor::Place},
     },
     engine::{
-        api::current::Refusal,
+        api::Refusal,
         rooms::{
             members::{self, Announcer, Members},
             order::Order,

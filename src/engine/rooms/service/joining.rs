@@ -6,7 +6,7 @@ use super::{Context, RoomEvent, Rooms, joined::JoinedRoom};
 use crate::{
     base::model::{Room, spelling},
     engine::{
-        api::current::{Event, Refusal},
+        api::{Event, Refusal},
         rooms::members::Members,
     },
 };

@@ -13,7 +13,7 @@ use crate::{
         model::{Room, Timestamp, cursor::Place, spans::Span},
     },
     engine::{
-        api::current::{Answer, Refusal, reply},
+        api::{Answer, Refusal, reply},
         rooms::history::{exchange::Ended, schedule::Sweep},
     },
 };

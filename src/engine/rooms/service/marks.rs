@@ -6,7 +6,7 @@ use super::{Context, Rooms};
 use crate::{
     base::{features, limits, metrics::Validation, model::Room},
     engine::{
-        api::current::{Answer, Event, Refusal},
+        api::{Answer, Event, Refusal},
         rooms::envelope::{
             Envelope,
             marks::{MISSING, TYPING},

@@ -9,7 +9,7 @@ use crate::{
         model::{Nick, Room, post::Post},
     },
     engine::{
-        api::current::{Answer, Refusal},
+        api::{Answer, Refusal},
         rooms::{
             Settings,
             history::{Class, Key},

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::RoomEvent;
-use crate::engine::api::current::{Event, EventBus};
+use crate::engine::api::{Event, EventBus};
 
 pub(super) struct Outlet {
     event_bus: EventBus,

@@ -8,7 +8,7 @@ use crate::{
         model::{Data, Message, Room, post::Origin},
     },
     engine::{
-        api::current::{Answer, Earlier, Paging, Refusal},
+        api::{Answer, Earlier, Paging, Refusal},
         rooms::history::Entry,
     },
 };

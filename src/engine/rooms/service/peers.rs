@@ -9,7 +9,7 @@ use crate::{
         model::{Nick, Room, Timestamp, names::look_of},
     },
     engine::{
-        api::current::{Earlier, Paging},
+        api::{Earlier, Paging},
         settings::Grantee,
     },
 };

@@ -11,7 +11,7 @@ use crate::{
         model::{Nick, Role, Room, cursor::Place},
     },
     engine::{
-        api::current::{Event, EventBus, RoomInfo},
+        api::{Event, EventBus, RoomInfo},
         rooms::{
             envelope::{Body, Envelope, marks},
             members::{self, Announcer, MemberChange, Members, Sign},

@@ -15,7 +15,7 @@ use crate::{
         },
     },
     engine::{
-        api::current::Refusal,
+        api::Refusal,
         rooms::{
             Settings,
             envelope::{self, Envelope, OpenError, Unverified},

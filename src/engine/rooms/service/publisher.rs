@@ -15,7 +15,7 @@ use crate::{
         model::{Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place},
     },
     engine::{
-        api::current::{Answer, Line, Refusal},
+        api::{Answer, Line, Refusal},
         rooms::{
             Settings,
             clock::PersistentClock,

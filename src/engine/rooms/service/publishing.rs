@@ -18,7 +18,7 @@ use crate::{
         },
     },
     engine::{
-        api::current::{Answer, Event, Line, Refusal, line_id, reply},
+        api::{Answer, Event, Line, Refusal, line_id, reply},
         rooms::envelope::{Body, Envelope},
     },
     net::gossip::message_id,

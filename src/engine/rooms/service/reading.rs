@@ -14,7 +14,7 @@ use crate::{
     },
     engine::{
         api::{
-            current::{Answer, Refusal, Start},
+            Answer, Refusal, Start,
             event_bus::Queue,
             feed::{Delivery, Feed, Walk},
         },

@@ -16,7 +16,7 @@ use crate::{
         },
     },
     engine::{
-        api::current::Stats,
+        api::Stats,
         rooms::{
             envelope::{Body, Envelope, OpenError, Unverified, marks},
             members::Sign,

@@ -6,7 +6,7 @@ use futures::task::AtomicWaker;
 
 use super::MqttUser;
 use crate::{
-    app::cli::current::NodeOptions,
+    app::cli::NodeOptions,
     base::{
         base64,
         hash::sha256,

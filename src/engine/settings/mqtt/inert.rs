@@ -1,7 +1,7 @@
 //! Replaces the files of the MQTT server in a build without it, which refuses the options for them.
 
 use super::MqttUser;
-use crate::app::cli::current::NodeOptions;
+use crate::app::cli::NodeOptions;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MqttFiles(());

@@ -10,7 +10,7 @@ use super::Asker;
 use crate::{
     base::{backoff::Backoff, delay::Delay, files::traits::Kind, limits, timeout::timeout},
     engine::{
-        api::current::{FileCommand, Transfer, TransferState as State, obstacle},
+        api::{FileCommand, Transfer, TransferState as State, obstacle},
         transfers::{
             record::Record,
             wire::{Offer, OfferStatus, Reply, Version},

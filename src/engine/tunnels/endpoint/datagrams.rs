@@ -16,7 +16,7 @@ use super::{TunnelEnd, Way};
 use crate::{
     base::limits,
     engine::{
-        api::current::Reason,
+        api::Reason,
         settings::Service,
         tunnels::session::{Channel, Log, Standing},
     },

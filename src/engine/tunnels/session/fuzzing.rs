@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::{ACK, Channel, DATA, Log, OPEN, OPEN_EXTRA, REFUSAL, Session};
-use crate::{base::limits, engine::api::current::Reason};
+use crate::{base::limits, engine::api::Reason};
 
 const SERVICES: [&str; 3] = ["22", "53/udp", "echo"];
 

@@ -10,7 +10,7 @@
 use std::time::Instant;
 
 use super::{Channel, Log, OPEN, OPEN_EXTRA, PLACES, Session};
-use crate::{base::limits, engine::api::current::Reason};
+use crate::{base::limits, engine::api::Reason};
 
 /// A service takes no more than so many times the places that are left.
 const SHARE: usize = 16;

@@ -13,7 +13,7 @@ use crate::{
         subscriptions::Subscription,
     },
     base::{limits, model::large::Large},
-    engine::api::current::{Body, Refusal},
+    engine::api::{Body, Refusal},
 };
 
 /// What a queue needs of the broker to send.

@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     app::frontend::mqtt::losses::Loss,
     base::model::cursor::{Cursor, Position},
-    engine::api::current::WholeEnvelope,
+    engine::api::WholeEnvelope,
 };
 
 /// A time that a clock which has been set may show.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::network::{Network, room};
 use crate::{
     base::limits,
-    engine::api::current::{Event, EventReader, Item, Start},
+    engine::api::{Event, EventReader, Item, Start},
 };
 
 const BROKER: u32 = 4;

@@ -11,7 +11,7 @@ use crate::{
     },
     engine::{
         api::{
-            current::{Answer, Event, Refusal, Start},
+            Answer, Event, Refusal, Start,
             event_bus::{EventReader, Item},
         },
         rooms::series::{Position, Value},

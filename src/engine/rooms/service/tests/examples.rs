@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     base::limits,
-    engine::api::current::{Answer, Earlier, Paging, Refusal},
+    engine::api::{Answer, Earlier, Paging, Refusal},
 };
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ use super::pipe::{Shared, Stream};
 use crate::{
     base::{limits, metrics::Metrics},
     engine::{
-        api::current::{EventBus, Stats},
+        api::{EventBus, Stats},
         rooms::{
             Settings,
             history::{

@@ -7,7 +7,7 @@ use crate::{
     base::limits,
     engine::{
         api::{
-            current::Event,
+            Event,
             event_bus::{EventReader, Item},
         },
         rooms::envelope::marks,

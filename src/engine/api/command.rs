@@ -1,0 +1,236 @@
+//! What a client can ask of a node, and who may ask it.
+
+use std::sync::Arc;
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::{
+    Answer,
+    attachments::Chore,
+    body::BodyCommand,
+    contacts::ContactCommand,
+    feed,
+    mail::MailCommand,
+    paging::Paging,
+    pairing::PairWish,
+    part::Part,
+    transfers::{FileCommand, UploadDetails},
+    tunnels::{Calls, Failure, OpenChannel, TunnelCommand},
+};
+use crate::{
+    base::model::{Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, cursor::Cursor},
+    engine::settings::{Grantee, Service},
+};
+
+/// Which messages from before a face wants.
+#[derive(Clone, Debug)]
+pub enum Earlier {
+    /// Chat.
+    Conversation,
+    /// Data under these subjects.
+    Data(Pattern),
+    /// The last value of each of these subjects, if it is retained.
+    Last(Pattern),
+}
+
+impl Earlier {
+    pub fn includes(&self, content: &Content) -> bool {
+        match (self, content.data()) {
+            (Earlier::Conversation, data) => data.is_none(),
+            (Earlier::Data(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
+            // An empty one deletes the last.
+            (Earlier::Last(pattern), Some(data)) => {
+                !data.bytes.is_empty() && pattern.matches(data.subject.as_str())
+            }
+            (_, None) => false,
+        }
+    }
+}
+
+/// A command that a face sends to the node.
+#[derive(Clone, Debug)]
+pub(crate) enum Command {
+    /// Send a message to a room, or to the first room joined. Data that does not fit an envelope becomes a large value.
+    Send { room: Option<Room>, content: Content },
+    /// Send messages that each fit an envelope, up to the first one that is refused. After [`SEND_LINES_TIME`](crate::base::limits::SEND_LINES_TIME) it ends early.
+    SendLines { room: Option<Room>, lines: Vec<Content> },
+    /// Send data of any size as a large value, with a media type and a file name, which may be empty.
+    SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
+    /// What a [`Handle`] makes of large values.
+    Body(BodyCommand),
+    /// A part of a large value, in JSON lines.
+    Part(Part),
+    /// What a [`Handle`] does with a file. The node never gets one.
+    Chore(Chore),
+    /// Return this answer, which a face has made itself, in the order of all answers.
+    Echo(Arc<Answer>),
+    /// Tell a room that the user is typing.
+    Typing(Room),
+    /// Join a room.
+    Join(Room),
+    /// Join the room of an invitation, and dial the members that it names.
+    Accept(Invitation),
+    /// Return an invitation to a room, or to the first one joined. With a role to a private one, which is made if there is none
+    /// of that name.
+    Invite { room: Option<Room>, role: Option<Role> },
+    /// End all open invitations to a private room, or have no keeper keep it any more.
+    Revoke { room: Option<Room>, keepers: bool },
+    /// Remove a member of a private room.
+    Remove { room: Option<Room>, peer: PeerName },
+    /// Join a private room, and found it first if there is none of that name. The answer comes when its key is stored.
+    Found(Room),
+    /// Return whether the node has a private room of this name.
+    IsFounded(Room),
+    /// Leave a room.
+    Leave(Room),
+    /// Be in a room until the client that asks for it disconnects. With the peer of an invitation's mark, and whether
+    /// the client only sends there.
+    Visit(Room, Option<PeerId>, bool),
+    /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
+    /// it sends itself, as [`Event::Said`], in the order of all messages. `live`: whether it does without
+    /// [`Event::History`]; `None` leaves that as it is.
+    Listen { own: bool, live: Option<bool>, keep: bool },
+    /// The client has disconnected. Not a command of users.
+    Disconnected,
+    /// Dial an address once.
+    Connect(Multiaddr),
+    /// Close all connections to a peer.
+    Disconnect(PeerId),
+    /// Do not show the messages of a peer any more.
+    Mute(PeerName),
+    /// Show them from now on.
+    Unmute(PeerName),
+    /// List the muted peers.
+    Muted,
+    /// Write to one peer, or list such messages.
+    Mail(MailCommand),
+    /// Return the oldest unread direct message, if there is one, as [`Answer::Inbox`]. It is read then.
+    TakeUnread,
+    /// Send, accept or list files.
+    File(FileCommand, UploadDetails),
+    /// List or change contacts and rights.
+    Contact(ContactCommand),
+    /// Use a service of a peer, or offer one.
+    Tunnel(TunnelCommand),
+    /// [`TunnelCommand::Open`] for a face in this process, which learns why its channel fails.
+    OpenStream(OpenChannel, Arc<Failure>),
+    /// [`TunnelCommand::Serve`] for such a face.
+    ServeStreams { service: Service, from: Vec<Grantee>, calls: Arc<dyn Calls> },
+    /// Return whether the node is in a private room whose owners have yet to list it, so that it has no rights there.
+    IsNewcomer,
+    /// Return the peer that a name means, as it does for a direct message.
+    WhoIs(PeerName),
+    /// Open a pairing, or with `None` only end the one that this client has. [`Event::Pairing`] follows.
+    Pair(Option<Box<PairWish>>),
+    /// Change the nickname.
+    Nick(Nick),
+    /// List the connected peers.
+    Peers,
+    /// List the joined rooms and their members.
+    Rooms,
+    /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
+    History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
+    /// Receive the messages and gaps of a room, or of the first one joined, as [`Event::At`], at the client's own pace.
+    /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
+    /// `is_joined`: in JSON, the lines of an envelope may be one event.
+    Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
+    /// Return the next retained values and deletions of a walk, or without one the subjects of all.
+    Retained(Room, Option<Box<feed::Walk>>),
+    /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
+    Confirm { room: Option<Room>, lines: u32 },
+    /// Return the node's peer ID, nickname, addresses and rooms.
+    WhoAmI,
+    /// Return the counters.
+    Stats,
+    /// [`Command::WhoAmI`] and [`Command::Stats`] in one, and what works and what does not.
+    Status,
+    /// Return the type of the node's NAT, and whether peers can dial the node.
+    Nat,
+    /// Turn the mainline DHT on or off, and remember that. The page may give it, and operators may not.
+    Mainline(bool),
+    /// Return what the user has chosen.
+    MainlineChoice,
+    /// Read the configuration file again.
+    Reload,
+    /// Stop the node.
+    Quit,
+}
+
+impl Command {
+    /// Whether it changes who is a contact or has a right. Operators never may do that.
+    pub(crate) fn grants(&self) -> bool {
+        match self {
+            Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
+            Command::Pair(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Whether the page and operators may give it. A command that is not listed is for the node's own machine alone.
+    pub(crate) fn is_open(&self) -> bool {
+        if let Command::Contact(_) = self {
+            return !self.grants();
+        }
+        matches!(
+            self,
+            Command::Echo(_)
+                | Command::Send { .. }
+                | Command::SendLines { .. }
+                | Command::SendLarge { .. }
+                | Command::Body(_)
+                | Command::Typing(_)
+                | Command::Join(_)
+                | Command::Accept(_)
+                | Command::Invite { .. }
+                | Command::Revoke { .. }
+                | Command::Remove { .. }
+                | Command::Leave(_)
+                | Command::Visit(..)
+                | Command::Listen { .. }
+                | Command::Disconnected
+                | Command::Connect(_)
+                | Command::Disconnect(_)
+                | Command::Mute(_)
+                | Command::Unmute(_)
+                | Command::Muted
+                | Command::Mail(MailCommand::Send(..) | MailCommand::Typing(_) | MailCommand::Inbox { .. })
+                | Command::File(
+                    FileCommand::SendCopy { .. }
+                        | FileCommand::Upload(..)
+                        | FileCommand::Accept(_)
+                        | FileCommand::Cancel(_)
+                        | FileCommand::List,
+                    _
+                )
+                | Command::WhoIs(_)
+                | Command::Nick(_)
+                | Command::Peers
+                | Command::Rooms
+                | Command::History { .. }
+                | Command::Follow { .. }
+                | Command::Confirm { .. }
+                | Command::WhoAmI
+                | Command::Stats
+                | Command::Status
+                | Command::Nat
+                | Command::Mainline(_)
+                | Command::MainlineChoice
+                | Command::Reload
+                | Command::Quit
+        )
+    }
+}
+
+/// Where a reader begins to follow a room.
+#[derive(Clone, Debug)]
+pub(crate) enum Start {
+    /// With the next message.
+    Now,
+    /// With what was said since a time, in milliseconds since 1970.
+    Since(u64),
+    /// Where it ended.
+    Cursor(Cursor),
+}
+
+#[cfg(test)]
+mod tests;

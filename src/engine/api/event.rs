@@ -1,0 +1,73 @@
+//! What a node tells its clients by itself.
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::{WhoAmI, broker::WholeEnvelope, mail::MailEvent, pairing::PairOutcome, transfers::Transfer};
+use crate::{
+    base::model::{Message, Nick, Room, cursor::Position},
+    net::nat::report::{NatSummary, Reachability},
+};
+
+/// An event of the node.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    /// The node has started. This is the first event.
+    Started(WhoAmI),
+    /// The node listens on this address, which ends with its peer ID.
+    Listening(Multiaddr),
+    /// The node no longer listens on this address.
+    ListeningStopped(Multiaddr),
+    /// The first connection to a peer is established.
+    PeerConnected { peer: PeerId, addr: Multiaddr, inbound: bool, is_relayed: bool },
+    /// The best connection to a peer was relayed and is direct now, or the other way round.
+    PathChanged { peer: PeerId, addr: Multiaddr, is_relayed: bool },
+    /// The last connection to a peer is closed.
+    PeerDisconnected { peer: PeerId, cause: String },
+    /// A client has founded a private room, and the node is in it. The same clients receive it as [`Event::Said`].
+    RoomFounded(Room),
+    /// A private room can be read from now on: a member was reached.
+    RoomOpened(Room),
+    /// A peer is a new member of a room.
+    MemberJoined { room: Room, peer: PeerId, nick: Option<Nick> },
+    /// A member of a room has a new nickname, or its first known one.
+    MemberRenamed { room: Room, peer: PeerId, nick: Nick },
+    /// A member left a room.
+    MemberLeft { room: Room, peer: PeerId, nick: Option<Nick> },
+    /// A member of a room is typing.
+    RoomTyping { room: Room, peer: PeerId, nick: Option<Nick> },
+    /// A chat message was received.
+    Message(Message),
+    /// Data was received, or another client of this node sent it.
+    Data(Message),
+    /// Messages of one room, either chat or data, from before this node joined it, or from while it had no connection; the
+    /// oldest first. A reader that is too slow for them does not get them, and can ask for them ([`Command::History`]).
+    History(Vec<Message>),
+    /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
+    Said(Message),
+    /// Lines of an author will not be delivered: no member that this node reaches has them, or the reader was slower than
+    /// the history is long. Without a peer: lines of authors that do not number them.
+    Gap { room: Room, peer: Option<PeerId>, nick: Option<Nick>, count: u32 },
+    /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
+    /// late for its turn has none. A reader that [wants batches](EventReader::want_batches) gets them in place of a line.
+    At(Box<Event>, Option<Position>),
+    /// For a client that follows a room with its retained values: it has got all that the node had then.
+    RetainedEnd(Room),
+    /// For the MQTT server: a message of the room that it follows.
+    Envelope(Box<WholeEnvelope>),
+    /// For the MQTT server: a member of its room is a broker of this name, or is none.
+    Broker(PeerId, Option<Nick>),
+    /// An event about messages to one peer.
+    Mail(Box<MailEvent>),
+    /// A transfer is in a new state. `is_progress`: only its offset is new.
+    Transfer { transfer: Box<Transfer>, is_progress: bool },
+    /// A pairing has ended, unless its client ended it.
+    Pairing(Box<PairOutcome>),
+    /// The type of the node's NAT, as far as it is known now.
+    Nat(NatSummary),
+    /// Whether peers can dial this node, and at which addresses, according to peers that have tried.
+    Reachability { verdict: Reachability, addrs: Vec<Multiaddr> },
+    /// A command failed after its answer, or there is a problem that the operator should know.
+    Problem(String),
+    /// The node has ended. This is the last event.
+    Stopped,
+}

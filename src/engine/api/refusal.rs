@@ -1,0 +1,109 @@
+//! Why a command has failed.
+
+use libp2p::{Multiaddr, PeerId};
+
+use crate::base::{
+    limits,
+    model::{MuteError, PeerNameError, Room},
+};
+
+/// Why a command failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("nobody else is in room '{0}' yet; the message was not sent")]
+    NoPeers(Room),
+    #[error("not in room '{0}'; join it first")]
+    NotInRoom(Room),
+    #[error("in no room; join one first")]
+    NoRoom,
+    #[error("already in {most} rooms; leave one first", most = limits::ROOMS)]
+    TooManyRooms,
+    #[error("{0} bytes are too many; at most {most} fit in a message", most = limits::TEXT_BYTES)]
+    TooLong(usize),
+    /// `most`: the limit of all large values, or what this node's budget allows or has left.
+    #[error("a value of {size} bytes is too large; at most {most} fit{}", budget_advice(*most))]
+    TooLarge { size: usize, most: usize },
+    #[error("no member that this node reaches has the value of {0} bytes")]
+    NoBody(usize),
+    #[error("a message cannot be empty")]
+    EmptyText,
+    #[error("a plain room takes text only: no actions, and no subjects")]
+    TextOnly,
+    #[error("cannot dial '{addr}': {why}")]
+    Dial { addr: Multiaddr, why: String },
+    #[error("not connected to {0}")]
+    NotConnected(PeerId),
+    #[error("{0}")]
+    PeerName(PeerNameError),
+    #[error("{0} is this node itself; name another peer")]
+    Itself(PeerId),
+    #[error("{0}")]
+    Tunnel(String),
+    #[error("{0}")]
+    Mute(#[from] MuteError),
+    #[error("{0}")]
+    Mail(String),
+    #[error("{0}")]
+    File(String),
+    /// About a contact or a right.
+    #[error("{0}")]
+    Contact(String),
+    #[error("the message could not be published: {0}")]
+    Publish(String),
+    /// To [`Command::Confirm`].
+    #[error("{0}")]
+    Undelivered(String),
+    #[error("not reloaded, and nothing has changed: {0}")]
+    Reload(String),
+    #[error(
+        "'{0}' is another room here already; choose another name, which an invitation has behind 'warren:'"
+    )]
+    NameTaken(Room),
+    #[error("'{0}' is not a private room")]
+    NotPrivate(Room),
+    #[error(
+        "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
+    )]
+    Closed(Room),
+    #[error("{0}")]
+    NotAdmitted(String),
+    #[error("only an owner of '{0}' can do that")]
+    NotOwner(Room),
+    #[error(
+        "members of '{0}' have rights on the node's machine; do this there, with 'warren invite' or 'warren ctl join'"
+    )]
+    GrantsRights(Room),
+    #[error("the invitation to '{0}' has expired; ask for a new one")]
+    Expired(Room),
+    #[error("the room has {most} open invitations; revoke them first", most = limits::PRIVATE_INVITATIONS)]
+    TooManyInvitations,
+    #[error("{0} is no member of the room, or this node itself")]
+    NotAMember(PeerId),
+    #[error(
+        "{0} is an owner, whom nobody can remove; found a room under another name, and invite the others"
+    )]
+    IsOwner(PeerId),
+    #[error("this warren was built without {0}")]
+    NotBuilt(&'static str),
+    #[error("there are no private rooms with --plain")]
+    PlainOnly,
+    #[error("the private room cannot be changed: {0}")]
+    Private(String),
+    #[error("not stored, so this does not outlast the node: {0}")]
+    NotStored(String),
+    #[error("the page and operators cannot give this command; give it on the node's machine")]
+    LocalOnly,
+    #[error("{0}")]
+    Mainline(&'static str),
+    #[error("the node is shutting down")]
+    Ended,
+}
+
+impl Refusal {
+    /// The end of the one [`Refusal::Mail`] that passes.
+    pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
+}
+
+fn budget_advice(most: usize) -> &'static str {
+    if most < limits::LARGE_BYTES { " in this node; raise its --keep-bytes" } else { "" }
+}

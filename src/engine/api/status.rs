@@ -1,0 +1,123 @@
+//! What a node reports of itself, its peers and its rooms.
+
+use std::time::Duration;
+
+use libp2p::{Multiaddr, PeerId};
+
+use crate::{
+    base::model::{Nick, Room},
+    net::{
+        named_hosts::NamedHost,
+        nat::{report::Reachability, uplink_report::UplinkInfo},
+    },
+};
+
+/// A connected peer.
+#[derive(Clone, Debug)]
+pub struct PeerInfo {
+    /// Its peer ID.
+    pub peer: PeerId,
+    /// The last nickname that it used in any room.
+    pub nick: Option<Nick>,
+    /// The address of each connection.
+    pub addrs: Vec<Multiaddr>,
+    /// Whether the peer dialled this node.
+    pub inbound: bool,
+    /// Whether all connections are relayed.
+    pub is_relayed: bool,
+    /// The latest round-trip time.
+    pub rtt: Option<Duration>,
+    /// The agent version that it reports by identify.
+    pub agent: Option<String>,
+}
+
+/// A room that the node is in.
+#[derive(Clone, Debug)]
+pub struct RoomInfo {
+    /// Its name.
+    pub room: Room,
+    /// Only invited peers read it.
+    pub is_private: bool,
+    /// The other members, with their nicknames.
+    pub members: Vec<(PeerId, Option<Nick>)>,
+    /// Peers in the gossipsub mesh of the room.
+    pub mesh: usize,
+}
+
+/// The identity and the addresses of the node.
+#[derive(Clone, Debug)]
+pub struct WhoAmI {
+    /// Its peer ID.
+    pub peer: PeerId,
+    /// Its nickname.
+    pub nick: Nick,
+    /// The addresses that it listens on.
+    pub listening: Vec<Multiaddr>,
+    /// Its external addresses, as peers observe them or the operator gives them.
+    pub external: Vec<Multiaddr>,
+    /// Where browsers can dial it, then where they can dial its relays; each ends with `/p2p/PEER`.
+    pub browsers: Vec<Multiaddr>,
+    /// Why it does not offer WebTransport, although it has that.
+    pub no_webtransport: Option<&'static str>,
+    /// Its rooms. A message without a room goes to the first.
+    pub rooms: Vec<Room>,
+}
+
+/// What reaches this node and what does not, and the one thing to do about it.
+#[derive(Clone, Debug)]
+pub struct Diagnosis {
+    /// The bootstrap peers, relays and STUN servers that the operator named.
+    pub named: Vec<NamedHost>,
+    /// The best first.
+    pub uplinks: Vec<UplinkInfo>,
+    pub verdict: Reachability,
+    /// Other members of all rooms.
+    pub members: usize,
+    /// In one sentence.
+    pub advice: String,
+}
+
+/// Counters since the start. They have 32 bits, which every target can count in, and wrap around.
+#[derive(Clone, Debug, Default)]
+pub struct Stats {
+    /// Messages of this node that gossipsub accepted.
+    pub sent: u32,
+    /// Messages that were delivered to the faces.
+    pub delivered: u32,
+    /// Duplicates that gossipsub had forgotten and the replay filter found.
+    pub duplicate: u32,
+    /// Messages older than the replay window.
+    pub stale: u32,
+    /// Messages with an invalid signature.
+    pub forged: u32,
+    /// Messages that are not an envelope (in plain rooms: not UTF-8).
+    pub malformed: u32,
+    /// Messages longer than an envelope may be.
+    pub oversized: u32,
+    /// Messages of an unknown version or kind.
+    pub unknown: u32,
+    /// Valid messages of authors that the operator denies or slows down.
+    pub ignored: u32,
+    /// Messages of this node that gossipsub dropped because a peer was too slow.
+    pub dropped: u32,
+    /// Dials that ended in a connection.
+    pub dials: u32,
+    /// Dials that failed.
+    pub dial_failures: u32,
+    /// Inbound connections that failed before they were established.
+    pub inbound_failures: u32,
+    /// Connections now.
+    pub connections: u32,
+    /// Peers in the address book now.
+    pub known: u32,
+    /// Peers in the routing table of the DHT now.
+    pub routes: u32,
+    /// Bytes of memory that the history of all rooms takes now.
+    pub history_bytes: u32,
+    /// Reservations that this relay holds now.
+    pub reservations: u32,
+    /// Circuits through this relay now.
+    pub circuits: u32,
+    /// The time since the start.
+    pub uptime: Duration,
+}
