@@ -1,7 +1,7 @@
 //! The Rust interface of warren 0.2, where the program has outgrown it.
 //!
 //! 0.2 published exhaustive types, which cannot gain a variant or a field without breaking a program. So each of them
-//! exists twice: crate-private in a module `current`, where it grows, and frozen here, from where it is exported under
+//! exists twice: crate-private where it grows, and frozen here, from where `paths.rs` exports it under
 //! its old path. Functions that had such a type in their signature are here, too: they convert, and call their
 //! successors. Nothing else uses this folder, so the linker drops it from the binary.
 //!
@@ -9,12 +9,12 @@
 //! |---|---|
 //! | a variant, an option of a node, a subcommand or a command | nothing |
 //! | a field of a variant or of `Config`, an option of a client | give its value for programs of 0.2, behind the `;` in `twins!` |
-//! | a field of a struct that is still shared | move the struct to `current`, and add its twin here |
+//! | a field of a struct that is still shared | make the struct crate-private, and export a twin from here |
 
 /// Conversions between a frozen type and its successor, from a list of what both have.
 ///
-/// Fields behind a `;` are those that only the successor has, with their values. `later` handles the variants that only
-/// the successor has.
+/// Fields behind a `;` are those that only the successor has, with their values. The variants in brackets are tuples
+/// in 0.2, and have named fields now. `else` handles the variants that only the successor has.
 macro_rules! twins {
     (struct $old:ident, $new:ty { $($field:ident),* $(,)? $(; $($added:tt)*)? }) => {
         impl From<$old> for $new {
@@ -35,7 +35,8 @@ macro_rules! twins {
         enum $old:ident, $new:ty {
             $($variant:ident $(($($value:ident),* $(; $($more:tt)*)?))? $({ $($field:ident),* $(; $($added:tt)*)? })?,)*
         }
-        $later:pat => $to:ty: $otherwise:expr
+        $([ $($tuple:ident ($($name:ident),* $(; $($rest:tt)*)?),)* ])?
+        else $later:pat => $to:ty: $otherwise:expr
     ) => {
         impl From<$old> for $new {
             fn from(old: $old) -> Self {
@@ -43,7 +44,9 @@ macro_rules! twins {
                     $old::$variant $(($($value),*))? $({ $($field),* })? => {
                         Self::$variant $(($($value.into(),)* $($($more)*)?))? $({ $($field: $field.into(),)* $($($added)*)? })?
                     }
-                )*}
+                )* $($(
+                    $old::$tuple($($name),*) => Self::$tuple { $($name,)* $($($rest)*)? },
+                )*)?}
             }
         }
 
@@ -56,6 +59,7 @@ macro_rules! twins {
                     $(New::$variant $(($($value,)* ..))? $({ $($field,)* .. })? => {
                         $old::$variant $(($($value.into()),*))? $({ $($field: $field.into()),* })?.into()
                     })*
+                    $($(New::$tuple { $($name,)* .. } => $old::$tuple($($name),*).into(),)*)?
                     $later => $otherwise,
                 }
             }

@@ -174,7 +174,7 @@ impl Room {
 
     /// The other members that are online, as far as this node knows.
     pub async fn members(&self) -> Result<Vec<Peer>> {
-        let Answer::Rooms(rooms, _) = self.node.ask(Command::Rooms).await? else {
+        let Answer::Rooms { rooms, .. } = self.node.ask(Command::Rooms).await? else {
             return Err(Error::unexpected());
         };
         let room = rooms.into_iter().find(|info| info.room == self.client.room);
@@ -306,7 +306,7 @@ impl Room {
             return Err(Refusal::NotPrivate(self.id()).into());
         }
         match self.ask(Command::Invite { room: Some(self.id()), role }).await? {
-            Answer::Invitation(invitation, ..) => Ok(Invitation::new(invitation)),
+            Answer::Invitation { invitation, .. } => Ok(Invitation::new(invitation)),
             _ => Err(Error::unexpected()),
         }
     }

@@ -132,7 +132,7 @@ impl Warren {
 
     /// The peers to which this node has a connection now.
     pub async fn peers(&self) -> Result<Vec<Peer>> {
-        let Answer::Peers(peers, _) = self.ask(Command::Peers).await? else {
+        let Answer::Peers { peers, .. } = self.ask(Command::Peers).await? else {
             return Err(Error::unexpected());
         };
         Ok(peers.into_iter().map(|peer| Peer::new(peer.peer, peer.nick)).collect())

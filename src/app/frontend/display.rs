@@ -436,16 +436,16 @@ mod tests {
         let dht = MainlineStatus { nodes: 31, external, ..MainlineStatus::default() };
         let text = formatted(
             "status",
-            Answer::Status(
-                me.clone(),
-                Box::new(stats),
+            Answer::Status {
+                me: me.clone(),
+                stats: Box::new(stats),
                 diagnosis,
-                [0; 2],
-                None,
-                Vec::new(),
-                Some(Box::new(dht)),
-                Vec::new(),
-            ),
+                traffic: [0; 2],
+                keep_bytes: None,
+                reaches: Vec::new(),
+                mainline: Some(Box::new(dht)),
+                faults: Vec::new(),
+            },
         );
         let parts = [
             format!("ada ({})", me.peer),
@@ -461,8 +461,11 @@ mod tests {
         parts.iter().for_each(|part| assert!(text.contains(part.as_str()), "{part} in {text}"));
         let dht = "mainline    on, 31 nodes answer; they see this node at 192.0.2.7:4001\n";
         assert_eq!(text.contains(dht), features::MAINLINE.is_built, "{text}");
-        assert_eq!(formatted("peers", Answer::Peers(vec![], vec![])), "nobody is connected");
-        assert_eq!(formatted("rooms", Answer::Rooms(vec![], vec![])), "in no room");
+        assert_eq!(
+            formatted("peers", Answer::Peers { peers: vec![], traffic: vec![] }),
+            "nobody is connected"
+        );
+        assert_eq!(formatted("rooms", Answer::Rooms { rooms: vec![], roles: vec![] }), "in no room");
         let mut info = NatInfo::default();
         info.relays.push(me.peer);
         let nat = formatted("nat", Answer::Nat(info));

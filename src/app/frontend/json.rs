@@ -166,8 +166,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Saved(path) => ok.text("path", path),
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
         Answer::Qr(rows) => ok.array("rows", rows.iter().map(|row| string(row))),
-        Answer::Peers(peers, bytes) => self::peers(ok, peers, bytes),
-        Answer::Rooms(rooms, roles) => self::rooms(ok, rooms, roles),
+        Answer::Peers { peers, traffic: bytes } => self::peers(ok, peers, bytes),
+        Answer::Rooms { rooms, roles } => self::rooms(ok, rooms, roles),
         Answer::History(room, messages) if features::HAS_LARGE => {
             large::history(ok.show("room", room), messages)
         }
@@ -179,8 +179,17 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
-        Answer::Stats(stats, bytes, ..) => traffic(self::stats(ok, stats), Some(bytes)),
-        Answer::Status(me, stats, diagnosis, bytes, budget, reaches, dht, faults) => {
+        Answer::Stats { stats, traffic: bytes, .. } => traffic(self::stats(ok, stats), Some(bytes)),
+        Answer::Status {
+            me,
+            stats,
+            diagnosis,
+            traffic: bytes,
+            keep_bytes: budget,
+            reaches,
+            mainline: dht,
+            faults,
+        } => {
             let ok = if features::MAINLINE.is_built { mainline(ok, dht.as_deref()) } else { ok };
             self::diagnosis(traffic(self::stats(who_am_i(ok, me), stats), Some(bytes)), diagnosis)
                 .maybe_number("keepBytes", budget.map(|bytes| bytes as f64))
@@ -195,7 +204,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
-        Answer::Invitation(invitation, is_local, is_old) => {
+        Answer::Invitation { invitation, is_local, is_old } => {
             self::invitation(ok.flag_if("existing", *is_old), invitation, *is_local)
         }
         Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
@@ -205,7 +214,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
             .flag_if("wanted", *is_wanted)
             .flag_if("localOnly", *is_local),
         Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
-        Answer::Removed(peer, others) => {
+        Answer::Removed { peer, companions: others } => {
             ok.show("peerId", peer).array("others", others.iter().map(|peer| string(&peer.to_base58())))
         }
         Answer::Pairing { number, code, wait } => {

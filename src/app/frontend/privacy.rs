@@ -27,7 +27,7 @@ pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
 /// `line`: the answer in JSON.
 pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &Handle) -> String {
     match answer {
-        Ok(Answer::WhoAmI(me) | Answer::Status(me, ..)) => with_list(&line, &me.rooms, node),
+        Ok(Answer::WhoAmI(me) | Answer::Status { me, .. }) => with_list(&line, &me.rooms, node),
         Ok(
             Answer::History(room, _)
             | Answer::Following(room, _)

@@ -266,7 +266,7 @@ async fn notice_solitude(style: Style<'_>, replies: Sender<Shown>) -> io::Result
 /// What to do, if no peer is in the node's rooms.
 async fn advice(handle: &Handle) -> Option<String> {
     match handle.request(Command::Status).await {
-        Ok(Answer::Status(_, _, diagnosis, ..)) if diagnosis.members == 0 => Some(diagnosis.advice),
+        Ok(Answer::Status { diagnosis, .. }) if diagnosis.members == 0 => Some(diagnosis.advice),
         _ => None,
     }
 }

@@ -242,22 +242,29 @@ pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too ol
 twins! {
     enum Command, live::Command {
         Send { room, content }, Join(a), Accept(a), Invite { room, role }, Revoke { room, keepers },
-        Remove { room, peer }, Leave(a), Visit(a; None, false), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
+        Remove { room, peer }, Leave(a), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
-    _ => Option<Command>: None
+    [Visit(room; inviter: None, sends_only: false),]
+    else _ => Option<Command>: None
 }
 
 twins! {
     enum Answer, live::Answer {
-        Done, Sent { room, id }, Peers(a; Vec::new()), Rooms(a; Vec::new()), History(a, b), WhoAmI(a), Transfers(a),
-        Stats(a; [0; 2], Vec::new(), None),
-        Status(a, b, c; [0; 2], None, Vec::new(), None, Vec::new()), Nat(a), Invitation(a; false, false),
-        Joined { room, is_private },
-        Removed(a, b), Peer(a, b), Direct(a), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
+        Done, Sent { room, id }, History(a, b), WhoAmI(a), Transfers(a), Nat(a), Joined { room, is_private },
+        Peer(a, b), Direct(a), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
-    _ => Answer: Answer::Done
+    [
+        Peers(peers; traffic: Vec::new()), Rooms(rooms; roles: Vec::new()), Removed(peer, companions),
+        Invitation(invitation; is_local: false, is_old: false),
+        Stats(stats; traffic: [0; 2], lost: Vec::new(), mainline: None),
+        Status(
+            me, stats, diagnosis;
+            traffic: [0; 2], keep_bytes: None, reaches: Vec::new(), mainline: None, faults: Vec::new()
+        ),
+    ]
+    else _ => Answer: Answer::Done
 }
 
 // `NotAdmitted` displays its text unchanged, so the sentence of a later refusal arrives.
@@ -268,7 +275,7 @@ twins! {
         NameTaken(a), NotPrivate(a), Closed(a), NotAdmitted(a), NotOwner(a), GrantsRights(a), Expired(a),
         TooManyInvitations, NotAMember(a), IsOwner(a), NotBuilt(a), PlainOnly, Private(a), Ended,
     }
-    later => Refusal: Refusal::NotAdmitted(later.to_string())
+    else later => Refusal: Refusal::NotAdmitted(later.to_string())
 }
 
 twins! {
@@ -279,5 +286,5 @@ twins! {
         MemberLeft { room, peer, nick }, Message(a), Data(a), History(a), Said(a), Mail(a),
         Transfer { transfer, is_progress }, Nat(a), Reachability { verdict, addrs }, Problem(a), Stopped,
     }
-    _ => Option<Event>: None
+    else _ => Option<Event>: None
 }

@@ -44,5 +44,5 @@ twins! {
     enum StartError, StartFault {
         Listen { addr, why }, Transport(a), Room { room, why },
     }
-    later => StartError: StartError::Transport(later.to_string())
+    else later => StartError: StartError::Transport(later.to_string())
 }

@@ -131,5 +131,5 @@ twins! {
         Usage(a), Completions(a), Identity(a), InUse(a), Start(a), Bind { option, addr, why }, Stdio(a),
         Nat(a), Threads(a), Signals(a), Control(a), Ctl { code, why },
     }
-    later => Failure: Failure::Ctl { code: later.code(), why: later.to_string() }
+    else later => Failure: Failure::Ctl { code: later.code(), why: later.to_string() }
 }

@@ -14,7 +14,7 @@ use crate::{
         model::{Invitation, Message, MessageId, Nick, Reach, Role, Room, cursor::Cursor},
     },
     engine::settings::OptionChanges,
-    net::nat::report::NatInfo,
+    net::{nat::report::NatInfo, transport::traffic::Bytes},
 };
 
 /// The answer to a command that succeeded.
@@ -36,9 +36,9 @@ pub(crate) enum Answer {
     /// The rows of a QR code, with `1` for a dark module.
     Qr(Vec<String>),
     /// To [`Command::Peers`], with the bytes from and to each.
-    Peers(Vec<PeerInfo>, Vec<[u64; 2]>),
+    Peers { peers: Vec<PeerInfo>, traffic: Vec<Bytes> },
     /// To [`Command::Rooms`], with what this node is in each private one.
-    Rooms(Vec<RoomInfo>, Vec<Option<Role>>),
+    Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>> },
     /// To [`Command::History`], the oldest first.
     History(Room, Vec<Message>),
     /// To [`Command::Follow`]: the cursor from which the events go on.
@@ -51,25 +51,39 @@ pub(crate) enum Answer {
     WhoAmI(WhoAmI),
     /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
     Transfers(Vec<Transfer>),
-    /// To [`Command::Stats`], with the bytes in and out, the lines that the gaps of each room have reported, and the mainline DHT if it is on.
-    Stats(Box<Stats>, [u64; 2], Vec<(Room, u64)>, Option<Box<MainlineStatus>>),
-    /// To [`Command::Status`], with the bytes in and out, those that all history may take, how far back that of each
-    /// room reaches, the mainline DHT if it is on, and the standing faults.
-    Status(
-        WhoAmI,
-        Box<Stats>,
-        Diagnosis,
-        [u64; 2],
-        Option<usize>,
-        Vec<(Room, Reach)>,
-        Option<Box<MainlineStatus>>,
-        Vec<StandingFault>,
-    ),
+    /// To [`Command::Stats`].
+    Stats {
+        stats: Box<Stats>,
+        traffic: Bytes,
+        /// The lines that the gaps of each room have reported.
+        lost: Vec<(Room, u64)>,
+        /// `None`: the mainline DHT is off.
+        mainline: Option<Box<MainlineStatus>>,
+    },
+    /// To [`Command::Status`].
+    Status {
+        me: WhoAmI,
+        stats: Box<Stats>,
+        diagnosis: Diagnosis,
+        traffic: Bytes,
+        /// Bytes that the history of all rooms may take.
+        keep_bytes: Option<usize>,
+        /// How far back the history of each room reaches.
+        reaches: Vec<(Room, Reach)>,
+        /// `None`: the mainline DHT is off.
+        mainline: Option<Box<MainlineStatus>>,
+        faults: Vec<StandingFault>,
+    },
     /// To [`Command::Nat`].
     Nat(NatInfo),
-    /// To [`Command::Invite`], with whether it works in the local network only, and whether a room that it would have
-    /// founded was there already.
-    Invitation(Invitation, bool, bool),
+    /// To [`Command::Invite`].
+    Invitation {
+        invitation: Invitation,
+        /// It works in the local network only.
+        is_local: bool,
+        /// The room that the command would have founded was there already.
+        is_old: bool,
+    },
     /// To [`Command::Mainline`] and [`Command::MainlineChoice`]. `choice`: whether the DHT is on; `None` if it is off
     /// and the user was never asked. `is_wanted`: since the last choice, a room was joined by an invitation that may
     /// need it. `is_local`: invitations of this node work in the local network only.
@@ -77,7 +91,7 @@ pub(crate) enum Answer {
     /// To [`Command::Join`] and [`Command::Accept`]: the name that the room has here.
     Joined { room: Room, is_private: bool },
     /// To [`Command::Remove`]: the peer, and the others that came by the same invitation.
-    Removed(PeerId, Vec<PeerId>),
+    Removed { peer: PeerId, companions: Vec<PeerId> },
     /// To [`Command::Mute`], [`Command::Unmute`] and [`Command::WhoIs`]: the peer that was meant.
     Peer(PeerId, Option<Nick>),
     /// To [`MailCommand::Send`].

@@ -83,9 +83,14 @@ pub(crate) enum Command {
     IsFounded(Room),
     /// Leave a room.
     Leave(Room),
-    /// Be in a room until the client that asks for it disconnects. With the peer of an invitation's mark, and whether
-    /// the client only sends there.
-    Visit(Room, Option<PeerId>, bool),
+    /// Be in a room until the client that asks for it disconnects.
+    Visit {
+        room: Room,
+        /// The peer that an invitation says can be found in the mainline DHT.
+        inviter: Option<PeerId>,
+        /// The client reads nothing there.
+        sends_only: bool,
+    },
     /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
     /// it sends itself, as [`Event::Said`], in the order of all messages. `live`: whether it does without
     /// [`Event::History`]; `None` leaves that as it is.
@@ -185,7 +190,7 @@ impl Command {
                 | Command::Revoke { .. }
                 | Command::Remove { .. }
                 | Command::Leave(_)
-                | Command::Visit(..)
+                | Command::Visit { .. }
                 | Command::Listen { .. }
                 | Command::Disconnected
                 | Command::Connect(_)

@@ -80,7 +80,7 @@ impl Node {
             Command::Found(room) => return self.found(room, answer),
             Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.is_founded(&room))),
             Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
-            Command::Visit(room, inviter, sends_only) => {
+            Command::Visit { room, inviter, sends_only } => {
                 inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
                 self.api.event_bus.visit(client, &room);
                 self.in_rooms(|rooms, cx| rooms.visit_room(room, client, sends_only, cx))
@@ -141,9 +141,10 @@ impl Node {
             Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
             Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
-            Command::Rooms => {
-                Ok(Answer::Rooms(self.rooms.infos(&self.swarm.behaviour().mesh), self.rooms.roles()))
-            }
+            Command::Rooms => Ok(Answer::Rooms {
+                rooms: self.rooms.infos(&self.swarm.behaviour().mesh),
+                roles: self.rooms.roles(),
+            }),
             Command::File(command, details) => {
                 Account::Transfers.switch();
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
@@ -152,12 +153,12 @@ impl Node {
                     .with(|transfers| transfers.on_command(command, details, answer, directory));
             }
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
-            Command::Stats => Ok(Answer::Stats(
-                Box::new(self.stats()),
-                self.bytes(),
-                self.api.metrics.losses(),
-                self.mainline_status(),
-            )),
+            Command::Stats => Ok(Answer::Stats {
+                stats: Box::new(self.stats()),
+                traffic: self.bytes(),
+                lost: self.api.metrics.losses(),
+                mainline: self.mainline_status(),
+            }),
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.nat_info())),
             Command::Reload => return self.reload(answer),
@@ -186,7 +187,7 @@ impl Node {
         let peers = self.connections.table.infos(|peer| self.rooms.name_of(peer));
         let counted = peers.iter().filter(|_| features::WEB.is_built);
         let bytes = counted.map(|info| self.traffic.of(Some(&info.peer))).collect();
-        Answer::Peers(peers, bytes)
+        Answer::Peers { peers, traffic: bytes }
     }
 
     fn bytes(&self) -> [u64; 2] {
@@ -199,15 +200,15 @@ impl Node {
         self.review_faults(now);
         let faults = self.api.faults.standing(now);
         let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
-        Answer::Status(
-            self.who_am_i(),
+        Answer::Status {
+            me: self.who_am_i(),
             stats,
-            self.diagnosis(faults.first()),
-            self.bytes(),
-            budget,
-            self.rooms.reaches(),
-            self.mainline_status(),
+            diagnosis: self.diagnosis(faults.first()),
+            traffic: self.bytes(),
+            keep_bytes: budget,
+            reaches: self.rooms.reaches(),
+            mainline: self.mainline_status(),
             faults,
-        )
+        }
     }
 }

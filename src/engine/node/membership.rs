@@ -122,8 +122,11 @@ impl Node {
             Command::Invite { room, role } => {
                 let name = room.as_ref().or(self.rooms.order().first());
                 let is_old = role.is_some() && name.is_some_and(|name| self.rooms.is_founded(name));
-                self.invite(room, role, client)
-                    .map(|line| Answer::Invitation(line, self.is_local_only(), is_old))
+                self.invite(room, role, client).map(|line| Answer::Invitation {
+                    invitation: line,
+                    is_local: self.is_local_only(),
+                    is_old,
+                })
             }
             Command::Revoke { room, keepers } => {
                 let room = self.rooms.named(room);
@@ -143,7 +146,7 @@ impl Node {
         };
         let stored = match &result {
             Ok(Answer::Joined { .. }) if !is_accepted => return reply(&answer, result),
-            Err(_) | Ok(Answer::Invitation(Invitation { secret: None, .. }, ..)) => {
+            Err(_) | Ok(Answer::Invitation { invitation: Invitation { secret: None, .. }, .. }) => {
                 return reply(&answer, result);
             }
             Ok(Answer::Peer(..)) => Stored::Muted,

@@ -109,7 +109,7 @@ pub(super) static TABLE: &[Row] = &[
     command("visit", |f| {
         // To a program of 0.2, a field of that name is its own.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
-        Ok(Command::Visit(f.parsed("room")?, inviter, f.flag_if_any("sendOnly") == Some(true)))
+        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only: f.flag_if_any("sendOnly") == Some(true) })
     }),
     SEND,
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))

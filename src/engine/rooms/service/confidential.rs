@@ -214,7 +214,7 @@ impl Rooms {
         }
         let time = self.clock.tick();
         self.privacy.keys.amend(name, &Change::Remove(*peer), time)?;
-        Ok(Answer::Removed(*peer, companions))
+        Ok(Answer::Removed { peer: *peer, companions })
     }
 
     /// Ends all open invitations to a private room, or has no keeper keep it any more.
