@@ -4,6 +4,7 @@
 //! It may use `base`, `net`, `engine` and `embed`.
 
 pub(crate) mod cli;
+pub(crate) mod config;
 #[doc(hidden)]
 pub mod entry;
 pub(crate) mod frontend;

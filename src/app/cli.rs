@@ -15,7 +15,6 @@ mod table;
 pub(crate) use self::subcommands::Pair;
 pub use self::{
     completions::NoCompletions,
-    options::NotBuilt,
     spec::{Mode, Needs},
 };
 pub(crate) use self::{

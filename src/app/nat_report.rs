@@ -7,7 +7,8 @@ use std::{fmt, net::IpAddr};
 
 pub use self::examination::run;
 use crate::{
-    engine::{api::Forwarding, settings::RELAY_PORT},
+    app::config::relay::RELAY_PORT,
+    engine::api::Forwarding,
     net::nat::{
         report::{NatSummary, RouterReport, Support, quic_addr},
         uplink_report::UplinkInfo,

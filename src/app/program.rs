@@ -17,6 +17,10 @@ use self::named::Named;
 use crate::{
     app::{
         cli::{self, NodeOptions},
+        config::{
+            reload::ReadOptions,
+            subcommands::{IdConfig, NatConfig},
+        },
         frontend::{
             control::{Control, ControlError},
             ctl, fleet, json,
@@ -50,7 +54,7 @@ use crate::{
         api::{Command, Handle},
         node::{Node, StartFault},
         ports,
-        settings::{self, Config, ConfigError, IdConfig, IdentitySource, NatConfig, name_notes::NameNotes},
+        settings::{self, Config, ConfigError, IdentitySource, name_notes::NameNotes},
         state_dir::{NoKey, token_rights},
     },
 };
@@ -161,7 +165,8 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     // It is the identity that `warren run` has.
     if let (true, config @ Some(_)) = (is_usual, settings::user_file()) {
         let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
-        (args.identity, args.state_dir) = of_file.source.key_options();
+        let options = ReadOptions::of(&of_file.source).all;
+        (args.identity, args.state_dir) = (options.identity, options.state_dir);
     }
     let config = IdConfig::check(args)?;
     logs::set(LogConfig::default());
@@ -243,7 +248,7 @@ fn run_node(
 ) -> Result<(), Fault> {
     let executor = &host.executor;
     // A terminal that is closed sends SIGHUP, too. Without either it keeps its default action, or is ignored (nohup).
-    let is_reloadable = config.source.is_reloadable();
+    let is_reloadable = config.source.is_reloadable;
     let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
     let hangups = is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
     let control = open_control(&config.control)?;
@@ -311,7 +316,7 @@ fn run_node(
 
 /// The handle of the node's page, with the rights of its token.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
-    let has_grants = config.source.has_web_grants();
+    let has_grants = config.source.has_web_grants;
     let limited = config.kept.as_ref().filter(|kept| !has_grants && token_rights::is_limited(kept));
     if let Some(kept) = limited {
         log::warn!(

@@ -26,12 +26,15 @@ pub mod api {
 }
 
 pub mod cli {
-    pub use crate::app::cli::{Exit, Mode, Needs, NoCompletions, NotBuilt};
     #[cfg(not(test))]
     pub use crate::compat::v0_2::cli::{
         Ask, Client, Completions, Ctl, CtlCommand, CtlFiles, CtlInbox, CtlListen, CtlMsg, CtlSend,
         CtlSendFile, Forward, Id, Invite, Nat, NodeCommand, NodeOptions, Page, Publish, Serve, Ssh,
         Subcommand, Subscribe, Warren, parse, parse_line,
+    };
+    pub use crate::{
+        app::cli::{Exit, Mode, Needs, NoCompletions},
+        engine::settings::error::NotBuilt,
     };
 }
 
@@ -39,10 +42,14 @@ pub mod config {
     #[cfg(not(test))]
     pub use crate::compat::v0_2::config::Config;
     pub use crate::{
+        app::config::{
+            relay::RELAY_PORT,
+            subcommands::{IdConfig, NatConfig},
+        },
         engine::settings::{
             AddressError, ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, Grantee,
-            GranteeError, IdConfig, IdentitySource, Kept, MailConfig, MqttConfig, MqttUser, NatConfig,
-            OptionChanges, Port, RELAY_PORT, Service, TunnelConfig, control_dirs, dialable,
+            GranteeError, IdentitySource, Kept, MailConfig, MqttConfig, MqttUser, OptionChanges, Port,
+            Service, TunnelConfig, control_dirs, dialable,
         },
         net::{
             relay::settings::RelayLimits,
@@ -325,10 +332,6 @@ pub mod nat {
         #[cfg(feature = "portmap")]
         pub use crate::net::nat::portmap::{Config, Method, PortMapper, Protocol, RequestedMapping, probe};
         pub use crate::net::nat::portmap::{Event, PortMapping};
-
-        pub mod probe {
-            pub use crate::net::nat::portmap::probe::probe;
-        }
     }
 
     pub mod stun {

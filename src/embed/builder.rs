@@ -11,13 +11,14 @@ use libp2p::identity::{KeyType, Keypair};
 
 use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
 use crate::{
-    app::cli::NodeOptions,
     base::{features, files, identity, limits, on_thread},
     engine::{
         node::Node,
-        settings::{Config, IdentitySource},
+        settings::{
+            Config, IdentitySource, Kept, common::CommonSettings, error::NotBuilt, transports::everywhere,
+        },
     },
-    net::transport::egress,
+    net::transport::{TransportSet, egress},
 };
 
 /// The settings of a node, from [`Warren::builder`]. [`spawn`](Self::spawn) checks them, and starts the node.
@@ -41,7 +42,7 @@ use crate::{
 #[derive(Clone, Default)]
 #[must_use = "a builder does nothing until `spawn` is awaited"]
 pub struct Builder {
-    options: NodeOptions,
+    settings: CommonSettings,
     key: Option<Keypair>,
     state_dir: Option<PathBuf>,
     history_dir: Option<PathBuf>,
@@ -51,7 +52,7 @@ pub struct Builder {
 impl Builder {
     /// The name that members see: 1 to 32 bytes. It proves nothing. The default is the end of the peer ID.
     pub fn nick(mut self, nick: impl Into<String>) -> Self {
-        self.options.nick = Some(nick.into());
+        self.settings.nick = Some(nick.into());
         self
     }
 
@@ -76,7 +77,7 @@ impl Builder {
 
     /// Listens at this address, and no longer at all interfaces. Call it once for each address. Port 0 is any free port.
     pub fn listen(mut self, addr: impl ToString) -> Self {
-        self.options.listen.push(addr.to_string());
+        self.settings.listen.push(addr.to_string());
         self
     }
 
@@ -89,58 +90,58 @@ impl Builder {
     /// Stays connected to a peer, and finds the members of rooms through it. Nodes in different homes need one that all
     /// can reach, such as `warren relay`. Call it once for each peer.
     pub fn bootstrap(mut self, addr: impl ToString) -> Self {
-        self.options.bootstrap.push(addr.to_string());
+        self.settings.bootstrap.push(addr.to_string());
         self
     }
 
     /// Always keeps a reservation at this relay, through which peers can dial this node. The address ends with
     /// `/p2p/PEER`.
     pub fn relay(mut self, addr: impl ToString) -> Self {
-        self.options.relay.push(addr.to_string());
+        self.settings.relay.push(addr.to_string());
         self
     }
 
     /// Tells peers an address at which they can dial this node, such as a port that you have forwarded.
     pub fn external(mut self, addr: impl ToString) -> Self {
-        self.options.external.push(addr.to_string());
+        self.settings.external.push(addr.to_string());
         self
     }
 
     /// Has a peer hold direct messages while this node is off. The address ends with `/p2p/PEER`, and that peer runs with
     /// `--mailbox-for` and the ID of this node.
     pub fn mailbox(mut self, addr: impl ToString) -> Self {
-        self.options.mailbox = Some(addr.to_string());
+        self.settings.mailbox = Some(addr.to_string());
         self
     }
 
     /// Whether to find peers in the local network by mDNS. The default is `true`.
     pub fn mdns(mut self, is_on: bool) -> Self {
-        self.options.no_mdns = !is_on;
+        self.settings.no_mdns = !is_on;
         self
     }
 
     /// Whether to dial peers that you have not named, but that mDNS, the DHT or members tell of. The default is `true`.
     pub fn discovery(mut self, is_on: bool) -> Self {
-        self.options.no_discovery = !is_on;
+        self.settings.no_discovery = !is_on;
         self
     }
 
     /// Whether to ask the home router to open ports, by PCP, NAT-PMP or UPnP. The default is `true`.
     pub fn port_mapping(mut self, is_on: bool) -> Self {
-        self.options.no_portmap = !is_on;
+        self.settings.no_portmap = !is_on;
         self
     }
 
     /// Whether to relay for the members of private rooms while peers can dial this node. The default is `true`.
     pub fn relaying(mut self, is_on: bool) -> Self {
-        self.options.no_relaying = !is_on;
+        self.settings.no_relaying = !is_on;
         self
     }
 
     /// Lets chat that is ready together share a signature in a room, as data always does. Nodes of warren 0.1 and 0.2 cannot
     /// read such lines. Call it once for each room.
     pub fn batch_texts(mut self, room: impl Into<String>) -> Self {
-        self.options.batch_texts.push(room.into());
+        self.settings.batch_texts.push(room.into());
         self
     }
 
@@ -219,7 +220,6 @@ impl Builder {
         }
     }
 
-    /// The program's configuration, without the user's files and without its default room.
     fn config(&self) -> Result<Config> {
         match &self.key {
             Some(_) if self.state_dir.is_some() => {
@@ -236,19 +236,19 @@ impl Builder {
         if self.history_dir.is_some() && !features::HISTORY.is_built {
             return Err(Error::not_built(features::HISTORY));
         }
-        let mut options = self.options.clone();
-        options.state_dir = text("state_dir", self.state_dir.as_ref())?;
-        options.history = text("history_dir", self.history_dir.as_ref())?;
-        // No terminal shows problems or direct messages.
-        options.no_stdin = true;
-        let mut config = Config::new(options).map_err(of_setting)?;
-        config.rooms.clear();
-        match &config.identity {
-            // The program would go on with a temporary identity if another node has this one.
-            IdentitySource::State(key) if self.state_dir.is_some() => {
-                config.identity = IdentitySource::File(key.clone());
-            }
-            _ => (config.identity, config.private_rooms) = (IdentitySource::Temporary, None),
+        self.check_built().map_err(|error| of_setting(error.into()))?;
+        let state_dir = path("state_dir", self.state_dir.as_ref())?;
+        let history = path("history_dir", self.history_dir.as_ref())?;
+        let everywhere = everywhere(0, None, true, TransportSet::All);
+        let common = self.settings.check(TransportSet::All, everywhere, Vec::new()).map_err(of_setting)?;
+        let mut config = Config { history, ..common };
+        if let Some(dir) = state_dir {
+            let kept = Kept::in_dir(&dir);
+            // Unlike the program, this node does not go on with a temporary identity if another node has that key.
+            config.identity = IdentitySource::File(dir.join("identity.key"));
+            config.needs_key_file = true;
+            config.private_rooms = Some(kept.private_rooms.clone());
+            config.kept = Some(kept);
         }
         if let Some((age, bytes)) = self.history {
             if age > limits::HISTORY_AGE_MOST || bytes as u64 > limits::HISTORY_BYTES_MOST {
@@ -262,20 +262,32 @@ impl Builder {
         }
         Ok(config)
     }
+
+    fn check_built(&self) -> Result<(), NotBuilt> {
+        if let Some(addr) = &self.settings.mailbox
+            && !features::MAIL.is_built
+        {
+            return Err(NotBuilt { option: format!("mailbox '{addr}'"), noun: features::MAIL.noun });
+        }
+        if self.settings.no_relaying && !features::RELAY_SERVER.is_built {
+            return Err(NotBuilt { option: "no-relaying".into(), noun: features::RELAY_SERVER.noun });
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder")
-            .field("nick", &self.options.nick)
+            .field("nick", &self.settings.nick)
             .field("state_dir", &self.state_dir)
-            .field("listen", &self.options.listen)
-            .field("bootstrap", &self.options.bootstrap)
+            .field("listen", &self.settings.listen)
+            .field("bootstrap", &self.settings.bootstrap)
             .finish_non_exhaustive()
     }
 }
 
-fn text(setting: &str, path: Option<&PathBuf>) -> Result<Option<String>> {
+fn path(setting: &str, path: Option<&PathBuf>) -> Result<Option<PathBuf>> {
     let Some(path) = path else { return Ok(None) };
     match path.to_str() {
         Some(text) if !text.is_empty() => Ok(Some(text.into())),

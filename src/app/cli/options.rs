@@ -7,15 +7,7 @@ use super::{
     spec::{Mode, Needs},
     table::{NodeOptions, PARSER, TABLE},
 };
-
-/// A given option that this build cannot serve.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("--{option} cannot be used: this warren was built without {noun}; leave it out")]
-pub struct NotBuilt {
-    /// With its value, if it has one.
-    pub option: String,
-    pub noun: &'static str,
-}
+use crate::engine::settings::error::NotBuilt;
 
 /// `warren run` or `warren relay`.
 pub(crate) const fn node_grammar(mode: Mode) -> Grammar {

@@ -1,23 +1,10 @@
 //! Paths that no shell has read, and paths that are not UTF-8.
 
-use std::env;
-
 use super::{
     Exit,
     grammar::{Given, Grammar},
 };
-use crate::base::{files::os_text, model::spelling::is_quote, standard_streams::print_error};
-
-/// The path with the home directory in place of `~` or `$HOME`. An absolute one loses the quotes around it.
-pub(crate) fn expanded(text: &str) -> String {
-    let is_edge = |c: char| c.is_whitespace() || is_quote(c);
-    let path = if text.starts_with(is_edge) { text.trim_matches(is_edge) } else { text };
-    match (path.split_at(path.find('/').unwrap_or(path.len())), env::var_os("HOME").map(os_text::encode)) {
-        (("~" | "$HOME" | "${HOME}", rest), Some(home)) if !home.is_empty() => home + rest,
-        (("", rest), _) if !rest.is_empty() => path.into(),
-        _ => text.into(),
-    }
-}
+use crate::base::{files::os_text, model::spelling::expanded, standard_streams::print_error};
 
 /// The same where 0.2 took the path as it is written: the folder that it made then may hold a key, and stays in use.
 pub(crate) fn path(text: &str) -> String {

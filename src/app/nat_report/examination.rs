@@ -13,8 +13,9 @@ use smol::Executor;
 
 use super::NatReport;
 use crate::{
+    app::config::subcommands::NatConfig,
     base::{limits, metrics::DialOutcome, task, timeout::timeout},
-    engine::{api::advice::remedy, settings::NatConfig},
+    engine::api::advice::remedy,
     net::{
         named_hosts::NamedHost,
         nat::{

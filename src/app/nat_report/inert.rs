@@ -1,7 +1,7 @@
 //! Replaces the examination in a build without STUN.
 
 use super::NatReport;
-use crate::engine::settings::NatConfig;
+use crate::app::config::subcommands::NatConfig;
 
 pub fn run(_: &NatConfig) -> Result<NatReport, String> {
     Err("this warren was built without STUN".into())

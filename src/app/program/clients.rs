@@ -202,7 +202,7 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     (config.rooms, config.publish, config.inviters) = Default::default();
     config.drop_forwards();
     // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.
-    (config.history, config.remembers) = (None, is_user && !config.source.forbids_memory());
+    (config.history, config.remembers) = (None, is_user && !config.source.forbids_memory);
     config.mail.is_off = true;
     logs::set(config.log);
     // A temporary identity would have no rights.

@@ -37,7 +37,7 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
         ..NodeOptions::default()
     })?;
     // Nobody has asked for the public room that is the default.
-    if !config.source.names_rooms() {
+    if !config.source.names_rooms {
         config.rooms.clear();
     }
     // A contact of a temporary identity would be of no use.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How much is remembered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Keep {
     /// The greatest age of a message.
     pub age: Duration,

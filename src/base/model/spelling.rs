@@ -2,6 +2,7 @@
 //! that is here. The wire and state files have one form, and do not come here. Pure.
 
 use std::{
+    env,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     time::Duration,
 };
@@ -9,7 +10,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId};
 
 use super::is_invisible;
-use crate::base::limits;
+use crate::base::{files::os_text, limits};
 
 /// The port of a peer whose address has none.
 pub(crate) const PEER_PORT: u16 = 4001;
@@ -286,6 +287,17 @@ fn composed(letter: char, accent: char) -> Option<char> {
     };
     let small = small.chars().nth(letters.find(letter.to_ascii_lowercase())?)?;
     Some(char::from(small as u8 - if letter.is_ascii_uppercase() { 0x20 } else { 0 }))
+}
+
+/// The path with the home directory in place of `~` or `$HOME`. An absolute one loses the quotes around it.
+pub(crate) fn expanded(text: &str) -> String {
+    let is_edge = |c: char| c.is_whitespace() || is_quote(c);
+    let path = if text.starts_with(is_edge) { text.trim_matches(is_edge) } else { text };
+    match (path.split_at(path.find('/').unwrap_or(path.len())), env::var_os("HOME").map(os_text::encode)) {
+        (("~" | "$HOME" | "${HOME}", rest), Some(home)) if !home.is_empty() => home + rest,
+        (("", rest), _) if !rest.is_empty() => path.into(),
+        _ => text.into(),
+    }
 }
 
 #[cfg(test)]

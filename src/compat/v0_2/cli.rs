@@ -18,7 +18,10 @@ pub use self::{
     pubsub::{Invite, Page, Publish, Subscribe},
     tunnels::{Ask, Forward, Serve, Ssh},
 };
-use crate::app::cli::{self as live, Exit, Mode, Needs, NotBuilt};
+use crate::{
+    app::cli::{self as live, Exit, Mode, Needs},
+    engine::settings::error::NotBuilt,
+};
 
 /// Rooms between machines behind home routers, without a server.
 #[derive(ArgsInfo, FromArgs, Debug)]

@@ -6,13 +6,17 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::cli::{Id, Nat, NodeOptions};
 use crate::{
+    app::config::{
+        reload::ReadOptions,
+        subcommands::{IdConfig, NatConfig},
+    },
     base::{
         logs::LogConfig,
         model::{Keep, Nick, Room, Secret},
     },
     engine::settings::{
-        self as live, ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdConfig,
-        IdentitySource, Kept, MailConfig, MqttConfig, NatConfig, TunnelConfig,
+        self as live, ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdentitySource, Kept,
+        MailConfig, MqttConfig, OptionChanges, TunnelConfig, source::Options,
     },
     net::{relay::RelayLimits, scope::Prefix, server_name::ServerName, transport::TransportSet},
 };
@@ -116,6 +120,16 @@ impl Config {
 }
 
 impl ConfigSource {
+    /// Whether there is a file to read again.
+    pub fn has_file(&self) -> bool {
+        ReadOptions::of(self).given.config.is_some()
+    }
+
+    /// Compares with the configuration `before` this one, and options that need a restart with those of the `start`.
+    pub fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges {
+        ReadOptions::of(self).changes(before, start)
+    }
+
     /// Reads the file from the disk again. The options of the command line still take precedence.
     ///
     /// # Errors

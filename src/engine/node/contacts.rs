@@ -71,7 +71,7 @@ impl Node {
             }
         }
         if let Some(tunnels) = self.tunnels.get_mut() {
-            tunnels.set_config(&ports, config.source.ipv4_grants(), &self.rooms);
+            tunnels.set_config(&ports, config.source.ipv4_grants.clone(), &self.rooms);
             tunnels.set_forwards(&config.forwards);
         }
         self.transfers.with(|transfers| transfers.configure(&rules, &self.rooms));

@@ -31,7 +31,7 @@ pub(super) fn remedy(why: &Refusal) -> &'static str {
 impl Node {
     /// Joins the rooms that the options name, or else the remembered ones in place of the default one.
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
-        let is_default = !config.rooms.is_empty() && !config.source.names_rooms();
+        let is_default = !config.rooms.is_empty() && !config.source.names_rooms;
         let remembered = if is_default { self.remembered.rooms() } else { Vec::new() };
         let is_forgotten = is_default && self.remembered.is_unattended() && self.rooms.has_private();
         let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
@@ -58,7 +58,7 @@ impl Node {
     /// Names the empty file because of which the default room, a public one, would take the place of the user's.
     pub(super) fn lack_of_rooms(&self, config: &Config) -> Option<String> {
         let file = config.source.empty_file.as_ref()?;
-        (config.source.names_rooms() || self.rooms.has_private()).then(|| format!("'{file}' names no room"))
+        (config.source.names_rooms || self.rooms.has_private()).then(|| format!("'{file}' names no room"))
     }
 
     /// Joins a room that a reload has added.

@@ -97,7 +97,7 @@ impl Node {
 
     /// A reload has failed. That stands until one succeeds, unless there is no file that the user could mend.
     fn report_reload(&self, refusal: &Refusal) {
-        match self.reloads.now.source.is_reloadable() {
+        match self.reloads.now.source.is_reloadable {
             true => faults!(Kind::Configuration).begin(&"reload", refusal.to_string()),
             false => log::warn!("{refusal}"),
         }
@@ -109,7 +109,7 @@ impl Node {
             new.rooms.clear();
         }
         let old = &self.reloads.now;
-        let mut changes = new.source.changes(&old.source, &self.reloads.start);
+        let mut changes = new.changes(&old.source, &self.reloads.start);
         // A new invitation counts even if its name is not new, and replaces a public room of that name.
         let is_invited =
             |room: &Room| new.secrets.iter().any(|secret| secret.0 == *room && !old.secrets.contains(secret));

@@ -6,7 +6,7 @@ use super::{ConfigError, at_most};
 use crate::base::{features, limits, model::spelling};
 
 /// From `--allow` and `--deny`.
-pub(super) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, Vec<PeerId>), ConfigError> {
+pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, Vec<PeerId>), ConfigError> {
     // Others were refused before.
     if !features::MODERATION.is_built {
         return Ok((Vec::new(), Vec::new()));

@@ -1,19 +1,16 @@
 //! The addresses among the options: what each option takes.
 
-use std::{fmt, net::IpAddr};
+use std::net::IpAddr;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{ConfigError, at_most};
 use crate::{
-    base::{
-        features, limits,
-        model::{Invitation, spelling},
-    },
+    base::{features, limits, model::spelling},
     net::{address::Host, is_for_browsers, scope, transport::TransportSet},
 };
 
-pub(super) fn addresses(
+pub(crate) fn addresses(
     option: &'static str,
     values: &[String],
     check: &dyn Fn(&Multiaddr) -> Result<(), &'static str>,
@@ -29,30 +26,6 @@ pub(super) fn addresses(
         Ok(addr)
     };
     values.iter().map(parse).collect()
-}
-
-/// Why a word is not an address.
-#[derive(Debug)]
-pub struct AddressError {
-    value: String,
-    why: String,
-}
-
-impl AddressError {
-    pub fn new(value: &str, why: &impl ToString) -> Self {
-        AddressError { value: value.into(), why: why.to_string() }
-    }
-}
-
-impl fmt::Display for AddressError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { value, why } = self;
-        if Invitation::is_meant(value) {
-            return f.write_str("an invitation is for --room or /join, not for an address");
-        }
-        let value = spelling::shortened(value);
-        write!(f, "'{value}' is not a multiaddr ({why}); write it like /ip4/192.0.2.1/tcp/4001 or HOST:PORT")
-    }
 }
 
 /// An address as a node prints it ends with its peer ID.
@@ -154,7 +127,7 @@ fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
 }
 
 /// Whether peers can dial an address of this node.
-pub(super) fn external(addr: &Multiaddr) -> Result<(), &'static str> {
+pub(crate) fn external(addr: &Multiaddr) -> Result<(), &'static str> {
     match addr.iter().next() {
         Some(Protocol::Ip6zone(_)) => Err("other machines do not know this interface"),
         _ if is_for_browsers(addr) => Err(SAME_PORT),

@@ -1,15 +1,13 @@
 //! What can be wrong with options.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{fmt, net::SocketAddr, path::PathBuf};
 
 use libp2p::PeerId;
 
-use super::AddressError;
 use crate::{
-    app::cli::NotBuilt,
     base::{
         limits,
-        model::{InvitationError, NameError, spelling},
+        model::{Invitation, InvitationError, NameError, spelling},
     },
     net::{scope::PrefixError, server_name::NameError as ServerNameError},
 };
@@ -80,4 +78,37 @@ pub enum ConfigError {
     File { file: PathBuf, why: String },
     #[error("'{file}' line {line}: {why}")]
     Line { file: PathBuf, line: usize, why: String },
+}
+
+/// A given option that this build cannot serve.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("--{option} cannot be used: this warren was built without {noun}; leave it out")]
+pub struct NotBuilt {
+    /// With its value, if it has one.
+    pub option: String,
+    pub noun: &'static str,
+}
+
+/// Why a word is not an address.
+#[derive(Debug)]
+pub struct AddressError {
+    value: String,
+    why: String,
+}
+
+impl AddressError {
+    pub fn new(value: &str, why: &impl ToString) -> Self {
+        AddressError { value: value.into(), why: why.to_string() }
+    }
+}
+
+impl fmt::Display for AddressError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { value, why } = self;
+        if Invitation::is_meant(value) {
+            return f.write_str("an invitation is for --room or /join, not for an address");
+        }
+        let value = spelling::shortened(value);
+        write!(f, "'{value}' is not a multiaddr ({why}); write it like /ip4/192.0.2.1/tcp/4001 or HOST:PORT")
+    }
 }

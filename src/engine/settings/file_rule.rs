@@ -1,9 +1,9 @@
 //! Which peers may send files, how large, and where to.
 
 use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
-use crate::{
-    app::cli::path::expanded,
-    base::{features, limits, model::spelling},
+use crate::base::{
+    features, limits,
+    model::spelling::{self, expanded},
 };
 
 /// Written as `[SIZE from] GRANTEE [to DIR]`.
@@ -19,7 +19,7 @@ pub struct FileRule {
 }
 
 /// From `--accept-files` and `--allow-files`, in this order: the first rule that fits an offer applies.
-pub(super) fn rules(accept: &[String], allow: &[String]) -> Result<Vec<FileRule>, ConfigError> {
+pub(crate) fn rules(accept: &[String], allow: &[String]) -> Result<Vec<FileRule>, ConfigError> {
     let mut rules = Vec::new();
     if features::TRANSFERS.is_built {
         for (option, values, is_automatic) in [("accept-files", accept, true), ("allow-files", allow, false)]

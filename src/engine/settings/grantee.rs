@@ -25,7 +25,7 @@ pub enum Grantee {
 pub struct GranteeError(String);
 
 /// The parts of `[WHAT from] GRANTEE [to DIR]`, as slices of it. A directory begins at the root or at home.
-pub(super) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
+pub(crate) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
     let (mut what, mut from, mut at) = ("", 0, 0);
     for piece in rule.split_inclusive(char::is_whitespace) {
         let (word, before) = (piece.trim_end().to_ascii_lowercase(), at);

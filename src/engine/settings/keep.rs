@@ -9,7 +9,7 @@ use crate::base::{
 };
 
 /// From `--keep` and `--keep-bytes`.
-pub(super) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
+pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
     let age = match age {
         None => limits::HISTORY_AGE,
         Some(value) if spelling::keyword(value) == "off" => limits::HISTORY_AGE_LEAST,

@@ -4,7 +4,6 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{ConfigError, access::peers, addresses::addresses, at_most, dialable};
 use crate::{
-    app::cli,
     base::{features, limits},
     net::peer_of,
 };
@@ -23,16 +22,20 @@ pub struct MailConfig {
 }
 
 impl MailConfig {
-    pub(super) fn new(options: &cli::NodeOptions) -> Result<Self, ConfigError> {
+    pub(super) fn new(
+        mailbox: &[String],
+        mailbox_for: &[String],
+        no_typing: bool,
+    ) -> Result<Self, ConfigError> {
         // Its options were refused before.
         if !features::MAIL.is_built {
             return Ok(MailConfig::default());
         }
-        at_most("mailbox-for", options.mailbox_for.len(), limits::MAILBOX_OWNERS)?;
+        at_most("mailbox-for", mailbox_for.len(), limits::MAILBOX_OWNERS)?;
         Ok(MailConfig {
-            mailbox: addresses("mailbox", options.mailbox.as_slice(), &announceable)?.pop(),
-            owners: peers("mailbox-for", &options.mailbox_for)?,
-            has_typing: !options.no_typing,
+            mailbox: addresses("mailbox", mailbox, &announceable)?.pop(),
+            owners: peers("mailbox-for", mailbox_for)?,
+            has_typing: !no_typing,
             is_off: false,
         })
     }

@@ -1,11 +1,6 @@
 //! Whether a node uses BitTorrent's mainline DHT, and by which hosts it enters.
 
-use super::{ConfigError, at_most};
-use crate::{
-    app::cli::NodeOptions,
-    base::{features, limits, model::spelling},
-    net::server_name::ServerName,
-};
+use crate::net::server_name::ServerName;
 
 /// Public hosts that introduce newcomers to the DHT.
 const BUILT_IN: [(&str, u16); 3] =
@@ -21,82 +16,9 @@ pub(crate) struct MainlineConfig {
 }
 
 impl MainlineConfig {
-    pub(crate) fn new(options: &NodeOptions) -> Result<Self, ConfigError> {
-        let mut config = Self::default();
-        if !features::MAINLINE.is_built {
-            return Ok(config);
-        }
-        at_most("mainline-node", options.mainline_node.len(), limits::MAINLINE_HOST_NAMES)?;
-        for value in &options.mainline_node {
-            config.hosts.push(host(value)?);
-        }
-        config.is_on = options.mainline || !config.hosts.is_empty();
-        let option = if config.hosts.is_empty() { "mainline" } else { "mainline-node" };
-        for (is_given, other) in [
-            (options.tcp_only, "tcp-only"),
-            (options.disable_udp, "disable-udp"),
-            (options.no_discovery, "no-discovery"),
-        ] {
-            if is_given && config.is_on {
-                return Err(ConfigError::Conflict(option, other));
-            }
-        }
-        if config.hosts.is_empty() {
-            for (host, port) in BUILT_IN {
-                config.hosts.push(ServerName { host: host.into(), port });
-            }
-        }
-        Ok(config)
-    }
-}
-
-/// The DHT has no usual port, so the port has to be there.
-fn host(value: &str) -> Result<ServerName, ConfigError> {
-    match value.parse::<ServerName>() {
-        Ok(name) if spelling::host_and_port(value).is_some_and(|(_, port)| port.is_some()) => Ok(name),
-        _ => Err(ConfigError::Grant {
-            option: "mainline-node",
-            why: format!("'{value}' is not HOST:PORT or [IPv6]:PORT; write it like dht.example.org:6881"),
-        }),
-    }
-}
-
-#[cfg(feature = "mainline")]
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn of_nodes(values: &[&str]) -> Result<MainlineConfig, ConfigError> {
-        let mainline_node = values.iter().map(|value| (*value).into()).collect();
-        MainlineConfig::new(&NodeOptions { mainline_node, ..NodeOptions::default() })
-    }
-
-    #[test]
-    fn named_hosts_turn_the_dht_on_and_replace_the_built_in_ones() {
-        let off = of_nodes(&[]).expect("valid");
-        assert_eq!((off.is_on, off.hosts.len()), (false, BUILT_IN.len()));
-        let on =
-            MainlineConfig::new(&NodeOptions { mainline: true, ..NodeOptions::default() }).expect("valid");
-        assert_eq!((on.is_on, on.hosts), (true, off.hosts));
-        let values = ["dht.example.org:6881", "[2001:db8::1]:1"];
-        let named = of_nodes(&values).expect("valid");
-        assert!(named.is_on);
-        assert_eq!(named.hosts.iter().map(ToString::to_string).collect::<Vec<_>>(), values);
-    }
-
-    #[test]
-    fn a_host_without_a_port_is_quoted() {
-        for value in ["dht.example.org", "2001:db8::1", "a:0", "a b:1", "", "/ip4/192.0.2.1/udp/1"] {
-            let error = of_nodes(&[value]).expect_err(value).to_string();
-            assert!(error.starts_with(&format!("--mainline-node '{value}' is not HOST:PORT")), "{error}");
-        }
-    }
-
-    #[test]
-    fn the_dht_needs_udp_and_discovery() {
-        let on = || NodeOptions { mainline: true, ..NodeOptions::default() };
-        for options in [NodeOptions { tcp_only: true, ..on() }, NodeOptions { no_discovery: true, ..on() }] {
-            assert!(matches!(MainlineConfig::new(&options), Err(ConfigError::Conflict("mainline", _))));
-        }
+    /// The DHT is off. If the user turns it on, the node enters by the built-in hosts.
+    pub(crate) fn off() -> Self {
+        let hosts = BUILT_IN.map(|(host, port)| ServerName { host: host.into(), port });
+        MainlineConfig { is_on: false, hosts: hosts.into() }
     }
 }

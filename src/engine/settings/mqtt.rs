@@ -1,16 +1,12 @@
-//! Options of the MQTT server.
+//! Settings of the MQTT server.
 
 #[cfg_attr(not(feature = "mqtt"), path = "mqtt/inert.rs")]
-mod access;
+pub(crate) mod access;
 
 use std::{net::SocketAddr, num::NonZeroU32};
 
 pub(crate) use self::access::*;
-use super::{ConfigError, service};
-use crate::{
-    app::cli,
-    base::{features, model::Room},
-};
+use crate::base::model::Room;
 
 /// The MQTT server.
 #[derive(Clone, Debug)]
@@ -22,6 +18,14 @@ pub struct MqttConfig {
     pub is_public: bool,
     /// Empty: clients need no password, and `addr` is a loopback address.
     pub users: Vec<MqttUser>,
+}
+
+/// The files that say who may use the server.
+pub(crate) struct MqttPaths<'a> {
+    pub(crate) users: Option<&'a str>,
+    pub(crate) acl: Option<&'a str>,
+    pub(crate) cert: Option<&'a str>,
+    pub(crate) key: Option<&'a str>,
 }
 
 /// A line of the password file, as `mosquitto_passwd` writes it: `name:$7$iterations$salt$hash`, the last two in base64,
@@ -45,28 +49,4 @@ impl std::fmt::Debug for MqttUser {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.name)
     }
-}
-
-pub(super) fn check(options: &cli::NodeOptions) -> Result<(Option<MqttConfig>, MqttFiles), ConfigError> {
-    let cli::NodeOptions { mqtt, mqtt_room, mqtt_users, mqtt_public, .. } = options;
-    if !features::MQTT.is_built {
-        return Ok(Default::default());
-    }
-    // The other options are valid without this one: OpenWrt's service checks one line after the other.
-    let Some(addr) = service::address("mqtt", mqtt.clone(), 1883)? else { return Ok(Default::default()) };
-    let room = mqtt_room
-        .as_ref()
-        .ok_or_else(|| ConfigError::Mqtt("--mqtt needs a room; give --mqtt-room, too".into()))?;
-    if options.plain {
-        return Err(ConfigError::Conflict("mqtt", "plain"));
-    }
-    if mqtt_users.is_none() && !addr.ip().is_loopback() {
-        let why = format!("--mqtt '{addr}' is not a loopback address; give --mqtt-users, too");
-        return Err(ConfigError::Mqtt(why));
-    }
-    if options.mqtt_cert.is_some() != options.mqtt_key.is_some() {
-        return Err(ConfigError::Mqtt("TLS needs --mqtt-cert and --mqtt-key; give both".into()));
-    }
-    let (files, users) = MqttFiles::read(options).map_err(ConfigError::Mqtt)?;
-    Ok((Some(MqttConfig { addr, room: Room::read(room)?, is_public: *mqtt_public, users }), files))
 }

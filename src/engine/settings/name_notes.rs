@@ -50,7 +50,7 @@ impl NameNotes {
             }
             ControlSocket::Off => None,
         };
-        let usual = usual_state_dir().filter(|dir| config.source.leaves_state_to_user() && !is_in(dir));
+        let usual = usual_state_dir().filter(|dir| config.source.leaves_state_to_user && !is_in(dir));
         NameNotes {
             in_home,
             link_target: is_outlasted.then(|| Self::beside(&keys)),

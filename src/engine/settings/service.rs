@@ -6,18 +6,19 @@ use super::{ConfigError, IdentitySource, path, state::usual_state_dir};
 use crate::base::{features, logs::Format, model::spelling};
 
 /// Where the control socket is.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ControlSocket {
     /// At a path that the operator named. If it cannot be created, the node does not start.
     At(PathBuf),
     /// At the default path. If it cannot be created, the node runs without it.
     Usual(PathBuf),
     /// There is none.
+    #[default]
     Off,
 }
 
 /// The default is a socket in the runtime directory. Without one, the node that has the user's key has it beside that key.
-pub(super) fn control(
+pub(crate) fn control(
     value: Option<String>,
     identity: &IdentitySource,
 ) -> Result<ControlSocket, ConfigError> {
@@ -59,7 +60,7 @@ fn runtime_dir() -> Option<PathBuf> {
 }
 
 /// An IP address and port to listen at. `example`: the port in the error's example.
-pub(super) fn address(
+pub(crate) fn address(
     option: &'static str,
     value: Option<String>,
     example: u16,
@@ -70,7 +71,7 @@ pub(super) fn address(
 }
 
 /// The web page and the metrics have different readers, so each has a port of its own.
-pub(super) fn are_apart(metrics: Option<SocketAddr>, web: Option<SocketAddr>) -> Result<(), ConfigError> {
+pub(crate) fn are_apart(metrics: Option<SocketAddr>, web: Option<SocketAddr>) -> Result<(), ConfigError> {
     match web.filter(|web| metrics == Some(*web) && web.port() > 0) {
         Some(addr) => Err(ConfigError::OneAddress(addr)),
         None => Ok(()),
@@ -78,7 +79,7 @@ pub(super) fn are_apart(metrics: Option<SocketAddr>, web: Option<SocketAddr>) ->
 }
 
 /// The default depends on what standard error is.
-pub(super) fn log_format(value: Option<String>) -> Result<Format, ConfigError> {
+pub(crate) fn log_format(value: Option<String>) -> Result<Format, ConfigError> {
     match value.as_deref() {
         None => Ok(Format::usual()),
         Some("full") => Ok(Format::Full),

@@ -33,7 +33,7 @@ pub struct Kept {
 
 impl Kept {
     /// The files belong to an identity. They are beside its key, unless the operator named a state directory.
-    pub(super) fn new(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<Self> {
+    pub(crate) fn new(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<Self> {
         if let Some(dir) = state_dir {
             return Some(Kept::in_dir(&dir));
         }
@@ -62,7 +62,7 @@ impl Kept {
     }
 
     /// The file with the names of this user's private rooms, also for a node without files of its own.
-    pub(super) fn private_rooms(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<PathBuf> {
+    pub(crate) fn private_rooms(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<PathBuf> {
         let own = Kept::new(identity, state_dir);
         own.or_else(|| usual_state_dir().or_else(home_state_dir).as_deref().map(Kept::in_dir))
             .map(|kept| kept.private_rooms)
@@ -87,7 +87,7 @@ impl Kept {
         [peers, clock, history, web_token, private_rooms, muted, mail]
     }
 
-    fn in_dir(dir: &Path) -> Self {
+    pub(crate) fn in_dir(dir: &Path) -> Self {
         let [peers, clock, history, web_token, private_rooms, muted, mail, transfers, files] = [
             "peers",
             "clock",

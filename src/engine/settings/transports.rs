@@ -8,7 +8,7 @@ use crate::{
     net::transport::TransportSet,
 };
 
-pub(super) fn transports(
+pub(crate) fn transports(
     tcp_only: bool,
     disable_udp: bool,
     quic_only: bool,
@@ -24,7 +24,7 @@ pub(super) fn transports(
 }
 
 /// All interfaces. With port 0, the system assigns a free port for each IP family and transport.
-pub(super) fn everywhere(
+pub(crate) fn everywhere(
     port: u16,
     udp_port: Option<u16>,
     ipv6: bool,
@@ -45,7 +45,7 @@ pub(super) fn everywhere(
 }
 
 /// The values of `--allow-origin`, as browsers write them.
-pub(super) fn web_origins(values: &[String]) -> Result<Vec<String>, ConfigError> {
+pub(crate) fn web_origins(values: &[String]) -> Result<Vec<String>, ConfigError> {
     let mut origins = Vec::new();
     for value in if features::WEBSOCKET.is_built { values } else { &[] } {
         let origin = spelling::keyword(value);

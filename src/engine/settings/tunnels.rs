@@ -5,10 +5,7 @@ use std::{fmt, net::SocketAddr, str::FromStr};
 use libp2p::PeerId;
 
 use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
-use crate::{
-    app::cli,
-    base::{features, limits, model::spelling},
-};
+use crate::base::{features, limits, model::spelling};
 
 /// From `--allow-forward`, `--operator` and `--fleet`.
 #[derive(Clone, Debug, Default)]
@@ -47,11 +44,15 @@ pub enum Service {
 }
 
 impl TunnelConfig {
-    pub(super) fn new(options: &cli::NodeOptions) -> Result<Self, ConfigError> {
+    pub(crate) fn new(
+        allow_forward: &[String],
+        operator: &[String],
+        fleet: &[String],
+    ) -> Result<Self, ConfigError> {
         let mut config = TunnelConfig::default();
         // Otherwise the options were refused before.
         if features::HAS_TUNNELS {
-            each("allow-forward", &options.allow_forward, &mut |value| {
+            each("allow-forward", allow_forward, &mut |value| {
                 let (port, peer, dir) = rule_parts(value);
                 if port.is_empty() || dir.is_some() {
                     return Err(format!("'{value}' is not like '22 from PEER'"));
@@ -59,11 +60,11 @@ impl TunnelConfig {
                 config.grants.push((Service::Port(port.parse()?), grantee(peer)?));
                 Ok(())
             })?;
-            each("operator", &options.operator, &mut |value| {
+            each("operator", operator, &mut |value| {
                 config.grants.push((Service::Control, grantee(value)?));
                 grantee(value).map(|operator| config.grants.push((Service::Metrics, operator)))
             })?;
-            each("fleet", &options.fleet, &mut |value| grantee(value).map(|node| config.fleet.push(node)))?;
+            each("fleet", fleet, &mut |value| grantee(value).map(|node| config.fleet.push(node)))?;
         }
         Ok(config)
     }
@@ -71,12 +72,12 @@ impl TunnelConfig {
 
 impl ForwardRule {
     /// The parts of `LOCAL PEER:PORT`, as slices of it.
-    pub(super) fn parts(value: &str) -> Option<[&str; 3]> {
+    pub(crate) fn parts(value: &str) -> Option<[&str; 3]> {
         let (local, target) = value.trim().split_once(char::is_whitespace)?;
         target.split_once(':').map(|(peer, port)| [local, peer.trim(), port])
     }
 
-    pub(super) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
+    pub(crate) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
         let mut rules: Vec<Self> = Vec::new();
         if features::FORWARD.is_built {
             each("forward", values, &mut |value| {

@@ -14,7 +14,7 @@ pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
     if !features::PAIRING.is_built {
         return None;
     }
-    let list = crate::engine::settings::users_contacts();
+    let list = crate::app::config::names::users_contacts();
     match name {
         PeerName::Id(peer) => list.get(peer),
         PeerName::Word(name) => list.called(name),

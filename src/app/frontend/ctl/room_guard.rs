@@ -17,13 +17,13 @@ use super::{
 };
 use crate::{
     app::{
-        cli::{Line, path::expanded},
+        cli::Line,
         frontend::json::{Object, Reading},
     },
     base::{
         files::os_text,
         limits,
-        model::{Invitation, Room},
+        model::{Invitation, Room, spelling::expanded},
         store, text_input,
     },
     engine::{

@@ -87,7 +87,7 @@ impl Fields {
         if !self.is_typed {
             return Ok(path::path(path));
         }
-        Ok(path::expanded(&self.unquoted(path)))
+        Ok(spelling::expanded(&self.unquoted(path)))
     }
 
     /// The name of a file. A terminal quotes one that is dropped on it, or puts a backslash before its blanks.

@@ -4,9 +4,8 @@ use std::{num::NonZeroU32, sync::Arc, task::Context};
 
 use futures::task::AtomicWaker;
 
-use super::MqttUser;
+use super::{MqttPaths, MqttUser};
 use crate::{
-    app::cli::NodeOptions,
     base::{
         base64,
         hash::sha256,
@@ -65,14 +64,14 @@ impl std::fmt::Debug for MqttFiles {
 type Parser = fn(&mut MqttAccess, &str, &str) -> Result<(), String>;
 
 impl MqttFiles {
-    /// Reads the files that the options name. Also returns the users.
-    pub(super) fn read(options: &NodeOptions) -> Result<(Self, Vec<MqttUser>), String> {
+    /// Reads the files. Also returns the users.
+    pub(crate) fn read(paths: &MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
         let (mut all, mut access) = (MqttFiles::default(), MqttAccess::default());
         let kinds: &[(_, _, Parser)] = &[
-            ("mqtt-users", &options.mqtt_users, users),
-            ("mqtt-acl", &options.mqtt_acl, acl),
-            ("mqtt-cert", &options.mqtt_cert, certificates),
-            ("mqtt-key", &options.mqtt_key, key),
+            ("mqtt-users", paths.users, users),
+            ("mqtt-acl", paths.acl, acl),
+            ("mqtt-cert", paths.cert, certificates),
+            ("mqtt-key", paths.key, key),
         ];
         for (option, path, parse) in kinds {
             let Some(path) = path else { continue };

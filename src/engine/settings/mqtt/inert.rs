@@ -1,13 +1,12 @@
 //! Replaces the files of the MQTT server in a build without it, which refuses the options for them.
 
-use super::MqttUser;
-use crate::app::cli::NodeOptions;
+use super::{MqttPaths, MqttUser};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MqttFiles(());
 
 impl MqttFiles {
-    pub(super) fn read(_: &NodeOptions) -> Result<(Self, Vec<MqttUser>), String> {
+    pub(crate) fn read(_: &super::MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
         Ok(Default::default())
     }
 

@@ -2,16 +2,16 @@
 
 use libp2p::PeerId;
 
-use super::{
-    Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
-    contacts::{self, ContactList},
-    file_rule,
-    grantee::rule_parts,
-    identity_source,
-};
+use super::identity_source;
 use crate::{
     app::cli::NodeOptions,
     base::{limits, model::spelling, store},
+    engine::settings::{
+        Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
+        contacts::{self, ContactList},
+        file_rule,
+        grantee::rule_parts,
+    },
 };
 
 /// Looks the names up in the file of the identity that the options name. A name that no contact ever had is an error.
@@ -36,28 +36,27 @@ pub(super) fn without(mut options: NodeOptions) -> NodeOptions {
 
 /// The contacts of the node that a command would start for this user, as they are on the disk.
 pub(crate) fn users_contacts() -> ContactList {
-    let options = NodeOptions { config: super::state::user_file(), ..NodeOptions::default() };
+    let options =
+        NodeOptions { config: crate::engine::settings::state::user_file(), ..NodeOptions::default() };
     read(Config::new(options).ok().and_then(|config| config.kept).as_ref())
 }
 
-impl Config {
-    /// Gives the names in the options the meaning that they have in this list. Returns whether there are any.
-    pub(crate) fn set_contacts(&mut self, list: &ContactList) -> bool {
-        let mut options = NodeOptions::clone(&self.source.all);
-        // A program may have set the fields by other means than options.
-        if replace(&mut options.clone(), &ContactList::default()).is_none() {
-            return false;
-        }
-        replace(&mut options, list);
-        // All but the names were checked before.
-        self.tunnels = TunnelConfig::new(&options).unwrap_or_default();
-        self.forwards = ForwardRule::all(&options.forward).unwrap_or_default();
-        self.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
-        if let Ok(lists) = access::lists(&options.allow, &options.deny) {
-            (self.allow, self.deny) = lists;
-        }
-        true
+/// Gives the names in the options the meaning that they have in this list. Returns whether there are any.
+pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config: &mut Config) -> bool {
+    // A program may have set the fields by other means than options.
+    if replace(&mut options.clone(), &ContactList::default()).is_none() {
+        return false;
     }
+    replace(&mut options, list);
+    // All but the names were checked before.
+    config.tunnels =
+        TunnelConfig::new(&options.allow_forward, &options.operator, &options.fleet).unwrap_or_default();
+    config.forwards = ForwardRule::all(&options.forward).unwrap_or_default();
+    config.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
+    if let Ok(lists) = access::lists(&options.allow, &options.deny) {
+        (config.allow, config.deny) = lists;
+    }
+    true
 }
 
 fn read(kept: Option<&Kept>) -> ContactList {

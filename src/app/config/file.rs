@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{ConfigError, check, rooms};
+use super::check;
 use crate::{
     app::cli::{Line, NodeOptions, Values},
     base::{
@@ -11,6 +11,7 @@ use crate::{
         standard_streams::print_error,
         text_input::{self, entries, without_comment},
     },
+    engine::settings::{ConfigError, rooms::named_rooms},
 };
 
 /// The text of a configuration file. The default is no file.
@@ -97,7 +98,7 @@ pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
                 (room[0], next) = (whole, number + count + 1);
             }
         }
-        rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;
+        named_rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;
         let is_option =
             matches!(room[0].strip_prefix("room").and_then(|rest| rest.get(..1)), Some("=" | ":"));
         if (is_option || room[0].contains(',')) && room[0].len() <= limits::ROOM_NAME_BYTES {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::{Config, ConfigError, check_node, number};
+use super::{check_node, number};
 use crate::{
     app::cli,
     base::{limits, model::spelling},
+    engine::settings::{Config, ConfigError},
     net::relay::RelayLimits,
 };
 

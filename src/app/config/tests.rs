@@ -1,7 +1,9 @@
 //! Options in ordinary spellings give the configuration of the clean ones.
 
-use super::Config;
-use crate::app::cli::{Mode, NodeOptions};
+use crate::{
+    app::cli::{Mode, NodeOptions},
+    engine::settings::Config,
+};
 
 const PEER: &str = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
 

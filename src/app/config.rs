@@ -1,0 +1,279 @@
+//! Turns options into settings: the command line and the configuration file go in, and a [`Config`] or one clear error
+//! comes out.
+
+mod file;
+pub(crate) mod mainline;
+mod mqtt;
+pub(super) mod names;
+pub(crate) mod relay;
+pub(crate) mod reload;
+pub(crate) mod subcommands;
+
+use std::path::PathBuf;
+
+use self::{mqtt::check_mqtt, relay::check_relay, reload::ReadOptions};
+use crate::{
+    app::cli::{self, NodeOptions},
+    base::{
+        features, limits,
+        logs::LogConfig,
+        model::{Invitation, spelling},
+        standard_streams::print_error,
+    },
+    engine::settings::{
+        Config, DEFAULT_ROOM, DhtNetwork, IdentitySource, access, at_most,
+        common::CommonSettings,
+        error::ConfigError,
+        file_rule, keep,
+        mainline::MainlineConfig,
+        path,
+        rooms::{Named, named_rooms},
+        service::{self, control, log_format},
+        state::{Kept, usual_state_dir},
+        transports::{everywhere, transports, web_origins},
+        tunnels::{ForwardRule, TunnelConfig},
+    },
+    net::{scope::Prefix, server_name::ServerName, transport::TransportSet},
+};
+
+/// `--stun-server public`: the servers of Google and Twilio.
+const PUBLIC_STUN: [(&str, u16); 2] = [("stun.l.google.com", 19302), ("global.stun.twilio.com", 3478)];
+
+fn check(options: NodeOptions) -> Result<Config, ConfigError> {
+    options.check_built()?;
+    match options.mode {
+        cli::Mode::Run => check_node(options, &[DEFAULT_ROOM], None),
+        cli::Mode::Relay => check_relay(options),
+    }
+}
+
+/// `relay_port`: the node is a relay, at this port.
+// Values are taken, not moved out: each `?` would have to drop the rest of the options one by one.
+fn check_node(
+    mut options: NodeOptions,
+    default_rooms: &[&str],
+    relay_port: Option<u16>,
+) -> Result<Config, ConfigError> {
+    let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
+    let mainline = MainlineConfig::new(&options)?;
+    let udp_port = udp_port(&options, transports)?;
+    let tunnels = TunnelConfig::new(&options.allow_forward, &options.operator, &options.fleet)?;
+    let (mqtt, mqtt_files) = check_mqtt(&options)?;
+    let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
+    options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
+    let Named { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
+    let everywhere = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
+    let common = common(&options).check(transports, everywhere, invited)?;
+    check_publish(&options.publish)?;
+    let (allow, deny) = access::lists(&options.allow, &options.deny)?;
+    let state_dir = path("state-dir", options.state_dir.take())?;
+    let identity = identity_source(options.identity.take(), options.secret_key_seed, state_dir.clone())?;
+    let metrics = service::address("metrics", options.metrics, 9464)?;
+    let web = service::address("web", options.web, 8080)?;
+    service::are_apart(metrics, web)?;
+    Ok(Config {
+        stun_servers: stun_servers(&options.stun_server)?,
+        web_origins: web_origins(&options.allow_origin)?,
+        lan: lan(&options.lan)?,
+        dht: dht(options.dht.take())?.filter(|_| !options.no_discovery),
+        mainline,
+        allow,
+        deny,
+        tunnels,
+        forwards: ForwardRule::all(&options.forward)?,
+        author_rate: author_rate(options.author_rate.as_deref())?,
+        mesh_sizes: mesh_sizes(options.mesh_degree.as_deref())?,
+        file_rules: file_rule::rules(&options.accept_files, &options.allow_files)?,
+        is_relay: relay_port.is_some(),
+        needs_key_file: relay_port.is_some() || state_dir.is_some(),
+        private_rooms: Kept::private_rooms(&identity, state_dir.clone()),
+        kept: Kept::new(&identity, state_dir),
+        rooms,
+        secrets,
+        inviters,
+        remembers: options.remember && !options.no_remember,
+        control: control(options.control.take(), &identity)?,
+        identity,
+        identity_out: path("identity-out", options.identity_out.take())?,
+        publish: std::mem::take(&mut options.publish),
+        stdin: !options.no_stdin,
+        json: options.json,
+        live: options.live,
+        plain: options.plain,
+        history: path("history", options.history.take())?,
+        keep: keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?,
+        metrics,
+        web,
+        mqtt,
+        mqtt_files,
+        log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format.take())? },
+        ..common
+    })
+}
+
+pub(crate) fn common(options: &NodeOptions) -> CommonSettings {
+    CommonSettings {
+        nick: options.nick.clone(),
+        listen: options.listen.clone(),
+        bootstrap: options.bootstrap.clone(),
+        relay: options.relay.clone(),
+        external: options.external.clone(),
+        mailbox: options.mailbox.clone(),
+        mailbox_for: options.mailbox_for.clone(),
+        batch_texts: options.batch_texts.clone(),
+        no_typing: options.no_typing,
+        no_mdns: options.no_mdns,
+        no_discovery: options.no_discovery,
+        no_portmap: options.no_portmap,
+        no_relaying: options.no_relaying,
+    }
+}
+
+fn identity_source(
+    file: Option<String>,
+    seed: Option<String>,
+    state_dir: Option<PathBuf>,
+) -> Result<IdentitySource, ConfigError> {
+    if file.is_some() && seed.is_some() {
+        return Err(ConfigError::Conflict("identity", "secret-key-seed"));
+    }
+    if let Some(seed) = seed {
+        return Ok(IdentitySource::Seed(number("secret-key-seed", &seed, 0, u64::MAX)?));
+    }
+    if let Some(file) = path("identity", file)? {
+        return Ok(IdentitySource::File(file));
+    }
+    Ok(match state_dir.or_else(usual_state_dir) {
+        Some(dir) => IdentitySource::State(dir.join("identity.key")),
+        None => IdentitySource::Temporary,
+    })
+}
+
+pub(crate) fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
+    let mut servers = Vec::new();
+    for value in values {
+        if features::STUN.is_built && spelling::keyword(value) == "public" {
+            servers.extend(PUBLIC_STUN.map(|(host, port)| ServerName { host: host.into(), port }));
+        } else {
+            servers.push(value.parse()?);
+        }
+    }
+    at_most("stun-server", servers.len(), limits::STUN_SERVER_NAMES)?;
+    Ok(servers)
+}
+
+/// The UDP port to listen at, if it is chosen.
+fn udp_port(options: &NodeOptions, transports: TransportSet) -> Result<Option<u16>, ConfigError> {
+    let Some(value) = &options.udp_port else { return Ok(None) };
+    let without = if options.tcp_only { "tcp-only" } else { "disable-udp" };
+    match (transports.has_quic(), options.listen.is_empty()) {
+        (false, _) => Err(ConfigError::Conflict("udp-port", without)),
+        (true, false) => Err(ConfigError::Conflict("udp-port", "listen")),
+        (true, true) => Ok(Some(number("udp-port", value, 1, u16::MAX.into())? as u16)),
+    }
+}
+
+fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
+    at_most("publish", texts.len(), limits::PUBLISH_AT_START)?;
+    for text in texts {
+        if text.is_empty() {
+            return Err(ConfigError::Empty("publish"));
+        }
+        if text.len() > limits::TEXT_BYTES {
+            return Err(ConfigError::PublishTooLong(text.len()));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
+    let ([least, most], Some(degree)) = (limits::MESH_DEGREES, degree) else { return Ok(limits::MESH) };
+    Ok(limits::mesh_sizes(number("mesh-degree", degree, least as u64, most as u64)? as usize))
+}
+
+pub(crate) fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {
+    let rate = |value| number("author-rate", value, 1, limits::AUTHOR_RATE_MOST);
+    Ok(value.map(rate).transpose()?.map(|rate| rate as u32))
+}
+
+pub(crate) fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
+    at_most("lan", values.len(), limits::ADDRESSES)?;
+    values.iter().map(|value| Ok(spelling::bare(value).parse()?)).collect()
+}
+
+pub(crate) fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {
+    match value.as_deref() {
+        None | Some("private") => Ok(Some(DhtNetwork::Private)),
+        Some("public") => Ok(Some(DhtNetwork::Public)),
+        Some("off") => Ok(None),
+        Some(value) => Err(ConfigError::Dht { value: value.into(), known: "private, public or off" }),
+    }
+}
+
+fn number(option: &'static str, value: &str, least: u64, most: u64) -> Result<u64, ConfigError> {
+    let number = spelling::bare(value).parse().ok().filter(|n| (least..=most).contains(n));
+    number.ok_or_else(|| ConfigError::Number { option, value: value.into(), least, most })
+}
+
+impl Config {
+    /// Checks the options of a command line, and those of the configuration file that it names.
+    pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
+        Self::read(given, false)
+    }
+
+    /// The same. `is_users_file`: the command line did not name the file, so its own rooms come first.
+    pub(crate) fn read(given: NodeOptions, is_users_file: bool) -> Result<Self, ConfigError> {
+        let (file, mut all) = file::ConfigFile::read(&given)?;
+        let rooms_of_file = all.room.len();
+        all.merge(&given);
+        let mut options = all.clone();
+        let listed =
+            options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
+        let given_rooms = given.room.len() + if given.room_file.is_some() { listed.len() } else { 0 };
+        options.room.extend(listed);
+        if is_users_file && (given_rooms > 0 || given.room_file.is_some()) {
+            match given_rooms {
+                0 => options.room.clear(),
+                _ => options.room[..rooms_of_file + given_rooms].rotate_left(rooms_of_file),
+            }
+            // The file's texts are meant for the file's first room.
+            if options.room.len() > given_rooms {
+                options.publish.clone_from(&given.publish);
+            }
+        }
+        // Releases print this form for a node without an address, so it cannot be refused.
+        for room in
+            options.room.iter().filter(|room| Invitation::begins(room) && !room.contains(['?', '#', '%']))
+        {
+            print_error(&format!(
+                "'{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
+            ));
+        }
+        let has_no_room = all.room_file.is_some() && options.room.is_empty();
+        let options = match features::PAIRING.is_built {
+            true => names::with_stored(options).map_err(|e| file.blame(e, &given))?,
+            false => options,
+        };
+        let mut config = check(options).map_err(|e| file.blame(e, &given))?;
+        let is_in_default =
+            !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
+        let empty_file = all.room_file.clone().or(given.config.clone().filter(|_| file.is_blank()));
+        if has_no_room {
+            config.rooms.clear();
+        }
+        config.source =
+            ReadOptions { given, all, is_users_file }.into_source(empty_file.filter(|_| is_in_default));
+        Ok(config)
+    }
+
+    /// For the node of a command, which leaves these ports to `warren run`.
+    pub(crate) fn drop_forwards(&mut self) {
+        let mut options = ReadOptions::of(&self.source);
+        (self.forwards, options.all.forward) = Default::default();
+        self.source = options.into_source(self.source.empty_file.take());
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "default")]
+mod tests;

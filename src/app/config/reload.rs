@@ -1,0 +1,124 @@
+//! The options of a running node: reads the configuration file again, and names the options that have changed.
+
+use std::{any::Any, fs, sync::Arc};
+
+use super::names;
+use crate::{
+    app::cli::{Needs, NodeOptions},
+    base::{features, files::os_text},
+    engine::settings::{
+        Config, ConfigError, ConfigSource, Grantee, OptionChanges, Service, contacts::ContactList,
+        grantee::rule_parts, source::Options,
+    },
+};
+
+/// The options that a [`Config`] was made of.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReadOptions {
+    /// Those of the command line, among them the name of the configuration file.
+    pub(crate) given: NodeOptions,
+    /// Those of the command line and of the file.
+    pub(crate) all: NodeOptions,
+    /// The configuration file is the user's usual one, which the command line does not name.
+    pub(super) is_users_file: bool,
+}
+
+impl ReadOptions {
+    /// The options of a source. One that the program did not make has none.
+    pub(crate) fn of(source: &ConfigSource) -> Self {
+        let options = source.options.as_deref().and_then(|options| (options as &dyn Any).downcast_ref());
+        options.cloned().unwrap_or_default()
+    }
+
+    pub(super) fn into_source(self, empty_file: Option<String>) -> ConfigSource {
+        let ReadOptions { given, all, is_users_file } = &self;
+        let has_mqtt_files =
+            given.mqtt_users.is_some() || given.mqtt_acl.is_some() || given.mqtt_cert.is_some();
+        ConfigSource {
+            is_reloadable: given.config.is_some() || given.mqtt.is_some() && has_mqtt_files,
+            names_rooms: !all.room.is_empty() || all.room_file.is_some(),
+            empty_file,
+            has_web_grants: all.web_grants,
+            ipv4_grants: if features::FORWARD.is_built {
+                ipv4_grants(&all.allow_forward)
+            } else {
+                Vec::new()
+            },
+            forbids_memory: all.no_remember,
+            leaves_state_to_user: *is_users_file && given.identity.is_none() && given.state_dir.is_none(),
+            options: Some(Arc::new(self)),
+        }
+    }
+}
+
+impl Options for ReadOptions {
+    fn read_again(&self) -> Result<Config, ConfigError> {
+        if let Some(file) = self.given.config.as_deref().map(os_text::decode)
+            && fs::metadata(&file).is_ok_and(|found| !found.is_file())
+        {
+            return Err(ConfigError::Unrepeatable(file));
+        }
+        Config::read(self.given.clone(), self.is_users_file)
+    }
+
+    fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges {
+        OptionChanges {
+            live: self.all.differences(&Self::of(before).all, Needs::Reload),
+            restart: self.all.differences(&Self::of(start).all, Needs::Start),
+        }
+    }
+
+    fn set_contacts(&self, list: &ContactList, config: &mut Config) -> bool {
+        features::PAIRING.is_built && names::set_contacts(self.all.clone(), list, config)
+    }
+}
+
+fn ipv4_grants(rules: &[String]) -> Vec<(Service, Grantee)> {
+    rules
+        .iter()
+        .map(|rule| rule_parts(rule))
+        .filter(|(port, ..)| port.contains("127.0.0.1"))
+        .filter_map(|(port, peer, _)| Some((Service::Port(port.parse().ok()?), peer.parse().ok()?)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(rooms: &[&str], port: Option<&str>) -> ConfigSource {
+        let all = NodeOptions {
+            room: rooms.iter().map(|room| (*room).into()).collect(),
+            udp_port: port.map(Into::into),
+            ..NodeOptions::default()
+        };
+        ReadOptions { all, ..ReadOptions::default() }.into_source(None)
+    }
+
+    #[test]
+    fn what_needs_a_restart_is_named_until_it_is_as_at_the_start() {
+        let start = source(&["a"], None);
+        let first = source(&["b"], Some("5000"));
+        assert_eq!(
+            ReadOptions::of(&first).changes(&start, &start),
+            OptionChanges { live: vec!["room".into()], restart: vec!["udp-port".into()] }
+        );
+        let second = source(&["b"], Some("5000"));
+        assert_eq!(
+            ReadOptions::of(&second).changes(&first, &start),
+            OptionChanges { live: vec![], restart: vec!["udp-port".into()] }
+        );
+        assert_eq!(
+            ReadOptions::of(&source(&["a"], None)).changes(&second, &start),
+            OptionChanges { live: vec!["room".into()], restart: vec![] }
+        );
+    }
+
+    #[test]
+    fn without_a_file_there_is_nothing_to_read_again() {
+        assert!(matches!(source(&[], None).read_again(), Err(ConfigError::NoFile)));
+        let given = NodeOptions { config: Some("/dev/null".into()), ..NodeOptions::default() };
+        let source = ReadOptions { all: given.clone(), given, is_users_file: false }.into_source(None);
+        assert!(matches!(source.read_again(), Err(ConfigError::Unrepeatable(_))));
+    }
+}

@@ -1,0 +1,70 @@
+//! The settings that both the program and the library take as text, and the defaults of all others.
+
+use libp2p::Multiaddr;
+
+use crate::{
+    base::limits,
+    engine::settings::{
+        Config, ConfigError, DhtNetwork, MailConfig, MainlineConfig,
+        addresses::{addresses, dialable, external, is_loopback, listenable, relays, without_peer},
+        keep::keep,
+        rooms::named_rooms,
+    },
+    net::transport::TransportSet,
+};
+
+/// Unchecked settings. Each has the name and the meaning of the program's option.
+#[derive(Clone, Default)]
+pub(crate) struct CommonSettings {
+    pub(crate) nick: Option<String>,
+    pub(crate) listen: Vec<String>,
+    pub(crate) bootstrap: Vec<String>,
+    pub(crate) relay: Vec<String>,
+    pub(crate) external: Vec<String>,
+    pub(crate) mailbox: Option<String>,
+    pub(crate) mailbox_for: Vec<String>,
+    pub(crate) batch_texts: Vec<String>,
+    pub(crate) no_typing: bool,
+    pub(crate) no_mdns: bool,
+    pub(crate) no_discovery: bool,
+    pub(crate) no_portmap: bool,
+    pub(crate) no_relaying: bool,
+}
+
+impl CommonSettings {
+    /// The configuration of a node without files, rooms and frontends. It listens `everywhere` unless addresses are named,
+    /// and has the members that have `invited` it among its bootstrap peers.
+    pub(crate) fn check(
+        &self,
+        transports: TransportSet,
+        everywhere: Vec<Multiaddr>,
+        invited: Vec<Multiaddr>,
+    ) -> Result<Config, ConfigError> {
+        let mail = MailConfig::new(self.mailbox.as_slice(), &self.mailbox_for, self.no_typing)?;
+        let named = addresses("listen", &self.listen, &|addr| listenable(&without_peer(addr), transports))?;
+        let listen = if named.is_empty() { everywhere } else { named.iter().map(without_peer).collect() };
+        // Peers on the network cannot dial a node that listens on the loopback interface only.
+        let is_on_network = !listen.iter().all(is_loopback);
+        let bootstrap = addresses("bootstrap", &self.bootstrap, &dialable)?;
+        Ok(Config {
+            listen,
+            is_listen_named: !named.is_empty(),
+            transports,
+            bootstrap: [bootstrap, invited, mail.mailbox.as_slice().to_vec()].concat(),
+            relays: relays(&self.relay)?,
+            external: addresses("external", &self.external, &external)?,
+            batch_texts: named_rooms(&self.batch_texts, &[])?.rooms,
+            nick: self.nick.as_deref().map(str::parse).transpose()?,
+            mail,
+            mdns: !self.no_mdns && !self.no_discovery && is_on_network,
+            portmap: !self.no_portmap && is_on_network,
+            dht: (!self.no_discovery).then_some(DhtNetwork::Private),
+            no_discovery: self.no_discovery,
+            relays_for_members: !self.no_relaying,
+            mainline: MainlineConfig::off(),
+            mesh_sizes: limits::MESH,
+            keep: keep(None, None)?,
+            ..Config::default()
+        })
+    }
+}

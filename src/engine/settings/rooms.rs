@@ -1,0 +1,47 @@
+//! The rooms that settings name, by their names or by invitations.
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::{addresses::dialable, at_most, error::ConfigError};
+use crate::base::{
+    limits,
+    model::{Invitation, Room, Secret},
+};
+
+/// The rooms that options name.
+#[derive(Default)]
+pub(crate) struct Named {
+    pub(crate) rooms: Vec<Room>,
+    /// Members that invitations name.
+    pub(crate) invited: Vec<Multiaddr>,
+    /// The peers of their marks.
+    pub(crate) inviters: Vec<(Room, PeerId)>,
+    pub(crate) secrets: Vec<(Room, Secret)>,
+}
+
+pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<Named, ConfigError> {
+    let mut named = Named::default();
+    let names: Vec<&str> = match values.is_empty() {
+        true => default.to_vec(),
+        false => values.iter().map(String::as_str).collect(),
+    };
+    for name in names {
+        let room: Room = match Invitation::is_meant(name) {
+            true => {
+                let mut invitation: Invitation = name.parse()?;
+                if let Some(inviter) = Invitation::take_mark(&mut invitation.addrs) {
+                    named.inviters.push((invitation.room.clone(), inviter));
+                }
+                named.invited.extend(invitation.addrs.into_iter().filter(|addr| dialable(addr).is_ok()));
+                named.secrets.extend(invitation.secret.map(|secret| (invitation.room.clone(), secret)));
+                invitation.room
+            }
+            false => Room::read(name)?,
+        };
+        if !named.rooms.contains(&room) {
+            named.rooms.push(room);
+        }
+    }
+    at_most("room", named.rooms.len(), limits::ROOMS)?;
+    Ok(named)
+}
